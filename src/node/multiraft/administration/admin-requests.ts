@@ -1,4 +1,4 @@
-/** Requests to a node's administration, from people and from other nodes. */
+/** Parses and validates the admin requests that a node receives from operators and from other nodes. */
 import {
   type AdminRequest,
   type Check,
@@ -97,6 +97,8 @@ const operations: OperationChecks & Readonly<Record<AdminRequest['op'], unknown>
   featureLevel: { prepare: optional('a feature level', isPositive) },
 };
 
-/** Throws BAD_REQUEST with what is wrong, for a person. Nodes of other versions may send fields nobody knows here. */
+/**
+ * Throws BAD_REQUEST with a readable reason. Unknown fields are allowed, because nodes of other versions may send them.
+ */
 export const parseAdminRequest = (payload: Buffer): AdminRequest =>
   parseRequest(payload, 'an admin request', operations, () => false) as unknown as AdminRequest;

@@ -1,4 +1,4 @@
-/** Administration of this node over its admin subject: JSON in, JSON out. */
+/** Serves this node's admin subject. Requests and responses are JSON. */
 import {
   assertNever,
   type BucketId,
@@ -59,24 +59,24 @@ export type AdminServerParts = {
   readonly system: SystemShard;
   readonly store: Pick<StateMachine, 'digests' | 'damage'>;
   readonly comparisons: Pick<Comparisons, 'tell'>;
-  /** The same of leaderless copies. */
+  /** Reports and starts comparisons of leaderless replicas, as `comparisons.tell` does for Raft shards. */
   readonly compareLeaderless: Comparisons['tell'];
-  /** See `StateDamage`. */
+  /** Called when the local replica's digest differs from the majority's. See `StateDamage`. */
   readonly onOutvoted: (group: Group, index: number, mayGo: boolean) => void;
   readonly backups: Pick<BackupServer, 'answer'>;
   readonly leases: Pick<LeaseKeeper, 'list'>;
   readonly slowDisks: () => readonly SlowDiskOf[];
-  /** With `only`: of that shard alone, in detail. */
+  /** Returns the node's status. With `only`, it lists that shard alone, in detail. */
   readonly status: (only?: ShardId) => NodeStatus;
   readonly traffic: () => NodeTraffic;
   readonly mirrors: () => NodeMirrors | undefined;
   readonly recovery: () => NodeRecovery | undefined;
 };
 
-/** The part of the node that takes part in a forced recovery. */
+/** Handles this node's steps of a forced recovery. */
 export type NodeRecovery = { answer(request: RecoveryRequest): Promise<RecoveryAnswer> };
 
-/** The part of the node that follows the sources of mirrors. */
+/** The component that replicates source buckets into their mirrors. */
 export type NodeMirrors = {
   readonly status: readonly FollowedMirror[];
   inspect(source: Mirroring): Promise<InspectedSource>;
@@ -128,7 +128,8 @@ export class AdminServer {
         return { done: true };
       case 'replaceReplica': {
         const group = this.group(request.shardId);
-        // The node lives, its replica does not: a group that went quiet under it would wait for ever.
+        // The leader's node is up but its replica is gone. A quiescent group would otherwise wait for that leader
+        // forever.
         if (group.leaderNode === request.nodeId) group.raft.leaderUnreachable(this.parts.clock.nowMs());
         try {
           this.checkLevel(request.nodeId, request.level);
@@ -186,7 +187,7 @@ export class AdminServer {
     }
   }
 
-  /** Marks the data directory for a level, where this node speaks it. */
+  /** Marks the data directory for a feature level if this node supports it. This is a step of a rolling upgrade. */
   private async prepare(wanted: number): Promise<NodeLevel> {
     const { directoryLevel, options } = this.parts;
     const { highestLevel: level = newestFeatureLevel } = options;
@@ -200,8 +201,9 @@ export class AdminServer {
   }
 
   /**
-   * A replica gets every record of its shard. What this node's directory is marked for may be in force already, whatever its
-   * map says.
+   * Rejects a new replica on a node whose feature level is too low, since a replica receives every record of its shard.
+   * The level that this node's directory is marked for may already be active, even if the local map does not show it
+   * yet.
    */
   private checkLevel(node: string, speaks = firstFeatureLevel): void {
     const { current } = this.parts.directoryLevel;

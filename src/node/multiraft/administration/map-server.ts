@@ -1,4 +1,6 @@
-/** Answers whoever asks any node for the cluster map, with the leaders that this one knows of. */
+/**
+ * Answers requests for the cluster map, which may go to any node. The response includes the leaders known to this node.
+ */
 import type { Bus, BusSubscription } from '../../../protocol/transport/index.js';
 import { type ClusterMapAnswer, encodeAnswer, mapSubject, queueGroup } from '../../../protocol/wire/index.js';
 import type { RaftGroups } from '../groups/groups.js';

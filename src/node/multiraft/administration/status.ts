@@ -1,4 +1,4 @@
-/** What a node tells about itself. */
+/** Builds the status that a node reports about itself. */
 import { highest, type NodeId, type ShardId } from '../../../base/index.js';
 import type {
   ComparedDiskSpeed,
@@ -42,7 +42,7 @@ const shardDetail = ({ raft, replicaId, nodes }: Group): ShardDetail => {
   };
 };
 
-/** One that leads is shown as the leader it is, damaged or not: it does until another one can. */
+/** A damaged leader is still shown as the leader, because it keeps leading until another replica can take over. */
 const roleOf = (role: Role, isVoter: boolean, damage: string | undefined): ShardStatus['role'] => {
   if (role === 'leader') return role;
   if (damage !== undefined) return 'damaged';
@@ -94,7 +94,7 @@ const absentStatus = ({ shardId, replicaId, reason }: DamagedReplica): ShardStat
   damage: reason ?? null,
 });
 
-/** What the system knows of the program that runs. */
+/** The id and resource usage of the process, as the operating system reports them. */
 export type Program = { readonly pid: number; readonly memory: NodeStatus['memory']; readonly processorMs?: number };
 
 export const thisProgram: Program = {
@@ -126,7 +126,7 @@ export type StatusParts = {
   readonly buckets?: NodeStatus['buckets'];
 };
 
-/** With `only`: that shard alone, in detail. */
+/** With `only`, the status lists that shard alone, in detail. */
 export function nodeStatus(parts: StatusParts, only?: ShardId): NodeStatus {
   const { options, program, wal, room } = parts;
   const isWanted = ({ shardId }: { readonly shardId: ShardId }): boolean => only === undefined || shardId === only;

@@ -1,11 +1,11 @@
 /**
- * The system shard as the manager of the cluster sees it: a few small records, read and written by the node that leads.
+ * The cluster manager's view of the system shard: a few small records that the shard's leader reads and writes.
  *
  * Invariants:
- * 1. What `write` is given becomes one log entry: all of it takes effect, or nothing.
- * 2. `write` proposes in the term it is given and in no other. Whoever read in a term and is the only one to write in it
- *    therefore never overwrites what it has not seen: what a former leader left behind is applied before the first read
- *    of a new term, or is lost.
+ * 1. The records of one `write` become one log entry, so they take effect atomically.
+ * 2. `write` proposes only in the term it is given. A caller that has read in a term, and is the only writer in that
+ *    term, therefore never overwrites a record it has not seen: a former leader's entries are either applied before the
+ *    first read of the new term or lost.
  */
 import { type Clock, pause, RingraftError, systemBucketId, systemShardId } from '../../../base/index.js';
 import { CommandKind, encodeCommandBatch, ownCommand, type ScanPair } from '../../../protocol/wire/index.js';
@@ -17,7 +17,7 @@ import type { ProposalFate } from '../groups/pending.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { ShardReads } from '../operations/reads.js';
 
-/** `value` undefined: removes the record. */
+/** An undefined `value` deletes the record. */
 export type SystemRecord = { readonly key: string; readonly value: string | undefined };
 
 export type SystemShardParts = {
@@ -39,30 +39,30 @@ export class SystemShard {
     return this.parts.groups.get(systemShardId);
   }
 
-  /** The term in which this node leads the system shard; 0: it does not. */
+  /** The term in which this node leads the system shard, or 0 if it is not the leader. */
   get leaderTerm(): number {
     const raft = this.group?.raft;
     return raft?.isLeader === true ? raft.currentTerm : 0;
   }
 
-  /** Of this node's replica. undefined: it has none, or one without a state. */
+  /** The applied index of the local replica. Undefined if there is no local replica, or it has no state yet. */
   get appliedIndex(): number | undefined {
     const raft = this.group?.raft;
     return raft === undefined || raft.isRestoring || raft.appliedIndex === 0 ? undefined : raft.appliedIndex;
   }
 
-  /** Whether this node's replica has ever taken a record: proof that the cluster was founded. */
+  /** Whether the local replica has ever received a record, which proves that the cluster was bootstrapped. */
   get hasRecords(): boolean {
     const raft = this.group?.raft;
     if (raft === undefined) return false;
-    // That its log begins later says nothing: what was let go of may be the beginnings of terms, one election after another.
+    // A compacted log proves nothing: the discarded entries may all be the no-op entries of successive elections.
     if (raft.isRestoring || this.parts.store.hasMutations(systemShardId)) return true;
     return raft.entries(raft.firstIndex, raft.lastIndex).some(({ type }) => type === EntryType.Normal);
   }
 
   /**
-   * Resolves once the records are applied, hence durable on a majority. Rejects with NOT_LEADER: `happened` says whether
-   * they may take effect yet.
+   * Resolves once the records are applied, and so durable on a majority. Rejects with NOT_LEADER, whose `happened` says
+   * whether they may still take effect.
    */
   write(records: readonly SystemRecord[], term: number): Promise<void> {
     const { group } = this;
@@ -84,7 +84,7 @@ export class SystemShard {
     return new Promise((resolve, reject) => {
       const proposed = group.raft.propose(data);
       if (proposed === 'transferring') {
-        // Until somebody else leads, or the attempt is over.
+        // Retries until another replica leads or the leadership transfer is abandoned.
         resolve(pause(this.parts.clock, transferPauseMs).then(() => this.write(records, term)));
         return;
       }
@@ -101,7 +101,10 @@ export class SystemShard {
     });
   }
 
-  /** Resolves when this node leads in `term` at a moment after the call. Rejects with NOT_LEADER. */
+  /**
+   * Resolves once ReadIndex confirms that this node leads in `term` at some point after the call. Rejects with
+   * NOT_LEADER.
+   */
   async confirm(term: number): Promise<void> {
     const { group } = this;
     if (group === undefined || this.leaderTerm !== term) throw notLeader('no');
@@ -111,7 +114,7 @@ export class SystemShard {
     if (index === undefined || this.leaderTerm !== term) throw notLeader('no');
   }
 
-  /** Every record, as of a moment after the call in `term`. Rejects with NOT_LEADER. */
+  /** Reads all records linearizably as the leader of `term`. Rejects with NOT_LEADER. */
   async read(term: number): Promise<ReadonlyMap<string, string>> {
     await this.confirm(term);
     const records = new Map<string, string>();
@@ -134,7 +137,7 @@ export class SystemShard {
     return records;
   }
 
-  /** One record as this node's replica has it, leader or not. Rejects with NOT_LEADER if the state is damaged. */
+  /** Reads one record from the local replica, leader or not. Rejects with NOT_LEADER if the state is damaged. */
   async readLocal(key: string): Promise<string | undefined> {
     const records = new Map<string, string>();
     await this.scan(records, Buffer.from(key), Buffer.from(`${key}\0`));
@@ -149,7 +152,7 @@ export class SystemShard {
           const nowMs = this.parts.clock.wallMs();
           this.parts.store.scan(systemBucketId, { ...query, accept: () => true, share: 1, nowMs }, (error, found) => {
             if (error === undefined) resolve(found);
-            // The state is damaged: another node is to lead, and to read.
+            // If the state is damaged, another node must take over the leadership and do the read.
             else reject(isUnreadable(error) ? notLeader('no') : error);
           });
         },

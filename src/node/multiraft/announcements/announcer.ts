@@ -1,10 +1,11 @@
 /**
- * Publishes what changes in buckets that announce it, for whoever listens on NATS. A hint: nobody waits for it, and it may be lost.
+ * Publishes change notifications on NATS for buckets that have `announce` set. Delivery is best effort: no write waits
+ * for a notification, and one may be lost.
  *
  * Invariants:
- * 1. No change is announced twice. The node that leads its shard in the term of its entry does it, when it applies the entry: there is
- *    one such node, and in one life it applies an entry once.
- * 2. Where no bucket announces anything, writes cost nothing more.
+ * 1. A change is announced at most once. Only the node that led the shard in the entry's term announces it, when it
+ *    applies the entry. There is one such node, and it applies an entry once per incarnation.
+ * 2. If no bucket announces changes, writes have no extra cost.
  */
 import { type BucketId, type Clock, isRingraftError, type Logger } from '../../../base/index.js';
 import type { Bus } from '../../../protocol/transport/index.js';
@@ -21,7 +22,7 @@ import type { Group } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
 
-/** For so long nothing is announced after NATS refused it: each attempt is a line in its log. */
+/** The pause after NATS denies an announcement. Every denied attempt adds a line to the NATS server's log. */
 const refusedMs = 10_000;
 
 export type AnnouncerParts = {
@@ -34,12 +35,14 @@ export type AnnouncerParts = {
 };
 
 export class Announcer implements AppliedFollower, RoleFollower {
-  /** Changes that were published, and those that nobody was told of. */
+  /** The numbers of changes that were published and that could not be published. */
   readonly counters = { announcements: 0, announcementsLost: 0 };
   private readonly root: string;
   /** Names of the buckets that announce their changes. */
   private names: ReadonlyMap<BucketId, string> = new Map();
-  /** The last term in which a group led here: entries of it may be applied after it has ended. */
+  /**
+   * The last term in which each local replica led. Entries of that term may be applied after the leadership has ended.
+   */
   private readonly ledTerms = new WeakMap<Group, number>();
   private refusedUntilMs = Number.NEGATIVE_INFINITY;
 
@@ -65,7 +68,7 @@ export class Announcer implements AppliedFollower, RoleFollower {
     if (this.names.size === 0) return;
     const { raft, shardId } = group;
     const term = raft.isLeader ? raft.currentTerm : this.ledTerms.get(group);
-    // Terms only grow along the log: those of one term stand together.
+    // Terms never decrease along the log, so the entries of one term are contiguous.
     const first = applied.findIndex(({ entry }) => entry.term === term);
     if (first < 0) return;
     const others = applied.slice(first).find(({ entry }) => entry.term !== term);
@@ -97,7 +100,7 @@ export class Announcer implements AppliedFollower, RoleFollower {
       bus.publish('client', subject, payload);
       this.counters.announcements++;
     } catch (error) {
-      // A server that takes less than a key.
+      // The NATS server's `max_payload` may be smaller than a key.
       if (!isRingraftError(error, 'TOO_LARGE')) throw error;
       this.counters.announcementsLost++;
     }

@@ -1,4 +1,7 @@
-/** What whoever takes a backup asks of a node: to hold and to cut the shards that it leads, and for the copies that it keeps. */
+/**
+ * Serves the requests of a backup client: pause writes to the shards led here, append their barriers, and read this
+ * node's checkpoints.
+ */
 import { gzipSync } from 'node:zlib';
 import { assertNever, levelFor, RingraftError, type ShardId, supports } from '../../../base/index.js';
 import type { Bus } from '../../../protocol/transport/index.js';
@@ -18,7 +21,7 @@ import { mergedLines } from './merged-keys.js';
 import { WriteBarrier, type WriteBarrierParts } from './write-barrier.js';
 
 const pieceBytes = 256 * 1024;
-/** For the head of a piece. */
+/** The space reserved for the header of a response chunk. */
 const headBytes = 8 * 1024;
 
 type PartQuestion = Extract<BackupRequest, { readonly op: 'copyPart' }>;
@@ -26,7 +29,7 @@ type PartQuestion = Extract<BackupRequest, { readonly op: 'copyPart' }>;
 export type BackupServerParts = WriteBarrierParts & {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
   readonly store: Pick<StateMachine, 'copies'>;
-  /** Absent: there is none here yet. */
+  /** Returns undefined until leaderless storage has started on this node. */
   readonly leaderless: () => Leaderless | undefined;
 };
 
@@ -44,7 +47,6 @@ export class BackupServer {
     return this.holds.counters;
   }
 
-  /** Another map is in force. */
   onMap({ settings }: ClusterMap): void {
     this.parts.store.copies.setRate(settings.snapshotBytesPerSecond);
   }
@@ -78,7 +80,7 @@ export class BackupServer {
     throw new RingraftError('CONFIG', message);
   }
 
-  /** Of a piece. */
+  /** The target size of a response chunk. */
   private get usualBytes(): number {
     return Math.min(pieceBytes, (this.parts.bus.maxPayloadBytes - headBytes) / 2);
   }
@@ -125,7 +127,7 @@ export class BackupServer {
     const maxBytes = bus.maxPayloadBytes - headBytes;
     const lines = Buffer.from(text);
     if (lines.length <= maxBytes) return { piece: head, lines };
-    // One long record: bytes that are no text take a third more in JSON.
+    // A single long record may not fit, because binary data grows by a third as base64 in JSON.
     const packed = gzipSync(lines);
     if (packed.length <= maxBytes) return { piece: { ...head, isPacked: true }, lines: packed };
     const message = `what a backup has of some keys takes ${packed.length} bytes, a message of this NATS server at most ${bus.maxPayloadBytes} (max_payload)`;

@@ -1,4 +1,4 @@
-/** Keys of a leaderless bucket as lines of a backup, merged from the copies of all nodes. */
+/** Produces the backup lines for the keys of a leaderless bucket, merged from the replicas on all nodes. */
 import { isUtf8 } from 'node:buffer';
 import { RingraftError } from '../../../base/index.js';
 import type { BackupRequest, MapBucket, MergeKind } from '../../../protocol/wire/index.js';
@@ -15,7 +15,7 @@ export type MergedLines = {
   readonly silent: readonly string[];
 };
 
-/** About `maxBytes`, or one key: all nodes together tell more than a message takes. */
+/** Returns about `maxBytes` of lines, and at least one key. The keys gathered from all nodes may exceed one message. */
 export async function mergedLines(
   leaderless: Leaderless | undefined,
   bucket: MapBucket | undefined,
@@ -33,7 +33,7 @@ export async function mergedLines(
   for (const { key, object } of keys) {
     const { found, value, values, expiresAtMs } = shown(object, bucket.merging.kind as MergeKind, '', nowMs);
     if (!found) continue;
-    // The members of a set come as several values, too: they are in its value.
+    // A set also has several `values`, its members. They are not siblings, and `value` already contains them.
     const hasSiblings = bucket.merging.kind === 'siblings' && values.length > 1;
     const expiries = memberExpiries(object, bucket.merging.kind as MergeKind, nowMs);
     const line = JSON.stringify({
@@ -42,7 +42,7 @@ export async function mergedLines(
       ...bytesField('value', value),
       ...(hasSiblings ? { siblings: values.map((one) => bytesField('value', one)) } : {}),
       ...(expiresAtMs > 0 ? { expiresAtMs } : {}),
-      // The restore of release 0.2 keeps a time that all members share, and passes over the other field.
+      // Release 0.2 restores an expiry time shared by all members, and ignores `memberExpiries`.
       [typeof expiries === 'number' ? 'expiresAtMs' : 'memberExpiries']: expiries,
     });
     bytes += line.length + 1;

@@ -1,12 +1,13 @@
 /**
- * One moment for all shards that are led here: their writes are held, then each log gets a barrier, and everything goes on. Whoever takes the
- * backup asks all nodes for the one, and then for the other (docs/protocol.md, "Backups").
+ * Gives a backup a consistent cut across shards. Writes to the shards led here are paused (`hold`), then each log gets
+ * a barrier entry and writes resume (`cut`). The backup client sends `hold` to all nodes before it sends `cut`
+ * (docs/protocol.md, "Backups").
  *
  * Invariants:
- * 1. Between the beginning of a hold and its barrier nothing that changes data is proposed to the shard: neither writes of clients, nor the
- *    ends of transactions, nor what the leader does by itself.
- * 2. A barrier stands in the term of its hold, or there is none.
- * 3. Nobody waits for longer than `maxHoldMs`, whatever becomes of the backup.
+ * 1. Between the start of a hold and its barrier, nothing that changes data is proposed to the shard. This includes
+ *    client writes, transaction outcomes and the leader's own entries.
+ * 2. A barrier is appended in the term of its hold, or not at all.
+ * 3. No write is held for longer than `maxHoldMs`, even if the backup fails.
  */
 import {
   type Clock,
@@ -52,7 +53,7 @@ export class WriteBarrier {
     return shardId !== systemShardId && isInOffice && !isRemoved && !installing && !this.parts.groups.isParting;
   }
 
-  /** Gives what is held from now on. Throws BUSY while another backup does the same. */
+  /** Pauses writes to the shards led here and returns those shards. Throws BUSY while another backup holds them. */
   hold(cut: string, forMs: number): readonly HeldShard[] {
     const led = [...this.parts.groups].filter((group) => this.leads(group));
     if (led.some((group) => group.isHeld && group.hold?.cut !== cut)) {
@@ -64,7 +65,7 @@ export class WriteBarrier {
     return led.map(({ shardId, raft }) => ({ shardId, term: raft.currentTerm }));
   }
 
-  /** Gives the shards that have their barrier in the log. All that was held goes on. */
+  /** Appends the barriers and returns the shards that got one. Writes resume on all held shards. */
   cut({ cut, shards, over }: CutOrder): readonly CutShard[] {
     const done: CutShard[] = [];
     for (const { shardId, term, nodeId } of shards) {

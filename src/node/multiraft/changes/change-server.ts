@@ -1,14 +1,17 @@
 /**
- * Tells nodes that have watchers what changed in the shards that are led here: at once where there is something, else as soon as there is,
- * or when the time is over. Whoever asks says up to where it knows everything, so nothing is kept of it between two questions.
+ * Serves the changes of the shards led here to nodes that have watchers, by long polling. A request is answered as soon
+ * as there are changes, or when its wait time ends. Each request carries the revisions that its sender knows, so no
+ * state is kept between requests.
  *
  * Invariants:
- * 1. Every question is answered once, or its node has stopped.
- * 2. What is told of a shard is all that was applied after what the asker knows, up to the revision in the answer; or it says that some of
- *    it is forgotten.
- * 3. Nothing is told of a shard that lies otherwise in the asker's map: its revisions would be taken for those of the other half.
- * 4. A leader that hears no quorum answers that it does not lead: its silence would be taken for "nothing has changed".
- * 5. A request that the node has no capacity for gets a response that tells of no shard. The sender repeats it after a pause.
+ * 1. Every request gets one response, unless this node stops.
+ * 2. For each shard, a response holds every change applied after the requester's revision, up to the revision in the
+ *    response. Otherwise it reports that some changes are no longer in memory.
+ * 3. A response has no changes of a shard that has a different range in the requester's map. After a split, the
+ *    requester would mistake its revisions for those of the other half.
+ * 4. A leader without contact to a quorum responds that it is not the leader. Silence would be read as "nothing has
+ *    changed".
+ * 5. A request that the node has no capacity for gets a response without shards. The sender retries after a pause.
  */
 import {
   type BucketId,
@@ -41,23 +44,23 @@ import type { LocalMap } from '../map/local-map.js';
 import type { ShardReads } from '../operations/reads.js';
 import { QuietShards } from './quiet-shards.js';
 
-/** A follower that went away is not waited with for longer. */
+/** The maximum wait of a long poll. It limits how long the request of a vanished node is kept. */
 const maxWaitMs = 10_000;
-/** Less than whoever asks waits for. */
+/** The timeout for confirming leadership. It is shorter than the requester's own timeout. */
 const maxConfirmMs = 800;
 const quorumCheckEveryMs = 100;
 const maxRemovalsATime = 1000;
-/** Of one shard in one response. */
+/** The maximum number of changes per shard in one response. */
 export const maxChangesATime = 4096;
 /** Each node has one request here for each watched bucket. */
 export const maxWaitingRequests = 65_536;
-/** Another node waits this long for removals. */
+/** How long another node waits for the response to a request for removals. */
 const removalsPatienceMs = 500;
-/** After the last question somebody may still come back. */
+/** How long the values of changes are still kept in memory after the last request, in case a watcher returns. */
 const watchedMs = 60_000;
-/** A longer one is read by those who are told of it. */
+/** A longer value is left out of the response, and the requester reads it separately. */
 const maxValueBytes = 64 * 1024;
-/** Of a change, beside its key and value. */
+/** The encoded size of a change without its key and value. */
 const changeOverheadBytes = 40;
 const answerOverheadBytes = 16 * 1024;
 const resetCounters = {
@@ -72,9 +75,9 @@ type Question = {
   readonly dueMs: number;
   readonly done: Done;
   readonly bucketId: BucketId;
-  /** Up to here there was nothing to tell; below 0: the newest revision is. */
+  /** By shard, the revision up to which there was no change to report. A negative one asks for the newest revision. */
   readonly looked: Map<ShardId, number>;
-  /** There is something to tell that cannot wait. */
+  /** Whether the request must be answered now instead of waiting. */
   hasNews: boolean;
 };
 
@@ -95,7 +98,7 @@ export class ChangeServer {
   private readonly waiting = new Set<Question>();
   private readonly quiet: QuietShards<Question>;
   private readonly removalReads: WorkQueue;
-  /** Something happened to one of their shards in this turn. */
+  /** The waiting requests to recheck at the end of this turn, because one of their shards changed. */
   private readonly stirred = new Set<Question>();
   private askedMs = Number.NEGATIVE_INFINITY;
   private quorumCheckDueMs = Number.NEGATIVE_INFINITY;
@@ -131,7 +134,7 @@ export class ChangeServer {
     this.ask(request, (answer) => this.parts.bus.publish('client', replyTo, encodeChangesAnswer(answer)));
   }
 
-  /** For the watchers of this node as well, who ask in memory. */
+  /** Handles one request. This node's own watchers call it directly, without NATS. */
   ask(request: ChangesRequest, done: Done): void {
     this.counters.changeQuestions++;
     this.askedMs = this.parts.clock.nowMs();
@@ -142,12 +145,12 @@ export class ChangeServer {
     } else this.tellOrWait(request, done);
   }
 
-  /** Watchers of this node were sent a reset. */
+  /** Counts the resets sent to this node's watchers. */
   countResets(reason: ResetReason, watchers: number): void {
     this.counters[resetCounters[reason]] += watchers;
   }
 
-  /** A watch request of this node reached a limit. */
+  /** Counts a watch request of this node that reached a limit. */
   countLimit(name: 'watchReadsRefused' | 'watchPagesCut'): void {
     this.counters[name]++;
   }
@@ -177,15 +180,16 @@ export class ChangeServer {
     return shardCount <= maps.current.shards.length && maps.halvesOf(shardId, shardCount).length === 0;
   }
 
-  /** Both halves of a split remember what changed in the whole. */
+  /** Keeps only the shard's own keys. After a split, both halves remember the changes of the whole range. */
   private *ownOf<Kind extends { readonly key: Buffer }>(shardId: ShardId, changes: Iterable<Kind>): Generator<Kind> {
     const { maps } = this.parts;
     for (const change of changes) if (!maps.hasSplits || maps.shardAt(ringHash(change.key)) === shardId) yield change;
   }
 
   /**
-   * Calls back with those that are certainly led here, once they have applied what was committed when it was asked. One that cannot say so soon
-   * holds up none of the others: its leader may have lost the majority, or its disk.
+   * Calls back with the shards whose leadership ReadIndex has confirmed, once they have applied everything committed
+   * before the request. A slow shard does not hold up the others beyond `maxConfirmMs`: its leader may have lost its
+   * quorum or its disk.
    */
   private confirm({ shards }: ChangesRequest, done: (led: ReadonlySet<ShardId>) => void): void {
     const led = new Set<ShardId>();
@@ -245,7 +249,7 @@ export class ChangeServer {
     for (const question of this.quiet.requestsOf(shardId)) this.stirred.add(question);
   }
 
-  /** Another map is in force. */
+  /** Rechecks the waiting requests, because the new map may have split one of their shards. */
   onMap(): void {
     if (!this.parts.maps.hasSplits) return;
     for (const question of this.waiting) this.stirred.add(question);
@@ -261,7 +265,7 @@ export class ChangeServer {
     this.stirred.clear();
   }
 
-  /** Answers those whose time is over; to be called every now and then. */
+  /** Answers the requests whose wait time has ended or whose shards are no longer led here. Called periodically. */
   check(nowMs: number): void {
     for (const question of [...this.waiting]) {
       if (question.dueMs <= nowMs) this.end(question, this.found(question));
@@ -276,7 +280,10 @@ export class ChangeServer {
     if (nowMs - this.askedMs > watchedMs) this.parts.store.rememberValues(false);
   }
 
-  /** Shards where nothing happened since the asker knows them are left out, unless the newest revision is wanted. */
+  /**
+   * Builds the response. Shards without changes since the requester's revision are omitted, unless it asks for the
+   * newest revision.
+   */
   private found(
     question: Question,
     isLed = (shard: ShardId): boolean => this.ledGroup(shard) !== undefined,
@@ -304,7 +311,7 @@ export class ChangeServer {
     return answer;
   }
 
-  /** undefined: the asker wants none, or has the span of the newest revision. */
+  /** Returns undefined if the requester wants no failover log, or already has its entry for the newest revision. */
   private failoverLogFor(shardId: ShardId, known: number | undefined): Buffer | undefined {
     if (known === undefined) return undefined;
     const { store } = this.parts;
@@ -327,7 +334,10 @@ export class ChangeServer {
     return fitting(head, this.ownOf(shard, changes), (change) => this.told(change), room, maxCount);
   }
 
-  /** What memory of changes has no room for is in that of values, unless the key has changed again: then that is told, too. */
+  /**
+   * Converts a change for the response. A value missing from the change buffer is taken from the value cache, unless
+   * the key has changed again. In that case the later change is reported too.
+   */
   private told(change: Change): ShardChange {
     const told = toldChange(change);
     if (!told.lacksValue) return told;
@@ -369,14 +379,17 @@ export class ChangeServer {
       const head = { shard: shardId, revision, isForgotten: removals === undefined };
       done({ shards: [fitting(head, wanted, toldRemoval, this.roomFor(request))], notLed: [], leaders: [] });
     } catch (error) {
-      // Whatever does not read here: another replica leads soon.
+      // If the state is unreadable here, another replica will lead soon.
       this.parts.logger.warn({ shardId, error: String(error) }, 'could not tell which keys went');
       done({ shards: [], notLed: [shardId], leaders: [''] });
     }
   }
 }
 
-/** A node of release 0.2 sends neither field. It takes a response for all there is, and tells its watchers that they have caught up. */
+/**
+ * A node of release 0.2 sends neither field. It treats every response as complete and tells its watchers that they have
+ * caught up.
+ */
 const heedsHasMore = ({ maxBytes = 0, failoverNumbers = [] }: ChangesRequest): boolean =>
   maxBytes > 0 || failoverNumbers.length > 0;
 
@@ -392,7 +405,9 @@ const bytesOf = (changes: readonly ShardChange[]): number => {
   return bytes;
 };
 
-/** As many changes as fit into `room`, and one at least. The values of the others are not read. */
+/**
+ * Takes as many changes as fit into `room` bytes, and at least one. The values of the remaining changes are not read.
+ */
 function fitting<Kind>(
   head: Omit<ShardChanges, 'changes'>,
   all: Iterable<Kind>,

@@ -1,15 +1,15 @@
 /**
- * Requests for changes that wait at a leader, by shard and bucket. New changes of a shard are looked at once for all of them, so a write does
- * not cost more when other buckets are watched.
+ * Indexes the long polls for changes that wait at a leader, by shard and bucket. A shard's new changes are scanned once
+ * for all requests, so a write does not cost more when other buckets are watched.
  *
- * Invariant: a request's bucket has no change in a shard between the revision that it asked with and `knownOf`.
+ * Invariant: a request's bucket has no change in a shard between the request's revision and `knownOf`.
  */
 import type { BucketId, ShardId } from '../../../base/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 
 export type WaitingRequest = {
   readonly bucketId: BucketId;
-  /** By shard: there was nothing to tell up to this revision. */
+  /** By shard, the revision up to which there was no change to report. */
   readonly looked: Map<ShardId, number>;
 };
 
@@ -17,7 +17,7 @@ type Shard<Request> = {
   revision: number;
   /** Requests whose buckets have not changed up to `revision`. */
   readonly quiet: Map<BucketId, Set<Request>>;
-  /** The others, until they are answered. */
+  /** Requests whose buckets have changed. They stay here until they are answered. */
   readonly changed: Set<Request>;
 };
 
@@ -35,7 +35,7 @@ export class QuietShards<Request extends WaitingRequest> {
     return shard === undefined ? [] : [...shard.changed, ...[...shard.quiet.values()].flatMap((some) => [...some])];
   }
 
-  /** Requires that there is nothing to tell up to the newest revision of each of the request's shards. */
+  /** Requires that the request has no change to report up to the newest revision of each of its shards. */
   add(request: Request): void {
     for (const shardId of request.looked.keys()) {
       const revision = this.store.revisionOf(shardId);
@@ -62,13 +62,13 @@ export class QuietShards<Request extends WaitingRequest> {
     return shard?.quiet.get(request.bucketId)?.has(request) === true ? Math.max(looked, shard.revision) : looked;
   }
 
-  /** The shard has applied entries. Returns the requests that may have something to hear. */
+  /** Called after the shard has applied entries. Returns the requests that may now have changes. */
   advance(shardId: ShardId): Iterable<Request> {
     const shard = this.shards.get(shardId);
     if (shard === undefined) return [];
     const { quiet, changed, revision } = shard;
     const written = new Set<BucketId>();
-    // Nothing is selected, so no key is copied.
+    // This filter records the buckets but selects none, so no key is copied.
     const noting = {
       has(bucketId: BucketId): boolean {
         written.add(bucketId);

@@ -1,4 +1,4 @@
-/** Where shards are and who leads them, as this node knows it at the moment: for the watchers it has. */
+/** This node's current knowledge of shard placement and leaders, for routing the requests of its watchers. */
 import type { NodeId, ShardId } from '../../../base/index.js';
 import { type ClusterMap, levelOf, type MapBucket } from '../../../protocol/wire/index.js';
 import type { Group } from '../groups/group.js';
@@ -18,7 +18,7 @@ export class ShardHomes {
     private readonly groups: RaftGroups,
   ) {}
 
-  /** Tells of every shard with a replica here that another node leads than before. */
+  /** Registers the callback for leader changes of the shards that have a local replica. */
   followLeaders(tell: (shardId: ShardId) => void): void {
     this.tell = tell;
   }
@@ -31,31 +31,31 @@ export class ShardHomes {
     return this.maps.current;
   }
 
-  /** The feature level in force. */
+  /** The active feature level. */
   get level(): number {
     return levelOf(this.maps.current);
   }
 
-  /** Those of users' keys, in the order of the ring. */
+  /** The data shards in ring order, without the system shard. */
   get shards(): readonly ShardId[] {
     return idsIn(this.maps);
   }
 
   readonly shardAt = (ringPosition: number): ShardId => this.maps.shardAt(ringPosition);
 
-  /** The same two as they are at this moment, whatever is split later. */
+  /** A snapshot of `shards` and `shardAt` that later splits do not affect. */
   get layout(): Layout {
     const fixed = new LocalMap(this.maps.current);
     return { shards: idsIn(fixed), shardAt: (ringPosition) => fixed.shardAt(ringPosition) };
   }
 
-  /** The same before any split. */
+  /** `shards` and `shardAt` as they were at bootstrap, before any split. */
   get founding(): Layout {
     const { maps } = this;
     return { shards: idsIn(maps.founding), shardAt: (ringPosition) => maps.founding.shardAt(ringPosition) };
   }
 
-  /** undefined: no replica of it is here, or it knows of no leader. */
+  /** Returns undefined if the shard has no local replica, or that replica knows no leader. */
   leaderOf(shardId: ShardId): NodeId | undefined {
     return this.groups.get(shardId)?.leaderNode;
   }

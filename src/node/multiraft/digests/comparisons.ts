@@ -1,6 +1,7 @@
 /**
- * Compares the replicas of the shards that are led here: now and then, and on order (`LedShard` has one of them). What differs is told to
- * whoever asks, and to the replica that is outvoted.
+ * Schedules consistency checks (scrubbing) of the shards led here: their replicas' digests are compared periodically
+ * and on admin request. `LedShard` runs the comparison of one shard. Differences are reported in admin responses and to
+ * the outvoted replica.
  */
 import {
   type Clock,
@@ -28,10 +29,10 @@ import type { LocalMap } from '../map/local-map.js';
 import { digestAnswer } from './digest-answers.js';
 import { LedShard } from './led-shard.js';
 
-/** So many of the shards that are led here are compared at a time: the engine keeps for each what it held when that began. */
+/** The maximum number of concurrent comparisons. Each one pins an engine snapshot from when it began. */
 const maxAtOnce = 4;
 const lookEveryMs = 1000;
-/** While one is being compared, or waits for it. */
+/** The polling interval while a comparison is running or queued. */
 const lookOftenMs = 100;
 
 export type ComparisonsParts = {
@@ -42,7 +43,7 @@ export type ComparisonsParts = {
   readonly maps: LocalMap;
   readonly groups: RaftGroups;
   readonly options: Pick<HostOptions, 'cluster'>;
-  /** The replica here holds something else than a majority of its shard: see `StateDamage`. */
+  /** Called when the local replica's digest differs from the majority's. See `StateDamage`. */
   readonly onOutvoted: (group: Group, index: number, mayGo: boolean) => void;
 };
 
@@ -68,7 +69,8 @@ export class Comparisons {
 
   check(nowMs: number): void {
     const { groups, maps } = this.parts;
-    // An entry in the system shard's log is proof that the cluster was founded: whoever begins late goes by it.
+    // Nothing is proposed before bootstrap: a node that starts late takes any entry in the system shard's log as proof
+    // of it.
     if (!maps.isFounded || nowMs < this.lookMs || groups.isParting || !supports(maps.featureLevel, 'digests')) return;
     this.noteLed(nowMs);
     const waiting: LedShard[] = [];
@@ -86,7 +88,7 @@ export class Comparisons {
     this.lookMs = nowMs + (this.underWay.size + waiting.length > 0 ? lookOftenMs : lookEveryMs);
   }
 
-  /** Follows who leads. */
+  /** Updates `led` to the shards that this node leads now. */
   private noteLed(nowMs: number): void {
     const { groups } = this.parts;
     for (const [id, { group, term }] of this.led) {
@@ -132,7 +134,7 @@ export class Comparisons {
   private hear({ subject, payload, noResponders }: BusMessage): void {
     const [shardId, index, what] = subject.slice(this.inbox.length + 1).split('-');
     const answer = noResponders ? undefined : (JSON.parse(payload.toString()) as AdminAnswer);
-    // Who refuses is as good as away.
+    // A replica that refuses the request is treated as unreachable.
     if (answer === undefined || !('digest' in answer)) return;
     const shard = this.led.get(Number(shardId) as ShardId);
     shard?.hear(Number(index), what === 'whole', answer.digest, this.parts.clock.nowMs());
@@ -152,7 +154,10 @@ export class Comparisons {
     bus.publish('client', subject, Buffer.from(JSON.stringify(request)), replyTo === undefined ? {} : { replyTo });
   }
 
-  /** Of the shards that are led here. Those in `order` are to be compared anew. Throws CONFIG while the cluster has no such entries. */
+  /**
+   * Reports the comparisons of the shards led here, and schedules new ones for the shards in `order`. Throws CONFIG if
+   * the cluster's feature level has no digest entries yet.
+   */
   tell(order: readonly ShardId[]): ShardComparisons {
     const { clock, maps } = this.parts;
     if (order.length > 0 && !supports(maps.featureLevel, 'digests')) {

@@ -1,4 +1,4 @@
-/** What a replica tells of the digest after an entry of its log. */
+/** Builds a replica's response to a request for its state digest at a log index. */
 
 import type { DigestAnswer, HashText } from '../../../protocol/wire/index.js';
 import type { ShardDigest, StateMachine } from '../../../storage/state-machine/index.js';

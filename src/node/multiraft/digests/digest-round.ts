@@ -1,12 +1,14 @@
-/** Asks the voters of a shard, all at once, for their digests after one entry of its log, until each has told or is given up. */
+/**
+ * Requests the digest at one log index from all voters of a shard in parallel, until each has responded or timed out.
+ */
 import type { ReplicaId } from '../../../base/index.js';
 import type { DigestAnswer } from '../../../protocol/wire/index.js';
 import type { Group } from '../groups/group.js';
 import type { ComparedReplica } from './verdict.js';
 
-/** A node that has not answered for so long is away. */
+/** After this long without any response, the remaining voters count as unreachable. */
 const patienceMs = 10_000;
-/** Doubled each time, up to the most. */
+/** The first retry delay. It doubles up to `maxBetweenMs`. */
 const askAgainMs = 100;
 const maxBetweenMs = 1000;
 
@@ -19,7 +21,7 @@ export class DigestRound {
   constructor(
     private readonly group: Group,
     readonly index: number,
-    /** More than the roots is asked for. */
+    /** Whether the Merkle tree leaves and bucket hashes are requested, not only the root. */
     readonly isWhole: boolean,
     private readonly ask: (replicaId: ReplicaId) => void,
     nowMs: number,
@@ -32,7 +34,9 @@ export class DigestRound {
     this.heardMs = nowMs;
   }
 
-  /** Asks whoever is to be asked now. Gives what all have told; undefined: there is more to come. */
+  /**
+   * Sends the requests that are due. Returns the results of all voters, or undefined while responses are outstanding.
+   */
   advance(nowMs: number): readonly ComparedReplica[] | undefined {
     const { voters } = this.group.raft.configuration;
     const open = voters.filter((id) => (this.answers.get(id)?.state ?? 'pending') === 'pending');

@@ -1,12 +1,12 @@
 /**
- * One shard while it is led here: when its replicas are compared, and what came of it. To compare them the leader puts an entry into the log
- * that wants a digest, and asks every voter for the one after that entry.
+ * Schedules and runs the replica comparisons of one shard while this node leads it. The leader appends a digest entry
+ * to the log, then requests every voter's digest of the state at that entry.
  *
- * Everything follows from the digests that there are. So a new leader, which has one as every replica has, soon knows what the one before
- * it knew, and no data have to be read again for that.
+ * The result is derived only from the digests that the replicas keep. A new leader has its own digest too, so it soon
+ * knows what its predecessor knew without any data being read again.
  *
- * Invariant: a replica is said to be one that may go only when it alone differs from all others, these are a majority, and each of them has
- * said so just now; and while no other replica is on its way.
+ * Invariant: a replica is told that it may be replaced only if it alone differs, the other replicas form a majority,
+ * each of them has just confirmed its digest, and no other replica is being added.
  */
 import { type Clock, emptyBytes, type ReplicaId, systemBucketId } from '../../../base/index.js';
 import {
@@ -26,11 +26,11 @@ import { differenceOf, judgeReplicas, type Verdict } from './verdict.js';
 
 const minuteMs = 60_000;
 const hourMs = 60 * minuteMs;
-/** How long after the last time the replicas are compared again. Each shard has a place of its own in between, so that they spread. */
+/** The interval between comparisons. Each shard has its own fixed point in this range, which spreads the load. */
 const usual = { leastMs: 12 * hourMs, mostMs: 24 * hourMs };
-/** The same where nobody here knows of a last time, or where it has left something open. */
+/** The delay used if no earlier comparison is known here, or if the last one was incomplete. */
 const soon = { leastMs: 0, mostMs: hourMs };
-/** While a replica is to go the others are looked at again and again. */
+/** The interval at which the digests are requested again while an outvoted replica awaits replacement. */
 const lookAgainMs = 2000;
 
 export type LedShardParts = {
@@ -38,11 +38,11 @@ export type LedShardParts = {
   readonly store: Pick<StateMachine, 'digests'>;
   readonly maps: LocalMap;
   readonly groups: RaftGroups;
-  /** Asks a replica, which may be the one here, for its digest. The answer comes to `hear`. */
+  /** Requests the digest of a replica, possibly the local one. The response is passed to `hear`. */
   readonly ask: (replicaId: ReplicaId, index: number, isWhole: boolean) => void;
-  /** The replica, which may be the one here, holds something else than a majority. See `AdminRequest`. */
+  /** Notifies a replica, possibly the local one, that its digest differs from the majority's. See `AdminRequest`. */
   readonly tellOutvoted: (replicaId: ReplicaId, index: number, mayGo: boolean) => void;
-  /** Told once for each entry after which the replicas were compared. */
+  /** Called once for each log index at which the replicas were compared. */
   readonly onCompared: (index: number, difference: ReplicaDifference | undefined) => void;
 };
 
@@ -52,13 +52,13 @@ type Result = {
   readonly verdict: Verdict;
 };
 
-/** Of [0, 1), far from that of its neighbours. */
+/** Maps a shard to a point in [0, 1) that is far from the points of neighbouring shard ids. */
 const placeOf = (shardId: number): number => (shardId * 0.618_033_988_75) % 1;
 
 export class LedShard {
-  /** When its replicas are to be compared next. */
+  /** When the next comparison is due. */
   dueMs: number;
-  /** Somebody wants them to be compared anew. */
+  /** Whether an admin command has requested a new comparison. */
   isOrdered = false;
   readonly term: number;
   private proposedIndex = 0;
@@ -93,19 +93,19 @@ export class LedShard {
     };
   }
 
-  /** Puts the entry into the log; not while the group cannot take it. */
+  /** Proposes the digest entry. Does nothing while the group accepts no proposals. */
   begin(nowMs: number): void {
     const commands = [ownCommand(CommandKind.Digest, systemBucketId, emptyBytes)];
     const proposed = proposeOwn(this.parts, this.group, commands);
     if (proposed === undefined) return;
     this.proposedIndex = proposed.index;
     this.isOrdered = false;
-    // Should nothing come of it.
+    // The retry time in case this comparison yields no result.
     this.dueMs = nowMs + hourMs;
     this.parts.groups.mark(this.group);
   }
 
-  /** Goes on with what has begun; whether there is more to come. */
+  /** Advances the running comparison. Returns whether it is still in progress. */
   advance(nowMs: number): boolean {
     const { raft, shardId } = this.group;
     const { newest, underWay } = this.parts.store.digests.of(shardId);
@@ -118,20 +118,23 @@ export class LedShard {
     return isKnown && !this.isToLookAgain(nowMs) ? false : this.compare(newest, nowMs);
   }
 
-  /** There is no digest: the state here does not read. Others are to lead, and to compare, where there are any. */
+  /**
+   * Ends the comparison without a digest, because the local state is unreadable. Another replica, if there is one, will
+   * lead and compare.
+   */
   private giveUp(nowMs: number): void {
     const { replicaId: id, nodes } = this.group;
     const verdict = judgeReplicas([{ id, node: nodes.get(id), answer: { replicaId: id, state: 'damaged' } }]);
     this.end({ index: this.proposedIndex, appliedMs: nowMs }, verdict, nowMs);
   }
 
-  /** Whether a replica is to go, and is there still. */
+  /** Whether another round is due because an outvoted replica is still a voter. */
   private isToLookAgain(nowMs: number): boolean {
     const { voters } = this.group.raft.configuration;
     const { outvoted = [] } = this.result?.verdict ?? {};
     if (outvoted.length === 0) return false;
     if (outvoted.every(({ id }) => voters.includes(id))) return nowMs >= this.lookAgainMs;
-    // There is another one in its place: is that equal?
+    // The outvoted replica has been replaced, so its successor is compared now.
     this.dueMs = Math.min(this.dueMs, nowMs);
     return false;
   }
@@ -159,7 +162,7 @@ export class LedShard {
 
   private end({ index, appliedMs }: Pick<ShardDigest, 'index' | 'appliedMs'>, verdict: Verdict, nowMs: number): void {
     const known = this.result?.index === index ? this.result : undefined;
-    // What was once found of this entry stands, though somebody is away by now.
+    // An earlier result for this index stands, even if a replica has become unreachable since.
     const isNews = known === undefined || verdict.outvoted.length > 0;
     if (isNews) {
       this.result = { index, appliedMs, verdict };
@@ -180,12 +183,14 @@ export class LedShard {
     return hasMissed ? this.within(soon, nowMs) : this.within(usual, appliedMs);
   }
 
-  /** Whether one alone differs, and nothing else is wrong with the shard or on its way. */
+  /**
+   * Whether exactly one replica differs, all the others were compared, and no other membership change is in progress.
+   */
   private canSpare({ outvoted, missing }: Verdict): boolean {
     const { outgoing, learners } = this.group.raft.configuration;
     const [only, ...more] = outvoted;
     if (only === undefined || more.length + missing.length + outgoing.length > 0) return false;
-    // Its successor is one already.
+    // The outvoted replica's own successor may already be a learner.
     return learners.every((id) => this.group.nodes.get(id) === only.node);
   }
 }

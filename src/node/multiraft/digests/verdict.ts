@@ -1,29 +1,29 @@
-/** What the digests of a shard's replicas say together. Pure. */
+/** Pure functions that decide from the digests of a shard's replicas which replicas have diverged, and where. */
 import type { BucketId, NodeId, ReplicaId } from '../../../base/index.js';
 import type { DigestAnswer, HashText, ReplicaDifference } from '../../../protocol/wire/index.js';
 import { type Arc, MerkleTree } from '../../../storage/state-machine/index.js';
 
-/** Whoever looks for them needs no more. */
+/** The maximum number of differing ring ranges reported. An operator needs no more to investigate. */
 const maxArcs = 8;
 
 export type ComparedReplica = {
   readonly id: ReplicaId;
-  /** Where it lives; undefined: nobody knows. */
+  /** The node that hosts the replica, if known. */
   readonly node: NodeId | undefined;
-  /** undefined: it did not answer. */
+  /** Undefined if the replica did not respond. */
   readonly answer: DigestAnswer | undefined;
 };
 
 export type Verdict = {
-  /** Replicas that hold the same, the most of them first. */
+  /** The replicas grouped by equal digest, largest group first. */
   readonly sides: readonly (readonly ComparedReplica[])[];
-  /** They could not be compared. */
+  /** The replicas that could not be compared. */
   readonly missing: readonly ComparedReplica[];
-  /** They hold something else than a majority of all. */
+  /** The replicas whose digest differs from one shared by a majority of all voters. */
   readonly outvoted: readonly ComparedReplica[];
 };
 
-/** Of every voter of the shard. */
+/** `replicas` must list every voter of the shard. */
 export function judgeReplicas(replicas: readonly ComparedReplica[]): Verdict {
   const byRoot = new Map<HashText, ComparedReplica[]>();
   for (const replica of replicas) {
@@ -43,7 +43,10 @@ export function judgeReplicas(replicas: readonly ComparedReplica[]): Verdict {
   };
 }
 
-/** Where the sides differ, by what one of each has told as a whole; undefined: there is one side at most. */
+/**
+ * Locates the differences, using the full digest of one replica per side. Returns undefined if there are fewer than two
+ * sides.
+ */
 export function differenceOf({ sides, outvoted }: Verdict, arc: Arc): ReplicaDifference | undefined {
   const [first, ...others] = sides.map(([one]) => one?.answer ?? {});
   if (first === undefined || others.length === 0) return undefined;

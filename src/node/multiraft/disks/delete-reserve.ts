@@ -10,7 +10,7 @@
 
 export type ReserveFile = {
   readonly heldBytes: number;
-  /** Grows as far as the disk allows: a full disk is no error. */
+  /** Grows only as far as the disk allows. A full disk is not an error. */
   resize(bytes: number): Promise<void>;
 };
 
@@ -19,9 +19,9 @@ const mebibyte = 1024 * 1024;
 const slackBytes = 256 * 1024;
 /** Free space up to this amount may have been released by other nodes on the same file system. */
 const sharedBytes = 8 * mebibyte;
-/** For a small log segment and batches of deletes. */
+/** The minimum size, enough for a small log segment and batches of deletes. */
 const minBytes = 4 * mebibyte;
-/** For the writes that were accepted before the deletes, and for reopening the engine. */
+/** The maximum allowance for writes accepted before the deletes, and for reopening the engine. */
 const maxBacklogBytes = 28 * mebibyte;
 const maxShareOfDisk = 0.2;
 
@@ -35,7 +35,7 @@ export function deleteReserveBytes({ bytes, largestBytes }: ValueFileSizes, disk
 
 export class DeleteReserve {
   targetBytes: number;
-  /** Released for writes that are in progress. */
+  /** The bytes released for writes in progress. */
   private lentBytes = 0;
   private lastFreeBytes = Number.POSITIVE_INFINITY;
   private resizing: Promise<unknown> = Promise.resolve();
@@ -55,7 +55,7 @@ export class DeleteReserve {
     return this.lastFreeBytes + this.heldBytes >= bytes + slackBytes;
   }
 
-  /** As `SpaceLender.lend` of src/storage/engine. */
+  /** Implements `SpaceLender.lend` of src/storage/engine. */
   async lend<T>(bytes: number, write: () => Promise<T>, freedBytes = 0): Promise<T> {
     const releasedBytes = await this.inTurn(() => this.release(bytes));
     let unusedBytes = releasedBytes;
@@ -84,7 +84,10 @@ export class DeleteReserve {
     return result;
   }
 
-  /** Free space that no write in progress counts on. A file system that does not report it is not full. */
+  /**
+   * Returns the free space that no write in progress counts on. A file system that reports no free space figure counts
+   * as not full.
+   */
   private async measure(): Promise<number> {
     const freeBytes = await this.freeBytes().catch(() => Number.POSITIVE_INFINITY);
     this.lastFreeBytes = Math.max(0, freeBytes - this.lentBytes);

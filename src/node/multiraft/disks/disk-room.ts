@@ -1,11 +1,14 @@
 /**
- * Knows how much room the disk has, and keeps a reserve: RocksDB and LevelDB take no writes any more once a file of theirs has met the
- * end of the disk, and the log has to keep what other nodes commit. So writes of users are refused while there is room for all that.
+ * Monitors free disk space and maintains a reserve. RocksDB and LevelDB accept no more writes once one of their files
+ * hits a full disk, and the log must store what other nodes commit. User writes are therefore refused while there is
+ * still space for both.
  *
  * Invariants:
- * 1. A part of the reserve is a file, the ballast, which is released when the rest is used up, usually by another program.
- * 2. Another part is the `DeleteReserve`. Writes of users are refused before they need it, however small the configured reserve is.
- * 3. Reads never wait for room.
+ * 1. Part of the reserve is a file, the ballast, which is released when the rest is used up, usually by another
+ *    program.
+ * 2. Another part is the `DeleteReserve`. User writes are refused before they need it, however small the configured
+ *    reserve is.
+ * 3. Reads never wait for disk space.
  */
 import { type Clock, type Logger, messageOf, type Timer } from '../../../base/index.js';
 import type { RoomState } from '../../../protocol/wire/index.js';
@@ -13,9 +16,9 @@ import { type DeleteReserve, deleteReserveBytes, type ValueFileSizes } from './d
 
 export type DiskSpace = { readonly freeBytes: number; readonly sizeBytes: number };
 
-/** The file that can be given back. */
+/** A file that occupies disk space so that the space can be released when needed. */
 export type Ballast = {
-  /** What it takes on the disk now. */
+  /** Its current size on disk. */
   readonly heldBytes: number;
   take(bytes: number): Promise<void>;
   giveBack(): Promise<void>;
@@ -26,39 +29,39 @@ export type DiskRoomParts = {
   readonly logger: Logger;
   readonly space: () => Promise<DiskSpace>;
   readonly ballast: Ballast;
-  /** Absent: the engine waits while free space is low. */
+  /** Without it, the engine waits while free space is low. */
   readonly deleteReserve?: DeleteReserve;
-  /** undefined: by the size of the file system. 0: only the delete reserve is kept. */
+  /** If undefined, the reserve is derived from the size of the file system. With 0, only the delete reserve is kept. */
   readonly reserveBytes: number | undefined;
 };
 
 const mebibyte = 1024 * 1024;
 const maxBallastBytes = 16 * mebibyte;
-/** What a write of the engine can take: a full table in memory becomes a file, and a log is begun. Less on a small file system. */
+/** The space that one engine write may need to flush a full memtable and start a log. A small file system gets less. */
 const maxEngineBytes = 24 * mebibyte;
 /** Moving live values leaves this much of the delete reserve for the log and for deletes. */
 const keptFromMovesBytes = 2 * mebibyte;
-/** Faster than a disk is filled, as a rule: how soon to look again follows from what is left. */
+/** An upper estimate of how fast a disk fills. The next check is scheduled for when the spare space could be gone. */
 const fillBytesPerMs = 1024 * mebibyte * 0.001;
 const soonestMs = 100;
 const latestMs = 1000;
 
-/** A sixteenth of the file system, from 64 to 256 MiB; of a small one a quarter at most. */
+/** A sixteenth of the file system, clamped to 64 to 256 MiB, and at most a quarter of it. */
 export const defaultReserveBytes = (sizeBytes: number): number =>
   Math.floor(Math.min(Math.max(sizeBytes / 16, 64 * mebibyte), 256 * mebibyte, sizeBytes / 4));
 
 export class DiskRoom {
-  /** Beside the ballast and the delete reserve; infinite: not known. */
+  /** The free space, not counting the ballast and the delete reserve. Infinity if unknown. */
   freeBytes = Number.POSITIVE_INFINITY;
   reserveBytes = 0;
   state: RoomState = 'roomy';
-  /** Absent until the engine is open: the delete reserve keeps the size that it had. */
+  /** Undefined until the engine is open. Until then the delete reserve keeps its previous size. */
   valueFiles: (() => ValueFileSizes) | undefined;
   /** Accepted writes that the engine has yet to store. Deletes reach the engine only after them, so their space counts as used. */
   backlogBytes: () => number = () => 0;
   /** How often the node has started since the disk last had free space or a value file was removed. */
   fruitlessStarts = 0;
-  /** With less free the engine writes only through `lend`. */
+  /** With less free space than this, the engine writes only through `lend`. */
   private engineBytes = 0;
   private valueFileBytes = 0;
   private isStarted = false;
@@ -68,7 +71,7 @@ export class DiskRoom {
 
   constructor(private readonly parts: DiskRoomParts) {}
 
-  /** Writes of users are refused. */
+  /** Whether user writes are refused. */
   get isFull(): boolean {
     return this.state === 'full';
   }
@@ -81,7 +84,9 @@ export class DiskRoom {
     return this.parts.deleteReserve?.heldBytes ?? 0;
   }
 
-  /** Whether this many bytes leave the engine its free space, without the delete reserve. */
+  /**
+   * Whether the engine still has its required free space after `bytes` are written, without using the delete reserve.
+   */
   hasSpare(bytes: number, freeBytes = this.freeBytes): boolean {
     return freeBytes - bytes >= this.engineBytes;
   }
@@ -104,13 +109,13 @@ export class DiskRoom {
     return this.parts.deleteReserve?.lend(bytes, write, freedBytes) ?? write();
   }
 
-  /** Told after every look. */
+  /** Registers a listener that is called after every check of free space. Returns a function that removes it. */
   onLook(listener: () => void): () => void {
     this.listeners.add(listener);
     return () => this.listeners.delete(listener);
   }
 
-  /** Looks now, and from then on again and again. It may be called again. */
+  /** Checks free space now and then periodically. It is called again at each restart within the process. */
   async start(): Promise<void> {
     this.fruitlessStarts++;
     if (this.isStarted) return;
@@ -135,7 +140,7 @@ export class DiskRoom {
     const { space, deleteReserve } = this.parts;
     const reservedBytes = this.deleteReserveBytes;
     const found = await space().catch(() => undefined);
-    // What cannot be told changes nothing.
+    // If the free space cannot be determined, the state stays as it is.
     if (found === undefined || this.stopped) return;
     const configuredBytes = this.parts.reserveBytes ?? defaultReserveBytes(found.sizeBytes);
     this.engineBytes = Math.min(maxEngineBytes, found.sizeBytes / 16);
@@ -192,7 +197,10 @@ export class DiskRoom {
     );
   }
 
-  /** More than the reserve, or each write that finds room would be the last one for a while. */
+  /**
+   * The free space at which writes resume. It exceeds the reserve so that a single write does not make the disk full
+   * again.
+   */
   private get reopenBytes(): number {
     return this.reserveBytes * 1.25;
   }

@@ -1,6 +1,4 @@
-/**
- * Notices that this node's disk hangs or is full, and gives up what it leads to others that can write.
- */
+/** Detects that this node's disk is stalled or full, and transfers its leaderships to nodes that can write. */
 import type { Logger } from '../../../base/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
 import type { Group } from '../groups/group.js';
@@ -11,12 +9,12 @@ export type DiskWatchParts = {
   readonly logger: Logger;
   readonly wal: Wal;
   readonly groups: RaftGroups;
-  /** A write of the log that takes longer means that the disk hangs. */
+  /** A log write that takes longer than this means that the disk is stalled. */
   readonly stallMs: number;
 };
 
 export class DiskWatch {
-  /** The disk does not answer: the node turns a deaf ear to its peers. */
+  /** Whether the disk is stalled. The node then ignores Raft messages from its peers. */
   isStalled = false;
   stalls = 0;
 
@@ -28,9 +26,9 @@ export class DiskWatch {
   }
 
   /**
-   * A write of the log that does not return (docs/pitfalls.md 36): this node can neither acknowledge nor apply, so it must
-   * not lead. It hands over what it leads and turns a deaf ear to its peers until the disk answers; a leadership nobody
-   * took over ends with the next check of the quorum.
+   * Detects a log write that does not return (docs/pitfalls.md 36). The node can then neither acknowledge nor apply
+   * entries, so it must not lead. It transfers its leaderships and ignores its peers until the disk responds. A
+   * leadership that no replica takes over ends at the next quorum check.
    */
   private checkAnswers(nowMs: number): void {
     const { wal, logger, stallMs } = this.parts;
@@ -48,8 +46,9 @@ export class DiskWatch {
   }
 
   /**
-   * The disk has no room, others' disks have: what they have committed this leader can neither keep nor apply, and its
-   * shards would wait for as long as it leads. Where all disks are full it goes on, for the sake of reads.
+   * Transfers leaderships if this disk is full but the followers' disks are not. The leader can neither store nor apply
+   * what they have committed, so its shards would be blocked while it leads. If all disks are full, it stays leader to
+   * serve reads.
    */
   private checkRoom(nowMs: number): void {
     const { wal, stallMs, groups } = this.parts;
@@ -61,7 +60,7 @@ export class DiskWatch {
 
   private handOver(groups: readonly Group[], nowMs: number): void {
     handOverAll(groups, nowMs);
-    // Also those of which none was started: a leader that is asked to hand over wakes.
+    // Groups that started no transfer are marked too, because the attempt wakes a quiescent leader.
     for (const group of groups) this.parts.groups.mark(group);
   }
 }

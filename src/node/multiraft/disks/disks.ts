@@ -1,4 +1,7 @@
-/** What this node knows of its disk and the others', and what follows from that for who leads. */
+/**
+ * Tracks the health of this node's disk and its peers' disks, and moves leadership away from stalled, slow or full
+ * ones.
+ */
 import type { Logger, NodeId } from '../../../base/index.js';
 import type { ComparedDiskSpeed } from '../../../protocol/wire/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
@@ -15,7 +18,7 @@ import { SlowDisk, type SlowDiskOf } from './slow-disk.js';
 export type DisksParts = {
   readonly logger: Logger;
   readonly wal: Wal;
-  /** Absent: there is always room. */
+  /** If absent, the disk never counts as full. */
   readonly room?: DiskRoom;
   readonly groups: RaftGroups;
   readonly peers: RaftPeers;
@@ -35,7 +38,7 @@ export class Disks implements Fitness, Duty {
 
   check(nowMs: number): void {
     this.watch.check(nowMs);
-    // Before the node stops it gives up what it leads, to whomever it can.
+    // A stopping node already transfers its leaderships to any replica that can take them.
     if (!this.parts.groups.isParting) this.slow.check(nowMs);
     this.full.check(nowMs);
   }
@@ -52,22 +55,22 @@ export class Disks implements Fitness, Duty {
     return this.full.isFull || this.slow.isPushedToLead(by);
   }
 
-  /** Whether a node should not lead, by its own account. */
+  /** Whether a node reports a slow or full disk, and so should not lead. */
   isUnfit(node: NodeId): boolean {
     return this.parts.peers.isDiskSlow(node) === true || this.full.isFullOn(node);
   }
 
-  /** Who knows whether the disk of another node is full. */
+  /** Sets the function that reports whether another node's disk is full. */
   askForFullDisks(isFullOn: (node: NodeId) => boolean): void {
     this.full.isFullOn = isFullOn;
   }
 
-  /** Of this node. */
+  /** The speed of this node's disk, compared with its peers' disks. */
   get speed(): ComparedDiskSpeed {
     return this.slow.speed;
   }
 
-  /** Nodes whose disks are much slower than others', as far as this one knows. */
+  /** The nodes whose disks are much slower than the rest, as far as this node knows. */
   get slowOnes(): readonly SlowDiskOf[] {
     return this.slow.slowDisks(this.parts.options.nodeId);
   }

@@ -1,6 +1,6 @@
 /**
- * What a node does whose disk is full: others lead in its stead, where theirs have room. Where none has, it goes on leading, for the
- * sake of reads and deletes, and refuses all other writes.
+ * Transfers leadership from a node whose disk is full to replicas that have free space. If none has, the node stays
+ * leader to serve reads and deletes, and refuses all other writes.
  */
 import type { NodeId, ReplicaId } from '../../../base/index.js';
 import type { Group } from '../groups/group.js';
@@ -10,20 +10,20 @@ import { StandIns } from '../groups/stand-ins.js';
 import type { DiskRoom } from './disk-room.js';
 
 export type FullDiskParts = {
-  /** Absent: there is always room. */
+  /** If absent, the disk never counts as full. */
   readonly room?: Pick<DiskRoom, 'isFull'>;
   readonly groups: RaftGroups;
   readonly options: Pick<HostOptions, 'raft'>;
 };
 
 export class FullDisk {
-  /** Whether the disk of another node is full, by its own account. */
+  /** Whether another node reports that its disk is full. */
   isFullOn: (node: NodeId) => boolean = () => false;
   private wasFull = false;
 
   constructor(private readonly parts: FullDiskParts) {}
 
-  /** A node whose disk is full does not take a leadership that it is offered. */
+  /** Whether this node's disk is full. The node then declines leadership transfers. */
   get isFull(): boolean {
     return this.parts.room?.isFull === true;
   }

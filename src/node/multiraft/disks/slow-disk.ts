@@ -1,12 +1,13 @@
 /**
- * Notices that this node's disk answers, but much later than the disks of the others, and lets those lead. What a leader writes
- * waits for its own disk, what a follower writes does not: a majority is faster without it.
+ * Detects that this node's disk is much slower than its peers' disks, and transfers its leaderships to them. A write
+ * waits for the leader's disk, but not for a slow follower's, because the rest of the majority is faster.
  *
  * Invariants:
- * 1. Only a comparison counts: where all are slow alike, as on a busy machine, nobody is.
- * 2. Once slow, a disk has to be well for a while before its node leads again, and each time for longer than the last.
+ * 1. Slowness is relative. If all disks are equally slow, as on a busy machine, none counts as slow.
+ * 2. A slow disk must be healthy for a probation period before its node leads again. The period grows with each
+ *    relapse.
  *
- * A disk that does not answer at all is for `disk-watch.ts`.
+ * `disk-watch.ts` handles a disk that does not respond at all.
  */
 import type { Logger, NodeId } from '../../../base/index.js';
 import type { ComparedDiskSpeed } from '../../../protocol/wire/index.js';
@@ -17,12 +18,15 @@ import { giveUpLeading } from '../replicas/balance.js';
 import { WriteTimes } from './write-times.js';
 
 const lookEveryMs = 1000;
-/** Faster than this no disk is slow, whatever others can do. */
+/** A disk that writes faster than this never counts as slow, however fast the other disks are. */
 const minSlowMs = 100;
 const muchSlower = 5;
-/** For so long it has to be: when all become slow at once, each hears of the others a little later. */
+/**
+ * How long a disk must be slow before it counts. When all disks slow down at once, each node learns of the others with
+ * a delay.
+ */
 const suspectSeconds = 5;
-/** A disk is well again below these: apart from the others, so that none goes back and forth between them. */
+/** The thresholds for recovery. They are lower than those for slowness so that the state does not flap. */
 const maxWellMs = 50;
 const littleSlower = 2;
 const firstTrialSeconds = 10;
@@ -37,7 +41,7 @@ export type SlowDiskParts = {
 
 export type SlowDiskOf = ComparedDiskSpeed & { readonly nodeId: NodeId };
 
-/** What half of them, at least, do not exceed. */
+/** The lower median. */
 function usualOf(times: readonly number[]): number | undefined {
   return [...times].sort((a, b) => a - b)[(times.length - 1) >> 1];
 }
@@ -47,10 +51,10 @@ export class SlowDisk {
   private readonly times = new WriteTimes();
   private dueMs = 0;
   private slowSeconds = 0;
-  /** Seconds in a row in which a slow disk was well, and how many it takes. */
+  /** The consecutive seconds for which a slow disk has been healthy. It recovers at `trialSeconds`. */
   private wellSeconds = 0;
   private trialSeconds = firstTrialSeconds;
-  /** Seconds since it was slow. */
+  /** The seconds since the disk last counted as slow. */
   private soundSeconds = 0;
 
   constructor(private readonly parts: SlowDiskParts) {}
@@ -65,12 +69,15 @@ export class SlowDisk {
     };
   }
 
-  /** Whoever knows that the disk here is slow has a reason to ask; an older node would ask again and again. */
+  /**
+   * Whether to decline a leadership transfer from `by`. A node that knows this disk is slow has a reason to transfer
+   * anyway. A node of an older release does not know, and would transfer again and again.
+   */
   isPushedToLead(by: NodeId): boolean {
     return this.isSlow && this.parts.peers.isDiskSlow(by) === undefined;
   }
 
-  /** Of all nodes, as they say themselves. */
+  /** The slow disks of all nodes, as each node reports its own. */
   slowDisks(self: NodeId): readonly SlowDiskOf[] {
     const { peers } = this.parts;
     const slow = peers.disks().filter(({ isSlow }) => isSlow);
@@ -78,7 +85,7 @@ export class SlowDisk {
     return this.isSlow ? [{ nodeId: self, ...this.speed }, ...others] : others;
   }
 
-  /** Of every node but this one, or but `except`. */
+  /** The median write time of all nodes other than `except`, which defaults to this node. */
   private othersMs(except?: NodeId): number | undefined {
     const known = this.parts.peers
       .disks()
@@ -116,7 +123,7 @@ export class SlowDisk {
   }
 
   private lookForEnd(lastMs: number | undefined, othersMs = 0): void {
-    // One write can take longer than it is between two looks.
+    // A single write can take longer than the interval between two checks.
     if (lastMs === undefined) return;
     this.wellSeconds = lastMs <= Math.max(maxWellMs, littleSlower * othersMs) ? this.wellSeconds + 1 : 0;
     if (this.wellSeconds < this.trialSeconds) return;
@@ -126,7 +133,7 @@ export class SlowDisk {
     this.parts.logger.info({}, 'the disk is as fast as those of the other nodes again');
   }
 
-  /** Where nobody writes nobody would ever know that the disk is well. */
+  /** Writes an empty log record as a probe. Without writes, the node would never notice that the disk has recovered. */
   private writeSomething(): void {
     const { wal, groups } = this.parts;
     if (wal.writingSinceMs !== undefined) return;

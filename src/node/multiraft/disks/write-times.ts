@@ -1,11 +1,11 @@
 /**
- * What the disk takes for a synced write of the log: the median of the seconds in which there were any, each with its mean. So
- * one write that hung says nothing, however few there are, and neither does one bad second.
+ * Estimates the duration of a synced log write: the median of the per-second means, over recent seconds that had
+ * writes. Neither one stalled write nor one bad second affects it, however few writes there are.
  */
 import type { WalStatistics } from '../../../storage/wal/index.js';
 
 const window = 5;
-/** From fewer nobody should conclude anything. */
+/** The minimum number of samples for an estimate. */
 const minSeconds = 3;
 
 export class WriteTimes {
@@ -13,7 +13,9 @@ export class WriteTimes {
   private writes = 0;
   private spentMs = 0;
 
-  /** To be called every second. The mean since the last call; undefined: nothing was written. */
+  /**
+   * Must be called every second. Returns the mean write time since the last call, or undefined if nothing was written.
+   */
   note({ syncs, writingMs }: WalStatistics): number | undefined {
     const writes = syncs - this.writes;
     const spentMs = writingMs - this.spentMs;

@@ -1,12 +1,12 @@
 /**
- * What is too long for a message of this NATS server travels in parts, on a subject of its own for each pair of nodes, where nodes
- * that know no parts hear nothing.
+ * Fragments and reassembles envelopes that exceed the NATS server's maximum payload. Parts use a separate subject for
+ * each pair of nodes, so nodes that do not support fragmentation never receive them.
  *
- * Invariant: parts are put together only as they were cut: all of one whole, in order. A whole that misses one is lost, which is what
- * consensus expects of messages.
+ * Invariant: an envelope is reassembled only from all of its own parts, in order. If a part is missing, the envelope is
+ * dropped. Raft tolerates lost messages.
  */
 
-/** Which whole it is of, which part, and how many there are. */
+/** The header of a part: the envelope's number, the part's index and the number of parts, each a big-endian u32. */
 const headBytes = 12;
 
 export function partsOf(whole: Buffer, maxBytes: number, wholeNumber: number): readonly Buffer[] {
@@ -25,7 +25,7 @@ export class PartCollector {
   private wholeNumber = 0;
   private bodies: Buffer[] = [];
 
-  /** The whole, with its last part. */
+  /** Returns the whole envelope when its last part arrives. */
   add(part: Buffer): Buffer | undefined {
     if (part.length < headBytes) return undefined;
     const [wholeNumber, at, count] = [part.readUInt32BE(0), part.readUInt32BE(4), part.readUInt32BE(8)];
@@ -34,7 +34,7 @@ export class PartCollector {
       this.bodies = [];
     }
     if (wholeNumber !== this.wholeNumber || at !== this.bodies.length) return undefined;
-    // Its memory may be used again.
+    // The part is copied because its buffer may be reused.
     this.bodies.push(Buffer.from(part.subarray(headBytes)));
     if (this.bodies.length < count) return undefined;
     const whole = Buffer.concat(this.bodies);

@@ -1,4 +1,4 @@
-/** What comes to the groups here from other nodes: messages of their replicas, and what is noticed of the nodes themselves. */
+/** Delivers incoming Raft messages to the local groups, and notifies the groups when a peer node fails or returns. */
 import type { Clock, Logger, NodeId, ShardId } from '../../../base/index.js';
 import type { Bus } from '../../../protocol/transport/index.js';
 import type { Contradiction, Message } from '../../../raft/index.js';
@@ -8,21 +8,21 @@ import type { MemoryRoom } from '../groups/memory-room.js';
 import type { PeersEvents, PeersMemory, RaftPeers } from './peers.js';
 import type { Ticker } from './ticker.js';
 
-/** What this node is able to do, as its disks are. */
+/** What the state of this node's disk allows it to do. */
 export type Fitness = {
-  /** The disk does not answer: the node turns a deaf ear to its peers. */
+  /** Whether the disk is stalled. The node then ignores Raft messages from its peers. */
   readonly isStalled: boolean;
-  /** False: the log has no room. Entries count as lost, and the leader sends them again. */
+  /** False if the log has no space. Entries are then dropped, and the leader resends them. */
   readonly takesEntries: boolean;
-  /** Asked to lead by that node, this one should not. */
+  /** Whether this node should decline a leadership transfer from `by`. */
   refusesToLead(by: NodeId): boolean;
 };
 
-/** The part that looks for signs of an older disk, as the inbox sees it. */
+/** The inbox's interface to `RollbackWatch`, which detects a disk restored from an older copy. */
 export type RollbackPort = PeersMemory & {
   /** Whether the replica may process the message. */
   admits(group: Group, message: Message, nowMs: number): boolean;
-  /** The replica's core has found this, and takes no messages. */
+  /** Called when the replica's Raft core has found a contradiction and stopped accepting messages. */
   onContradiction(group: Group, contradiction: Contradiction): void;
 };
 
@@ -35,7 +35,7 @@ export type GroupInboxParts = {
   readonly ticker: Pick<Ticker, 'hasten'>;
   readonly fitness: Fitness;
   readonly rollback: RollbackPort;
-  /** Whether the first entries of the shard's log are about keys that the map gives to others. */
+  /** Whether the shard was split, so that its earliest log entries cover keys that now belong to other shards. */
   readonly wasSplit: (shardId: ShardId) => boolean;
   readonly memory?: MemoryRoom | undefined;
 };
@@ -60,35 +60,40 @@ export class GroupInbox implements PeersEvents {
     const group = groups.get(shardId);
     if (group === undefined || message.to !== group.replicaId || fitness.isStalled) return;
     const known = group.nodes.get(message.from);
-    // A member this replica has not heard of yet lives where its message comes from.
+    // A member that this replica does not know yet is assumed to be on the node that sent the message.
     if (known === undefined) group.nodes.set(message.from, from);
     else if (known !== from) return;
     if (groups.hasEnded || !rollback.admits(group, message, nowMs)) return;
-    // Asked to lead, a replica that should not says nothing.
+    // A replica that should not lead ignores a leadership transfer.
     if (message.type === 'TimeoutNow' && (group.damage !== undefined || fitness.refusesToLead(from))) return;
     if (message.type === 'AppendRequest' && message.entries.length > 0 && !fitness.takesEntries) return;
     if (message.type === 'AppendRequest' && memory?.takesEntries(message.entries) === false) return;
     const { raft } = group;
     if (message.type === 'AppendRequest' && message.prevIndex === 0 && this.needsSnapshot(group)) return;
-    // As `guard` does, without a closure for each message.
+    // This inlines `groups.guard` to avoid a closure per message.
     try {
       raft.step(message, nowMs, raft.isQuiescent ? this.leaderHeardMs(group) : undefined);
       if (raft.contradiction !== undefined) rollback.onContradiction(group, raft.contradiction);
-      // Most answers to heartbeats, and the second follower's to an append, leave nothing for a turn to do.
+      // Most heartbeat responses, and the second follower's append response, leave no work for a turn.
       if (raft.hasReady()) groups.mark(group);
-      // What leaves nothing to do may have woken it, or shown that the clock jumped back.
+      // Even a message without output may have woken the group, or revealed that the clock jumped back.
       group.dueMs = Math.min(group.dueMs, raft.nextDeadlineMs);
     } catch (error) {
       groups.fail(error);
     }
   }
 
-  /** A replica that is no member yet may be here beside the other half. Its leader sends a snapshot once it has applied the split. */
+  /**
+   * A new replica of a split shard must not replay the log from the start, because the other half may be on this node
+   * too. Its leader sends a snapshot once it has applied the split.
+   */
   private needsSnapshot({ shardId, raft }: Group): boolean {
     return raft.lastIndex === 0 && raft.configuration.voters.length === 0 && this.parts.wasSplit(shardId);
   }
 
-  /** The peer's process is gone, or a partition between NATS servers hides it: only the core may tell what follows. */
+  /**
+   * The peer's process is gone, or a partition between NATS servers hides it. Only the Raft core decides how to react.
+   */
   onUnreachable(peer: NodeId): void {
     const { clock, groups, ticker } = this.parts;
     if (groups.hasEnded) return;
@@ -107,7 +112,7 @@ export class GroupInbox implements PeersEvents {
     });
   }
 
-  /** Something happened to a node: the quiet groups that have a member there look around. */
+  /** Wakes the quiescent groups that have a member on a peer that went silent, returned or restarted. */
   onSuspicion(peer: NodeId): void {
     const { clock, groups } = this.parts;
     const nowMs = clock.nowMs();

@@ -1,13 +1,14 @@
 /**
- * The links to the other nodes: everything the groups of this node say to a peer in one turn leaves in one envelope.
+ * The Raft transport between nodes. All messages that the local groups send to one peer in a turn are batched into one
+ * envelope.
  *
  * Invariants:
- * 1. A message for another life of this node (its incarnation), or from a life of the peer that has ended, is dropped
+ * 1. A message addressed to another incarnation of this node, or sent by an earlier incarnation of the peer, is dropped
  *    (docs/pitfalls.md 23).
- * 2. A link that had nothing to say for `keepaliveMs` sends an empty envelope, so that a dead peer is noticed
- *    (NATS answers "no responders") even where no group has traffic.
- * 3. Nothing is kept for a peer while the bus is disconnected: Raft sends anew what still matters.
- * 4. Whatever an envelope holds, it leaves: in parts, where the server takes no message of that length.
+ * 2. A link that was idle for `keepaliveMs` sends an empty envelope. NATS answers "no responders" for a dead peer, so
+ *    it is noticed even if no group has traffic.
+ * 3. Nothing is buffered for a peer while the bus is disconnected. Raft resends what still matters.
+ * 4. An envelope is sent whatever its size. It is fragmented if it exceeds the server's maximum payload.
  */
 import {
   type Clock,
@@ -41,7 +42,7 @@ import { PartCollector, partsOf } from './envelope-parts.js';
 
 type Item = { readonly shardId: ShardId; readonly message: Message };
 
-/** Of one envelope, beside its items. */
+/** The size of an envelope without its items. */
 const envelopeOverheadBytes = 160;
 const tellDiskEveryMs = 500;
 
@@ -55,24 +56,24 @@ type PeerLink = {
   lastSentMs: number;
   lastHeardMs: number;
   isSilent: boolean;
-  /** When it is to hear of this node's disk again. */
+  /** When this node's disk speed is next sent to the peer. */
   tellDiskDueMs: number;
-  /** What it said of its own; undefined: nothing, as an older node. */
+  /** The disk speed that the peer reported. Undefined if it reported none, as an older release does. */
   disk: DiskSpeed | undefined;
-  /** What the next envelope tells it. */
+  /** The log marks to send in the next envelope, for rollback detection. */
   readonly marks: { -readonly [Field in keyof LogMarks]: number };
-  /** It has addressed this life of the node. */
+  /** Whether the peer has addressed this node's current incarnation. */
   knowsThisLife: boolean;
-  /** It has told what it remembers of this node, or NATS has said that it is not there. */
+  /** Whether the peer has reported what it remembers of this node, or NATS has reported it absent. */
   hasTestified: boolean;
 };
 
 /** Compares what the other nodes remember of this one with what its disk has. */
 export type PeersMemory = {
   readonly logMark: number;
-  /** Called for every envelope that is addressed to this life, before its messages. */
+  /** Called for every envelope addressed to this incarnation, before its messages are delivered. */
   onMarks(from: NodeId, marks: LogMarks): void;
-  /** The peer drops all that this life sends, because it knows one with a greater number. */
+  /** Called when the peer knows a greater incarnation of this node, and so drops everything that this one sends. */
   onGreaterLife(from: NodeId, incarnation: number): void;
 };
 
@@ -81,11 +82,14 @@ export type PeersOptions = Pick<HostOptions, 'cluster' | 'nodeId' | 'incarnation
 };
 
 export type PeersEvents = {
-  /** `nowMs`: when it arrived. */
+  /** `nowMs` is the arrival time. */
   onMessage(from: NodeId, shardId: ShardId, message: Message, nowMs: number): void;
-  /** NATS said that nobody listens where the peer should. Called for every such answer. */
+  /** Called each time NATS answers "no responders" for the peer's subject. */
   onUnreachable(peer: NodeId): void;
-  /** Nothing was heard of the peer for an election timeout, or it was and is there again, or it began a new life. */
+  /**
+   * Called when the peer has been silent for an election timeout, is heard again after that, or starts a new
+   * incarnation.
+   */
   onSuspicion(peer: NodeId): void;
 };
 
@@ -98,7 +102,7 @@ export class RaftPeers {
   private tellsMarks = false;
   private readonly subscriptions: BusSubscription[] = [];
   private readonly inbox: string;
-  /** By the subject they come on, which names the sender. */
+  /** The reassembly buffers by subject. The subject identifies the sender. */
   private readonly collectors = new Map<string, PartCollector>();
   private keepaliveMs: number;
   private wholesParted = 0;
@@ -153,12 +157,12 @@ export class RaftPeers {
     });
   }
 
-  /** Its members live on these nodes: all of them are spoken to. */
+  /** Adds links to the nodes of all of the group's members. */
   onMembership({ nodes }: Group): void {
     for (const nodeId of nodes.values()) this.add(nodeId);
   }
 
-  /** Nodes that left the cluster are not spoken to any more. */
+  /** Adds links to the nodes in the map, and removes those to nodes that left the cluster. */
   onMap(map: ClusterMap): void {
     this.tellsMarks = supports(levelOf(map), 'logMarks');
     const nodes = new Set(map.nodes.map(({ id }) => id));
@@ -176,12 +180,12 @@ export class RaftPeers {
     };
   }
 
-  /** Whether every peer has told what it remembers of this node, or is known to be away. */
+  /** Whether every peer has reported what it remembers of this node, or is known to be down. */
   get haveAllTestified(): boolean {
     return !this.tellsMarks || [...this.links.values()].every(({ hasTestified }) => hasTestified);
   }
 
-  /** Monotonic time of the last word from the peer; -Infinity when there was none. */
+  /** The monotonic time of the last envelope from the peer, or -Infinity if there was none. */
   lastHeardMs(nodeId: NodeId): number {
     return this.links.get(nodeId)?.lastHeardMs ?? Number.NEGATIVE_INFINITY;
   }
@@ -194,7 +198,10 @@ export class RaftPeers {
     }));
   }
 
-  /** From now on the others hear this of the node's own disk; at once when it is slow now, or well. */
+  /**
+   * Sets the disk speed that this node reports to its peers. A change between slow and healthy goes out with the next
+   * envelope.
+   */
   tellDisk({ writeMs, isSlow }: DiskSpeed): void {
     const diskState = isSlow ? DiskState.Slow : DiskState.Well;
     if (diskState !== this.diskNews.diskState) {
@@ -203,14 +210,14 @@ export class RaftPeers {
     this.diskNews = { diskWriteMs: writeMs ?? 0, diskState };
   }
 
-  /** What the others that are there say of their disks. */
+  /** The disk speeds reported by the peers that are not silent. */
   disks(): readonly (DiskSpeed & { readonly nodeId: NodeId })[] {
     return [...this.links.values()].flatMap(({ nodeId, disk, isSilent }) =>
       disk === undefined || isSilent ? [] : [{ nodeId, ...disk }],
     );
   }
 
-  /** undefined: it does not tell. */
+  /** Returns undefined if the peer does not report its disk speed. */
   isDiskSlow(nodeId: NodeId): boolean | undefined {
     return this.links.get(nodeId)?.disk?.isSlow;
   }
@@ -228,19 +235,19 @@ export class RaftPeers {
     link.outboxBytes += bytes;
   }
 
-  /** Ends the turn: every queued message leaves; links that have been silent say that they are there. */
+  /** Sends all queued messages at the end of a turn, and a keepalive on each idle link. */
   flush(nowMs: number): void {
     for (const link of this.links.values()) {
       if (link.outbox.length > 0 || nowMs - link.lastSentMs >= this.keepaliveMs) this.sendEnvelope(link, nowMs);
     }
   }
 
-  /** Keeps the links alive at every so many intervals only. */
+  /** Sets the keepalive interval to `factor` heartbeat intervals. */
   slowDown(factor: number): void {
     this.keepaliveMs = factor * this.options.raft.heartbeatIntervalMs;
   }
 
-  /** Whether some link has been silent for as long as it may. */
+  /** Whether any link has been idle for the keepalive interval. */
   isKeepaliveDue(nowMs: number): boolean {
     for (const link of this.links.values()) if (nowMs - link.lastSentMs >= this.keepaliveMs) return true;
     return false;
@@ -336,12 +343,16 @@ export class RaftPeers {
       link.isSilent = false;
       this.events?.onSuspicion(link.nodeId);
     }
-    // After what groups were told with a time of its own: to a group time that goes back is a clock that jumped.
+    // The clock is read again because `onSuspicion` may have given the groups a later time. They treat an earlier one
+    // as a clock jump.
     const nowMs = this.clock.nowMs();
     for (const item of envelope.items) this.events?.onMessage(link.nodeId, item.shardId, item.message, nowMs);
   }
 
-  /** Lives are numbered upwards: what comes late from an earlier one must never be taken for a newer one. */
+  /**
+   * Whether the envelope is between the current incarnations of both nodes. Incarnation numbers only grow, and a
+   * delayed envelope of an earlier one must never pass as current.
+   */
   private isCurrent(link: PeerLink, { fromIncarnation, toIncarnation, logMark }: Envelope): boolean {
     const { marks } = link;
     if (fromIncarnation < link.incarnation) return false;
@@ -351,14 +362,15 @@ export class RaftPeers {
       link.disk = undefined;
       marks.earlierLogMark = Math.max(marks.earlierLogMark, marks.heardLogMark);
       marks.heardLogMark = 0;
-      // Its elections wait for an envelope from here.
+      // A restarted peer delays its elections until it gets an envelope from this node, so one is sent at once.
       if (isAnotherLife && this.tellsMarks) link.lastSentMs = Number.NEGATIVE_INFINITY;
       if (isAnotherLife) this.events?.onSuspicion(link.nodeId);
     }
     if (logMark > marks.heardLogMark) marks.heardLogMark = logMark;
     const { incarnation } = this.options;
     if (toIncarnation === incarnation) link.knowsThisLife = true;
-    // A peer that knew this life has met a second process under this name, which is not to be outbid.
+    // If the peer knew this incarnation, the greater one is a second process with this node's name, which must not be
+    // outbid.
     else if (toIncarnation > incarnation && !link.knowsThisLife) this.memory?.onGreaterLife(link.nodeId, toIncarnation);
     return toIncarnation === 0 || toIncarnation === incarnation;
   }

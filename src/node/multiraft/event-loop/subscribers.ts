@@ -1,54 +1,60 @@
 /**
- * Who takes part in turns, beside the log, the state machine and the links: the turn loop knows them by what they do, not by name.
- * `host.ts` lists them, in the order in which they are called, and is where another one is added.
+ * The interfaces through which components take part in a turn of the event loop, besides the log, the state machine and
+ * the peer links. The loop knows them only by role. `wiring.ts` lists them in call order, and new ones are added there.
  */
 
 import type { ReadState } from '../../../raft/index.js';
 import type { AppliedEntry } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
 
-/** Has entries for the logs of groups that are led here. */
+/** Produces log entries for the groups led here. */
 export type Proposer = {
   /** Whether something waits to be proposed to the group. */
   hasGathered(group: Group): boolean;
-  /** Proposes it. Not called while the log writes: what gathers meanwhile makes fewer and larger entries. */
+  /**
+   * Proposes what has accumulated. Not called during a log write, so that commands are batched into fewer and larger
+   * entries.
+   */
   propose(group: Group): void;
 };
 
-/** Asks a group's core for read indexes, and is told them. */
+/** Issues a group's ReadIndex requests and receives their results. */
 export type ReadAsker = {
   ask(group: Group, nowMs: number): void;
-  /** `dropped`: what it asked with, where there is no answer to come. */
+  /** `dropped` holds the contexts of requests that will never be answered. */
   onReadStates(group: Group, readStates: readonly ReadState[], dropped: readonly unknown[]): void;
 };
 
-/** Follows what the state machine here has applied, in order and without gaps but for snapshots. */
+/** Observes the entries that the local state machine applies, in order. Only a snapshot causes a gap. */
 export type AppliedFollower = {
-  /** The core knows of it: `group.raft.appliedIndex` is that of the last entry, or further on. */
+  /** When this is called, `group.raft.appliedIndex` is already at or beyond the last entry. */
   onApplied(group: Group, applied: readonly AppliedEntry[]): void;
 };
 
 export type RoleFollower = {
-  /** The replica leads in another term than before, or no more: `group.leaderTerm`. */
+  /** Called when the replica gains or loses leadership, or leads in a new term. See `group.leaderTerm`. */
   onRole(group: Group): void;
 };
 
 export type LeaderFollower = {
-  /** Another replica leads than before, here or elsewhere: `group.leaderNode`. Not told while nobody does. */
+  /** Called when the group has a new leader on any node (`group.leaderNode`). Not called while there is no leader. */
   onLeader(group: Group): void;
 };
 
 export type MembershipFollower = {
-  /** Other replicas are members, or live elsewhere: `group.nodes`. */
+  /** Called when the group's members or their nodes change (`group.nodes`). */
   onMembership(group: Group): void;
 };
 
-/** Gathers during a turn what leaves at its end. */
+/** Buffers output during a turn and sends it at the end. */
 export type TurnEnder = { flush(nowMs: number): void };
 
 export type TurnSubscribers = {
   readonly proposers: readonly Proposer[];
-  /** One alone: so all reads of a group in a turn are one question to its members. Who needs an index has it ask. */
+  /**
+   * There is only one, so that all of a group's reads in a turn share one ReadIndex round. Other components go through
+   * it.
+   */
   readonly readAsker: ReadAsker;
   readonly appliedFollowers: readonly AppliedFollower[];
   readonly roleFollowers: readonly RoleFollower[];

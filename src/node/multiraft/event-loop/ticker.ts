@@ -1,13 +1,12 @@
 /**
- * Time in the life of a node: the timers of its groups, what has to be looked at again and again, and signs of life to other nodes.
- *
- * Where every group is quiet, as where nobody asks for anything, it is looked more rarely.
+ * The node's periodic tick. It drives the Raft timers of all groups, periodic checks, and keepalives to other nodes. It
+ * slows down while every group is quiescent.
  */
 import { type Clock, LatencyCounts, type LatencyFigures, momentOf, type Timer } from '../../../base/index.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { RaftPeers } from './peers.js';
 
-/** Something to be looked at every few milliseconds: whoever needs less looks at the time first. */
+/** A check that runs on every tick. A duty that needs to run less often tests `nowMs` first. */
 export type Duty = { check(nowMs: number): void };
 
 export type TickerParts = {
@@ -17,11 +16,11 @@ export type TickerParts = {
   readonly duties: readonly Duty[];
 };
 
-/** Resolution of elections, heartbeats and leases. */
+/** The timer resolution of elections, heartbeats and leases. */
 const tickMs = 10;
-/** The same while every group is quiet: only the links to other nodes have to be kept alive then. */
+/** The tick interval while every group is quiescent and only keepalives have to be sent. */
 const quietTickMs = 50;
-/** How much rarer the links to other nodes are kept alive while every group is quiet. */
+/** The factor by which the keepalive interval grows while every group is quiescent. */
 const quietKeepalives = 2;
 
 export class Ticker {
@@ -40,12 +39,12 @@ export class Ticker {
     this.timer?.cancel();
   }
 
-  /** Something happened that the groups' timers do not wait for, even where all are quiet. */
+  /** Schedules the next tick at the short interval, because an event may have woken quiescent groups. */
   hasten(): void {
     this.arm(tickMs);
   }
 
-  /** How much later than it was due each tick came: so long something else kept the node busy. */
+  /** The event loop lag: how late each tick ran. */
   get delays(): LatencyFigures {
     return this.lateness.figures;
   }
@@ -70,14 +69,14 @@ export class Ticker {
     if (!groups.hasEnded) this.arm(isQuiet ? quietTickMs : tickMs);
   }
 
-  /** Whether all of them are quiet. */
+  /** Ticks the groups that are due. Returns whether all groups are quiescent. */
   private tickGroups(nowMs: number): boolean {
     const { groups } = this.parts;
     const hasJumpedBack = nowMs < this.tickedMs;
     this.tickedMs = nowMs;
     let isQuiet = true;
     for (const group of groups) {
-      // Of most groups no more than this is looked at; none of a quiet one is ever due.
+      // The fast path for most groups. A quiescent group is never due.
       if (group.dueMs > nowMs && !hasJumpedBack) {
         if (group.dueMs < Number.POSITIVE_INFINITY) isQuiet = false;
         continue;
@@ -87,7 +86,7 @@ export class Ticker {
         isQuiet = false;
         const wasLeader = raft.isLeader;
         raft.tick(nowMs);
-        // Who leads no longer has nothing to say of it, but answers for what it has proposed.
+        // A leader that steps down produces no Raft output, but must still answer its pending proposals.
         if (raft.hasReady() || raft.isLeader !== wasLeader) groups.mark(group);
       }
       group.dueMs = raft.nextDeadlineMs;

@@ -1,14 +1,14 @@
 /**
- * The event loop of a node: takes everything that arrived, then, once, works through the groups it concerns.
+ * The node's Multi-Raft event loop. It first takes in everything that arrived, then processes each affected group once.
  *
- * One turn: propose and ask for reads, take every group's output, write it with one append and sync, send, apply,
- * answer. While a sync is in flight the next turn's writes gather behind it in the log. Why in this order: docs/architecture.md,
- * "The turn".
+ * One pass is a turn: propose commands and request read indexes, take each group's `Ready`, write them all with one
+ * append and sync, send messages, apply entries, and respond. While a sync is in flight, the next turn's writes queue
+ * behind it in the log (group commit). docs/architecture.md, "The turn", explains the order.
  *
  * Invariants:
- * 1. Messages that depend on the log leave only once what they depend on is durable (`messagesAfterPersist`).
- * 2. What is applied was durable here before, and the applied position travels in the same engine batch.
- * 3. Per group, writes reach the log in the order the core handed them out.
+ * 1. Messages that depend on the log are sent only once that data is durable (`messagesAfterPersist`).
+ * 2. An entry is durable locally before it is applied, and the applied index is written in the same engine batch.
+ * 3. Each group's writes reach the log in the order in which its Raft core produced them.
  */
 import {
   assert,
@@ -27,26 +27,26 @@ import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { TurnSubscribers } from './subscribers.js';
 
-/** The state machine as a turn sees it. */
+/** The loop's interface to the state machine. */
 export type ApplyPort = {
   apply(shardId: ShardId, entries: readonly Entry[], done: (applied: readonly AppliedEntry[]) => void): void;
 };
 
-/** The links to other nodes as a turn sees them. */
+/** The loop's interface to the peer links. */
 export type LinkPort = {
   /** Queues a message for the end of the turn. */
   send(to: NodeId, shardId: ShardId, message: Message): void;
 };
 
-/** What a turn leaves to the movers of snapshots. */
+/** The loop's interface to snapshot transfer. */
 export type SnapshotPort = {
-  /** The core wants this follower to get a snapshot. */
+  /** Sends a snapshot to the follower for which the Raft core requested one. */
   send(group: Group, request: SnapshotRequest): void;
-  /** The core accepted a staged snapshot: install it, then `done`; the group rests until then. */
+  /** Installs a staged snapshot that the Raft core accepted, then calls `done`. The group is paused until then. */
   install(group: Group, ready: Ready, done: () => void): void;
 };
 
-/** What waits for one sync of the log. */
+/** A group's output that waits for a log sync. */
 type PersistWaiter = {
   readonly group: Group;
   readonly lastIndex: number;
@@ -64,7 +64,7 @@ export type TurnParts = {
   readonly links: LinkPort;
   readonly snapshots: SnapshotPort;
   readonly subscribers: TurnSubscribers;
-  /** Called before a request for the node's vote is queued. */
+  /** Called before a vote request to `node` is queued. */
   readonly beforeVote: (node: NodeId) => void;
 };
 
@@ -72,11 +72,11 @@ export class TurnLoop {
   private running = false;
   private persistWaiters: PersistWaiter[] = [];
   private commitWanted = false;
-  /** Of the turn that runs, or of the last one. */
+  /** The start of the current or most recent turn. */
   private beganAt: Moment = 0;
   private commits = 0;
   private commitsAtProposal = 0;
-  /** Groups whose commands wait for the write under way. */
+  /** The groups whose commands wait for the log write in flight. */
   private readonly gated: Group[] = [];
   readonly counters = { turns: 0 };
 
@@ -113,8 +113,8 @@ export class TurnLoop {
   }
 
   /**
-   * While the log writes, new commands gather: the next entries are fewer and larger, which is what throughput is made
-   * of. One finished write is enough to go on, however busy the log is with others' entries.
+   * New commands accumulate during a log write, because fewer and larger entries raise throughput. One completed write
+   * is enough to propose again, even if other groups keep the log busy.
    */
   private mayPropose(): boolean {
     if (this.parts.wal.writingSinceMs !== undefined && this.commits === this.commitsAtProposal) return false;
@@ -124,7 +124,7 @@ export class TurnLoop {
 
   private gate(group: Group): void {
     this.gated.push(group);
-    // Whoever's write it is: be told when it is done.
+    // The commit's callback fires when the write in flight completes, whichever component started it.
     this.commitWanted = true;
   }
 
@@ -183,7 +183,7 @@ export class TurnLoop {
     else this.route(group, ready.messagesAfterPersist);
   }
 
-  /** Into the log with the next commit, and then what waits for it. */
+  /** Appends the group's output to the log. The dependent messages are sent after the next commit. */
   private write(group: Group, { entries, hardState, commitIndex, snapshot, messagesAfterPersist }: Ready): void {
     const { wal } = this.parts;
     if (snapshot !== undefined) wal.appendSnapshot(group.shardId, snapshot);
@@ -230,7 +230,7 @@ export class TurnLoop {
       group.noteDurable(waiter.lastIndex, now);
     }
     this.route(group, waiter.messages);
-    // What a follower wrote leaves nothing to do as a rule, before it hears that it is committed; its answer must leave.
+    // A follower usually has no more output until it learns of the commit. A turn is still needed to send its response.
     if (group.raft.hasReady()) this.parts.groups.mark(group);
     else this.parts.groups.schedule();
   }
@@ -248,11 +248,11 @@ export class TurnLoop {
     group.raft.applied(last.entry.index);
     const { appliedFollowers } = this.parts.subscribers;
     for (let at = 0; at < appliedFollowers.length; at++) appliedFollowers[at]?.onApplied(group, applied);
-    // Inside a turn its loop and its end take care of what this made possible; otherwise a turn must follow.
+    // Inside a turn, the loop and the final flush handle the resulting output. Otherwise a turn must be scheduled.
     if (!this.running) this.parts.groups.mark(group);
   }
 
-  /** Installing takes many turns; the group's other output waits, for it builds on the snapshot. */
+  /** Installation takes many turns. The group's other output waits, because it depends on the snapshot. */
   private installSnapshot(group: Group, ready: Ready): void {
     group.installing = true;
     group.installations++;

@@ -1,8 +1,10 @@
 /**
- * Gathers the writes that one group receives in one turn into as few log entries as their size allows.
+ * Batches the writes that one group receives in a turn into as few log entries as their size allows.
  *
- * Invariants: 1. commands keep the order of arrival. 2. An entry exceeds `maxEntryBytes`, or `maxEntryOldBytes` of old values, only
- * when a single command does. 3. `operations[i]` of a taken entry is where `commands[i]` came from.
+ * Invariants:
+ * 1. Commands keep their order of arrival.
+ * 2. An entry exceeds `maxEntryBytes`, or `maxEntryOldBytes` of old values, only if a single command does.
+ * 3. In a built entry, `commands[i]` comes from `operations[i]`.
  */
 import { assert, mapKey } from '../../../base/index.js';
 import {
@@ -31,11 +33,14 @@ const commandKinds = {
   [OperationKind.Refuse]: CommandKind.Refuse,
 } as const;
 
-/** The mutation an operation asks for; undefined for reads, and for what is unknown here. */
+/** The command kind for an operation. Undefined for reads and unknown operations. */
 export const commandKindOf = (kind: OperationKind): CommandKind | undefined =>
   commandKinds[kind as keyof typeof commandKinds];
 
-/** Nothing is left of what is purged, a lease has no value, and what is restored has all its versions with it. */
+/**
+ * The operations that add no version history: a purge leaves nothing, a lease has no value, and a restore brings its
+ * own versions.
+ */
 const withoutVersions: ReadonlySet<OperationKind> = new Set([
   OperationKind.Purge,
   OperationKind.GrantLease,
@@ -44,13 +49,13 @@ const withoutVersions: ReadonlySet<OperationKind> = new Set([
 
 type Building = {
   readonly batch: CommandBatch;
-  /** Which of the batch's sessions the last command was of; 0: none yet. */
+  /** The 1-based position of the last command's session in the batch, or 0 if there is none yet. */
   session: number;
-  /** Where each client's session is, once there are several: most entries speak for one client. */
+  /** The position of each client's session. Created only for a second client, since most entries have one. */
   sessions: Map<string, number> | undefined;
   readonly operations: PendingOperation[];
   bytes: number;
-  /** Of the old values that its commands need whole. */
+  /** The total size of the old values that the commands must read in full. */
   oldBytes: number;
 };
 
@@ -60,7 +65,7 @@ export type BuiltEntry = {
   readonly operations: readonly PendingOperation[];
 };
 
-/** The place, from 1 on, of the client's session among those of the entry. */
+/** Returns the 1-based position of the client's session in the entry, and adds the session if it is new. */
 function sessionIn(building: Building, clientId: string, ackedBelow: number): number {
   const { sessions } = building.batch;
   const last = sessions[building.session - 1];
@@ -90,8 +95,9 @@ export class CommandBuilder {
   }
 
   /**
-   * `nowMs` is the leader's wall clock: the time all replicas will use to decide about this command. `maxValueBytes` is
-   * what a value may grow to, `maxVersions` how many of its versions are kept, `fullBuckets` where it may add nothing.
+   * `nowMs` is the leader's wall clock, which all replicas use when they apply the command. `maxValueBytes` limits the
+   * size of the resulting value, and `maxVersions` the number of versions kept. `fullBuckets` lists the buckets to
+   * which the command may add nothing.
    */
   add(
     pending: PendingOperation,
@@ -162,7 +168,7 @@ export class CommandBuilder {
     }
   }
 
-  /** The entries of this turn, by the rules of a feature level; the builder is empty afterwards. */
+  /** Returns this turn's entries, stamped with the feature level whose rules apply to them, and empties the builder. */
   take(featureLevel = 0): readonly BuiltEntry[] {
     const built = this.building.map(({ batch, operations }) => {
       batch.featureLevel = featureLevel;

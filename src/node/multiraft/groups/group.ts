@@ -1,11 +1,11 @@
 /**
- * One replica of one shard on this node: its consensus core and what hangs on it between turns.
+ * The local replica of one shard: its Raft core and the state that the node keeps for it between turns.
  *
  * Invariants:
- * 1. `proposals` is in log order; each was accepted by the core in `leaderTerm`.
- * 2. `waitingReads` is in the order of `index`.
- * 3. While `installing`, the core's output is not taken: the state machine is being replaced.
- * 4. Once `isRemoved`, nothing of it reaches the log, the state machine or the network any more.
+ * 1. `proposals` is in log order. The core accepted each one in `leaderTerm`.
+ * 2. `waitingReads` is sorted by `index`.
+ * 3. While `installing`, the core's output is not taken, because the state machine is being replaced.
+ * 4. Once `isRemoved`, none of its output reaches the log, the state machine or the network.
  */
 import { type Moment, type NodeId, noReplica, type ReplicaId, type ShardId } from '../../../base/index.js';
 import type { ReplicaDifference } from '../../../protocol/wire/index.js';
@@ -20,78 +20,86 @@ import { TransferTurns } from './transfer-turns.js';
 
 export class Group {
   readonly builder: CommandBuilder;
-  /** Reads that came in this turn, by the level asked. */
+  /** The reads that arrived in this turn, one list per consistency level. */
   newReads: PendingOperation[] = [];
   newLeaseReads: PendingOperation[] = [];
   newConfirmations: Confirmation[] = [];
   readonly proposals: PendingProposal[] = [];
   readonly waitingReads: WaitingReads[] = [];
-  /** Applied without effect while a transaction had their keys (`locked-writes.ts`). */
+  /** Writes that had no effect because a transaction had locked their keys (`locked-writes.ts`). */
   lockedWrites: LockedWrite[] = [];
-  /** The log on disk was let go up to here, at least. */
+  /** The on-disk log has been released at least up to this index. */
   releasedIndex = 0;
-  /** Part of the next turn. */
+  /** Whether the next turn processes this group. */
   isMarked = false;
-  /** No timer of its core runs out before this; looked at again after every turn, message and tick. */
+  /** No Raft timer expires before this time. It is updated after every turn, message and tick. */
   dueMs = Number.NEGATIVE_INFINITY;
   installing = false;
-  /** Of snapshots, begun. */
+  /** The number of snapshot installations started. */
   installations = 0;
   isRemoved = false;
-  /** It goes on from an older copy of the disk, because its shard had too few other replicas then (`rollback-watch.ts`). */
+  /**
+   * Whether the replica continues from a rolled-back disk because its shard had too few other replicas
+   * (`rollback-watch.ts`).
+   */
   isOfOlderDisk = false;
-  /** A backup is about to cut the shard in this term: nothing that changes data is proposed meanwhile (`backups/holds.ts`). */
+  /**
+   * Set while a backup pauses writes in this term. Nothing that changes data is proposed meanwhile
+   * (`write-barrier.ts`).
+   */
   hold: { readonly cut: string; readonly term: number } | undefined;
-  /** Writes of this group handed to the log and not yet durable. */
+  /** The number of this group's log writes that are not yet durable. */
   persisting = 0;
-  /** The term in which this replica leads as far as the host has noticed; 0: it does not. */
+  /** The term in which this replica leads, as last seen by the event loop, or 0 if it is not the leader. */
   leaderTerm = 0;
-  /** Who leads as far as the host has noticed. */
+  /** The leader as last seen by the event loop. */
   noticedLeader: ReplicaId = noReplica;
   readonly handOverTries = new HandOverTries();
   readonly transferTurns = new TransferTurns();
-  /** What is wrong with the state here (`state-damage.ts`); undefined: nothing is known to be. */
+  /** Why the local state is damaged (`state-damage.ts`). Undefined if no damage is known. */
   damage: string | undefined;
   /**
-   * Of a damaged one whose state reads well: the entry after which a majority of the others held something else. It may be replaced for
-   * that until `mayGoUntilMs`.
+   * Set if the state is readable but diverged. `index` is the entry at which its digest differed from the majority's.
+   * The replica may be replaced for that reason until `mayGoUntilMs`.
    */
   outvoted: { readonly index: number; readonly mayGoUntilMs: number } | undefined;
-  /** While this replica leads: what was found when all were compared last; undefined: they are equal, or nobody has looked. */
+  /**
+   * On a leader, the difference found by the last comparison of replicas. Undefined if they were equal or not compared.
+   */
   difference: ReplicaDifference | undefined;
-  /** Of a damaged one: whether another replica leads, or may yet take over. */
+  /** On a damaged replica, whether another replica leads or may still take over. */
   hasStandIn = false;
-  /** The next entry cannot be applied: it needs what cannot be read. */
+  /** Whether the next entry cannot be applied because it needs unreadable data. */
   isStuck = false;
   standIns = new StandIns();
-  /** What a write that needs room is told here (`full-disk.ts`). */
+  /** Whether a write that needs disk space is accepted, redirected or refused (`full-disk.ts`). */
   whileFull: 'taken' | 'elsewhere' | 'refused' = 'taken';
-  /** Asked to lead because their disks may have room. */
+  /** The replicas asked to take over because their disks may have free space. */
   roomier = new StandIns();
   /** Followers that are being sent a snapshot. */
   readonly sendingSnapshots = new Set<ReplicaId>();
-  /** What the turns do with what was applied, made once. */
+  /** The event loop's callback for applied entries, cached to avoid a closure per turn. */
   onApplied: ((applied: readonly AppliedEntry[]) => void) | undefined;
-  /** The configuration whose nodes are in `nodes`. */
+  /** The last configuration that was merged into `nodes`. */
   private knownConfiguration: Configuration | undefined;
-  /** Where replicas live, those included that left the group. */
+  /** The node of each replica, including replicas that left the group. */
   readonly nodes = new Map<ReplicaId, NodeId>();
 
   constructor(
     readonly shardId: ShardId,
     readonly replicaId: ReplicaId,
-    /** Where the leader should be. */
+    /** The node that should lead the shard. */
     public preferredNode: NodeId,
     readonly raft: Raft,
     maxEntryBytes: number,
-    /** Entries that may give revisions are proposed through it. */
+    /** Entries that may assign revisions must be proposed through it. */
     readonly spans: SpanOpener,
   ) {
     this.builder = new CommandBuilder(maxEntryBytes);
     this.learnNodes();
   }
 
-  /** Indexes that leaders told may come out of order. */
+  /** Inserts in index order, because read indexes from leaders may arrive out of order. */
   addWaiting(waiting: WaitingReads): void {
     const { waitingReads } = this;
     let at = waitingReads.length;
@@ -99,7 +107,7 @@ export class Group {
     waitingReads.splice(at, 0, waiting);
   }
 
-  /** The log here has the entries up to `index`. Hot. */
+  /** Records when the proposals up to `index` became durable in the local log. Hot path. */
   noteDurable(index: number, at: Moment): void {
     const { proposals } = this;
     for (let n = 0; n < proposals.length && (proposals[n] as PendingProposal).index <= index; n++) {
@@ -108,7 +116,7 @@ export class Group {
     }
   }
 
-  /** The state machine is given the entries up to `index`. Hot. */
+  /** Records when the proposals up to `index` were passed to the state machine. Hot path. */
   noteCommitted(index: number, at: Moment): void {
     const { proposals } = this;
     for (let n = 0; n < proposals.length && (proposals[n] as PendingProposal).index <= index; n++) {
@@ -118,14 +126,14 @@ export class Group {
   }
 
   /**
-   * Whether the state machine holds what the log says is applied: not while it is being replaced, nor where it is damaged and another
-   * replica can answer.
+   * Whether the state machine matches the applied index. False while the state is being replaced, or if it is damaged
+   * and another replica can serve reads.
    */
   get isReadable(): boolean {
     return !this.isRemoved && !this.installing && !this.raft.isRestoring && !this.isStoodInFor;
   }
 
-  /** Whether this replica is damaged and others answer, lead and are copied from in its stead. */
+  /** Whether this replica is damaged and other replicas serve reads, lead and send snapshots in its place. */
   get isStoodInFor(): boolean {
     return this.damage !== undefined && this.hasStandIn;
   }
@@ -134,7 +142,7 @@ export class Group {
     return this.hold !== undefined && this.hold.term === this.raft.currentTerm;
   }
 
-  /** Takes note of where the members of the configuration in force live; whether it is another one than before. */
+  /** Records the nodes of the current configuration's members. Returns whether the configuration has changed. */
   learnNodes(): boolean {
     const { configuration } = this.raft;
     if (configuration === this.knownConfiguration) return false;
@@ -145,17 +153,17 @@ export class Group {
     return true;
   }
 
-  /** The node that leads as far as this replica knows. */
+  /** The leader's node, as far as this replica knows. */
   get leaderNode(): NodeId | undefined {
     return this.nodes.get(this.raft.leader);
   }
 
-  /** The voter that lives on a node; `noReplica`: there is none. */
+  /** The voter on a node, or `noReplica` if it has none. */
   voterOn(node: NodeId): ReplicaId {
     return this.raft.configuration.voters.find((id) => this.nodes.get(id) === node) ?? noReplica;
   }
 
-  /** Whether a member of the group lives on this node. */
+  /** Whether `node` hosts a member of the group. */
   isMember(node: NodeId): boolean {
     for (const home of this.nodes.values()) if (home === node) return true;
     return false;

@@ -1,17 +1,16 @@
 /**
- * The replicas this node holds, by shard, and the way from whatever happens to one of them to the next turn. Every room is given this
- * one object.
+ * The local Raft groups by shard, and the scheduling of event loop turns for them. All submodules share this object.
  *
  * Invariants:
- * 1. A turn looks at marked groups only: who changes a group, or finds that its core has something to say, marks it.
- * 2. A failure that the node must not survive is told once. After it, and once the node has stopped, no turn follows.
+ * 1. A turn processes only marked groups. Code that changes a group, or finds that its core has output, must mark it.
+ * 2. A fatal failure is reported once. No turn runs after it, or after the node has stopped.
  */
 import type { Clock, ShardId } from '../../../base/index.js';
 import type { Group } from './group.js';
 
 export type RaftGroupsParts = {
   readonly clock: Pick<Clock, 'defer'>;
-  /** Called once; the node must stop at once, without answering anything more. */
+  /** Called at most once. The node must stop immediately and send no more responses. */
   readonly onFatal: (error: unknown) => void;
 };
 
@@ -20,9 +19,9 @@ export class RaftGroups implements Iterable<Group> {
   private marked: Group[] = [];
   private isTurnDue = false;
   private ended = false;
-  /** The node is about to stop: it takes nothing new, and others are to lead. */
+  /** Whether the node is shutting down. It then accepts no new operations and transfers its leaderships. */
   isParting = false;
-  /** One turn; of the turn loop. */
+  /** Runs one turn. Set by `TurnLoop`. */
   onTurn: () => void = () => {};
 
   constructor(private readonly parts: RaftGroupsParts) {}
@@ -47,7 +46,7 @@ export class RaftGroups implements Iterable<Group> {
     this.byShard.delete(group.shardId);
   }
 
-  /** Something happened to the group: it is part of the next turn. */
+  /** Includes the group in the next turn, and schedules that turn. */
   mark(group: Group): void {
     if (!group.isMarked) {
       group.isMarked = true;
@@ -56,7 +55,7 @@ export class RaftGroups implements Iterable<Group> {
     this.schedule();
   }
 
-  /** Those of the turn that begins. */
+  /** Returns the marked groups for the turn that is starting, and clears the list. */
   takeMarked(): readonly Group[] {
     const { marked } = this;
     this.marked = [];
@@ -75,12 +74,12 @@ export class RaftGroups implements Iterable<Group> {
     this.guard(this.onTurn);
   };
 
-  /** The node has failed, or has stopped: nothing leaves it any more. */
+  /** Whether the node has failed or stopped. It then sends nothing more. */
   get hasEnded(): boolean {
     return this.ended;
   }
 
-  /** Does it, unless all is over; what it throws ends the node. */
+  /** Runs `work` unless the node has ended. An exception is fatal to the node. */
   guard(work: () => void): void {
     if (this.ended) return;
     try {
@@ -90,14 +89,14 @@ export class RaftGroups implements Iterable<Group> {
     }
   }
 
-  /** Ends the node: a write of the log that failed, an invariant that does not hold. */
+  /** Ends the node after a fatal error, such as a failed log write or a broken invariant. */
   fail(error: unknown): void {
     if (this.ended) return;
     this.ended = true;
     this.parts.onFatal(error);
   }
 
-  /** The node has stopped in good order. */
+  /** Ends the node without an error. */
   end(): void {
     this.ended = true;
   }

@@ -1,7 +1,7 @@
 /**
- * When a leader may ask the preferred replica again to take over. While one is asked its shard takes no writes, for as long
- * as an election timeout where it does not take over: one whose disk is full answers heartbeats, and never catches up. So each try
- * in vain is followed by a pause, twice as long as the one before.
+ * Backoff for leadership transfers to the preferred replica. A shard accepts no writes during a transfer, which lasts
+ * an election timeout if it fails. For example, a replica with a full disk answers heartbeats but never catches up. The
+ * pause therefore doubles after each failed attempt.
  */
 const firstPauseMs = 5000;
 const longestPauseMs = 60_000;
@@ -11,7 +11,7 @@ export class HandOverTries {
   private dueMs = 0;
   private pauseMs = 0;
 
-  /** Who leads the same term as at the last try was not relieved. */
+  /** If this replica still leads in the term of the last attempt, that attempt failed and the backoff applies. */
   mayTry(term: number, nowMs: number): boolean {
     return term !== this.term || nowMs >= this.dueMs;
   }

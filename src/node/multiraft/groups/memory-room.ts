@@ -1,10 +1,10 @@
 import type { Entry } from '../../../raft/index.js';
 
-/** The bound on the memory of a node, as those see it who bring something in. */
+/** Admission control by the node's memory limit, for the components that accept writes and log entries. */
 export type MemoryRoom = {
-  /** Why a write is not taken now, beside those that are in flight; undefined: it is. */
+  /** Returns why a write is refused now, given the bytes already in flight, or undefined if it is accepted. */
   refusalOf(bytes: number, inflightBytes: number): string | undefined;
-  /** False: they count as lost, and their leader sends them again. */
+  /** If this returns false, the entries are dropped and the leader resends them. */
   takesEntries(entries: readonly Pick<Entry, 'data'>[]): boolean;
   readonly counters: Readonly<Record<string, number>>;
 };

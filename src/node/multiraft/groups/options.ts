@@ -4,30 +4,33 @@ import type { RaftOptions } from '../../../raft/index.js';
 export type HostLimits = {
   readonly maxKeyBytes: number;
   readonly maxValueBytes: number;
-  /** Operations accepted and not yet answered, all groups together; beyond it BUSY. */
+  /** The limit on accepted but unanswered operations across all groups. Further ones get BUSY. */
   readonly maxInflightOperations: number;
-  /** Bytes applied and not yet written to the engine; beyond it writes get BUSY. */
+  /** The limit on bytes applied but not yet written to the engine. Further writes get BUSY. */
   readonly maxPendingWriteBytes: number;
-  /** Of large answers that wait for their turn; beyond it reads get BUSY. Absent: the usual bound. */
+  /** The limit on large responses queued for sending. Further reads get BUSY. A default applies if absent. */
   readonly maxHeldAnswerBytes?: number;
-  /** Of the leases and leased keys of all replicas; beyond it new ones get TOO_LARGE. Absent: only their number in a shard is limited. */
+  /**
+   * The memory limit for the leases and leased keys of all replicas. New ones get TOO_LARGE beyond it. If absent, only
+   * their number per shard is limited.
+   */
   readonly maxLeaseBytes?: number;
-  /** Of the values that one page of a scan or find reads. Absent: the usual bound. */
+  /** The limit on value bytes read for one page of a scan or find. A default applies if absent. */
   readonly maxPageReadBytes?: number;
-  /** Log bytes a group keeps in memory for members that lag; beyond it they get a snapshot. */
+  /** The log bytes that a group keeps in memory for lagging members. A member further behind gets a snapshot. */
   readonly retainedLogBytes: number;
-  /** The same of entries that every member holds as far as this replica knows: who leads next may find one that lags. */
+  /** The bytes kept of entries that all members seem to have. The next leader may still find a member that lags. */
   readonly trailingLogBytes: number;
   /**
-   * Log bytes that all groups together keep for members that are being sent a snapshot, or have just got one; beyond it they need
-   * another.
+   * The log bytes that all groups together keep for members that are receiving a snapshot or have just installed one.
+   * Beyond it, those members need another snapshot.
    */
   readonly restoringLogBytes: number;
-  /** Log bytes of all groups since the last trim beyond which the next one is due. */
+  /** The log is trimmed again once all groups together have appended this many bytes. */
   readonly trimEveryBytes: number;
-  /** The same for what memory holds of the log, which is looked at four times a second anyway. */
+  /** Like `trimEveryBytes`, for the in-memory log, which is also checked four times a second. */
   readonly packEveryBytes: number;
-  /** A write of the log that takes longer means that the disk hangs. */
+  /** A log write that takes longer than this means that the disk is stalled. */
   readonly diskStallMs: number;
 };
 
@@ -35,17 +38,17 @@ export type HostOptions = {
   readonly nodeId: NodeId;
   readonly cluster: string;
   readonly version: string;
-  /** First token of the public subjects; absent: `kv`. */
+  /** The first token of the public subjects. Defaults to `kv`. */
   readonly subjectPrefix?: string;
-  /** What keeps the state on disk. Only told. */
+  /** The name of the storage engine. Used only in the status. */
   readonly engine?: string;
-  /** The greatest feature level that this node speaks. Absent: all that this version can. */
+  /** The highest feature level that this node supports. Defaults to the newest level of this release. */
   readonly highestLevel?: number;
-  /** Greater at each start than ever before, never 0. */
+  /** A number that is greater at each start than at any earlier one, and never 0. */
   readonly incarnation: number;
   /**
-   * Whether replicas the map places here, and of which nothing is known here, may begin as founding members: only on the
-   * first start of a founding node, once it is certain that the cluster does not exist yet.
+   * Whether replicas that the map places here, and that have no local data, may start as initial voters. True only at
+   * the first start of a bootstrap node, once it is certain that the cluster does not exist yet.
    */
   readonly mayFound: boolean;
   readonly raft: Omit<RaftOptions, 'replicaId'>;

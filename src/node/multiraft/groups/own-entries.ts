@@ -1,4 +1,4 @@
-/** Entries that the leader of a shard puts into its log by itself. */
+/** Proposes entries that originate from the shard's leader itself, not from a client. */
 import type { Clock } from '../../../base/index.js';
 import { type Command, encodeCommandBatch } from '../../../protocol/wire/index.js';
 import type { Group } from './group.js';
@@ -8,7 +8,7 @@ export type OwnEntryParts = {
   readonly maps: { readonly featureLevel: number };
 };
 
-/** undefined: the group does not take it now. */
+/** Returns undefined if the group accepts no proposal now. */
 export function proposeOwn(
   { clock, maps }: OwnEntryParts,
   group: Group,

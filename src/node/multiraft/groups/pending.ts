@@ -1,5 +1,6 @@
 /**
- * What the host remembers of operations it has accepted and not yet answered. Hot: plain mutable objects.
+ * The records of operations that the node has accepted but not yet answered. They are plain mutable objects, for the
+ * hot path.
  */
 import type { Moment } from '../../../base/index.js';
 import type { ReplyTo } from '../../../protocol/transport/index.js';
@@ -8,39 +9,42 @@ import type { ConsistencyLevel, KeyName, Operation, SessionReference } from '../
 export type PendingOperation = {
   readonly operation: Operation;
   readonly replyTo: ReplyTo;
-  /** When the message came that brought it. */
+  /** When the request message arrived. */
   readonly takenAt: Moment;
-  /** How far it got: the same object for all that got there together. Undefined: not yet. Of a leaderless bucket it has no such steps. */
+  /**
+   * The timestamps of its progress, shared by all operations of the same batch. Undefined before the first step.
+   * Operations on leaderless buckets have no such steps.
+   */
   steps: WriteSteps | ReadSteps | 'leaderless' | undefined;
-  /** When the transaction was over that had its key, if one had. */
+  /** When the transaction that had locked its key ended, if there was one. */
   freeAt?: Moment;
 };
 
-/** When the writes in an entry got ahead; undefined: not yet. */
+/** When the writes of one entry reached each step. Undefined for a step not yet reached. */
 export type WriteSteps = {
   readonly proposedAt: Moment;
-  /** In the log here. */
+  /** When the entry became durable in the local log. */
   durableAt: Moment | undefined;
-  /** A majority had it as well, and the state machine was given it. */
+  /** When the entry was committed and passed to the state machine. */
   committedAt: Moment | undefined;
 };
 
-/** When the reads in one question to the other replicas got ahead; undefined: not yet. */
+/** When the reads of one ReadIndex round reached each step. Undefined for a step not yet reached. */
 export type ReadSteps = {
-  /** This replica was known to lead when they came. */
+  /** When this replica was confirmed to have been the leader at their arrival. */
   readonly confirmedAt: Moment;
-  /** The state here was new enough. */
+  /** When the local state had reached the read index. */
   appliedAt: Moment | undefined;
-  /** Of a large value alone: it was found, and began to wait for its turn to be sent. */
+  /** Only for a large value: when it was found and queued for sending. */
   readonly foundAt?: Moment;
 };
 
-/** A write that did nothing when it was applied: a transaction had its key. */
+/** A write that had no effect when it was applied, because a transaction had locked its key. */
 export type LockedWrite = {
   readonly pending: PendingOperation;
-  /** Whose it is, as its entry said. */
+  /** The client session, as recorded in the write's entry. */
   readonly session: SessionReference;
-  /** It is proposed again once none of these is locked. */
+  /** The write is proposed again once none of these keys is locked. */
   readonly keys: readonly KeyName[];
   readonly givenUpMs: number;
 };
@@ -50,13 +54,13 @@ export type PendingProposal = {
   readonly index: number;
   readonly term: number;
   readonly operations: readonly PendingOperation[];
-  /** Those of its operations. */
+  /** The timestamps shared by its operations. */
   readonly steps?: WriteSteps;
-  /** Told once what became of the entry, when it came from this node itself. */
+  /** Called once with the entry's outcome. Set only for entries that this node originated. */
   readonly settle?: (fate: ProposalFate) => void;
 };
 
-/** `lost`: it never took effect and never will. */
+/** `lost` means that the entry never took effect and never will. */
 export type ProposalFate = 'applied' | 'lost' | 'unknown';
 
 /** Reads that may be served once the state machine has applied `index`. */
@@ -65,11 +69,14 @@ export type WaitingReads = {
   readonly level: ConsistencyLevel;
   readonly reads: readonly PendingOperation[];
   readonly confirmations: readonly Confirmation[];
-  /** Those of its reads. */
+  /** The timestamps shared by its reads. */
   readonly steps?: ReadSteps;
 };
 
-/** Told once the read index, once it is applied: a read of the whole shard that began before may be served. Undefined: never. */
+/**
+ * Called with the read index once it is applied, so that an earlier read of the whole shard may be served. Called with
+ * undefined if leadership could not be confirmed.
+ */
 export type Confirmation = (index: number | undefined) => void;
 
 /** The context of one ReadIndex request: every read of one group in one turn. */

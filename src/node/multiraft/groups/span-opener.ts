@@ -1,7 +1,9 @@
 /**
- * Puts a new number for the failover log (`src/protocol/wire/failover-log.ts`) into the first entry that a leadership proposes.
+ * Puts a new number for the failover log (`src/protocol/wire/failover-log.ts`) into the first entry that a leader
+ * proposes in its term.
  *
- * Invariant: from feature level 15 on, an entry of a leadership is committed only behind the entry with that leadership's number.
+ * Invariant: from feature level 15 on, no entry of a leadership is committed before the entry with that leadership's
+ * number.
  */
 import { type Clock, type Random, supports } from '../../../base/index.js';
 import { withFailoverNumber } from '../../../protocol/wire/index.js';
@@ -10,12 +12,12 @@ import type { Raft } from '../../../raft/index.js';
 export type SpanOpenerParts = { readonly random: Random; readonly clock: Pick<Clock, 'wallMs'> };
 
 export class SpanOpener {
-  /** The term whose number is in the log; 0: the next entry carries a new one. */
+  /** The term whose number is in the log. With 0, the next entry carries a new number. */
   private openedTerm = 0;
 
   constructor(private readonly parts: SpanOpenerParts) {}
 
-  /** Proposes an encoded batch of commands. Hot. */
+  /** Proposes an encoded batch of commands. Hot path. */
   propose(raft: Raft, data: Buffer, featureLevel: number): ReturnType<Raft['propose']> {
     if (this.openedTerm === raft.currentTerm || !supports(featureLevel, 'lineage')) return raft.propose(data);
     const proposed = raft.propose(withFailoverNumber(data, this.draw(raft.currentTerm)));
@@ -23,12 +25,15 @@ export class SpanOpener {
     return proposed;
   }
 
-  /** A machine that is resumed from a snapshot with its memory may go on leading in the same term, but has lost its connections. */
+  /**
+   * Forces a new number. A machine resumed from a memory snapshot may keep leading in the same term, but has lost its
+   * connections.
+   */
   onConnectionLost(): void {
     this.openedTerm = 0;
   }
 
-  /** Never 0. The time is mixed in because a resumed machine has its unused random bytes again. */
+  /** Draws a nonzero number. The time is mixed in because a resumed machine repeats its buffered random bytes. */
   draw(_term: number): number {
     const { random, clock } = this.parts;
     return (random.nextU32() ^ clock.wallMs()) >>> 0 || 1;

@@ -1,9 +1,11 @@
 /**
- * Who was asked to lead in the stead of a replica that should not. One that should not either does not take it, so each is asked in
- * turn; after the last one the replica is alone, and all are asked again: soon, since some only had a slow disk or were behind, and then
- * more and more rarely, since nothing is written while one is asked. Whoever only begins to answer is asked at once.
+ * Tracks which replicas were asked to take over from a leader that should not lead. An unfit replica declines, so each
+ * is asked in turn. After the last one, the leader has no stand-in and all are asked again with exponential backoff.
+ * The first retry is early, since some replicas only had a slow disk or were behind. Later ones are rarer, since a
+ * transfer blocks writes. A replica that has just started to respond is asked at once.
  *
- * Whoever is alone tells users what it cannot do for them. So silence for a moment, or an election, must not look like that.
+ * A leader without a stand-in returns errors to clients. A brief silence or an election must therefore not count as
+ * having none.
  */
 import { noReplica, type ReplicaId } from '../../../base/index.js';
 import type { Group } from './group.js';
@@ -11,7 +13,7 @@ import type { Group } from './group.js';
 const minAskAgainMs = 1000;
 const maxAskAgainMs = 30_000;
 const lookAgainMs = 100;
-/** Elections take no longer, as a rule. */
+/** An election usually takes no more than this many election timeouts. */
 const electionTimeouts = 2;
 
 export class StandIns {
@@ -23,7 +25,7 @@ export class StandIns {
   /** When the group was last seen to have a leader. */
   private ledMs: number | undefined;
 
-  /** A leadership begins: nobody was asked in it. */
+  /** Whether `term` is new. If so, the record of asked replicas and the backoff are reset. */
   isNew(term: number): boolean {
     if (term === this.term) return false;
     this.term = term;
@@ -33,12 +35,12 @@ export class StandIns {
     return true;
   }
 
-  /** Whether nobody is being asked at the moment. */
+  /** Whether the next attempt is due, so that no transfer is pending. */
   isDue(nowMs: number): boolean {
     return nowMs >= this.dueMs;
   }
 
-  /** There is no candidate now. */
+  /** Schedules the next check when there is no candidate now. */
   lookAgain(nowMs: number): void {
     this.dueMs = nowMs + lookAgainMs;
     if (this.asked.size === 0 || nowMs < this.askAllAgainMs) return;
@@ -46,21 +48,21 @@ export class StandIns {
     this.restMs = Math.min(2 * this.restMs, maxAskAgainMs);
   }
 
-  /** It has time to answer until then. */
+  /** Records a transfer to `replica`, which has until `dueMs` to take over. */
   noteAsked(replica: ReplicaId, dueMs: number): void {
     this.asked.add(replica);
     this.dueMs = dueMs;
     this.askAllAgainMs = dueMs + this.restMs;
   }
 
-  /** Voters that answered lately and were not asked yet: one of them may yet take over. */
+  /** The recently active voters that have not been asked yet. One of them may still take over. */
   expected({ raft, replicaId }: Group): readonly ReplicaId[] {
     return raft.configuration.voters.filter(
       (id) => id !== replicaId && !this.asked.has(id) && raft.progressOf(id)?.isActive === true,
     );
   }
 
-  /** Those of them that answer at the moment, the one that is furthest along first. */
+  /** The `expected` voters that are responsive now, the most up to date first. */
   candidates(group: Group): readonly ReplicaId[] {
     const { raft } = group;
     const matchOf = (id: ReplicaId): number => raft.progressOf(id)?.matchIndex ?? 0;
@@ -69,7 +71,7 @@ export class StandIns {
       .sort((one, other) => matchOf(other) - matchOf(one));
   }
 
-  /** Whether the group has a leader, or an election is under way that may give it one. To be called again and again. */
+  /** Whether the group has a leader, or an election in progress may still produce one. Must be called periodically. */
   isLed({ raft }: Group, nowMs: number, electionTimeoutMs: number): boolean {
     if (raft.leader !== noReplica) this.ledMs = nowMs;
     this.ledMs ??= nowMs;

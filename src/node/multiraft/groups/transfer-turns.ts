@@ -11,7 +11,7 @@ export class TransferTurns {
   private term = 0;
   private readonly transfers = new Map<ReplicaId, number>();
 
-  /** Starts a transfer, or lets the one under way go on, and returns its target. `candidates`: the best first. */
+  /** Starts a transfer, or continues the one in flight, and returns its target. `candidates` are sorted best first. */
   start(raft: Leader, candidates: readonly ReplicaId[], nowMs: number): ReplicaId | undefined {
     const { transferringTo } = raft.status;
     if (candidates.includes(transferringTo)) return transferringTo;
@@ -21,7 +21,7 @@ export class TransferTurns {
     return target;
   }
 
-  /** Whether a transfer to it has timed out in this term. */
+  /** Whether a transfer to the replica has timed out in this term. */
   hasDeclined(raft: Leader, id: ReplicaId): boolean {
     return this.transfersTo(raft, id) > (raft.status.transferringTo === id ? 1 : 0);
   }

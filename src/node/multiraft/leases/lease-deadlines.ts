@@ -41,7 +41,7 @@ export class LeaseDeadlines {
     return first.revision;
   }
 
-  /** Drops all other deadlines. A sorted array is a heap. */
+  /** Drops the deadlines that `isKept` rejects. A sorted array is a valid heap. */
   keep(isKept: (revision: number) => boolean): void {
     this.heap = this.heap.filter(({ revision }) => isKept(revision)).sort((one, other) => one.atMs - other.atMs);
   }

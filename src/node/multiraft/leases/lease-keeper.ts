@@ -1,12 +1,16 @@
 /**
- * The leases of the shards that are led here: renewed, shown and ended.
+ * Lease expiry, renewal, revocation and inspection for the shards led here.
  *
  * Invariants:
- * 1. Only the log ends a lease. The leader counts how long it has left, by a clock that does not jump, and then proposes its end.
- * 2. It counts from the last renewal, or from when it first saw the lease as the leader of its term; not while this node slept, since nobody
- *    could renew then. So neither an election nor a pause ends what is renewed in time.
- * 3. Whoever is told "renewed" was told by a leader that still led after the request had come (ReadIndex), and had proposed no end.
- * 4. What hangs on a lease that is over is proposed to go until nothing does: one entry at a time, of at most `maxCommands`.
+ * 1. Only a log entry ends a lease. The leader tracks the remaining TTL on a monotonic clock, and then proposes that
+ *    entry.
+ * 2. The TTL counts from the last renewal, or from when the leader first saw the lease in its term. Time during which
+ *    this node was paused does not count, since no client could renew then. So neither an election nor a pause ends a
+ *    lease that is renewed in time.
+ * 3. A renewal succeeds only if the leader still led after the request arrived (ReadIndex) and had not proposed to end
+ *    the lease.
+ * 4. The leader proposes to delete the keys of an ended lease until none is left: one entry at a time, with at most
+ *    `maxCommands`.
  */
 import { type BucketId, type Clock, supports, systemShardId } from '../../../base/index.js';
 import {
@@ -38,11 +42,14 @@ import { migrationOf } from './lease-migration.js';
 import { LedLeases } from './led-leases.js';
 
 const everyMs = 50;
-/** Of what goes by between two looks no more counts: the node has slept, or was too busy to hear of renewals. */
+/**
+ * The maximum time counted between two checks. A longer gap means that the node was paused, or too busy to receive
+ * renewals.
+ */
 const maxStepMs = 100;
-/** Of one entry. */
+/** The maximum number of commands in one entry. */
 const maxCommands = 256;
-/** Of the names of keys in an answer. */
+/** The maximum total size of the keys listed in a response. */
 const maxShownBytes = 64 * 1024;
 
 export type LeaseKeeperParts = {
@@ -55,7 +62,7 @@ export type LeaseKeeperParts = {
 
 export class LeaseKeeper implements AppliedFollower, RoleFollower {
   private readonly led = new Map<Group, LedLeases>();
-  /** How long this node was awake. */
+  /** The lease clock: the time for which this node has been running, without pauses. */
   private awakeMs = 0;
   private lookedMs: number | undefined;
   private nextMs = Number.NEGATIVE_INFINITY;
@@ -91,7 +98,7 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
     return led;
   }
 
-  /** Has end what is to end. */
+  /** Answers completed revocations, and proposes the end of the leases that are due. */
   private look(group: Group): void {
     const leases = this.parts.store.leasesOf(group.shardId);
     if (leases.size === 0 && !this.led.has(group)) return;
@@ -141,10 +148,10 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
         commands.push(ownCommand(CommandKind.ExpireLeased, bucketId, key, { ...kept, expectedRevision: revision }));
       }
     }
-    // The next look finds what does not fit into this entry.
+    // Commands that do not fit into this entry are found again by the next check.
     const [entry = []] = store.oldValues.divide(group.shardId, commands);
     ending.length = entry.filter(({ kind }) => kind === CommandKind.EndLease).length;
-    // It is looked at again soon, and a renewal may come before.
+    // If the proposal is refused, the next check retries. The lease may still be renewed before then.
     if (!this.proposeCommands(group, led, entry)) return;
     for (const lease of ending) led.end(lease);
     this.counters.leasesEnded += ending.length;
@@ -156,12 +163,16 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
     const own = led?.proposedAt === undefined ? undefined : applied.find(({ entry }) => entry.index === led.proposedAt);
     if (led === undefined || own === undefined) return;
     led.proposedAt = undefined;
-    // A key that something else holds fast is asked for again at the next look.
+    // If the entry changed nothing, its keys are blocked. They are retried at the next periodic check instead of at
+    // once.
     const isStuck = own.outcomes.every(({ found }) => !found);
     if (this.leads(group) && !isStuck) this.look(group);
   }
 
-  /** Whoever leads from here on counts anew. An end that was asked for may have been proposed. */
+  /**
+   * A new leadership restarts all TTLs. Pending revocations fail with an unknown outcome, since they may have been
+   * proposed.
+   */
   onRole(group: Group): void {
     const led = this.led.get(group);
     if (led === undefined || led.term === group.leaderTerm) return;
@@ -169,7 +180,7 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
     this.giveUp(group, led);
   }
 
-  /** Leases that are the other half's now have not ended. */
+  /** Resets the state after a split. Leases that moved to the other half must not be reported as ended. */
   onCut(group: Group): void {
     this.onRemoved(group);
   }
@@ -187,7 +198,7 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
     }
   }
 
-  /** Of an operation whose read index is applied. */
+  /** Serves a lease operation whose read index has been applied. */
   serve(group: Group, pending: PendingOperation): void {
     const { answers, store, maps, clock } = this.parts;
     const { requestId, kind, bucketId, key, condition, expectedRevision } = pending.operation;
@@ -212,7 +223,8 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
     } else if (kind === OperationKind.ShowLease) {
       this.show(led, pending, lease);
     } else if (areLocksHeld(maps.current, clock.wallMs()) && lineOf(key) !== undefined) {
-      // A waiter of before the recovery renews its lease before it takes the lock.
+      // A waiter from before the forced recovery renews its lease before it takes the lock, so refusing the renewal
+      // holds it back.
       answers.answer(pending, errorResult(requestId, 'BUSY', locksHeldWords));
     } else if (led.isEnding(lease)) {
       answers.answer(pending, errorResult(requestId, 'BUSY', 'the lease is about to end'));
@@ -223,7 +235,10 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
     }
   }
 
-  /** A lease of this name that is over and still has keys, or an orphan of a bucket that this one replaced. */
+  /**
+   * Finds a lease of this name that has ended but still has keys, or an orphan lease of a bucket that this bucket
+   * replaced.
+   */
   private formerLease(leases: LeaseTable, { bucketId, key }: Operation, revision: number): Lease | undefined {
     const over = leases.get(revision);
     if (over?.bucketId === bucketId && over.name.equals(key)) return over;
@@ -238,7 +253,7 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
     }
     led.end(lease);
     led.waiting.push({ pending, revision: lease.revision });
-    // Otherwise the next look comes when that entry is applied.
+    // If an entry is in flight, the next check runs when it is applied.
     if (led.proposedAt === undefined) this.look(group);
   }
 

@@ -1,10 +1,12 @@
-/** Pages of `kvctl lease ls`, in the order of shard ids and then of revisions. */
+/** Paginates the leases for `kvctl lease ls`, ordered by shard id and then by revision. */
 import type { BucketId } from '../../../base/index.js';
 import type { LeasePosition, ListedLease, ListedLeases } from '../../../protocol/wire/index.js';
 import type { Lease } from '../../../storage/state-machine/index.js';
 
 const maxListed = 2000;
-/** Of the names in one page. In base64 and with the other fields they fit into a message of 1 MiB. */
+/**
+ * The maximum total size of the names in one page. In base64 and with the other fields, they fit into a 1 MiB message.
+ */
 const maxNameBytes = 256 * 1024;
 
 export type ListedShard = {

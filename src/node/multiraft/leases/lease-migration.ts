@@ -1,9 +1,10 @@
 /**
- * The commands that migrate the legacy lease records of a shard. A legacy record is its own marker, so the migration runs whenever a leader
- * finds one: after an upgrade, a split or a snapshot.
+ * Builds the commands that migrate a shard's legacy lease records. No separate flag tracks progress: the migration runs
+ * whenever a leader finds such a record, as after an upgrade, a split or a snapshot.
  *
- * Legacy records of keys with the same revision overwrote each other. Two kinds of keys that lost their record so are attached again:
- * the same key in another bucket that has a lease of the same name, and the key of a lock whose lease is still live.
+ * Legacy records of keys with the same revision overwrote each other. Two kinds of keys that lost their record this way
+ * are attached again: the same key in another bucket that has a lease of the same name, and the key of a lock whose
+ * lease is still live.
  */
 import { emptyBytes } from '../../../base/index.js';
 import { type Command, CommandKind, encodeLease, type MapBucket, ownCommand } from '../../../protocol/wire/index.js';
@@ -14,13 +15,13 @@ const removesExpiry = Buffer.of(1);
 
 export type MigratedBucket = Pick<MapBucket, 'id' | 'ttlMs'>;
 
-/** The next commands, about `maxCommands` at most. None: everything is migrated, or about to end. */
+/** Returns the next commands, up to about `maxCommands`. Empty if every lease is migrated or about to end. */
 export function migrationOf(leases: LeaseTable, buckets: readonly MigratedBucket[], maxCommands: number): Command[] {
   const { legacy } = leases;
   const withTtl = new Set(buckets.filter(({ ttlMs }) => ttlMs > 0).map(({ id }) => id));
   const commands: Command[] = [];
   const add = (lease: Lease, key: Buffer, expectedRevision: number): void => {
-    // A stored expiry does not say whether the bucket or the writer gave it.
+    // A stored expiry does not record whether it came from the bucket's TTL or from the writer.
     const value = withTtl.has(lease.bucketId) ? removesExpiry : emptyBytes;
     const command = ownCommand(CommandKind.MigrateLeased, lease.bucketId, key, { value, expectedRevision });
     commands.push({ ...command, lease: encodeLease(lease) });
@@ -36,7 +37,7 @@ export function migrationOf(leases: LeaseTable, buckets: readonly MigratedBucket
   }
   for (const lease of legacy.leases) {
     if (commands.length >= maxCommands) break;
-    // No key has the revision of a grant, so that one only marks the lease as migrated.
+    // No key has the revision of a grant, so a command with that revision only marks the lease as migrated.
     if (!lease.isOver) add(lease, lease.name, lineOf(lease.name) === undefined ? lease.revision : 0);
   }
   return commands;

@@ -1,32 +1,35 @@
 /**
- * How long the leases of one shard have left, as its leader of one term counts them. Times are of the keeper's clock, which stands still
- * while the node sleeps.
+ * The remaining TTLs of one shard's leases, as tracked by its leader for one term. Times are on the clock of
+ * `LeaseKeeper`, which stops while the node is paused.
  *
- * Invariant: every lease of the table is in `overdue`, has a deadline that is not later than its end, or is among the table's changes. So no
- * grant, renewal or end walks the other leases.
+ * Invariant: every lease in the table is in `overdue`, has a deadline no later than its expiry, or is among the table's
+ * changes. So no grant, renewal or expiry has to iterate over the other leases.
  */
 import type { Lease, LeaseTable } from '../../../storage/state-machine/index.js';
 import type { PendingOperation } from '../groups/pending.js';
 import { LeaseDeadlines } from './lease-deadlines.js';
 
-/** Clocks of two machines run at rates that differ by less. Whoever holds a lease counts by another one than ours. */
+/**
+ * The allowance for clock drift. The lease holder measures the TTL on its own clock, whose rate differs by less than
+ * this.
+ */
 const driftPart = 0.01;
-/** Deadlines of removed leases are dropped once they outnumber the others by so many. */
+/** Deadlines of removed leases are dropped once they outnumber the live ones by this many. */
 const maxStaleDeadlines = 64;
 
 type WaitingEnd = { readonly pending: PendingOperation; readonly revision: number };
 
 export class LedLeases {
-  /** By the revisions of their grants: when each was last renewed, or first seen. */
+  /** When each lease was last renewed or first seen, by the revision of its grant. */
   private readonly countedFromMs = new Map<number, number>();
-  /** A client asked for their end, or it is proposed: they are not renewed any more. */
+  /** The leases that a client has revoked or whose end has been proposed. They can no longer be renewed. */
   private readonly ending = new Set<number>();
-  /** Answered once nothing is left of the lease. */
+  /** Revocation requests, answered once the lease and all its keys are gone. */
   waiting: WaitingEnd[] = [];
-  /** What an entry that is under way was to change. */
+  /** The index of the entry in flight, if there is one. */
   proposedAt: number | undefined;
   private readonly deadlines = new LeaseDeadlines();
-  /** Leases that had to end when they were last checked, in that order. */
+  /** The leases that were due to end when last checked, in the order in which they were found. */
   private readonly overdue = new Set<number>();
   private followed: LeaseTable | undefined;
 
@@ -50,7 +53,7 @@ export class LedLeases {
     this.overdue.add(revision);
   }
 
-  /** At most `count` of the leases that have to end, or are over and still hold keys. */
+  /** Returns up to `count` leases that must end, or that have ended and still have keys. */
   due(leases: LeaseTable, nowMs: number, count: number): readonly Lease[] {
     const changed = leases.takeChanged();
     for (const lease of this.followed === leases ? changed : leases) this.schedule(lease, nowMs);
@@ -64,7 +67,7 @@ export class LedLeases {
     for (const revision of this.overdue) {
       if (due.length === count) break;
       const lease = leases.get(revision);
-      // It may have been renewed since.
+      // The lease may have been renewed since it became overdue.
       if (lease !== undefined && this.schedule(lease, nowMs)) due.push(lease);
       else this.overdue.delete(revision);
     }
@@ -73,7 +76,7 @@ export class LedLeases {
     return due;
   }
 
-  /** True: the lease has to end now. */
+  /** Schedules the lease's next check. Returns true if it must end now. */
   private schedule(lease: Lease, nowMs: number): boolean {
     const { revision } = lease;
     const atMs = lease.isOver || this.ending.has(revision) ? nowMs : this.endOf(lease, nowMs);
@@ -98,7 +101,7 @@ export class LedLeases {
     }
   }
 
-  /** Whose end was asked for and has come. */
+  /** Removes and returns the revocation requests whose leases are gone. */
   takeEnded(leases: LeaseTable): readonly WaitingEnd[] {
     if (this.ending.size === 0) return [];
     for (const revision of this.ending) if (leases.get(revision) === undefined) this.ending.delete(revision);

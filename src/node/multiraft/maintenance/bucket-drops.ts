@@ -1,4 +1,7 @@
-/** A bucket that was removed is dropped by every shard. From the entry on that says so there is nothing of it, and its data may go at any time. */
+/**
+ * Proposes a drop entry to every shard for each removed bucket. From that entry on, the bucket does not exist in the
+ * shard, and its data may be deleted at any time.
+ */
 import { emptyBytes } from '../../../base/index.js';
 import { type Command, CommandKind, ownCommand } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';

@@ -1,13 +1,13 @@
 /**
- * Takes back the room of keys whose time to live is over. They are invisible from that moment on, everywhere; this is about
- * space alone, and in no hurry.
+ * Reclaims the disk space of keys whose TTL has expired. Expired keys are already invisible to all reads, so this is
+ * not urgent.
  *
  * Invariants:
- * 1. Only a leader has keys of its shards reclaimed, by a command in the log: every replica removes the same. Whether the
- *    key is still expired is decided when that command is applied.
- * 2. One round of commands is under way at a time, of at most `maxPerRound` keys.
- * 3. Hints are a node's own: a snapshot brings only those of current values. So a follower can have a stale hint that its leader lacks, and
- *    removes it by itself once it is overdue.
+ * 1. Only a leader reclaims the keys of its shards, through a log command, so that every replica removes the same keys.
+ *    Whether a key is still expired is decided when the command is applied.
+ * 2. One round of commands is in flight at a time, with at most `maxPerRound` keys.
+ * 3. Expiry hints are local to a node, and a snapshot brings only those of current values. A follower can therefore
+ *    have a stale hint that its leader lacks. It removes such a hint itself once the hint is overdue.
  */
 import type { Clock, ShardId, Timer } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
@@ -20,12 +20,15 @@ import { keptVersions } from '../map/kept-versions.js';
 import type { LocalMap } from '../map/local-map.js';
 
 const everyMs = 1000;
-/** There is more to do. */
+/** The delay before the next round while work remains. */
 const soonMs = 20;
 const maxPerRound = 512;
-/** A command whose fate is not known by then is not waited for. */
+/** How long a round waits for the outcome of its commands. */
 const patienceMs = 10_000;
-/** By then a leader that has the same hint has usually had it removed, which spares the follower a read. */
+/**
+ * The age at which a follower checks a hint itself. By then a leader with the same hint has usually reclaimed the key,
+ * which saves the follower a read.
+ */
 const overdueMs = 10_000;
 
 export type ExpirySweeperParts = {
@@ -33,19 +36,19 @@ export type ExpirySweeperParts = {
   readonly store: StateMachine;
   readonly maps: LocalMap;
   readonly groups: RaftGroups;
-  /** Shards that are about to begin here, with the keys of another one. */
+  /** Identifies the shards that a split is about to create here from the keys of another shard. */
   readonly halves: { isExpected(shardId: ShardId): boolean };
 };
 
 export class ExpirySweeper {
   private timer: Timer | undefined;
   private stopped = false;
-  /** Commands of this round whose fate is open. */
+  /** The number of proposed entries whose outcome is not known yet. */
   private open = 0;
   private roundEndsMs = 0;
-  /** One check at a time reads values. A later round finds the overdue hints again. */
+  /** Only one check of hints reads values at a time. A later round finds skipped hints again. */
   private isCheckingHints = false;
-  /** Where the next round begins; behind what others lead and have not come to yet. */
+  /** The cursor for the next round. It moves past hints that leaders on other nodes have not reclaimed yet. */
   private after: Buffer | undefined;
   readonly counters = { expiredReclaimed: 0 };
 

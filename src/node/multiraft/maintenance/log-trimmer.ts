@@ -1,14 +1,15 @@
 /**
- * Lets go of log entries that are no longer needed, in memory and on disk.
+ * Log compaction: discards the log entries that are no longer needed, in memory and on disk.
  *
  * Invariants:
- * 1. An entry leaves the write-ahead log only when it is applied and that is durable in the engine (a synced marker),
- *    so that a crash of the machine never leaves a gap between the two. It leaves memory when it is applied: the engine gets
- *    what was applied in its own time.
- * 2. Enough of the log stays in memory for members that are a little behind; one that is further behind gets a
- *    snapshot. Where none is behind, little stays. What follows a snapshot stays until its member has it, or it would need another.
- * 3. What stays and every member holds is packed soon: as objects it would be what V8 collects at most cost, neither short-lived
- *    nor there to stay.
+ * 1. An entry leaves the write-ahead log only once it is applied and the result is durable in the engine (a synced
+ *    marker), so a machine crash never leaves a gap between the two. It may leave memory as soon as it is applied,
+ *    since the engine stores applied data asynchronously.
+ * 2. Enough of the log stays in memory for members that lag a little. A member further behind gets a snapshot. If none
+ *    lags, little is kept. The entries after a snapshot stay until its receiver has them, or it would need another
+ *    snapshot.
+ * 3. Retained entries that every member has are soon packed. As objects with a medium lifetime, they would be the most
+ *    expensive kind for V8 to collect.
  */
 import type { Clock, Timer } from '../../../base/index.js';
 import type { Raft } from '../../../raft/index.js';
@@ -19,7 +20,7 @@ import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 
 const checkIntervalMs = 250;
-/** A group whose oldest record lies further back is let go up to what it has applied. */
+/** A group whose oldest record is more segments back than this has its log released up to its applied index. */
 const maxSegmentsBehind = 3;
 
 export type LogTrimmerParts = {
@@ -35,14 +36,15 @@ export class LogTrimmer {
   private running = false;
   private bytesAtLastTrim = 0;
   private bytesAtLastPack = 0;
-  /** Groups with a member that a snapshot brings up, when memory was last looked at. */
+  /** The number of groups with a member that is catching up from a snapshot, as of the last `pack`. */
   private restoringGroups = 0;
   readonly counters = { logTrims: 0 };
 
   constructor(private readonly parts: LogTrimmerParts) {}
 
   start(): void {
-    // What earlier lives left behind counts too: every start begins a segment, and the log would only grow.
+    // The log of earlier incarnations counts too. Every start opens a new segment, so frequent restarts would only grow
+    // the log.
     const { segments, bytesOnDisk } = this.parts.wal.statistics;
     this.bytesAtLastTrim = segments > maxSegmentsBehind ? Number.NEGATIVE_INFINITY : -bytesOnDisk;
     this.schedule();
@@ -80,13 +82,13 @@ export class LogTrimmer {
     });
   }
 
-  /** To be called every few milliseconds: where much is written memory is to be let go of earlier. */
+  /** Called on every tick, so that memory is released earlier under heavy write load. */
   check(): void {
     const { bytesWritten } = this.parts.wal.statistics;
     if (bytesWritten - this.bytesAtLastPack >= this.parts.options.limits.packEveryBytes) this.pack(bytesWritten);
   }
 
-  /** Lets go of what memory need not hold of the log, and packs what it need not have at hand. */
+  /** Discards unneeded entries from memory, and packs those that are kept but unlikely to be read. */
   private pack(bytesWritten: number): void {
     this.bytesAtLastPack = bytesWritten;
     this.restoringGroups = 0;
@@ -100,12 +102,15 @@ export class LogTrimmer {
   private trim(position: ShardPosition): void {
     const group = this.parts.groups.get(position.shardId);
     if (group === undefined || group.installing) return;
-    // A snapshot is being installed: it will be looked at again.
+    // The engine is ahead of the core while a snapshot is being installed. A later trim handles this group.
     if (position.appliedIndex > group.raft.appliedIndex) return;
     this.release(group, position, Math.min(position.appliedIndex, this.lastUnneeded(group.raft)));
   }
 
-  /** On disk: up to `index`, or what is durable in the engine, where that is what keeps old segments. */
+  /**
+   * Releases the on-disk log up to `index`. If the group pins old segments, it releases all that is durable in the
+   * engine.
+   */
   private release(
     group: Group,
     { shardId, appliedIndex, appliedTerm, configuration }: ShardPosition,
@@ -113,7 +118,7 @@ export class LogTrimmer {
   ): void {
     const { wal } = this.parts;
     const durable = { index: appliedIndex, term: appliedTerm, configuration };
-    // What memory keeps for followers need not stay on disk, where a quiet group would pin old segments for ever.
+    // Entries kept in memory for followers need not stay on disk, where an idle group would pin old segments forever.
     if (wal.segmentsBehind(shardId) > maxSegmentsBehind) {
       wal.release(shardId, durable);
       if (wal.segmentsBehind(shardId) > maxSegmentsBehind) this.logAgain(group, appliedIndex);
@@ -124,8 +129,8 @@ export class LogTrimmer {
   }
 
   /**
-   * Entries that wait for a majority move to the newest segment. Segments go from the front alone: these entries would keep all that other
-   * shards log meanwhile, until the disk is full.
+   * Rewrites uncommitted entries into the newest segment. Segments are deleted only from the front, so these entries
+   * would otherwise pin everything that other shards log meanwhile, until the disk is full.
    */
   private logAgain({ raft, shardId, persisting }: Group, releasedIndex: number): void {
     const isAsOnDisk = persisting === 0 && !raft.hasReady();
@@ -133,7 +138,7 @@ export class LogTrimmer {
     this.parts.wal.appendEntries(shardId, raft.entries(releasedIndex + 1, raft.lastIndex), releasedIndex);
   }
 
-  /** The last entry that no member is expected to need from here. */
+  /** The last index that no member is expected to need from this replica. */
   private lastUnneeded(raft: Raft): number {
     const { trailingLogBytes, retainedLogBytes, restoringLogBytes } = this.parts.options.limits;
     const index = raft.indexForTrailingBytes(trailingLogBytes) - 1;

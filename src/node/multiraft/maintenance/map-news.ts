@@ -1,8 +1,9 @@
 /**
- * What the cluster map says and the state of a shard has to follow is told to the shard through its log. Nodes hear of a new map at different
- * times, and what a command finds must be the same on every replica: so the log says from which entry on it is so.
+ * The base class for propagating a cluster map change into each shard's log. Nodes learn of a new map at different
+ * times, but a command must have the same effect on every replica. A log entry therefore fixes the point from which the
+ * change applies.
  *
- * Told again, as by the next leader, it is as if nothing was said.
+ * These entries are idempotent, because the next leader may propose them again.
  */
 import { type Clock, systemShardId } from '../../../base/index.js';
 import type { Command } from '../../../protocol/wire/index.js';
@@ -12,14 +13,14 @@ import { proposeOwn } from '../groups/own-entries.js';
 import type { LocalMap } from '../map/local-map.js';
 
 const usualEveryMs = 1000;
-/** Some shards were told just now: others may not have taken it. */
+/** The delay after a round that proposed entries, since other shards may have refused theirs. */
 const soonMs = 100;
 
 export type MapNewsParts = { readonly clock: Clock; readonly maps: LocalMap; readonly groups: RaftGroups };
 
 export abstract class MapNews {
   private dueMs = 0;
-  /** The entries that tell, while they are on their way. */
+  /** The last entry proposed to each group. No other is proposed while it is in flight. */
   private readonly proposed = new WeakMap<Group, { readonly term: number; readonly index: number }>();
 
   constructor(
@@ -27,12 +28,12 @@ export abstract class MapNews {
     private readonly everyMs = usualEveryMs,
   ) {}
 
-  /** Whether any shard may have to be told. */
+  /** Whether any shard may need an entry. */
   protected abstract get mayHaveNews(): boolean;
-  /** What the shard does not know yet. */
+  /** The commands for the changes that the shard has not applied yet. */
   protected abstract newsFor(group: Group): Command[];
 
-  /** Another one is in force. */
+  /** Makes the next check run at once, because the map has changed. */
   onMap(): void {
     this.dueMs = 0;
   }
@@ -48,7 +49,7 @@ export abstract class MapNews {
     }
   }
 
-  /** Tells a group that is led here; whether there was anything. */
+  /** Proposes the missing changes to a group led here. Returns whether it proposed an entry. */
   private tell(group: Group): boolean {
     const { raft } = group;
     const last = this.proposed.get(group);

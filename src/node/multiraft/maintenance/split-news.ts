@@ -1,4 +1,7 @@
-/** A shard that the map has split is told so by its leader. The upper half has no replicas before that entry is applied. */
+/**
+ * Makes a shard's leader propose the split entry once the map has split the shard. The upper half has no replicas until
+ * that entry is applied.
+ */
 import { emptyBytes, systemBucketId } from '../../../base/index.js';
 import { type Command, CommandKind, encodeSplitOrder, ownCommand } from '../../../protocol/wire/index.js';
 import { isJoint } from '../../../raft/index.js';
@@ -6,7 +9,7 @@ import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
 import { MapNews, type MapNewsParts } from './map-news.js';
 
-/** Operations on the upper half wait meanwhile. */
+/** The interval is short because operations on the upper half wait for the split. */
 const splitEveryMs = 20;
 const lostSplitEveryMs = 1000;
 
@@ -27,9 +30,10 @@ export class SplitNews extends MapNews {
   protected newsFor({ shardId, raft }: Group): Command[] {
     const { maps, store } = this.parts;
     const end = store.places.positionOf(shardId).keptArc?.end ?? Number.POSITIVE_INFINITY;
-    // After a forced recovery the log may lack several splits. The first of them cut off the end of the arc.
+    // After a forced recovery the log may lack several splits. The earliest one cut off the end of the range, and comes
+    // first.
     const half = maps.halvesOf(shardId).findLast(({ split, arcStart }) => split?.from === shardId && arcStart < end);
-    // Both halves begin with the voters of this moment.
+    // A split waits for joint consensus to end, because both halves start with the current voters.
     if (half === undefined || isJoint(raft.configuration)) return [];
     if (half.isSplitting !== true && half.forced === undefined) return [];
     const value = encodeSplitOrder({ at: half.arcStart, into: half.id });
@@ -37,7 +41,10 @@ export class SplitNews extends MapNews {
   }
 }
 
-/** The replica that a forced recovery chose may lack a split whose half has survived, and so is not splitting in the map. */
+/**
+ * Repeats a split lost in a forced recovery. The chosen replica may lack a split whose upper half survived, and which
+ * the map therefore does not show as in progress.
+ */
 export class LostSplitNews extends SplitNews {
   constructor(parts: SplitNewsParts) {
     super(parts, lostSplitEveryMs);

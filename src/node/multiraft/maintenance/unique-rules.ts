@@ -1,4 +1,7 @@
-/** Every shard is told which values may exist once in a bucket, and refuses from then on what brings them in unlooked for. */
+/**
+ * Propagates the unique indexes of each bucket into every shard's log. From then on, the shard refuses writes that have
+ * not been checked against those indexes.
+ */
 import { type BucketId, supports } from '../../../base/index.js';
 import type { Command, UniqueRule } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
@@ -29,7 +32,7 @@ export class UniqueRules extends MapNews {
     return supports(this.parts.maps.featureLevel, 'uniqueIndexes');
   }
 
-  /** A leader with an older map tells nothing of what the shard knows by a newer one. */
+  /** A leader with an older map does not overwrite a rule that the shard learned from a newer one. */
   protected newsFor({ shardId }: Group): Command[] {
     const { store, maps } = this.parts;
     const known = store.indexes.uniqueFieldsIn(shardId);

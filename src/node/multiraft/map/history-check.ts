@@ -1,4 +1,6 @@
-/** Keeps out requests that were made under a map of another history: their bucket ids may stand for other buckets here. */
+/**
+ * Rejects requests made under a cluster map from a diverged history. Their bucket ids may denote other buckets here.
+ */
 import { emptyBytes } from '../../../base/index.js';
 import {
   type ClusterMap,
@@ -14,7 +16,10 @@ export class HistoryCheck {
   private map: ClusterMap | undefined;
   private ownBranches = emptyBytes;
 
-  /** Once for each message. A request without branches is of a released client, and cannot be checked. */
+  /**
+   * Called once per message. A request without branches comes from a client of an earlier release and cannot be
+   * checked.
+   */
   admits(map: ClusterMap, epoch: number, branches: Buffer | undefined): boolean {
     if (branches === undefined || branches.length === 0) return true;
     if (map !== this.map) {
@@ -22,7 +27,7 @@ export class HistoryCheck {
       this.ownBranches = encodeBranches(map);
     }
     if (branches.equals(this.ownBranches)) return true;
-    // Every cluster begins without a mark, so such a map has nothing in common with one that has a mark.
+    // Every cluster starts without branch marks, so a map without one has nothing in common with a map that has one.
     if (map.branches === undefined) return false;
     return compareHistories(historyOf(map), { epoch, branches: decodeBranches(branches) }) === 'related';
   }

@@ -1,8 +1,8 @@
-/** What a command says of the versions that a bucket keeps of a key whose time is over. */
+/** The version history settings for a command that expires a key of this bucket. */
 import type { Command, MapBucket } from '../../../protocol/wire/index.js';
 
 export function keptVersions(bucket: MapBucket | undefined): Pick<Command, 'maxVersions' | 'versionsTtlMs'> {
   const { history: maxVersions = 0, ttlMs = 0 } = bucket ?? {};
-  // What is left of a key stays for as long as a value does.
+  // The history of an expired key is kept for as long as the bucket's TTL.
   return { maxVersions, versionsTtlMs: maxVersions > 1 ? ttlMs : 0 };
 }

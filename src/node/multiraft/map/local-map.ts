@@ -1,9 +1,11 @@
 /**
- * This node's copy of the cluster map, and what is looked up in it often.
+ * This node's copy of the cluster map, with indexes for frequent lookups.
  *
- * Invariants: 1. A copy is replaced whole, by one of a greater epoch only. 2. A newer copy has the shards of the older one, where they
- * were, but for what splits have cut off. The times that leases rest on are the same. 3. Buckets come, and are marked
- * as removed; none is ever missing in a newer copy, and none that was removed is back.
+ * Invariants:
+ * 1. The copy is replaced as a whole, and only by a map with a greater epoch.
+ * 2. A newer map has all shards of the older one with the same ranges, except for what splits have cut off. The Raft
+ *    timeouts, on which leader leases depend, are the same.
+ * 3. Buckets are added or marked as removed. A newer map never omits a bucket or brings back a removed one.
  */
 import {
   type BucketId,
@@ -50,17 +52,16 @@ export class LocalMap {
     return this.map;
   }
 
-  /** What log entries that are proposed now name. */
+  /** The feature level stamped on newly proposed log entries. */
   get featureLevel(): number {
     return this.map.level ?? 0;
   }
 
-  /** Whether the system shard keeps the map: before that, nothing is served. */
+  /** Whether the cluster is bootstrapped, so that the system shard stores the map. Nothing is served before that. */
   get isFounded(): boolean {
     return this.map.epoch > 0;
   }
 
-  /** Undefined: there is no such shard. */
   shard(id: ShardId): MapShard | undefined {
     return this.shards.get(id);
   }
@@ -70,7 +71,7 @@ export class LocalMap {
     return ids[arcAt(starts, ringPosition)] as ShardId;
   }
 
-  /** Where a shard lies on the ring. Throws WRONG_SHARD: there is no such shard. */
+  /** The shard's range on the ring. Throws WRONG_SHARD if there is no such shard. */
   arcOf(id: ShardId): Arc {
     const arc = this.places.arcs.get(id);
     if (arc === undefined)
@@ -86,19 +87,22 @@ export class LocalMap {
     return this.places.hasSplits;
   }
 
-  /** Whether a split is under way. */
+  /** Whether a split is in progress. */
   get isSplitting(): boolean {
     return this.places.isSplitting;
   }
 
-  /** The same map as if no shard had been split. */
+  /** This map with the shards as they were at bootstrap, before any split. */
   get founding(): LocalMap {
     if (!this.hasSplits) return this;
     this.unsplit ??= new LocalMap({ ...this.map, shards: foundingShards(this.map) });
     return this.unsplit;
   }
 
-  /** The shards that were cut off this one since the cluster had so many, and off those, in the order of the ring. */
+  /**
+   * The shards split off this one, directly or indirectly, since the cluster had `shardCount` shards. They are in ring
+   * order.
+   */
   halvesOf(id: ShardId, shardCount: number = id): readonly MapShard[] {
     if (!this.hasSplits || id === systemShardId) return [];
     const { starts, ids } = this.places;
@@ -111,14 +115,14 @@ export class LocalMap {
     return halves;
   }
 
-  /** Where the shard lay when it began. */
+  /** The shard's range when it was created. */
   firstArcOf(id: ShardId): Arc {
     const arc = this.arcOf(id);
     const last = this.halvesOf(id).at(-1);
     return last === undefined ? arc : { start: arc.start, end: last.arcEnd };
   }
 
-  /** Undefined: there is none, or none any more. */
+  /** Returns undefined if the bucket does not exist or was removed. */
   bucket(id: BucketId): MapBucket | undefined {
     const bucket = this.buckets.get(id) ?? (id === gatesBucketId ? gatesBucket : undefined);
     return bucket?.isRemoved === false ? bucket : undefined;
@@ -129,7 +133,7 @@ export class LocalMap {
     return this.removed;
   }
 
-  /** Why an operation on a bucket without an entry here is refused, asked for by somebody who has the map of `epoch`. */
+  /** The error for an operation on a bucket that `bucket` does not find. `epoch` is that of the client's map. */
   refusalOf(id: BucketId, epoch: number): { readonly code: 'BUSY' | 'NOT_FOUND'; readonly message: string } {
     const isKnown = this.buckets.has(id) || this.removed.has(id);
     if (epoch > this.map.epoch && !isKnown) {
@@ -141,9 +145,12 @@ export class LocalMap {
     return { code: 'NOT_FOUND', message: isKnown ? message : `no bucket has id ${id}` };
   }
 
-  /** Whether the map was newer. Throws CONFIG when it is one of another cluster, or places keys otherwise. */
+  /**
+   * Adopts the map if it is newer, and returns whether it did. Throws CONFIG if it belongs to another cluster or places
+   * keys differently.
+   */
   adopt(map: ClusterMap): boolean {
-    // A node enters another generation only by a restart.
+    // A node enters another recovery generation only by restarting.
     if (map.epoch <= this.map.epoch || map.recovery?.atMs !== this.map.recovery?.atMs) return false;
     const places = placesOf(map);
     const isSame =
@@ -181,12 +188,12 @@ export class LocalMap {
 export const arcOf = ({ id, arcStart, arcEnd }: MapShard): Arc =>
   id === systemShardId ? { start: 0, end: ringSize } : { start: arcStart, end: arcEnd };
 
-/** Where shards lie by one map. Looked up for each operation, so it is made anew with each map alone. */
+/** The shard ranges of one map. Every operation looks them up, so they are computed once per map. */
 type Places = {
-  /** Of the arcs that keys of users are on, in order, with the shards they belong to. */
+  /** The start positions of the data shards' ranges, in ascending order. `ids` holds the corresponding shards. */
   readonly starts: readonly number[];
   readonly ids: readonly ShardId[];
-  /** Of every shard. */
+  /** The range of every shard, including the system shard. */
   readonly arcs: ReadonlyMap<ShardId, Arc>;
   readonly hasSplits: boolean;
   readonly isSplitting: boolean;
@@ -226,7 +233,7 @@ const byId = (map: ClusterMap): ReadonlyMap<ShardId, MapShard> =>
 export const isPlacedOn = ({ replicas, leaving }: MapShard, node: NodeId): boolean =>
   leaving.includes(node) || replicas.some(({ nodeId }) => nodeId === node);
 
-/** Follows the map, as if no shard were ever split. */
+/** A live view of the map that ignores all splits. */
 export const foundingView = (maps: LocalMap): Pick<LocalMap, 'current' | 'shard' | 'shardAt' | 'bucket'> => ({
   get current() {
     return maps.founding.current;

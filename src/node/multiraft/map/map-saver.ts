@@ -1,7 +1,7 @@
 /**
- * Keeps this node's copy of the cluster map on its disk.
+ * Persists this node's copy of the cluster map.
  *
- * Invariant: what is saved never gets older; saves follow each other.
+ * Invariant: saves run one at a time, and the saved map is never replaced by an older one.
  */
 import type { ClusterMap } from '../../../protocol/wire/index.js';
 import type { LocalMap } from './local-map.js';
@@ -10,7 +10,7 @@ export class MapSaver {
   private savedEpoch: number;
   private work: Promise<void> = Promise.resolve();
 
-  /** What `maps` holds now is saved, or needs not be. `write` undefined: this node keeps no copy. */
+  /** Assumes that the current map is already saved or need not be. Without `write`, this node keeps no copy. */
   constructor(
     private readonly maps: LocalMap,
     private readonly write: ((map: ClusterMap) => Promise<void>) | undefined,
@@ -18,7 +18,7 @@ export class MapSaver {
     this.savedEpoch = maps.current.epoch;
   }
 
-  /** Resolves once a copy as new as that of this moment is durable. */
+  /** Resolves once the current map, or a newer one, is durable. */
   save(): Promise<void> {
     if (this.write === undefined || this.maps.current.epoch <= this.savedEpoch) return Promise.resolve();
     this.work = this.work.then(async () => {

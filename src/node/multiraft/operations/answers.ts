@@ -1,7 +1,8 @@
 /**
- * Answers to operations, and how many are still owed.
+ * Sends the responses to operations, and counts the operations and bytes in flight.
  *
- * Invariant: an operation that was accepted is answered once, or is one of two copies of which the other is; until then it is in flight.
+ * Invariant: an accepted operation is answered exactly once, or it is a duplicate of one that is. It is in flight until
+ * then.
  */
 import type { NodeId } from '../../../base/index.js';
 import type { ReplyTo } from '../../../protocol/transport/index.js';
@@ -16,10 +17,13 @@ import type { TimedOperations } from './timed-operations.js';
 const stuckMessage =
   'the shard cannot go on: a write needs a value that cannot be read on this node, and no other has it';
 
-/** What a write that returns values counts as before the node has answered one: the default of `maxValueBytes`. */
+/**
+ * The assumed response size of a write that returns values, until one has been answered. It is the default
+ * `maxValueBytes`.
+ */
 const firstReturnedBytes = 512 * 1024;
 
-/** A getdel, or a transaction that may read. Its response is remembered on disk, under a client id of its own. */
+/** Matches a getdel, or a transaction that may read. Its response is stored on disk under its own client id. */
 const returnsValues = ({ maxOldValueBytes, clientId }: Operation): boolean =>
   maxOldValueBytes > 0 && clientId.length > 0;
 
@@ -35,13 +39,16 @@ export type AnswersParts = {
 export class Answers {
   /** Operations accepted and not yet answered. */
   inflight = 0;
-  /** Of the requests of the writes among them. */
+  /** The request bytes of the writes in flight. */
   private writtenBytes = 0;
-  /** The writes among them that return values. */
+  /** The number of writes in flight that return values. */
   private returning = 0;
-  /** The expected size of the response to such a write. It rises at once with a larger response, and halves with each small one. */
+  /**
+   * The expected response size of a write that returns values. It rises at once with a larger response, and halves with
+   * each small one.
+   */
   private returnedBytes = firstReturnedBytes;
-  /** Operations that were not accepted. */
+  /** The number of operations that were not accepted. */
   private refused = 0;
 
   constructor(private readonly parts: AnswersParts) {}
@@ -51,8 +58,8 @@ export class Answers {
   }
 
   /**
-   * The bytes in flight that a further write competes with. For a write that returns values they include those not sent yet, and its own
-   * unless nothing else is in flight.
+   * The bytes in flight that a new write competes with. For a write that returns values, this includes queued
+   * responses, and its own expected response unless nothing else is in flight.
    */
   bytesAheadOf(operation: Operation): number {
     const bytes = this.writtenBytes + this.returning * this.returnedBytes;
@@ -61,21 +68,21 @@ export class Answers {
     return ahead === 0 ? 0 : ahead + this.returnedBytes;
   }
 
-  /** An operation was accepted, which may be a write. */
+  /** Counts an accepted operation, which may be a write, as in flight. */
   begin({ operation }: PendingOperation): void {
     this.inflight++;
     this.writtenBytes += writtenBytesOf(operation);
     if (returnsValues(operation)) this.returning++;
   }
 
-  /** It is in flight no more, with or without an answer of its own. */
+  /** Stops counting the operation as in flight, without sending a response. */
   end({ operation }: PendingOperation): void {
     this.inflight--;
     this.writtenBytes -= writtenBytesOf(operation);
     if (returnsValues(operation)) this.returning--;
   }
 
-  /** `isInTurn`: it waited for its turn to be sent, and goes at once. */
+  /** `isInTurn` means that the response has already waited in the queue of large responses, and is sent at once. */
   answer(pending: PendingOperation, result: OperationResult, isInTurn = false): void {
     this.end(pending);
     if (returnsValues(pending.operation) && result.code === okCode)
@@ -92,12 +99,12 @@ export class Answers {
     for (const pending of operations) this.answer(pending, result(pending.operation.requestId));
   }
 
-  /** They will not take effect, and whoever leads the group may be asked. */
+  /** Responds that the operations did not and will not take effect, so that clients may retry at the group's leader. */
   answerNotLeader(operations: readonly PendingOperation[], group: Group): void {
     this.answerAll(operations, (id) => this.notLeader(id, group.leaderNode, false));
   }
 
-  /** To an operation that was not accepted. */
+  /** Responds to an operation that was not accepted. */
   refuse(replyTo: ReplyTo, result: OperationResult): void {
     this.refused++;
     this.parts.outbox.add(replyTo, result);
@@ -108,14 +115,17 @@ export class Answers {
     return errorResult(requestId, 'NOT_LEADER', '', { leaderHint, maybeHappened });
   }
 
-  /** Another replica has what cannot be read here, unless there is none that can lead. Who leads no more does not know that. */
+  /**
+   * The result for data that is unreadable here. The client is redirected, unless no other replica can lead. Only the
+   * leader knows that, so a replica that no longer leads always redirects.
+   */
   unreadable(requestId: number, group: Group, why: string): OperationResult {
     return group.hasStandIn || !group.raft.isLeader
       ? this.notLeader(requestId, group.leaderNode, false)
       : errorResult(requestId, 'CORRUPT', why);
   }
 
-  /** The replica applies nothing more. */
+  /** The result for an operation on a replica that can apply no more entries. */
   stuck(requestId: number, group: Group): OperationResult {
     return this.unreadable(requestId, group, stuckMessage);
   }

@@ -1,8 +1,10 @@
 /**
- * Which keys and shards are asked for most, told from one of sixteen operations: which one is random, since traffic may have a beat of its own.
+ * Finds hot keys and shards by sampling about one in sixteen operations. The sampling is random, because traffic may be
+ * periodic.
  *
- * Of keys a bounded number is counted (Misra and Gries, "Finding repeated elements", 1982): where a new one finds no room, each counted one
- * loses a count. So a key that has more than one in `maxCounted` of all operations is always there.
+ * A bounded number of keys is counted (Misra and Gries, "Finding repeated elements", 1982). If the table is full, a new
+ * key decrements every count instead. A key with more than 1/`maxCounted` of the sampled operations is therefore always
+ * in the table.
  */
 import { crc32 } from 'node:zlib';
 import type { Clock, ShardId } from '../../../base/index.js';
@@ -12,25 +14,25 @@ import type { LocalMap } from '../map/local-map.js';
 import { isRead } from './validator.js';
 
 const maxSkipped = 32;
-/** Each that is counted stands for so many. */
+/** The average number of operations that one sample represents. */
 export const countedPart = (1 + maxSkipped) / 2;
 const maxCounted = 256;
 const maxTold = 32;
 const windowMs = 30_000;
-/** A window that has just begun says too little. */
+/** A window younger than this has too few samples to report. */
 const minToldMs = 5000;
 
 type Counts = { reads: number; writes: number };
-/** `key` is there from the second time on: most are seen once, and need no copy. */
+/** `key` is stored from the second sample on. Most keys are seen only once and need no copy. */
 type CountedKey = Counts & { readonly bucketId: number; readonly position: number; key?: Buffer };
-/** By a hash: in few cases two keys count as one. */
+/** Indexed by hash, so two keys may occasionally count as one. */
 type CountedKeys = Map<number, CountedKey>;
 type Told = Pick<NodeTraffic, 'seconds' | 'keys' | 'tags' | 'shards'>;
 
 const sumOf = ({ reads, writes }: Counts): number => reads + writes;
 const busiestFirst = (a: Counts, b: Counts): number => sumOf(b) - sumOf(a);
 
-/** undefined: there was no room for the key, and it is not counted either. */
+/** Returns the key's counts, or undefined if the table was full and the key is not counted. */
 function countsIn(
   counted: CountedKeys,
   hash: number,
@@ -40,7 +42,7 @@ function countsIn(
 ): Counts | undefined {
   const known = counted.get(hash);
   if (known !== undefined) {
-    // The bytes are part of a message, which would stay with them.
+    // The key is copied, because a slice would keep the whole message in memory.
     known.key ??= Buffer.from(key);
     return known;
   }
@@ -62,7 +64,7 @@ export class BusyKeys {
   private random = 1;
   private sinceMs: number;
   private keys: CountedKeys = new Map();
-  /** A tag may be busy though none of its keys is. */
+  /** Hash tags are counted separately, because a tag may be hot although none of its keys is. */
   private tags: CountedKeys = new Map();
   private shards = new Map<ShardId, Counts>();
   private last: Told | undefined;
@@ -75,7 +77,7 @@ export class BusyKeys {
     this.sinceMs = clock.nowMs();
   }
 
-  /** Hot. */
+  /** Hot path. */
   note(operation: Operation): void {
     if (--this.skipped > 0) return;
     this.random = (Math.imul(this.random, 1664525) + 1013904223) >>> 0;
@@ -133,7 +135,9 @@ export class BusyKeys {
     };
   }
 
-  /** Of the window that has begun; at its beginning of the one before, where that was lately. */
+  /**
+   * The rates of the current window. If it has just begun, those of the previous window, provided that one is recent.
+   */
   get traffic(): Told {
     const isOld = this.clock.nowMs() - this.sinceMs >= windowMs;
     if (isOld) this.beginWindow();

@@ -4,8 +4,8 @@ import type { PendingOperation, PendingProposal } from '../groups/pending.js';
 const noTwins: ReadonlySet<PendingOperation> = new Set();
 
 /**
- * Those of the writes that another proposal of the group, not yet decided, holds as well. One pass over what is proposed,
- * however many are asked about: refusals come by the thousand.
+ * Returns those of `writes` that are also in another undecided proposal of the group. It makes a single pass over the
+ * proposals, because thousands of writes may be refused at once.
  */
 export function proposedAsWell(
   group: Group,

@@ -1,6 +1,6 @@
 /**
- * Queries of indexes, which come as scans do. Only a replica that has built the index answers for its shard: with less than all there is
- * nobody would know what is missing.
+ * Secondary index queries, which arrive as scan requests. Only a replica that has fully built the index answers for its
+ * shard, because a client could not tell that a partial result is incomplete.
  */
 import { RingraftError } from '../../../base/index.js';
 import { type IndexQuery, maxQueriedEntries, type ScanRequest } from '../../../protocol/wire/index.js';
@@ -21,7 +21,10 @@ export type AskedIndex = { readonly index: FieldIndex; readonly query: IndexQuer
 export class IndexQueries {
   constructor(private readonly parts: IndexQueriesParts) {}
 
-  /** undefined: the request is a scan. Throws BUSY where the sender has a newer map, and NOT_FOUND for an index that is gone. */
+  /**
+   * Returns the queried index, or undefined for a plain scan. For an unknown index it throws BUSY if the sender has a
+   * newer map, and NOT_FOUND otherwise.
+   */
   asked({ bucketId, mapEpoch, query }: ScanRequest): AskedIndex | undefined {
     if (query == null) return undefined;
     if ((query.entries?.length ?? 0) > maxQueriedEntries)
@@ -39,7 +42,10 @@ export class IndexQueries {
     return true;
   }
 
-  /** Throws BUSY where no other replica is to be asked: with how much there is. */
+  /**
+   * Whether this replica has built the index. If the leader has not, there is no other replica to try, so it throws
+   * BUSY with the progress.
+   */
   mayAnswer(group: Group, asked: AskedIndex): boolean {
     if (this.hasAll([group], asked)) return true;
     if (group.raft.isLeader) throw new RingraftError('BUSY', this.progressOf(asked));
@@ -55,7 +61,7 @@ export class IndexQueries {
     return `index ${name} of bucket ${bucket?.name} is being built: ${percent} % on this node`;
   }
 
-  /** What is asked for, beside what every scan says. */
+  /** The query's parameters beyond those common to all scans. */
   detailsOf(
     request: ScanRequest,
     { index, query }: AskedIndex,

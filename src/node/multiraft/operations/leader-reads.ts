@@ -1,9 +1,10 @@
 /**
- * Reads that their leader has vouched for, served once a turn: from memory at once, the rest with look-ups of the engine.
+ * Serves reads whose leader has been confirmed, once per turn: from the cache if possible, otherwise by engine lookups.
  *
- * Invariant: what one turn copies is bounded, however many large values are asked for at once. Copying a hundred megabytes would keep
- * everybody waiting for seconds, other leaders' heartbeats too. So a large value, or a large record of versions, is read when it is its
- * turn to be sent, whether memory has it or a value file.
+ * Invariant: the bytes copied in one turn are bounded, however many large values are requested at once. Copying a
+ * hundred megabytes would block the event loop for seconds, including the heartbeats of other groups. A large value or
+ * version record is therefore read only when it reaches the front of the send queue, whether it is in memory or in a
+ * value file.
  */
 import { type Clock, emptyBytes, momentOf } from '../../../base/index.js';
 import type { AnswerTurn, Bus, LargeAnswers } from '../../../protocol/transport/index.js';
@@ -31,18 +32,21 @@ export type LeaderReadsParts = {
   readonly answers: Pick<Answers, 'answer' | 'unreadable'>;
   readonly groups: RaftGroups;
   readonly bounds?: Pick<BucketBounds, 'noteRead'>;
-  /** Whether something may have been decided for its key that does not show here. If so, the read comes again, or is answered. */
+  /**
+   * Whether a transaction may have committed a write to the key that is not visible here yet. If so, the callee
+   * requeues or answers the read.
+   */
   readonly waitsForTransaction: (read: ServableRead) => boolean;
 };
 
-/** Of one look-up of the engine, as far as can be foretold. */
+/** The target size of one batched engine lookup, based on an estimate. */
 const lookUpBytes = 4 * 1024 * 1024;
-/** How much of what is foretold the last look-up replaces. */
+/** The weight of the latest lookup in the moving average `usualBytes`. */
 const newestWeight = 1 / 4;
 
 export class LeaderReads {
   private servable: ServableRead[] = [];
-  /** What a value that memory does not have takes. */
+  /** The estimated size of an uncached value. */
   private usualBytes = 1024;
 
   constructor(private readonly parts: LeaderReadsParts) {}
@@ -62,7 +66,8 @@ export class LeaderReads {
     for (const read of reads) {
       const { operation } = read.pending;
       if (operation.kind === OperationKind.Decision) {
-        // It waits for no lock: those whose keys are locked may ask each other.
+        // A request for a transaction's decision waits for no lock, because shards with locked keys may query each
+        // other.
         this.answerDecision(read);
         continue;
       }
@@ -84,7 +89,8 @@ export class LeaderReads {
       return;
     }
     this.parts.bounds?.noteRead(group, operation, value);
-    // As of now: the value may show what was applied while it was fetched, and its reader must not go back behind that.
+    // The current applied index is reported. The value may reflect entries applied during the lookup, and the client
+    // must not read an older state later.
     answers.answer(pending, readResult(operation, value, level, group.raft.appliedIndex), isInTurn);
   }
 
@@ -100,7 +106,10 @@ export class LeaderReads {
     this.parts.answers.answer(pending, result);
   }
 
-  /** The state may be a later one by then, which any read may see that is still unanswered. */
+  /**
+   * Queues a large value, to be read when it can be sent. The state may be newer by then, which is valid for an
+   * unanswered read.
+   */
   private serveInTurn(read: ServableRead, bytes: number): void {
     const { store, clock, largeAnswers, answers } = this.parts;
     const { pending, group } = read;
@@ -144,7 +153,7 @@ export class LeaderReads {
     });
   }
 
-  /** A head may take several look-ups, and a snapshot may clear the replica between them. */
+  /** Reading a key's head may take several lookups, and a snapshot may clear the replica between them. */
   private lookUpHeads(reads: readonly ServableRead[]): void {
     const { store, clock, answers, groups } = this.parts;
     const installations = reads.map(({ group }) => group.installations);
@@ -168,7 +177,7 @@ export class LeaderReads {
     const { pending, group } = read;
     if (damage === undefined) this.answer(read, value, isInTurn);
     else answers.answer(pending, answers.unreadable(pending.operation.requestId, group, damage.message));
-    // This answer is made outside a turn.
+    // This response is produced outside a turn, so a turn is needed to send it.
     groups.schedule();
   }
 }

@@ -1,4 +1,4 @@
-/** What is wrong with an operation that is about a lease, or names one. */
+/** Validates operations on leases, and writes that name a lease. */
 import { placementBytes } from '../../../protocol/ring/index.js';
 import {
   ConditionKind,
@@ -11,7 +11,7 @@ import {
   OperationKind,
 } from '../../../protocol/wire/index.js';
 
-/** Whether nodes must know of leases to take it. */
+/** Whether the operation requires the feature level of leases. */
 export const needsLeases = ({ kind, lease }: Operation): boolean =>
   lease !== undefined || kind === OperationKind.GrantLease || isLeaseKind(kind);
 

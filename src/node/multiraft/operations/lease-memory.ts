@@ -1,13 +1,14 @@
 /**
- * Keeps leases within their share of a memory bound. Every replica holds all leases of its shard in memory, and nothing can evict them.
- * A leader counts those of all replicas on its node. Renewals, revocations and writes of keys that are leased already are never refused.
+ * Keeps leases within their share of the node's memory limit. Every replica holds all leases of its shard in memory,
+ * and they cannot be evicted. A leader counts the leases of all replicas on its node. Renewals, revocations and writes
+ * to keys that are already leased are never refused.
  */
 import type { Clock, ShardId } from '../../../base/index.js';
 import { type Operation, OperationKind } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { HostLimits } from '../groups/options.js';
 
-/** The sum over all replicas is not taken for every write. */
+/** How long the sum over all replicas is cached, so that it is not computed for every write. */
 const recountMs = 20;
 
 export type LeaseMemoryParts = {
@@ -26,7 +27,7 @@ export class LeaseMemory {
     private readonly counters: { leasesRefused: number },
   ) {}
 
-  /** undefined: the write adds no lease and no leased key, or there is memory for it. */
+  /** Returns undefined if the write adds no lease or leased key, or if there is enough memory for it. */
   whyRefused(shardId: ShardId, { kind, lease, bucketId, key }: Operation): string | undefined {
     const isGrant = kind === OperationKind.GrantLease;
     if (!isGrant && lease === undefined) return undefined;

@@ -1,4 +1,4 @@
-/** What a leader decides about a put that attaches its key to a lease, before it proposes it. */
+/** The checks that a leader makes before it proposes a put that attaches its key to a lease. */
 import type { ShardId } from '../../../base/index.js';
 import {
   areLocksHeld,
@@ -16,14 +16,14 @@ import { lineOf } from './lock-keys.js';
 export class LeaseRules {
   constructor(private readonly store: Pick<StateMachine, 'leasesOf' | 'droppedBuckets'>) {}
 
-  /** The TTL of a write that names none. A leased key ends with its lease, and never by the TTL of its bucket. */
+  /** The TTL of a write that specifies none. A leased key expires with its lease, never by its bucket's TTL. */
   defaultTtlMs({ lease }: Operation, bucket: MapBucket | undefined): number {
     return lease === undefined ? (bucket?.ttlMs ?? 0) : 0;
   }
 
   /**
-   * Whether the write would acquire a lock while a client may still hold it by a lease that a forced recovery has lost. That is a place in a line,
-   * or a leased key that is written only if absent.
+   * Whether the write would acquire a lock that a client may still hold through a lease lost in a forced recovery. Such
+   * a write is an entry in a lock's wait queue, or a put-if-absent of a leased key.
    */
   isHeldBack({ kind, key, lease, condition }: Operation, map: ClusterMap, wallMs: number): boolean {
     if (!areLocksHeld(map, wallMs) || kind === OperationKind.Restore) return false;
@@ -32,8 +32,8 @@ export class LeaseRules {
   }
 
   /**
-   * Why the put has to wait; undefined: it need not. A client may still believe that it holds a lock of the bucket that this one
-   * replaced, until its lease there has ended. Once the shard has dropped that bucket, it knows all such leases.
+   * Returns why the put must wait, or undefined. A client may believe that it holds a lock in the bucket that this one
+   * replaced, until its lease there ends. The shard knows all such leases only once it has dropped that bucket.
    */
   whyWaits(shardId: ShardId, operation: Operation, { name, replaces }: MapBucket): string | undefined {
     const { key, lease, condition } = operation;

@@ -1,12 +1,15 @@
-/** How the keys of locks, elections and semaphores are named (docs/locks.md, "Keys"). Each is also the name of its lease. */
+/** The key names of locks, elections and semaphores (docs/locks.md, "Keys"). Each key is also the name of its lease. */
 const placeInLine = /^(.*\/(?:lock|election|semaphore)\/)[^/]+$/s;
 const placeOfClient = /\/(?:lock|election|semaphore)\/(q?[0-9a-f]{16})$/;
 
-/** Whether the key is a place or an index entry that a client wrote under this lease. Its name ends in a random ID, and is never used again. */
+/**
+ * Whether the key is a wait queue entry or an index entry that a client wrote under this lease. Its name ends in a
+ * random ID and is never reused.
+ */
 export function isSingleUse(key: Buffer, leaseName: Buffer): boolean {
   const id = placeOfClient.exec(leaseName.toString('latin1'))?.[1];
   return id !== undefined && key.toString('latin1').endsWith(id);
 }
 
-/** The prefix that all places in the line of one lock share; undefined: the key is no such place. */
+/** The prefix shared by all entries in one lock's wait queue, or undefined if the key is not such an entry. */
 export const lineOf = (key: Buffer): string | undefined => placeInLine.exec(key.toString('latin1'))?.[1];

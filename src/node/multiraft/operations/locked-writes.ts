@@ -1,7 +1,8 @@
 /**
- * Writes that were applied while a transaction had their key: they did nothing, and are proposed again once it is free.
+ * Writes that had no effect because a transaction had locked their key. They are proposed again once the key is
+ * unlocked.
  *
- * Invariant: one that is refused has not happened and will not.
+ * Invariant: a write that is refused has not taken effect and never will.
  */
 import type { Clock } from '../../../base/index.js';
 import {
@@ -15,12 +16,15 @@ import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
 import type { LockedWrite, PendingOperation } from '../groups/pending.js';
 
-/** Then its caller asks again: who holds the key for so long waits for a shard that nobody reaches. */
+/**
+ * After this wait the write is refused and the client retries. A transaction that holds a lock so long is waiting for
+ * an unreachable shard.
+ */
 const maxWaitMs = 1000;
 
 const nobody: SessionReference = { clientId: '', ackedBelow: 0 };
 
-/** `batch`: of the entry, in which the write is command number `at`. */
+/** The write is command number `at` of the applied entry `batch`. */
 export function lockedWrite(pending: PendingOperation, batch: CommandBatch, at: number, clock: Clock): LockedWrite {
   const { operation } = pending;
   const session = batch.sessions[(batch.commands[at]?.session ?? 0) - 1] ?? nobody;
@@ -34,12 +38,12 @@ function take(group: Group, isTaken: (write: LockedWrite) => boolean): readonly 
   return taken;
 }
 
-/** Takes those out of the group's line whose keys no transaction has. */
+/** Removes and returns the group's waiting writes whose keys are all unlocked. */
 export function takeFree(group: Group, store: Pick<StateMachine, 'transactionsIn'>): readonly LockedWrite[] {
   const table = store.transactionsIn(group.shardId);
   return take(group, ({ keys }) => keys.every((name) => table.lockOf(name) === undefined));
 }
 
-/** Takes those out that have waited for too long. */
+/** Removes and returns the writes that have timed out. */
 export const takeGivenUp = (group: Group, nowMs: number): readonly LockedWrite[] =>
   take(group, ({ givenUpMs }) => givenUpMs <= nowMs);

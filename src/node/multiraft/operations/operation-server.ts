@@ -1,4 +1,4 @@
-/** Operations on their way in: each is refused, or handed to the writes or reads of its group. */
+/** The entry point for client operations. Each one is refused, or routed to the write or read path of its group. */
 import { type Clock, isRingraftError, type Logger, momentOf } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { Bus, BusMessage, BusSubscription, LocalChannel, ReplyTo } from '../../../protocol/transport/index.js';
@@ -40,7 +40,7 @@ export type OperationServerParts = {
   readonly writes: ShardWrites;
   readonly reads: ShardReads;
   readonly bounds?: Pick<BucketBounds, 'delayOf'>;
-  /** Absent: there is none here yet. */
+  /** Returns undefined until leaderless storage has started on this node. */
   readonly leaderless: () => Leaderless | undefined;
   readonly room?: { readonly isFull: boolean };
 };
@@ -64,7 +64,7 @@ export class OperationServer {
     this.subscription?.unsubscribe();
   }
 
-  /** For the client of this process. */
+  /** The in-process channel for this node's own client. */
   get door(): LocalChannel {
     const { groups, options } = this.parts;
     return {
@@ -77,7 +77,10 @@ export class OperationServer {
     };
   }
 
-  /** The client of this process decides some requests by its map alone, so it must not know buckets that the node knows to be gone. */
+  /**
+   * Passes bucket changes to the in-process client. It decides some requests by its map alone, so it must not keep
+   * buckets that the node knows are removed.
+   */
   onMap(map: ClusterMap): void {
     if (map.buckets === this.buckets) return;
     this.buckets = map.buckets;
@@ -97,7 +100,10 @@ export class OperationServer {
     this.take(batch, replyTo);
   }
 
-  /** Operations of one client, whichever way they came. The batch is the node's from here on; each operation is answered once. */
+  /**
+   * Accepts one client's operations, from NATS or in process. The node takes ownership of the batch, and answers each
+   * operation once.
+   */
   take(batch: OperationBatch, replyTo: ReplyTo): void {
     const { clock, maps, groups, answers } = this.parts;
     const fault = faultOfBatch(batch);
@@ -116,7 +122,10 @@ export class OperationServer {
     groups.schedule();
   }
 
-  /** Every node takes every one of them. `leftMs`: until the client gives the attempt up. */
+  /**
+   * Accepts an operation on a leaderless bucket, which any node can coordinate. `leftMs` is the time until the client
+   * abandons the attempt.
+   */
   private acceptLeaderless(pending: PendingOperation, bucket: LeaderlessBucket, leftMs: number): void {
     const { operation, replyTo } = pending;
     const { groups, maps, answers, judge, leaderless, room } = this.parts;
@@ -124,7 +133,7 @@ export class OperationServer {
       answers.refuse(replyTo, tooLate(operation.requestId));
       return;
     }
-    // Nobody asks a node that has left the cluster for what it alone has.
+    // A node that has left the cluster takes no writes, because no other node would fetch them from it.
     const isGone = !isRead(operation) && !maps.hasNode(this.parts.options.nodeId);
     const lacksSpace = room?.isFull === true && !isRead(operation) && !judge.isTakenWhileFull(operation);
     const isElsewhere = groups.isParting || !maps.isFounded || isGone || lacksSpace;
@@ -161,7 +170,7 @@ export class OperationServer {
       );
       return;
     }
-    // A step of a transaction may name a bucket that is gone.
+    // A transaction step may name a bucket that was removed.
     const misfit = bucket && judge.misfitOf(operation, bucket);
     if (misfit !== undefined) {
       answers.refuse(replyTo, misfit);
@@ -178,7 +187,7 @@ export class OperationServer {
       return;
     const { isParting } = groups;
     if (!group.raft.isLeader || isParting || !maps.isFounded) {
-      // Answered by what becomes of the copy that was proposed.
+      // A duplicate of a proposed write is answered by the outcome of that proposal.
       if (isWrite(operation) && writes.isProposed(group, pending)) return;
       const leader = isParting && group.raft.isLeader ? undefined : group.leaderNode;
       answers.refuse(replyTo, answers.notLeader(operation.requestId, leader, false));
@@ -194,13 +203,13 @@ export class OperationServer {
     }
     const delay = this.parts.bounds?.delayOf(group, operation);
     if (delay !== undefined) {
-      // Answered by what becomes of the copy that was proposed.
+      // A duplicate of a proposed write is answered by the outcome of that proposal.
       if (!writes.isProposed(group, pending)) answers.refuse(replyTo, errorResult(operation.requestId, 'BUSY', delay));
       return;
     }
     if (!isWrite(operation)) reads.take(group, pending);
     else {
-      // What was removed must not turn out to fit into no message.
+      // A value that the write removes and returns must fit into the response.
       operation.maxOldValueBytes = Math.min(operation.maxOldValueBytes, maxToldBytes(bus.maxPayloadBytes));
       writes.take(group, pending, batch, bucket, wallMs);
     }

@@ -1,4 +1,4 @@
-/** Where the time of an operation went that was answered, by when it got ahead. */
+/** Breaks the latency of an answered operation down into steps, from the timestamps recorded along its way. */
 import { type Moment, msBetween } from '../../../base/index.js';
 import { ConsistencyLevel, type OperationStep } from '../../../protocol/wire/index.js';
 import type { PendingOperation, ReadSteps, WriteSteps } from '../groups/pending.js';
@@ -6,14 +6,14 @@ import { isRead } from './validator.js';
 
 export type StepTimes = Partial<Record<OperationStep, number>>;
 
-/** Whether it went through the shard's leader; others ask the state at once, or have no leader. */
+/** Whether the operation went through the shard's leader. The rest read a replica directly or are leaderless. */
 function isLed({ operation, steps }: PendingOperation): boolean {
   if (steps !== undefined) return steps !== 'leaderless';
   const { level } = operation;
   return !isRead(operation) || (level !== ConsistencyLevel.One && level !== ConsistencyLevel.Quorum);
 }
 
-/** Each with its end; undefined: it did not end. */
+/** Lists the operation's steps with their end times. An end is undefined if it was not recorded. */
 function endsOf(pending: PendingOperation): readonly (readonly [OperationStep, Moment | undefined])[] {
   if (isRead(pending.operation)) {
     const steps = pending.steps as ReadSteps | undefined;
@@ -32,7 +32,7 @@ function endsOf(pending: PendingOperation): readonly (readonly [OperationStep, M
   ];
 }
 
-/** Undefined: it has no such steps. */
+/** Returns undefined for an operation that did not go through a leader. */
 export function stepsOf(pending: PendingOperation, answeredAt: Moment): StepTimes | undefined {
   if (!isLed(pending)) return undefined;
   const { takenAt, freeAt } = pending;
@@ -43,18 +43,21 @@ export function stepsOf(pending: PendingOperation, answeredAt: Moment): StepTime
     since = freeAt;
   }
   for (const [step, endedAt] of endsOf(pending)) {
-    // What it had passed before a transaction had its key took no more time.
+    // Steps that ended before the wait for a transaction's lock count as zero.
     const ms = msBetween(since, endedAt ?? answeredAt);
     times[step] = ms;
     if (endedAt === undefined) return times;
     if (ms > 0) since = endedAt;
   }
-  // It was found, and waited for its turn to be sent.
+  // The remaining time was spent in the queue of large responses.
   times.answerMs = msBetween(since, answeredAt);
   return times;
 }
 
-/** Until a write was an entry of the log, or a read was known to show the newest; undefined: it did not get there, or has no such steps. */
+/**
+ * The time until a write was proposed, or until a read's index was applied. Undefined if the operation did not get that
+ * far or has no such steps.
+ */
 export function waitedMsOf({ operation, steps, takenAt }: PendingOperation): number | undefined {
   if (steps === 'leaderless') return undefined;
   const until = isRead(operation)

@@ -22,7 +22,10 @@ export const isRefusedByShard = (write: Operation, bucket: MapBucket, level: num
   bucket.merging === undefined &&
   supports(level, 'recordedRefusals');
 
-/** The write keeps its key and its request id. Its value becomes the message of the error, and `expectedRevision` holds its kind. */
+/**
+ * The write keeps its key and request id. Its value becomes the error message, and `expectedRevision` holds its
+ * original kind.
+ */
 export function turnIntoRefusal(write: Operation, bucket: MapBucket): void {
   write.expectedRevision = commandKindOf(write.kind) ?? 0;
   write.kind = OperationKind.Refuse;

@@ -1,11 +1,12 @@
 /**
- * Read indexes of whole shards, whoever leads them: a replica that has applied up to one may serve reads of the shard that came
- * before the question (thesis §6.4). What is asked of one node in one turn is one message.
+ * ReadIndex for follower reads of whole shards. A replica that has applied its leader's read index may serve the reads
+ * that arrived before it requested that index (thesis §6.4). All requests to one node in one turn share a message.
  *
  * Invariants:
- * 1. An index is of a heartbeat round that its leader began after the question; it is waited for until it is applied here.
- * 2. Every question is answered once: with false when there is no leader to ask, it does not answer in time, or the
- *    replica does not get that far in time.
+ * 1. An index comes from a heartbeat round that the leader started after the request. The caller waits until it is
+ *    applied locally.
+ * 2. Every request is answered once. The result is false if there is no leader, the leader does not respond in time, or
+ *    the replica does not reach the index in time.
  */
 import { type Clock, isRingraftError, type Logger, type NodeId, type ShardId } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
@@ -23,7 +24,7 @@ import type { HostOptions } from '../groups/options.js';
 import type { Confirmation } from '../groups/pending.js';
 import type { ShardReads } from './reads.js';
 
-/** From the question until the index is applied here. A round takes about a millisecond. */
+/** The time allowed from the request until the index is applied locally. A round takes about a millisecond. */
 const timeoutMs = 500;
 
 export type ReadIndexesParts = {
@@ -62,14 +63,14 @@ type ByShard = Map<ShardId, Question[]>;
 export class ReadIndexes {
   private readonly subscriptions: BusSubscription[] = [];
   private readonly inbox: string;
-  /** Of this turn, by the node that leads. */
+  /** This turn's requests, by the leader's node. */
   private gathering = new Map<NodeId, ByShard>();
-  /** By the last token of their reply subject. */
+  /** The requests in flight, by the last token of their reply subject. */
   private readonly asked = new Map<string, { readonly byShard: ByShard; readonly deadlineMs: number }>();
-  /** In the order of their deadlines; those at the front are open. */
+  /** The requests in deadline order. `check` removes answered ones from the front. */
   private open: Question[] = [];
   private lastToken = 0;
-  /** Messages that asked. */
+  /** The number of request messages sent. */
   readonly counters = { readIndexRequests: 0 };
 
   constructor(private readonly parts: ReadIndexesParts) {
@@ -89,7 +90,7 @@ export class ReadIndexes {
     for (const subscription of this.subscriptions.splice(0)) subscription.unsubscribe();
   }
 
-  /** Calls back once a read of the whole shard that came before may be served here. */
+  /** Calls back once a read of the whole shard that arrived before this call may be served locally. */
   confirm(group: Group, done: (confirmed: boolean) => void): void {
     if (group.raft.isLeader) {
       this.parts.reads.confirm(group, (index) => done(index !== undefined));
@@ -111,7 +112,7 @@ export class ReadIndexes {
     else questions.push(question);
   }
 
-  /** Gives up what is overdue; to be called every now and then. */
+  /** Fails the requests that have timed out. Called periodically. */
   check(nowMs: number): void {
     let closed = 0;
     for (const question of this.open) {
@@ -167,7 +168,7 @@ export class ReadIndexes {
     this.parts.reads.serveWaiting(group);
   }
 
-  /** Another node asks for shards that it thinks are led here. Those that are not are left out of the answer. */
+  /** Serves another node's request for read indexes. Shards that are not led here are omitted from the response. */
   private onRequest({ payload, replyTo }: BusMessage): void {
     if (replyTo === undefined) return;
     const request = this.read(payload, decodeReadIndexRequest);

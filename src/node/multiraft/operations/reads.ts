@@ -1,10 +1,12 @@
 /**
- * Reads of this node: those that any replica answers at once, and those that wait until their group's leader is known to lead and the
- * index that told is applied.
+ * The read path of a node. Reads at weak consistency levels are served at once by any replica. Linearizable and lease
+ * reads wait until leadership is confirmed and the read index is applied.
  *
  * Invariants:
- * 1. A read that asks for it is served only after the core vouched for an index (ReadIndex or lease) that is applied.
- * 2. It shows all that was decided for its key before it came, also where another shard has decided that.
+ * 1. A linearizable or lease read is served only after the Raft core has confirmed an index (by ReadIndex or leader
+ *    lease) and that index is applied.
+ * 2. It sees every write to its key that was committed before it arrived, including a transaction decided in another
+ *    shard.
  */
 import { append, type Clock, type Moment, momentOf } from '../../../base/index.js';
 import type { Bus, LargeAnswers } from '../../../protocol/transport/index.js';
@@ -25,7 +27,7 @@ import { errorResult } from './results.js';
 
 const unsettled = 'a transaction has the key, and the shard where it is decided does not answer';
 
-/** Whoever keeps the leases of the shards that are led here. */
+/** Serves lease operations for the shards led here. */
 export type LeaseServer = { serve(group: Group, pending: PendingOperation): void };
 
 export type ShardReadsParts = {
@@ -41,7 +43,7 @@ export type ShardReadsParts = {
   readonly settling: Pick<LockResolver, 'reveal'>;
 };
 
-/** Of reads that are known to have come while this replica led. */
+/** Creates the shared timestamps for reads that are confirmed to have arrived while this replica led. */
 function confirmedSteps(reads: readonly PendingOperation[], confirmedAt: Moment): ReadSteps {
   const steps: ReadSteps = { confirmedAt, appliedAt: undefined };
   for (const pending of reads) pending.steps = steps;
@@ -52,7 +54,10 @@ export class ShardReads implements ReadAsker, AppliedFollower, TurnEnder {
   readonly counters = { gets: 0 };
   private readonly replicaReads: LocalReplicaReads;
   private readonly leaderReads: LeaderReads;
-  /** How often home was asked for a read: what was decided before it came shows after that. */
+  /**
+   * How many times a transaction's primary shard was queried for each read. After a query, earlier decisions are
+   * visible.
+   */
   private readonly informed = new WeakMap<PendingOperation, number>();
 
   constructor(private readonly parts: ShardReadsParts) {
@@ -60,10 +65,10 @@ export class ShardReads implements ReadAsker, AppliedFollower, TurnEnder {
     this.leaderReads = new LeaderReads({ ...parts, waitsForTransaction: (read) => this.waitsForTransaction(read) });
   }
 
-  /** A read of a level that does not need its leader; false: this one does. */
+  /** Serves a read at a level that any replica may answer. Returns false if it needs the leader after all. */
   takeForReplica(group: Group, pending: PendingOperation): boolean {
     const { answers } = this.parts;
-    // It may be answered before the call returns.
+    // The read is counted first, because it may be answered before the call returns.
     answers.inflight++;
     if (this.replicaReads.serve(group, pending)) {
       this.counters.gets++;
@@ -73,7 +78,7 @@ export class ShardReads implements ReadAsker, AppliedFollower, TurnEnder {
     return false;
   }
 
-  /** A read of a group that is led here. */
+  /** Queues a read for a group led here. */
   take(group: Group, pending: PendingOperation): void {
     this.parts.answers.inflight++;
     this.counters.gets++;
@@ -88,7 +93,8 @@ export class ShardReads implements ReadAsker, AppliedFollower, TurnEnder {
     const lock = table.lockOf(pending.operation);
     if (!mayHide(lock)) return false;
     const asked = this.informed.get(pending) ?? 0;
-    // Nothing there may mean that the old value is over by now, and a new one decided since. Once it is over nothing more is decided.
+    // If no value is found, the old one may have expired after the first query, with a new one committed in between. A
+    // second query, made after the expiry, settles it.
     if (asked > 1 || (asked === 1 && this.isThere(pending))) return false;
     settling.reveal(group, [lock], (isKnown) => {
       pending.freeAt = this.now;
@@ -99,13 +105,13 @@ export class ShardReads implements ReadAsker, AppliedFollower, TurnEnder {
     return true;
   }
 
-  /** Whether memory has a value of the key whose time is not over. */
+  /** Whether the cache has an unexpired value for the key. */
   private isThere({ operation: { bucketId, key } }: PendingOperation): boolean {
     const found = this.parts.store.getNow(bucketId, key, this.parts.clock.wallMs(), 0);
     return typeof found === 'number' || found?.value !== undefined;
   }
 
-  /** What was decided may be known to another leader alone: so this one vouches for itself anew. */
+  /** Repeats ReadIndex for the read, because only a newer leader may know the transaction's outcome. */
   private takeAgain(group: Group, pending: PendingOperation): void {
     if (group.isRemoved) this.parts.answers.answerNotLeader([pending], group);
     else {
@@ -114,7 +120,10 @@ export class ShardReads implements ReadAsker, AppliedFollower, TurnEnder {
     }
   }
 
-  /** Tells a read index of now, once it is applied, and all that was decided by now; nothing when this replica does not lead the shard. */
+  /**
+   * Calls back with a current read index once it is applied, along with all transactions decided by now. Calls back
+   * with undefined if this replica does not lead the shard.
+   */
   confirm(group: Group, confirmation: Confirmation): void {
     const { settling } = this.parts;
     this.confirmLog(group, (index) => {
@@ -128,7 +137,10 @@ export class ShardReads implements ReadAsker, AppliedFollower, TurnEnder {
     });
   }
 
-  /** No scan, find or watch shows a gate of a unique index, so none waits for the transaction that has locked one. */
+  /**
+   * The locks that may hide a committed write. Gates of unique indexes are excluded, because no scan, find or watch
+   * shows them.
+   */
   private hidingLocks({ shardId }: Group): readonly KeyLock[] {
     const { store, maps } = this.parts;
     const table = store.transactionsIn(shardId);
@@ -149,7 +161,7 @@ export class ShardReads implements ReadAsker, AppliedFollower, TurnEnder {
     groups.mark(group);
   }
 
-  /** This turn's reads become one ReadIndex request. */
+  /** Combines this turn's reads into one ReadIndex request. */
   ask(group: Group, nowMs: number): void {
     const { raft } = group;
     if (group.newLeaseReads.length > 0) this.askLease(group, nowMs);
@@ -160,7 +172,7 @@ export class ShardReads implements ReadAsker, AppliedFollower, TurnEnder {
     if (raft.readIndex(round) === 'notLeader') this.drop(round, group);
   }
 
-  /** Without a lease they are reads like the others. */
+  /** Serves lease reads under the leader lease. Without a valid lease, they fall back to ReadIndex. */
   private askLease(group: Group, nowMs: number): void {
     const { raft, newLeaseReads: reads } = group;
     group.newLeaseReads = [];
@@ -194,7 +206,7 @@ export class ShardReads implements ReadAsker, AppliedFollower, TurnEnder {
     return momentOf(this.parts.clock.nowMs());
   }
 
-  /** Takes the reads whose index is applied out of the group's line; they are served at the end of the turn. */
+  /** Dequeues the reads whose index is applied. They are served at the end of the turn. */
   serveWaiting(group: Group, now = this.now): void {
     const { waitingReads } = group;
     const { appliedIndex } = group.raft;
@@ -218,7 +230,7 @@ export class ShardReads implements ReadAsker, AppliedFollower, TurnEnder {
     this.leaderReads.serve();
   }
 
-  /** The replica applies nothing more: what waits for that is read elsewhere, or not at all. */
+  /** Fails or redirects the waiting reads of a replica that can apply no more entries. */
   giveUp(group: Group): void {
     const { answers, groups } = this.parts;
     for (const { reads, confirmations } of group.waitingReads.splice(0)) {

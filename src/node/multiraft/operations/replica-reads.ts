@@ -1,14 +1,15 @@
 /**
- * Reads that any replica answers from what it has applied, whoever leads: levels `one` and `quorum`.
+ * Reads at levels `one` and `quorum`, which any replica answers from its applied state, whether or not it leads.
  *
  * Invariants:
- * 1. An answer shows a state at or past the `appliedIndex` it names, and none past its `shownIndex`, of committed entries
- *    only. With one index for both a quorum read would prove too much, or a session would go back.
- *    A key that a transaction has, and may have been decided for, shows nothing newer than a session may have seen.
- * 2. For level `quorum`, `touchedIndex` covers every entry of this replica's log that is not applied at that moment,
- *    committed or not: a client that puts a majority of such answers together knows whether it has seen the newest write
- *    that anybody was told of (docs/guarantees.md, "What a quorum read proves"; src/client/direct/quorum-proof.ts).
- * 3. A replica whose state is being replaced answers nothing, nor one whose state is damaged where others can.
+ * 1. A response shows only committed entries, and a state between its `appliedIndex` and its `shownIndex`. With a
+ *    single index for both bounds, a quorum read would prove too much or a session could go back in time. A key locked
+ *    by a transaction that may have committed can be older than what a session has seen.
+ * 2. At level `quorum`, `touchedIndex` covers every unapplied entry in this replica's log, committed or not. From a
+ *    majority of responses, a client can therefore tell whether it has seen the newest acknowledged write
+ *    (docs/guarantees.md, "What a quorum read proves"; src/client/direct/quorum-proof.ts).
+ * 3. A replica serves no reads while its state is being replaced, or while it is damaged and other replicas can serve
+ *    them.
  */
 import { type Clock, mapKey } from '../../../base/index.js';
 import type { AnswerTurn, Bus, LargeAnswers } from '../../../protocol/transport/index.js';
@@ -45,19 +46,19 @@ export type LocalReplicaReadsParts = {
   readonly bounds?: Pick<BucketBounds, 'noteRead'>;
 };
 
-/** What was decided for a key that a transaction has shows in an entry to come. */
+/** The `touchedIndex` of a locked key. The transaction's outcome will appear in a future entry. */
 const undecidedIndex = 2 ** 48 - 1;
 
-/** A key with its bucket, as one string. */
+/** Combines a bucket and a key into one string. */
 const nameOf = (bucketId: number, key: Buffer): string => `${bucketId} ${mapKey(key)}`;
 
 export class LocalReplicaReads {
-  /** Which keys an entry touches. */
+  /** Caches the keys that each entry touches. */
   private readonly touched = new WeakMap<Entry, ReadonlySet<string>>();
 
   constructor(private readonly parts: LocalReplicaReadsParts) {}
 
-  /** Whether the operation was answered, or will be; false: its leader has to vouch for it. */
+  /** Returns true if the operation was or will be answered, and false if it needs confirmation by the leader. */
   serve(group: Group, pending: PendingOperation, turn?: AnswerTurn): boolean {
     const isInTurn = turn !== undefined;
     const { clock, store, answers } = this.parts;
@@ -76,17 +77,18 @@ export class LocalReplicaReads {
     const { appliedIndex } = group.raft;
     const ageMs = group.raft.dataAgeMs(clock.nowMs());
     if (level === ConsistencyLevel.One) {
-      // A session that has been here may have seen what the transaction was decided to do.
+      // A session that has used this shard may already have seen the transaction's outcome.
       if (appliedIndex < operation.atLeastIndex || (isHidden && operation.atLeastIndex > 0)) {
-        // The index may be one of the other half of a split, which this one need never reach. Whoever leads has all there is.
+        // The index may come from the other half of a split, and this shard may never reach it. The leader has all the
+        // data anyway.
         if (group.raft.isLeader && store.places.positionOf(group.shardId).keptArc !== undefined) return false;
-        // Or it is of a history that was rolled back. The leader confirms that it still leads, and answers.
+        // The index may also come from a history that was rolled back. The leader confirms its leadership and answers.
         if (group.raft.isLeader && operation.atLeastIndex > group.raft.lastIndex) return false;
         answers.answer(pending, errorResult(requestId, 'BUSY', 'the replica is behind what this session has seen'));
         return true;
       }
       if (operation.maxStalenessMs > 0 && (ageMs === undefined || ageMs > operation.maxStalenessMs)) {
-        // Whoever leads can find out.
+        // A leader can confirm that its data is current.
         if (group.raft.isLeader) return false;
         const age = ageMs === undefined ? 'of unknown age' : `up to ${Math.ceil(ageMs)} ms old`;
         answers.answer(pending, errorResult(requestId, 'TOO_STALE', `the data of the replica are ${age}`));
@@ -118,13 +120,13 @@ export class LocalReplicaReads {
           isInTurn,
         );
       } else answers.answer(pending, errorResult(requestId, group.hasStandIn ? 'BUSY' : 'CORRUPT', error.message));
-      // This answer is made outside a turn.
+      // This response is produced outside a turn, so a turn is needed to send it.
       this.parts.groups.schedule();
     });
     return true;
   }
 
-  /** Outside its turn, a read of a large value is not `done`: it is served anew when its turn comes. */
+  /** Without `turn`, a large value does not reach `done`. The read is queued, and served again when it can be sent. */
   private lookUp(
     group: Group,
     pending: PendingOperation,
@@ -153,7 +155,7 @@ export class LocalReplicaReads {
       );
   }
 
-  /** As `LeaderReads` does it. */
+  /** Queues a large value to be read when it can be sent, as `LeaderReads` does. */
   private serveInTurn(group: Group, pending: PendingOperation, bytes: number): void {
     const refuse = (): void => this.parts.answers.answer(pending, busyResult(pending.operation.requestId), true);
     const send = (turn: AnswerTurn): void => {
@@ -168,7 +170,7 @@ export class LocalReplicaReads {
     ageMs: number | undefined,
     isHidden: boolean,
   ): Partial<OperationResult> {
-    // 0 would mean that nobody knows.
+    // On the wire, 0 means that the age is unknown.
     const age = ageMs === undefined ? 0 : Math.max(1, Math.ceil(ageMs));
     if (level === ConsistencyLevel.One) return { ageMs: age, maybeStale: true };
     const { configuration } = group.raft;
@@ -184,7 +186,7 @@ export class LocalReplicaReads {
     };
   }
 
-  /** The newest entry, not applied yet, that touches the key; 0: none does. */
+  /** The index of the newest unapplied entry that touches the key, or 0 if there is none. */
   newestTouching(group: Group, name: string): number {
     const entries = group.raft.unapplied;
     for (let at = entries.length - 1; at >= 0; at--) {
@@ -210,7 +212,7 @@ export class LocalReplicaReads {
 
 const noKeys: ReadonlySet<string> = new Set();
 
-/** Of a split: the other half may have written a key since. */
+/** A split entry counts as touching every key, because the other half may have written any of them since. */
 const anyKey: ReadonlySet<string> = new Set();
 
 function* keysIn(commands: readonly Command[]): Generator<KeyName> {

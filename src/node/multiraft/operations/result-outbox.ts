@@ -1,12 +1,13 @@
 /**
- * Answers on their way out: one message per client and turn, however many operations it answers. Large values go apart, so that no
- * small answer waits for them.
+ * Batches outgoing responses into one message per client and turn. Large values are sent separately, so that they delay
+ * no small response.
  *
  * Invariants:
- * 1. An answer is added once its operation is decided, and leaves at the end of that turn or, when it fills a message, before;
- *    large values leave in their turn (`LargeAnswers`).
- * 2. Only values are ever refused once they were added: whoever asked for one may ask again. That of a write is remembered with it.
- * 3. Whoever asked in this process is told at the end of a turn, after all others were sent theirs: what it does then is no part of the
+ * 1. A response is added once its operation is decided. It is sent at the end of that turn, or earlier if it fills a
+ *    message. Large values wait in the `LargeAnswers` queue.
+ * 2. Once added, only a response with a large value can be refused, and the client may retry. A value returned by a
+ *    write is stored with the write's outcome.
+ * 3. The in-process client gets its responses last, at the end of the turn, so that its callbacks do not delay the
  *    turn's work.
  */
 import type { Bus, LargeAnswers, ReplyTo, TellResults } from '../../../protocol/transport/index.js';
@@ -19,15 +20,15 @@ import {
 import type { RaftGroups } from '../groups/groups.js';
 import { busyResult, errorResult } from './results.js';
 
-/** Bytes of one result on the wire beside its value and message; generous. */
+/** A generous estimate of one result's encoded size without its value and message. */
 const resultOverheadBytes = 64;
-/** A larger value waits for its turn to be sent. */
+/** A value larger than this waits in the queue of large responses. */
 export const largeValueBytes = 16 * 1024;
 
-/** What was read has the level it was read at. */
+/** The `servedLevel` of a result that is not from a read. A read's result carries the level it was served at. */
 const notRead = ConsistencyLevel.Default;
 
-/** A leaderless result has its siblings or members, and its context, beside the value. */
+/** A leaderless result carries its siblings or members, and its causal context, in addition to the value. */
 const valueBytesOf = ({ value, merged }: OperationResult): number => value.length + merged.length;
 
 type Mailbox = { readonly replyTo: ReplyTo; readonly isLarge: boolean; results: OperationResult[]; bytes: number };
@@ -35,15 +36,15 @@ type Mailbox = { readonly replyTo: ReplyTo; readonly isLarge: boolean; results: 
 export class ResultOutbox {
   private mailboxes = new Map<ReplyTo, Mailbox>();
   private largeMailboxes = new Map<ReplyTo, Mailbox>();
-  /** The one that was added to last: answers to one message come one after another. */
+  /** The mailbox used last. It is cached because the responses to one message arrive consecutively. */
   private last: Mailbox | undefined;
-  /** For this process, at the end of the turn. */
+  /** The responses for the in-process client, delivered at the end of the turn. */
   private near: { readonly tell: TellResults; readonly batch: ResultBatch }[] = [];
   private isFlushing = false;
-  /** What is told in this process is no message. */
+  /** The number of NATS messages sent. In-process deliveries do not count. */
   private messages = 0;
   results = 0;
-  /** Of the large values that writes have returned, while they wait for their turn. */
+  /** The size of the large values returned by writes that are queued for sending. */
   waitingReturnedBytes = 0;
 
   constructor(
@@ -66,7 +67,7 @@ export class ResultOutbox {
     mailbox.bytes += bytes;
   }
 
-  /** Since the start. */
+  /** Totals since the node started. */
   get counters(): Readonly<Record<string, number>> {
     const { waited, refused } = this.largeAnswers.counters;
     return {
@@ -77,7 +78,7 @@ export class ResultOutbox {
     };
   }
 
-  /** It had its turn. */
+  /** Sends a response that has already waited in the queue of large responses. */
   sendNow(replyTo: ReplyTo, outcome: OperationResult): void {
     this.publish(replyTo, [this.sendable(outcome, this.bus.maxPayloadBytes)]);
   }
@@ -93,7 +94,7 @@ export class ResultOutbox {
     return mailbox;
   }
 
-  /** A value can have grown, by appending, beyond what a message of this server carries. */
+  /** Replaces an oversized result with an error. Appends can grow a value beyond the server's maximum payload. */
   private sendable(result: OperationResult, maxPayloadBytes: number): OperationResult {
     if (valueBytesOf(result) + 2 * resultOverheadBytes <= maxPayloadBytes) return result;
     const message = `the value has ${valueBytesOf(result)} bytes; a message of this NATS server carries ${maxPayloadBytes} (max_payload)`;
@@ -110,7 +111,7 @@ export class ResultOutbox {
   private sendGathered(): void {
     if (this.mailboxes.size > 0) {
       for (const mailbox of this.mailboxes.values()) if (mailbox.results.length > 0) this.send(mailbox);
-      // A cleared one would hold on to the next table (see the client's NumberedTable).
+      // The map is replaced, because a cleared one would retain its next hash table (see the client's NumberedTable).
       this.mailboxes = new Map();
     }
     if (this.largeMailboxes.size > 0) {
@@ -120,7 +121,7 @@ export class ResultOutbox {
     this.last = undefined;
   }
 
-  /** The same, and nothing waits for its turn any more. */
+  /** Flushes everything, including all queued large responses. */
   close(): void {
     this.flush();
     this.largeAnswers.sendAll();
@@ -152,7 +153,7 @@ export class ResultOutbox {
 
   private publish(replyTo: ReplyTo, results: OperationResult[]): void {
     this.results += results.length;
-    // Clients of leaderless buckets say by this clock when they give a write up.
+    // Clients of leaderless buckets state the deadlines of their writes on this clock.
     const wallMs = results[0] !== undefined && results[0].merged.length > 0 ? this.wallMs() : 0;
     const batch = { results, mapEpoch: this.mapEpoch(), wallMs };
     if (typeof replyTo === 'string') {
@@ -160,7 +161,7 @@ export class ResultOutbox {
       this.bus.publish('client', replyTo, encodeResultBatch(batch));
     } else {
       this.near.push({ tell: replyTo, batch });
-      // A large value that has waited for its turn has it outside those of the node.
+      // A queued large value is sent outside a turn of the event loop, so a turn is needed to deliver it.
       if (!this.isFlushing) this.groups.schedule();
     }
   }

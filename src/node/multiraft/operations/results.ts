@@ -1,4 +1,4 @@
-/** Results of operations, as they are sent. Hot: plain mutable objects of one shape. */
+/** Builds operation results in their wire form. They are plain mutable objects of one shape, for the hot path. */
 import { type ErrorCode, emptyBytes } from '../../../base/index.js';
 import {
   blankResult,
@@ -15,7 +15,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { ReadKey, ReadValue, StateMachine } from '../../../storage/state-machine/index.js';
 
-/** A result of `code` 0. */
+/** A successful result (`code` 0). */
 export function okResult(
   requestId: number,
   revision: number,
@@ -32,7 +32,7 @@ export function okResult(
   return result;
 }
 
-/** What memory has for a read, as `StateMachine.getNow` tells it. Versions are always looked up. */
+/** Tries to serve a read from memory, with the result of `StateMachine.getNow`. History reads always need a lookup. */
 export function readNow(
   store: StateMachine,
   operation: Operation,
@@ -45,7 +45,7 @@ export function readNow(
   return store.getNow(bucketId, key, nowMs, maxBytes);
 }
 
-/** What the store is asked for a read. */
+/** Converts a read operation into the store's lookup key. */
 export function readKeyOf(operation: Operation, maxPayloadBytes: number): ReadKey {
   const { kind, bucketId, key, condition, expectedRevision } = operation;
   if (kind !== OperationKind.History) return operation;
@@ -56,13 +56,13 @@ export function readKeyOf(operation: Operation, maxPayloadBytes: number): ReadKe
   return { bucketId, key, versions };
 }
 
-/** Told with a read of one revision that found nothing. */
+/** The message for a read of one revision that found nothing. */
 const whyNoVersion = ({ kind, condition, expectedRevision }: Operation): string =>
   kind === OperationKind.History && condition === ConditionKind.Revision
     ? `${missingVersionMessage} ${expectedRevision} is kept for this key`
     : '';
 
-/** The answer to a read of one key that found this. */
+/** The result of a single-key read that found `value`. */
 export function readResult(
   operation: Operation,
   value: ReadValue,
@@ -103,7 +103,10 @@ export const errorResult = (
   merged: emptyBytes,
 });
 
-/** Of a value that waits for its turn to be sent. A write that it tells of has happened, and its answer is remembered. */
+/**
+ * The refusal of a large value that could not be queued. If it answers a write, the write has happened and its response
+ * is stored.
+ */
 export const busyResult = (requestId: number, maybeHappened = false): OperationResult =>
   errorResult(requestId, 'BUSY', 'too much waits to be sent from this node', { maybeHappened });
 
@@ -115,7 +118,7 @@ export const reusedIdWords =
 
 const tooMuchToTell = 'what the transaction reads does not fit into one message; nothing was changed';
 
-/** What the state machine refused, where the code alone does not say it. */
+/** The message for a refusal by the state machine, where the error code alone does not explain it. */
 export const messageOfOutcome = (code: number, { maxOldValueBytes, kind, lease, value }: Operation): string => {
   if (codeOf(code) === 'WRONG_SHARD') return splitWords;
   if (kind === OperationKind.Transaction) return codeOf(code) === 'TOO_LARGE' ? tooMuchToTell : '';

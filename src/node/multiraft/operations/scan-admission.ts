@@ -1,21 +1,24 @@
-/** Admission of pages of scans and finds: how many are read and wait on a node, and the budget of each. */
+/** Admission control for the pages of scans and finds: how many run and wait on a node, and the budget of each. */
 import { type Clock, RingraftError, usualWorkLimits, type WorkLimits, WorkQueue } from '../../../base/index.js';
 import type { ScanRequest } from '../../../protocol/wire/index.js';
 import { PageBudget, type PageLimits, usualPageLimits } from '../../../storage/state-machine/index.js';
 
-/** Of the requests that wait. Their bounds may be as long as a message. */
+/** The maximum total size of the waiting requests. The range bounds of one request can fill a whole message. */
 export const maxWaitingScanBytes = 4 * 1024 * 1024;
 
-/** Short pages mostly wait for the engine: two at a time would leave the node idle. */
+/** Short pages mostly wait for the engine, so running only two at a time would leave the node idle. */
 const pageQueueLimits: WorkLimits = { ...usualWorkLimits, maxRunningShort: 16 };
 const maxShortPageKeys = 128;
 
-/** Look-ups of unique values are steps of writes, and mostly wait for the engine. They have a queue of their own, which never rests. */
+/**
+ * Lookups of unique values are part of writes, and mostly wait for the engine. They have their own queue, which never
+ * pauses.
+ */
 const lookUpLimits: WorkLimits = { ...usualWorkLimits, maxRunning: 16 };
 
 export type PageJob = {
   readonly request: ScanRequest;
-  /** Must call `end` when the page is read. */
+  /** Must call `end` when the page has been read. */
   read(budget: PageBudget, end: () => void): void;
   refuse(error: RingraftError): void;
 };
@@ -51,7 +54,10 @@ export class ScanAdmission {
     };
   }
 
-  /** Of a request that has just arrived. Clients that wait 1.6 s or more, as released ones do, tell no time-out: they get BUSY before that. */
+  /**
+   * The deadline of a request that has just arrived. Clients that wait 1.6 s or more, as earlier releases do, send no
+   * timeout. They get BUSY before then.
+   */
   deadlineOf({ timeoutMs = 0 }: ScanRequest): number {
     return timeoutMs > 0 ? this.parts.clock.nowMs() + timeoutMs : Number.POSITIVE_INFINITY;
   }

@@ -1,6 +1,7 @@
 /**
- * Where the shards lie that a scan asks for, in the map of its client: so many shards that map has. Clients of the first release do not say.
- * They name the epoch of their newest map, and go on with the shards that their scan began with. So it is remembered where their pages ended.
+ * Determines which shard layout a scan refers to, identified by the number of shards in the client's map. Clients of
+ * release 0.1 do not send that number. They send the epoch of their newest map but keep using the shards that the scan
+ * began with, so the node remembers the layout by where each page ended.
  */
 import { keyBehind, supports } from '../../../base/index.js';
 import {
@@ -11,18 +12,18 @@ import {
   shardCountAt,
 } from '../../../protocol/wire/index.js';
 
-/** Of all clients together; the oldest go. */
+/** The limit for all clients together. The oldest entries are evicted. */
 const maxRemembered = 4096;
 
-/** The inbox of a client is all but the last token of its reply subjects. */
+/** A client is identified by its inbox, which is its reply subject without the last token. */
 const nameOf = (replyTo: string, { bucketId }: ScanRequest, bound: Buffer): string =>
   `${replyTo.slice(0, replyTo.lastIndexOf('.'))} ${bucketId} ${bound.toString('latin1')}`;
 
 export class ScanLayouts {
-  /** By the bound that the next request will have. */
+  /** The shard counts, by the range bound that the next request will have. */
   private readonly counts = new Map<string, number>();
 
-  /** undefined: the client has a newer map, which may have more. */
+  /** Returns undefined if the client has a newer map, which may have more shards. */
   shardCountOf(request: ScanRequest, replyTo: string, map: ClusterMap): number | undefined {
     const { shardCount = 0, mapEpoch, reverse, gte, lt } = request;
     if (shardCount > 0) return shardCount > map.shards.length ? undefined : shardCount;

@@ -1,12 +1,15 @@
 /**
- * Pages of a scan: the keys, in order, of those asked-for shards that this node has a replica of.
+ * Serves the pages of scans: the keys, in order, of the requested shards that have a replica on this node.
  *
  * Invariants:
- * 1. Every shard in a page was vouched for by its leader's ReadIndex in that page's request, or, at level `one`, has a whole
- *    replica here, perhaps that of a shard that has yet to split; a shard that was not is named in `notLed` and none of its keys is in the page.
- * 2. No replica's state was replaced, not even in part, while the page was read.
- * 3. A shard is what it is in the client's map: one that was split since is answered for with all its halves, or not at all.
- * 4. A page is read in a turn of `ScanAdmission`, which begins after the leaders have answered: no turn waits for another node.
+ * 1. Every shard in a page was confirmed by its leader's ReadIndex during that page's request. At level `one`, a
+ *    complete local replica is enough, even one that has not applied a split yet. Any other shard is listed in
+ *    `notLed`, and none of its keys is in the page.
+ * 2. No replica's state was replaced, even in part, while the page was read.
+ * 3. Shards are interpreted by the client's map. A shard that was split since is served with all its halves, or not at
+ *    all.
+ * 4. A page is admitted by `ScanAdmission` only after the leaders have responded, so an admitted page never waits for
+ *    another node.
  */
 import { type Clock, emptyBytes, isRingraftError, type Logger, messageOf, type ShardId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
@@ -38,12 +41,15 @@ import type { ReadIndexes } from './read-indexes.js';
 import { ScanAdmission } from './scan-admission.js';
 import { ScanLayouts } from './scan-layouts.js';
 
-/** Room left in a message for what surrounds the pairs. */
+/** The space reserved in a message for everything but the key-value pairs. */
 const pageOverheadBytes = 16 * 1024;
 const maxPageKeys = 10_000;
-/** No time to live was over then. What is left of a removed key says that it was over before. */
+/**
+ * A time at which no TTL has expired yet, for scans that include expired keys. The record of a deleted key has an even
+ * earlier expiry, and stays hidden.
+ */
 const neverMs = 1;
-/** Of the entries of an index, those that are taken to have the key prefix of a find. */
+/** The assumed fraction of index entries that match the key prefix of a find. */
 const prefixShare = 1 / 16;
 const shownKeyBytes = 200;
 
@@ -64,7 +70,10 @@ export type ScanServerParts = {
 
 type Answer = (page: ScanPage) => void;
 
-/** A request that has arrived. `inTurn` runs `read` when it is admitted, and the turn lasts until the page is answered. */
+/**
+ * A received request. `inTurn` runs `read` once the request is admitted, and the admission lasts until the page is
+ * answered.
+ */
 type Asking = {
   readonly request: ScanRequest;
   readonly answer: Answer;
@@ -112,7 +121,7 @@ export class ScanServer {
       answer(failure(error.code, error.message));
     };
     try {
-      // Copied: a request that waits must not keep the connection's whole read buffer.
+      // The payload is copied, because a waiting request must not retain the connection's whole read buffer.
       const request = decodeScanRequest(Buffer.from(message.payload));
       const { length } = message.payload;
       const deadlineMs = this.admission.deadlineOf(request);
@@ -250,7 +259,7 @@ export class ScanServer {
     return { holding: (key) => tables.get(maps.shardAt(ringHash(key)))?.holding(bucketId, key) };
   }
 
-  /** The index here may hide keys, and others have one. */
+  /** Whether another replica should answer, because the damaged local key index may hide keys. */
   private isForOthers({ raft }: Group): boolean {
     return this.parts.store.damage.index !== undefined && raft.configuration.voters.length > 1;
   }
@@ -286,7 +295,7 @@ export class ScanServer {
     const readFrom = [...confirmed.values()].map(({ group }) => group);
     const isWhole = (): boolean => asked === undefined || this.queries.hasAll(readFrom, asked);
     const give = (error: Error | undefined, { pairs, more, resumeAfter }: ScanPageResult): void => {
-      // Also one that was found damaged just now, where others can answer for it.
+      // This also covers a key index that this very read found to be damaged.
       const isElsewhere = readFrom.some((group) => this.isForOthers(group)) || !isWhole();
       if (!isAsAsked() || isElsewhere) answer({ ...empty, notLed: request.shards });
       else if (error !== undefined) answer(failure('CORRUPT', messageOf(error)));
@@ -303,10 +312,10 @@ export class ScanServer {
   }
 }
 
-/** The replicas a page is read from, and how often their state had been replaced before. */
+/** The replicas that a page is read from, each with its count of snapshot installations before the read. */
 type Confirmed = Map<number, { readonly group: Group; readonly installations: number }>;
 
-/** `isAsAsked`: no shard was split, and no state replaced, since the request came. */
+/** `isAsAsked` returns true if no shard was split and no state was replaced since the request arrived. */
 type Vouched = { readonly confirmed: Confirmed; readonly notLed: number[]; readonly isAsAsked: () => boolean };
 
 function isUnchanged(confirmed: Confirmed): boolean {
@@ -316,7 +325,10 @@ function isUnchanged(confirmed: Confirmed): boolean {
   return true;
 }
 
-/** A page holds one pair at least, and its value may have grown, by appending, beyond what a message carries. */
+/**
+ * Encodes the page, or an error if it is too large. A page has at least one pair, whose value appends may have grown
+ * beyond the maximum payload.
+ */
 function encodeFitting(page: ScanPage, maxPayloadBytes: number): Buffer {
   const payload = encodeScanPage(page);
   if (payload.length <= maxPayloadBytes) return payload;

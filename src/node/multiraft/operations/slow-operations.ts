@@ -1,4 +1,7 @@
-/** The slowest operations of the last hour, a few of every five minutes. Where their time went is reckoned for these alone. */
+/**
+ * The slow operation log: the slowest few operations of every five minutes in the last hour. The latency breakdown is
+ * computed only for these.
+ */
 import { type Clock, type Moment, momentOf, msBetween } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { SlowOperation } from '../../../protocol/wire/index.js';
@@ -9,18 +12,18 @@ import { type StepTimes, stepsOf, waitedMsOf } from './operation-steps.js';
 const windowMs = 300_000;
 const windows = 12;
 const maxKept = 16;
-/** A key may be long, and a message has an end. */
+/** Keys are truncated so that the report fits into a message. */
 const maxKeyBytes = 256;
 
 type Kept = Omit<SlowOperation, 'tookMs' | 'steps'> & { tookMs: number; readonly steps?: StepTimes };
 
 export class SlowOperations {
-  /** The newest last; each with its slowest first. */
+  /** One list per window, newest window last. Each list is sorted slowest first. */
   private readonly kept: Kept[][] = [[]];
-  /** Their answers have not left yet. */
+  /** The recorded operations whose responses have not been sent yet. */
   private leaving: { readonly kept: Kept; readonly answeredAt: Moment }[] = [];
   private endMs: number;
-  /** Whatever took no longer is none of the slowest. */
+  /** An operation must take longer than this to be recorded. */
   private leastMs = 0;
 
   constructor(
@@ -30,13 +33,13 @@ export class SlowOperations {
     this.endMs = clock.nowMs() + windowMs;
   }
 
-  /** It was answered. Hot. */
+  /** Called when an operation is answered. Hot path. */
   note(pending: PendingOperation, nowMs: number, tookMs: number): void {
     if (nowMs >= this.endMs) this.turnOver(nowMs);
     if (tookMs > this.leastMs) this.keep(pending, momentOf(nowMs), tookMs);
   }
 
-  /** All that was answered has left. Hot. */
+  /** Called when all pending responses have been sent. Hot path. */
   noteLeft(): void {
     if (this.leaving.length === 0) return;
     const now = momentOf(this.clock.nowMs());

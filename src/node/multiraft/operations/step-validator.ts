@@ -1,7 +1,8 @@
 /**
- * Steps of transactions on their way into a log: what is wrong with one, and what the leader says of its keys beside what was asked.
+ * Validates the steps of transactions (two-phase commit) before they are proposed, and adds the bucket settings that
+ * the leader knows, such as TTL and history.
  *
- * Invariant: as with other writes, what the state machine could not take is refused here.
+ * Invariant: as with other writes, a step that the state machine could not process is refused here.
  */
 import { emptyBytes, mapKey, messageOf, type ShardId, systemBucketId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
@@ -46,9 +47,9 @@ const branches: ReadonlySet<number> = new Set(Object.values(Branch));
 const parts: ReadonlySet<number> = new Set(Object.values(ComparedPart));
 const operators: ReadonlySet<number> = new Set(Object.values(ComparisonOperator));
 
-/** Steps whose answer somebody needs. */
+/** Whether the coordinator needs the step's response. */
 const tells = (kind: StepKind): boolean => kind !== StepKind.Finish && kind !== StepKind.Forget;
-/** Steps that have comparisons and operations. */
+/** Whether the step has comparisons and operations. */
 const hasWork = (kind: StepKind): boolean =>
   kind === StepKind.Transact || kind === StepKind.Prepare || kind === StepKind.Decide;
 
@@ -88,14 +89,14 @@ export type StepValidatorParts = {
   readonly store: Pick<StateMachine, 'isDropped' | 'getNow'>;
 };
 
-/** What the decoder makes is ours. */
+/** A mutable view. A decoded step belongs to the validator, which may change it. */
 type Own<T> = { -readonly [Name in keyof T]: T[Name] };
 
-/** A mirror holds what its source holds: its own TTL and size limit apply from its promotion on. */
+/** A mirror holds whatever its source holds. Its own TTL and size limit apply only after its promotion. */
 const inForce = (bucket: MapBucket): MapBucket =>
   bucket.mirror === undefined ? bucket : { ...bucket, ttlMs: 0, maxValueBytes: 0 };
 
-/** A unique index does not hold up a mirror. Changes arrive one by one, so two keys may share a value for a moment. */
+/** A unique index does not block a mirror. Changes arrive one by one, so two keys may briefly share a value. */
 const isCheckedAtSource = ({ kind }: TransactionOperation, { mirror, indexes }: MapBucket): boolean =>
   mirror !== undefined && kind === OperationKind.Put && indexes?.some(isKeptUnique) === true;
 
@@ -107,7 +108,10 @@ function markChecked(operation: Own<TransactionOperation>, indexes: readonly Buc
 export class StepValidator {
   constructor(private readonly parts: StepValidatorParts) {}
 
-  /** Why the shard does not take the step. Otherwise the operation has the step as the log is to have it. */
+  /**
+   * Returns the error if the step is refused. Otherwise it updates the operation to the form in which the step is
+   * logged.
+   */
   complete(operation: Operation, shardId: ShardId, mapEpoch: number): OperationResult | undefined {
     const { requestId } = operation;
     let step: TransactionStep;
@@ -118,7 +122,7 @@ export class StepValidator {
     }
     const fault = faultOfStep(step, operation);
     if (fault !== undefined) return errorResult(requestId, 'BAD_REQUEST', fault);
-    // The others end what has begun, also where a bucket has gone meanwhile.
+    // The other steps finish a started transaction, and must pass even if a bucket was removed meanwhile.
     if (!hasWork(step.kind)) return undefined;
     for (const name of keysOfStep(step)) {
       const refusal = this.refusalOfKey(requestId, name, shardId, mapEpoch);
@@ -149,14 +153,15 @@ export class StepValidator {
       this.tellMore(one, bucket, isToldTime);
     }
     if (this.prolong(step)) isChanged = true;
-    // Nearly never.
+    // Re-encoding is rarely needed.
     if (isChanged) operation.value = encodeStep(step);
     return undefined;
   }
 
   /**
-   * A client of release 0.2 checks the elements that an index holds, and takes no notice of further ones. The key may keep a list that it
-   * has: the shard has just read that value into memory, to refuse the client's first attempt.
+   * A client of release 0.2 checks only the list elements that an index holds, and ignores further ones. A key may keep
+   * a list that it already has. That value is cached, because the shard has just read it to refuse the client's first
+   * attempt.
    */
   private faultOfOldCheck(operation: TransactionOperation, { indexes = [] }: MapBucket): string | undefined {
     const { kind, bucketId, key, value, isUnique, checkedIndexes = emptyBytes } = operation;
@@ -168,8 +173,9 @@ export class StepValidator {
   }
 
   /**
-   * The coordinator's map may lack the newest unique index. Below feature level 15 the shard cannot tell, and a client of release 0.2 does not
-   * say which indexes it has checked. Its gates show that, where the step names all of them: a Prepare step does not.
+   * Whether the coordinator skipped a unique index, because its map may lack the newest one. Below feature level 15 the
+   * shard cannot detect this, and a client of release 0.2 does not list the indexes it has checked. The step's gates
+   * reveal them, except in a Prepare step, which does not name all gates.
    */
   private missesIndex(operation: TransactionOperation, step: TransactionStep, { indexes }: MapBucket): boolean {
     const { kind, key, value, isUnique, checkedIndexes = emptyBytes } = operation;
@@ -182,7 +188,10 @@ export class StepValidator {
     return gatesOfValue(unnamed, key, value).some((gate) => !passed.has(mapKey(gate)));
   }
 
-  /** While clocks are in dispute a TTL counts from the latest of them. True: the step was changed. */
+  /**
+   * While the nodes' clocks disagree, a TTL counts from the latest of them. Returns whether the step may have been
+   * changed.
+   */
   private prolong({ thenDo, elseDo }: TransactionStep): boolean {
     const { disputedMs } = this.parts.clock;
     if (disputedMs === 0) return false;
@@ -190,7 +199,7 @@ export class StepValidator {
     return true;
   }
 
-  /** Whether it also writes down how far a mirror is: then it is of whoever follows. */
+  /** Whether the step also records a mirror's position, which identifies it as a write of the mirror's replicator. */
   private isOfMirror({ thenDo }: TransactionStep): boolean {
     return thenDo.some(({ bucketId }) => this.parts.maps.bucket(bucketId)?.name === mirrorsBucket);
   }
@@ -211,7 +220,7 @@ export class StepValidator {
       return errorResult(requestId, 'BAD_REQUEST', `bucket ${bucket.name} is leaderless: it has no transactions`);
     }
     if (key.length === 0) return errorResult(requestId, 'BAD_REQUEST', 'the key is empty');
-    // Of keys that a split has parted the state machine tells: it may have done the step before.
+    // Keys separated by a split are left to the state machine, which may already have applied this step.
     return maps.founding.shardAt(ringHash(key)) === maps.founding.shardAt(maps.arcOf(shardId).start)
       ? undefined
       : errorResult(requestId, 'WRONG_SHARD', 'a key of the step lies in another shard');

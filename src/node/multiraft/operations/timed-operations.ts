@@ -1,4 +1,7 @@
-/** How long operations take here, from the message that brought them to their answer; which of them are slow, and which keys are busy. */
+/**
+ * Measures the latency of operations on this node, from request to response. It also feeds the slow operation log, hot
+ * key detection and tracing.
+ */
 import { type Clock, LatencyCounts, momentOf, msBetween, type ShardId } from '../../../base/index.js';
 import {
   bucketLevels,
@@ -22,13 +25,13 @@ import { WorkMeter } from './work-meter.js';
 
 const levels = bucketLevels.length + 1;
 
-/** An operation that was answered here, of a caller who is in a trace. */
+/** An answered operation whose client sent a trace context. */
 export type TracedOperation = {
   readonly parent: TraceParent;
-  /** `OperationKind`. */
+  /** An `OperationKind`. */
   readonly kind: number;
   readonly bucket: string;
-  /** Since 1970. */
+  /** Unix time in milliseconds. */
   readonly beganAtMs: number;
   readonly tookMs: number;
   readonly error: string | undefined;
@@ -37,12 +40,15 @@ export type TracedOperation = {
 export type TimedOperationsParts = {
   readonly clock: Clock;
   readonly maps: LocalMap;
-  /** Absent: nobody gathers traces. */
+  /** Absent if tracing is off. */
   readonly onTraced?: ((traced: TracedOperation) => void) | undefined;
 };
 
 export class TimedOperations implements TurnEnder {
-  /** By bucket kind, then: writes, reads of each level. */
+  /**
+   * The latency histograms. For Raft buckets and then leaderless ones, there is one for writes and one for each read
+   * level.
+   */
   private readonly counts = Array.from({ length: 2 * levels }, () => new LatencyCounts());
   readonly work = new WorkMeter(countedPart);
   private readonly busy: BusyKeys;
@@ -55,12 +61,12 @@ export class TimedOperations implements TurnEnder {
     this.slow = new SlowOperations(parts.clock, parts.maps);
   }
 
-  /** It was answered. Hot. */
+  /** Called when an operation is answered. Hot path. */
   note(pending: PendingOperation, result: OperationResult): void {
     const { operation, takenAt, steps } = pending;
     const { level } = operation;
     const isLeaderless = steps === 'leaderless';
-    // Without a level of its own a read has that of its bucket, which clients name where it is not the strongest.
+    // A read without a level has its bucket's level. Clients send that level explicitly unless it is the strongest one.
     const usual = isLeaderless ? ConsistencyLevel.Quorum : ConsistencyLevel.Linearizable;
     const place = isRead(operation) ? level || usual : 0;
     const nowMs = this.parts.clock.nowMs();
@@ -89,12 +95,12 @@ export class TimedOperations implements TurnEnder {
     onTraced?.({ parent, kind, bucket, beganAtMs: clock.wallMs() - tookMs, tookMs, error });
   }
 
-  /** What was answered has left. */
+  /** Called when all pending responses have been sent. */
   flush(): void {
     this.slow.noteLeft();
   }
 
-  /** Of kinds that there were. */
+  /** The histograms that are not empty. */
   get figures(): readonly OperationLatencies[] {
     return this.counts.flatMap((counts, at) => {
       const { figures } = counts;

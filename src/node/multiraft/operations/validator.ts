@@ -1,7 +1,8 @@
 /**
- * What is wrong with an operation, and what the answer to it says. Nothing here changes anything.
+ * Validates client operations and builds the error results. It has no side effects.
  *
- * Invariant: what the state machine could not take, or store, is refused here. In the log it would stop every replica, again and again.
+ * Invariant: an operation that the state machine could not process or store is refused here. Once in the log, it would
+ * crash every replica at every restart.
  */
 import { emptyBytes, levelFor, type NodeId, supports } from '../../../base/index.js';
 import {
@@ -30,14 +31,14 @@ import { bucketLimitWords, exceedsBucketLimit, isRefusedByShard } from './oversi
 import { errorResult } from './results.js';
 
 export const isRead = ({ kind }: Operation): boolean => isReadKind(kind);
-/** Of leaderless buckets alone. */
+/** Whether the operation exists only for leaderless buckets. */
 const isMergeKind = (kind: OperationKind): boolean =>
   kind === OperationKind.TakeOver ||
   kind === OperationKind.Edit ||
   (kind >= OperationKind.Add && kind <= OperationKind.Disable);
 export const isWrite = ({ kind }: Operation): boolean => commandKindOf(kind) !== undefined;
 
-/** Writes that begin a time to live where the bucket has one for all its keys. */
+/** Whether the write applies the bucket's default TTL, if there is one. */
 export const givesTime = (kind: OperationKind): boolean =>
   kind === OperationKind.Put || kind === OperationKind.Increment || kind === OperationKind.Append;
 
@@ -45,18 +46,18 @@ export const isOfTransaction = ({ kind }: Operation): boolean =>
   kind === OperationKind.Transaction || kind === OperationKind.Decision;
 
 const clientIdBytes = 8;
-/** Numbers the state machine keeps have 48 bits. */
+/** The state machine stores numbers in 48 bits. */
 const isStorable = (value: number): boolean => Number.isSafeInteger(value) && value >= 0 && value < 2 ** 48;
 
 const conditionKinds: ReadonlySet<number> = new Set(Object.values(ConditionKind));
 
-/** What is wrong with all of a batch. */
+/** Returns why the whole batch is invalid, if it is. */
 export const faultOfBatch = ({ clientId, ackedBelow }: OperationBatch): string | undefined =>
   clientId.length === clientIdBytes && isStorable(ackedBelow)
     ? undefined
     : 'a client id has 8 bytes, a sequence at most 2^48 - 1';
 
-/** What is wrong with an operation wherever it is sent. */
+/** Returns why the operation is malformed, regardless of bucket and node. */
 function faultOfForm(operation: Operation): string | undefined {
   const { kind, clientId, condition, level } = operation;
   const isKnown = isRead(operation) || isWrite(operation) || isMergeKind(kind) || isLeaseKind(kind);
@@ -77,7 +78,7 @@ function faultOfForm(operation: Operation): string | undefined {
   return level > ConsistencyLevel.One ? `unknown consistency level: ${level}` : undefined;
 }
 
-/** What is too long. */
+/** Returns which size limit the key or value exceeds, if any. */
 export function faultOfSize(
   operation: Pick<Operation, 'key' | 'value' | 'expectedValue'>,
   bucket: MapBucket,
@@ -90,17 +91,20 @@ export function faultOfSize(
   return exceedsBucketLimit(operation, bucket) ? bucketLimitWords(bucket) : undefined;
 }
 
-/** To whoever wanted to write. */
+/** The error message for a write to a mirror. */
 export const followsWords = ({ name, mirror }: MapBucket): string =>
   `bucket ${name} follows bucket ${mirror?.bucket} of ${mirror?.from} and takes no other writes; kvctl mirror promote ends that`;
 
-/** The same. */
+/** The error message for a write on a full disk. */
 function fullDiskWords(node: NodeId, isLogFull: boolean): string {
   const taken = isLogFull ? 'not even deletes are taken' : 'only reads and deletes are taken';
   return `nothing was written: the disk of ${node} is full, and ${taken} until there is room`;
 }
 
-/** Removals give room unless they return the value, and what ends a transaction or keeps a lease takes none. */
+/**
+ * Whether the operation counts against the memory limit. Removals do not, unless they return the value. Neither do
+ * transaction decisions and lease operations.
+ */
 const takesMemory = ({ kind, maxOldValueBytes }: Operation): boolean =>
   !isReadKind(kind) &&
   !isLeaseKind(kind) &&
@@ -120,13 +124,14 @@ export type ValidatorParts = {
 export class Validator {
   constructor(private readonly parts: ValidatorParts) {}
 
-  /** Why no replica here takes it; `mapEpoch`: of the map that its sender has. */
+  /** Returns an error if no replica on this node accepts the operation. `mapEpoch` is that of the sender's map. */
   refusalOf(operation: Operation, bucket: MapBucket | undefined, mapEpoch: number): OperationResult | undefined {
     const { maps, store } = this.parts;
     const { requestId } = operation;
     const form = faultOfForm(operation);
     if (form !== undefined) return errorResult(requestId, 'BAD_REQUEST', form);
-    // What is left of a transaction ends also where its bucket has gone. `StepValidator` looks at the others.
+    // A started transaction must finish even if its bucket was removed. `StepValidator` checks the buckets of other
+    // steps.
     if (!isOfTransaction(operation) && (bucket === undefined || store.isDropped(bucket.id))) {
       const { code, message } = maps.refusalOf(operation.bucketId, mapEpoch);
       return errorResult(requestId, code, message);
@@ -140,7 +145,8 @@ export class Validator {
 
   private faultOfSize(operation: Operation, bucket: MapBucket): string | undefined {
     const { options, maps } = this.parts;
-    // The values of a transaction are looked at one by one. What is restored was taken before.
+    // `StepValidator` checks a transaction's values one by one. Restored values were accepted when they were first
+    // written.
     if (isOfTransaction(operation) || operation.kind >= OperationKind.Restore) {
       return faultOfSize({ ...operation, value: emptyBytes }, bucket, options.limits);
     }
@@ -149,14 +155,17 @@ export class Validator {
     return faultOfSize(operation, isLeftToShard ? { ...bucket, maxValueBytes: 0 } : bucket, options.limits);
   }
 
-  /** The limits of a value hold for each member and each value of an edit. A malformed edit is refused where it is applied. */
+  /**
+   * The value size limit applies to each member and each value of an edit. A malformed edit is refused where it is
+   * applied.
+   */
   private faultOfEditSize(operation: Operation, bucket: MapBucket): string | undefined {
     const { limits } = this.parts.options;
     if (faultOfSize(operation, bucket, limits) === undefined) return undefined;
     return faultOfSize({ ...operation, value: longestInEdit(operation.value) }, bucket, limits);
   }
 
-  /** Why it is to be asked again later. */
+  /** Returns why the client should retry later, if it should. */
   private delayOf(operation: Operation): string | undefined {
     const { options, maps, store, answers, memory } = this.parts;
     const { maxInflightOperations, maxPendingWriteBytes } = options.limits;
@@ -188,7 +197,7 @@ export class Validator {
       : undefined;
   }
 
-  /** Why a bucket with a leader has no such operation. */
+  /** Returns an error if this Raft-replicated bucket does not support the operation. */
   misfitOf(operation: Operation, bucket: MapBucket): OperationResult | undefined {
     const { requestId, kind, merging } = operation;
     if (bucket.mirror !== undefined && isWrite(operation) && !isOfTransaction(operation)) {
@@ -202,14 +211,14 @@ export class Validator {
     );
   }
 
-  /** Whether a node with a full disk takes this write: it frees space, and the log can hold it. */
+  /** Whether a node with a full disk accepts this write, because it frees space and the log can hold it. */
   isTakenWhileFull({ kind, maxOldValueBytes }: Operation): boolean {
     const isRemoval = kind === OperationKind.Delete || kind === OperationKind.Purge;
-    // One that tells the old value keeps it on disk, with its request.
+    // A removal that returns the old value keeps that value on disk, with its request record.
     return isRemoval && maxOldValueBytes === 0 && this.parts.wal.fullSinceMs === undefined;
   }
 
-  /** Why the leader does not take it. */
+  /** Returns an error if the leader cannot accept the operation, because its state is stuck or its disk is full. */
   obstacleTo(operation: Operation, group: Group): OperationResult | undefined {
     const { options, wal, answers } = this.parts;
     const { requestId } = operation;

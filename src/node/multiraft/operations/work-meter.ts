@@ -1,16 +1,17 @@
 /**
- * What a node has answered since it was last asked, shard by shard: for the manager. It is told of a sample of all operations.
+ * Measures a node's load per shard for the allocation manager, from a sample of the operations answered since the last
+ * report.
  *
- * The hottest ring position of a shard is found with a few counters (Metwally, Agrawal and El Abbadi, "Efficient computation of frequent and
- * top-k elements in data streams", 2005): a new position takes over the least one. One with more than an eighth of the operations is always
- * found, and never with more than it had.
+ * A shard's hottest ring position is found with the Space-Saving algorithm (Metwally, Agrawal and El Abbadi, "Efficient
+ * computation of frequent and top-k elements in data streams", 2005): a new position replaces the one with the lowest
+ * count. A position with more than an eighth of the operations is always found, and its count is never overstated.
  */
 import type { ShardId } from '../../../base/index.js';
 import type { LoadReport, ShardWork } from '../../../protocol/wire/index.js';
 
 const maxPositions = 8;
 
-/** `inherited`: the part of `count` that other positions had before. */
+/** `inherited` is the part of `count` that came from the positions it replaced. */
 type CountedPosition = { position: number; count: number; inherited: number };
 type CountedShard = { reads: number; writes: number; readonly positions: CountedPosition[] };
 
@@ -41,7 +42,7 @@ export class WorkMeter {
 
   constructor(private readonly operationsPerSample: number) {}
 
-  /** One that any replica could have answered. */
+  /** Counts an operation that any replica could have answered. */
   noteOfReplica(): void {
     this.samples++;
   }
@@ -58,7 +59,7 @@ export class WorkMeter {
     countPosition(shard.positions, position);
   }
 
-  /** Counting begins anew. */
+  /** Returns the counts and resets them. */
   take(): Work {
     const whole = (samples: number): number => Math.round(samples * this.operationsPerSample);
     const shards = [...this.shards].map(([shardId, { reads, writes, positions }]): ShardWork => {

@@ -1,15 +1,16 @@
 /**
- * Writes that a leader here has taken: they gather, become entries of their group's log, and are answered when it is known what came of
- * those.
+ * The write path of the leaders on this node. Writes are batched into log entries, and answered when the outcome of
+ * their entry is known.
  *
  * Invariants:
- * 1. A write is answered ok or CONFLICT only after its entry was applied here, hence durable on a majority.
- * 2. A write whose fate this node cannot know (leadership lost after it was proposed) is answered NOT_LEADER with
- *    `maybeHappened`; every other refusal means that it did not and will not happen.
- * 3. A write whose key a transaction has waits until it is free.
- * 4. While a backup holds the shard nothing is proposed: it gathers.
- * 5. A write that came twice is answered by what becomes of the copy that may take effect: who hears that one was refused would take it
- *    for both.
+ * 1. A write is answered with success or CONFLICT only after its entry was applied here, and so is durable on a
+ *    majority.
+ * 2. A write whose outcome this node cannot know (it lost leadership after proposing it) gets NOT_LEADER with
+ *    `maybeHappened`. Every other refusal means that the write did not and will not take effect.
+ * 3. A write whose key is locked by a transaction waits until it is unlocked.
+ * 4. While a backup holds the shard, writes accumulate and nothing is proposed.
+ * 5. A write that arrived twice is answered by the outcome of the duplicate that may take effect. A client would apply
+ *    a refusal of one duplicate to both.
  */
 import { type Clock, emptyBytes, momentOf } from '../../../base/index.js';
 import {
@@ -48,7 +49,7 @@ import { errorResult, messageOfOutcome, okResult, reusedIdWords } from './result
 import { givesTime } from './validator.js';
 
 export type ShardWritesParts = {
-  /** For `disputedMs` see `ClusterTime`. */
+  /** See `ClusterTime` for `disputedMs`. */
   readonly clock: Clock & { readonly disputedMs?: number };
   readonly options: Pick<HostOptions, 'limits'>;
   readonly store: Pick<StateMachine, 'foresee' | 'oldValues' | 'transactionsIn' | 'leasesOf' | 'droppedBuckets'>;
@@ -69,7 +70,7 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower {
     this.leaseMemory = new LeaseMemory(parts, this.counters);
   }
 
-  /** `wallMs`: the time all replicas will use to decide about it. */
+  /** `wallMs` is the time that all replicas use when they apply the write. */
   take(
     group: Group,
     pending: PendingOperation,
@@ -87,7 +88,7 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower {
     }
     if (operation.ttlMs === 0 && givesTime(operation.kind))
       operation.ttlMs = this.leaseRules.defaultTtlMs(operation, bucket);
-    // A lease counts by the monotonic clock.
+    // A lease's TTL runs on the monotonic clock, so it needs no allowance for disagreeing wall clocks.
     if (operation.ttlMs > 0 && operation.kind !== OperationKind.GrantLease)
       operation.ttlMs += this.parts.clock.disputedMs ?? 0;
     const whyFull = this.leaseMemory.whyRefused(group.shardId, operation);
@@ -121,14 +122,14 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower {
     builder.oldBytesOf = (command) => this.parts.store.oldValues.bytesFor(shardId, command);
   }
 
-  /** Proposes again what did nothing while a transaction had its key, where that has gone. */
+  /** Proposes again the writes that were blocked by a transaction, if their keys are now unlocked. */
   private retryFree(group: Group): void {
     const { clock, maps, store, groups, bounds } = this.parts;
     if (group.lockedWrites.length === 0) return;
     const free = takeFree(group, store);
     for (const { pending, session } of free) {
       pending.freeAt = momentOf(clock.nowMs());
-      // Other writes may have taken its space while it waited.
+      // Other writes may have used up the quota while this one waited.
       const delay = bounds?.delayOf(group, pending.operation);
       if (delay !== undefined) this.refuse([pending], group, (id) => errorResult(id, 'BUSY', delay));
       else this.gather(group, pending, session, maps.bucket(pending.operation.bucketId), clock.wallMs());
@@ -149,7 +150,7 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower {
     }
   }
 
-  /** Whether a copy of it was proposed, and is not decided yet. */
+  /** Whether a duplicate of this write was proposed and is still undecided. */
   isProposed(group: Group, pending: PendingOperation): boolean {
     return proposedAsWell(group, [pending]).size > 0;
   }
@@ -185,7 +186,7 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower {
     }
   }
 
-  /** The operations behind the entries have their outcome. */
+  /** Answers the operations of the applied entries. */
   onApplied(group: Group, applied: readonly AppliedEntry[]): void {
     const { proposals } = group;
     let done = 0;
@@ -194,7 +195,7 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower {
       if (proposal === undefined || proposal.index > entry.index) continue;
       done++;
       if (proposal.term !== entry.term) {
-        // Another leader's entry stands where ours would have been: ours never will.
+        // Another leader's entry was committed at this index, so this proposal never will be.
         this.refuseAsNotLeader(proposal.operations, group, proposal);
         proposal.settle?.('lost');
         continue;
@@ -240,13 +241,13 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower {
     }
   }
 
-  /** Proposals of a leadership that has ended have an unknown fate. */
+  /** Fails the proposals of an ended leadership, whose outcome is unknown. */
   onRole(group: Group): void {
     const { leaderTerm, proposals } = group;
-    // Those of the term that has just begun were made in this very turn.
+    // Proposals of the term that has just begun were made in this same turn, and are kept.
     const orphaned = proposals.findIndex(({ term }) => term === leaderTerm);
     this.giveUp(group, proposals.splice(0, orphaned < 0 ? proposals.length : orphaned));
-    // Those that waited for a write of the log, which may hang, were never proposed.
+    // Writes that were waiting for a log write, which may be stalled, were never proposed and can be refused.
     if (leaderTerm > 0) return;
     for (const { operations } of group.builder.take()) this.refuseAsNotLeader(operations, group);
     this.refuseAsNotLeader(this.takeLocked(group), group);
@@ -258,7 +259,7 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower {
     return locked;
   }
 
-  /** What was not proposed will not happen. */
+  /** Answers all writes of a removed replica. Those not yet proposed definitely fail. */
   onRemoved(group: Group): void {
     for (const { operations } of group.builder.take()) this.parts.answers.answerNotLeader(operations, group);
     this.parts.answers.answerNotLeader(this.takeLocked(group), group);
@@ -273,7 +274,10 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower {
     }
   }
 
-  /** They will not take effect; `own`: the proposal they were in. */
+  /**
+   * Refuses writes that will not take effect, except those with a duplicate in another proposal. `own` is the proposal
+   * they were in.
+   */
   private refuse(
     operations: readonly PendingOperation[],
     group: Group,

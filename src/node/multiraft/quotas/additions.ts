@@ -1,4 +1,4 @@
-/** What writes may add to buckets that have a bound, before it is known what their keys hold. */
+/** Computes the most that a write can add to a bucket with a quota, without knowing the key's current value. */
 import type { BucketId } from '../../../base/index.js';
 import { decodeStep, type MapBucket, type Operation, OperationKind } from '../../../protocol/wire/index.js';
 
@@ -6,16 +6,16 @@ export type Addition = {
   readonly bucket: MapBucket;
   readonly key: Buffer;
   readonly bytes: number;
-  /** What the key holds now goes for it. */
+  /** Whether the write frees the key's current value. */
   readonly isReplacing: boolean;
 };
 
 type Write = Pick<Operation, 'kind' | 'bucketId' | 'key' | 'value'>;
 type Bounded = ReadonlyMap<BucketId, MapBucket>;
 
-/** Of a number within 2^53, with its sign. */
+/** The maximum length of a signed integer within 2^53, as text. */
 const maxNumberBytes = 17;
-/** What is stored with the versions that one write makes. */
+/** The maximum overhead of the version records that one write creates. */
 const maxVersionHeadBytes = 48;
 const none: readonly Addition[] = [];
 
@@ -30,14 +30,17 @@ function additionOf({ kind, bucketId, key, value }: Write, bounded: Bounded): re
   return [{ bucket, key, bytes, isReplacing: kind !== OperationKind.Append && !hasVersions }];
 }
 
-/** Of a step of a transaction, which is to be well formed: those of both branches. What is restored had room before, and is none. */
+/**
+ * For a transaction step, which must be well formed, this covers both branches. A restored key adds nothing, since it
+ * fitted before.
+ */
 export function additionsOf(operation: Operation, bounded: Bounded): readonly Addition[] {
   if (operation.kind !== OperationKind.Transaction) return additionOf(operation, bounded);
   const { thenDo, elseDo } = decodeStep(operation.value);
   return [...thenDo, ...elseDo].flatMap((write) => additionOf(write, bounded));
 }
 
-/** What they add to each of their buckets. */
+/** Sums the additions by bucket. */
 export function bytesByBucket(additions: readonly Addition[]): ReadonlyMap<MapBucket, number> {
   const sums = new Map<MapBucket, number>();
   for (const { bucket, bytes } of additions) sums.set(bucket, (sums.get(bucket) ?? 0) + bytes);

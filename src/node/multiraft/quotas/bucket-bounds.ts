@@ -1,6 +1,7 @@
 /**
- * Keeps buckets within their bounds (docs/caches.md). Every replica counts what it holds of them, so that a new leader knows it. The
- * leader says of each write whether it has room, and evicts through the log. Where no bucket has a bound nothing happens here.
+ * Enforces bucket quotas (docs/caches.md). Every replica counts the bytes it holds of each such bucket, so that a new
+ * leader knows the usage. The leader decides whether each write fits, and evicts keys through the log. Nothing runs
+ * here if no bucket has a quota.
  */
 import { type BucketId, systemShardId } from '../../../base/index.js';
 import {
@@ -21,7 +22,7 @@ const everyMs = 50;
 export class BucketBounds {
   private bounded: ReadonlyMap<BucketId, MapBucket> = new Map();
   private readonly led = new Map<Group, Map<BucketId, LedBucket>>();
-  /** What the order of one bucket in one shard may take. */
+  /** The memory allowed for the eviction order of one bucket in one shard. */
   private memoryBytes = 0;
   private dueMs = 0;
   readonly counters = { evictedKeys: 0, droppedHistories: 0 };
@@ -80,7 +81,10 @@ export class BucketBounds {
     }
   }
 
-  /** Has the bucket counted in the shard, whoever leads it. undefined: it is not led here, or there is no state to count. */
+  /**
+   * Starts counting the bucket's usage in the shard, on followers too. Returns undefined if the shard is not led here
+   * or has no state to count.
+   */
   private ledOf(group: Group, bucket: MapBucket): LedBucket | undefined {
     const { shardId, raft } = group;
     if (shardId === systemShardId || group.isRemoved || group.installing || raft.isRestoring) return undefined;
@@ -96,7 +100,7 @@ export class BucketBounds {
     return led;
   }
 
-  /** Why the leader wants to be asked again later. */
+  /** Returns why the client should retry the write later, if it should. */
   delayOf(group: Group, operation: Operation): string | undefined {
     if (this.bounded.size === 0) return undefined;
     const additions = additionsOf(operation, this.bounded);
@@ -109,7 +113,10 @@ export class BucketBounds {
     return undefined;
   }
 
-  /** The write is going to be proposed. Gives the buckets that have no room for it, as its command names them. */
+  /**
+   * Reserves quota for a write that is about to be proposed. Returns the buckets in which it does not fit, encoded for
+   * its command.
+   */
   admit(group: Group, operation: Operation): Buffer | undefined {
     if (this.bounded.size === 0) return undefined;
     const additions = additionsOf(operation, this.bounded);
@@ -123,26 +130,26 @@ export class BucketBounds {
     return full.length === 0 ? undefined : encodeFullBuckets(full);
   }
 
-  /** Before the writes that have gathered are proposed. */
+  /** Proposes evictions. Called before the accumulated writes are proposed. */
   makeRoom(group: Group): void {
     if (this.led.size === 0 || !this.led.has(group) || this.parts.groups.isParting) return;
     for (const bucket of this.bounded.values()) this.ledOf(group, bucket)?.makeRoom();
   }
 
-  /** After that. */
+  /** Called after the accumulated writes have been proposed. */
   onProposed(group: Group): void {
     if (this.led.size === 0) return;
     for (const led of this.led.get(group)?.values() ?? []) led.onProposed();
   }
 
-  /** A read of a replica here found this. */
+  /** Records a local read for the eviction policy. */
   noteRead(group: Group, { kind, bucketId, key }: Operation, found: ReadValue): void {
     if (this.led.size === 0 || found === undefined || kind !== OperationKind.Get) return;
     const led = this.led.get(group)?.get(bucketId);
     led?.noteRead({ key, revision: found.revision, bytes: key.length + found.value.length });
   }
 
-  /** Of every bucket with a bound. */
+  /** The usage of every bucket with a quota, over the shards led here. */
   get uses(): readonly BucketUse[] {
     return Array.from(this.bounded.keys(), (id) => {
       const use = { id, bytes: 0, keys: 0, part: 0, fullest: 0 };

@@ -1,12 +1,16 @@
 /**
- * A bucket with a bound in a shard that is led here, for one term: whether a write has room, and what goes to make some.
+ * Enforces one bucket's quota in one shard for one term of its leader: it decides whether a write fits, and which keys
+ * to evict.
  *
  * Invariants:
- * 1. A write that may add is taken only when all that was proposed before this began is applied, and the shard is counted.
- * 2. What it may add is reserved from then until it is applied. So without a policy the shard stays within its share.
- * 3. With a policy the shard holds no more than its share, `slack` of that, and one write. Evictions count once they are applied.
- * 4. Without a policy no key is evicted, but the versions of removed keys give way to a write that fits without them. No listing shows
- *    those keys, so a user could not purge them by name.
+ * 1. A write that may add data is accepted only once all entries from before this object existed are applied and the
+ *    shard's usage is counted.
+ * 2. The most that a write may add is reserved until it is applied. Without an eviction policy, the shard therefore
+ *    stays within its share of the quota.
+ * 3. With a policy, the shard holds at most its share, plus `slack` of it, plus one write. Evictions count once they
+ *    are applied.
+ * 4. Without a policy no key is evicted, but the history of deleted keys is dropped for a write that fits without it.
+ *    No listing shows those keys, so a user could not purge them by name.
  */
 import { type Clock, highest, mapKey } from '../../../base/index.js';
 import { ringSize } from '../../../protocol/ring/index.js';
@@ -24,16 +28,19 @@ import { proposeOwn } from '../groups/own-entries.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { Addition } from './additions.js';
 
-/** Of the share. */
+/** The fraction by which a shard may exceed its share while evictions catch up. */
 const slack = 0.25;
-/** The part of the share that versions of removed keys free beyond what one write needs, so that the next writes do not wait. */
+/**
+ * When the history of deleted keys is dropped for a write, this fraction of the share is freed too, so that the next
+ * writes do not wait.
+ */
 const sparePart = 1 / 32;
-/** Of victims that are on their way at a time. Every replica reads their values. */
+/** The limits on evictions in flight. Every replica reads the values of the evicted keys. */
 const maxLeavingKeys = 4096;
 const maxLeavingBytes = 8 * 1024 * 1024;
-/** Of the keys in one entry. */
+/** The maximum total size of the keys in one entry. */
 const maxEntryKeyBytes = 64 * 1024;
-/** A search of the whole arc that found nothing, or failed, is not made again for so long. */
+/** The backoff after a search of the whole range failed or found nothing. */
 const searchRestMs = 1000;
 
 export type LedBucketParts = {
@@ -43,16 +50,16 @@ export type LedBucketParts = {
   readonly store: Pick<StateMachine, 'tallies' | 'transactionsIn' | 'leasesOf'>;
 };
 
-/** What writes and evictions are going to do that are not applied yet. */
+/** The expected effect of writes and evictions that are not applied yet. */
 class Expected {
   maxAddedBytes = 0;
-  /** Without what the writes replace, as far as that is known. */
+  /** The added bytes minus those that the writes are known to replace. */
   likelyAddedBytes = 0;
   leavingBytes = 0;
   leavingKeys = 0;
-  /** Of the last entry that has any of it. */
+  /** The index of the last entry that contains any of these commands. */
   index = 0;
-  /** Those that it writes. */
+  /** The keys that are written. */
   readonly keys: string[] = [];
 
   add(other: Partial<Expected>, sign = 1): void {
@@ -67,18 +74,18 @@ export class LedBucket {
   readonly term: number;
   private readonly firstIndex: number;
   private order: KeyOrder | undefined;
-  /** Without a policy: the removed keys that have versions left. Absent until a write needs their space. */
+  /** Without a policy, the deleted keys that still have versions. Undefined until a write needs their space. */
   private removed: KeyOrder | undefined;
-  /** The free space that those are to make. */
+  /** The free space that dropping those versions should produce. */
   private wantedBytes = 0;
   private gathered: Expected | undefined;
   private readonly proposed: Expected[] = [];
-  /** By key, of writes on their way: one that is sent again, or by many, replaces the one before. */
+  /** The bytes reserved by writes in flight, by key. Repeated writes to one key replace each other's reservation. */
   private readonly reservedBytes = new Map<string, number>();
-  /** Of both. */
+  /** The sum of `gathered` and `proposed`. */
   private readonly expected = new Expected();
   private readonly evictingIndexes = new Set<number>();
-  /** Victims that a transaction has, while others are chosen in their stead. */
+  /** Victims locked by a transaction. They are set aside while replacements are chosen. */
   private readonly locked: SizedKey[] = [];
   private memoryBytes = 0;
   private searchFrom: Buffer | undefined;
@@ -95,7 +102,7 @@ export class LedBucket {
     this.firstIndex = group.raft.lastIndex;
   }
 
-  /** The bucket as the map has it now, and what its order may take of memory. */
+  /** Updates the bucket's settings from the map, and the memory allowed for its eviction order. */
   follow(bucket: MapBucket, memoryBytes: number): void {
     const { evict } = bucket;
     this.bucket = bucket;
@@ -114,7 +121,7 @@ export class LedBucket {
     this.removed = undefined;
   }
 
-  /** The keys that may go to make room. */
+  /** The keys that may be removed to free space. */
   private get victims(): KeyOrder | undefined {
     return this.order ?? this.removed;
   }
@@ -129,7 +136,7 @@ export class LedBucket {
     return keys - this.expected.leavingKeys - this.locked.length;
   }
 
-  /** Of the ring, and so of the bound. */
+  /** The shard's fraction of the ring, and therefore of the quota. */
   get part(): number {
     return (this.tally.arc.end - this.tally.arc.start) / ringSize;
   }
@@ -142,7 +149,7 @@ export class LedBucket {
     return this.tally.state === 'counted' && this.group.raft.appliedIndex >= this.firstIndex;
   }
 
-  /** What the shard holds, with what transactions may write that have locked their keys. */
+  /** The bytes that the shard holds, plus what prepared transactions may write to their locked keys. */
   private heldBytes(): number {
     const table = this.parts.store.transactionsIn(this.group.shardId);
     let { bytes } = this.tally;
@@ -156,13 +163,13 @@ export class LedBucket {
     return bytes;
   }
 
-  /** Whether so many more bytes have no room, and no eviction would make it. */
+  /** Whether `bytes` more would not fit even after evictions. */
   isFullFor(bytes: number): boolean {
     const staying = this.order?.leasedBytes ?? this.heldBytes() + this.expected.maxAddedBytes;
     return staying + bytes > this.shareBytes;
   }
 
-  /** Why a write that may add so much is to be asked again later. */
+  /** Returns why a write that may add `bytes` should be retried later, if it should. */
   delayOf(bytes: number): string | undefined {
     const { name } = this.bucket;
     if (!this.isReady) return `the shard is counting what it holds of bucket ${name}`;
@@ -173,7 +180,10 @@ export class LedBucket {
     return isBehind ? `bucket ${name} is written faster than it evicts` : undefined;
   }
 
-  /** Has the versions of removed keys dropped, if a write of so many bytes fits only without them. Returns whether it does. */
+  /**
+   * Starts dropping the history of deleted keys if a write of `bytes` fits only without it. Returns whether that is the
+   * case.
+   */
   dropsVersionsFor(bytes: number): boolean {
     const { tally } = this;
     if (!this.isFullFor(bytes) || this.isFullFor(bytes - tally.removedBytes)) return false;
@@ -190,7 +200,7 @@ export class LedBucket {
     return true;
   }
 
-  /** The write is going to be proposed. */
+  /** Reserves space for a write that is about to be proposed. */
   reserve({ key, bytes, isReplacing }: Addition): void {
     const name = isReplacing && this.order !== undefined ? mapKey(key) : undefined;
     const replacedBytes = name === undefined ? 0 : (this.reservedBytes.get(name) ?? this.order?.bytesOf(key) ?? 0);
@@ -207,7 +217,7 @@ export class LedBucket {
     return this.gathered;
   }
 
-  /** All that has gathered is in the log by now, or never will be. */
+  /** Called once all accumulated commands have been appended to the log or refused. */
   onProposed(): void {
     if (this.gathered === undefined) return;
     this.gathered.index = this.group.raft.lastIndex;
@@ -216,7 +226,7 @@ export class LedBucket {
     this.release();
   }
 
-  /** Gives how many victims these entries removed. */
+  /** Returns the number of victims that these entries removed. */
   onApplied(applied: readonly AppliedEntry[]): number {
     this.release();
     let evicted = 0;
@@ -226,7 +236,7 @@ export class LedBucket {
     return evicted;
   }
 
-  /** The tally has what is applied. */
+  /** Releases the reservations of applied entries, which the tally now includes. */
   private release(): void {
     const { appliedIndex } = this.group.raft;
     while ((this.proposed[0]?.index ?? Number.POSITIVE_INFINITY) <= appliedIndex) {
@@ -240,7 +250,7 @@ export class LedBucket {
     this.order?.noteRead(read);
   }
 
-  /** Whether more has to go, and may be chosen now. */
+  /** Whether more space must be freed, and victims can be chosen now. */
   get wantsRoom(): boolean {
     if (this.victims === undefined || !this.isReady || this.isSearching) return false;
     const { likelyAddedBytes, leavingBytes, leavingKeys } = this.expected;
@@ -256,7 +266,7 @@ export class LedBucket {
     return this.isFullFor(this.wantedBytes - leavingBytes);
   }
 
-  /** Proposes evictions, ahead of the writes that have gathered. */
+  /** Proposes evictions, ahead of the accumulated writes. */
   makeRoom(): void {
     const { victims: order, group, parts } = this;
     if (order === undefined) return;
@@ -266,7 +276,7 @@ export class LedBucket {
         group,
         victims.map((victim) => this.commandFor(victim)),
       );
-      // Then they are unknown keys, which are found again.
+      // If the proposal is refused, the victims are no longer in the order. A later search finds them again.
       if (proposed === undefined) break;
       this.evictingIndexes.add(proposed.index);
     }
@@ -274,14 +284,17 @@ export class LedBucket {
     if (!this.lacksWantedBytes) this.wantedBytes = 0;
   }
 
-  /** A `Reclaim` that keeps no versions leaves a live key alone, and tells no watcher of a removal a second time. */
+  /**
+   * A `Reclaim` that keeps no versions leaves a live key alone, and does not report the removal to watchers a second
+   * time.
+   */
   private commandFor({ key, revision }: SizedKey): Command {
     const { id } = this.bucket;
     if (!this.hasPolicy) return ownCommand(CommandKind.Reclaim, id, key, {});
     return ownCommand(CommandKind.Evict, id, key, { expectedRevision: revision });
   }
 
-  /** Victims for one entry. */
+  /** Chooses the victims for one entry. */
   private choose(order: KeyOrder): readonly SizedKey[] {
     const { store, clock } = this.parts;
     const { shardId } = this.group;

@@ -1,22 +1,21 @@
 /**
- * Keeps leaders where the placement wants them: a leader that is not its shard's preferred one hands leadership over
- * once the preferred replica is alive and has caught up. One transfer at a time, so that a node that returns is not
- * flooded.
+ * Leader balancing. A leader that is not its shard's preferred one transfers leadership once the preferred replica is
+ * alive and has caught up. Transfers run one at a time, so that a returning node is not flooded.
  */
 import { type Logger, type NodeId, noReplica, type ReplicaId } from '../../../base/index.js';
 import type { Group } from '../groups/group.js';
 
-/** How far behind a replica may be and still be asked to lead: the transfer itself brings it the rest. */
+/** The maximum lag of a transfer's target. The transfer itself replicates the remaining entries. */
 const nearlyCaughtUpEntries = 64;
 
-/** While it waits for the target a leader takes no writes: it must be there to answer. */
+/** A leader accepts no writes while it waits for the target, so the target must be responsive and nearly caught up. */
 function mayTakeOver({ raft }: Group, replica: ReplicaId): boolean {
   const target = raft.progressOf(replica);
   if (target?.state !== 'replicate' || !raft.isResponsive(replica)) return false;
   return raft.lastIndex - target.matchIndex <= nearlyCaughtUpEntries;
 }
 
-/** Starts at most one transfer, and none to a node that should not lead; returns the group it concerns. */
+/** Starts at most one transfer, and none to an unfit node. Returns the affected group. */
 export function balanceLeaders(
   groups: Iterable<Group>,
   nowMs: number,
@@ -39,8 +38,8 @@ export function balanceLeaders(
 }
 
 /**
- * Hands over what is led here to nodes that are fit to lead, the one that leads least first; gives the groups it concerns. What
- * nobody fit can take over now stays.
+ * Transfers this node's leaderships to fit nodes, preferring the node with the fewest leaders. Returns the affected
+ * groups. A group without a fit candidate keeps its leader.
  */
 export function giveUpLeading(
   groups: Iterable<Group>,
@@ -70,8 +69,8 @@ export function giveUpLeading(
 }
 
 /**
- * Hands every leadership over to the follower that is furthest along, to one that is unfit to lead only where there is no other; how
- * many transfers it started.
+ * Transfers every leadership to the most up-to-date follower, and to an unfit one only if there is no other. Returns
+ * the number of transfers started.
  */
 export function handOverAll(
   groups: Iterable<Group>,
@@ -92,7 +91,8 @@ export function handOverAll(
       .sort((a, b) => unfitness(a.replicaId) - unfitness(b.replicaId) || b.matchIndex - a.matchIndex)
       .map(({ replicaId }) => replicaId);
     const ready = candidates.filter((id) => unfitness(id) === 0 && mayTakeOver(group, id));
-    // Turns are taken among equals only: an earlier time-out is no reason to prefer a follower that is unfit or behind.
+    // Only equally good candidates take turns. An earlier timeout is no reason to prefer a follower that is unfit or
+    // behind.
     const asked = ready.length > 0 ? ready : candidates.slice(0, 1);
     if (group.transferTurns.start(raft, asked, nowMs) !== undefined) started++;
   }

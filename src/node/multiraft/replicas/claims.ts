@@ -1,10 +1,11 @@
 /**
- * Which part of the ring the state of each replica here may take. The map is ahead of a shard that has yet to apply a split, and an empty
- * replica does not know how old its first snapshot will be. So it claims all that the shard ever had, up to the first half that is here.
+ * Determines the ring range that each local replica's state may occupy. The map is ahead of a shard that has not
+ * applied a split yet, and an empty replica does not know how old its first snapshot will be. It therefore claims the
+ * shard's whole original range, up to the first split-off half that is on this node.
  *
  * Invariants:
- * 1. The claims of the replicas on a node do not overlap: none clears or writes what another one has.
- * 2. No replica of a half begins, or takes part, while another one's claim covers it.
+ * 1. The claims of a node's replicas do not overlap, so none clears or writes another's keys.
+ * 2. A replica of a split-off half is neither created nor active while another replica's claim covers it.
  */
 import type { ShardId } from '../../../base/index.js';
 import type { Arc, StateMachine } from '../../../storage/state-machine/index.js';
@@ -13,14 +14,14 @@ import type { LocalMap } from '../map/local-map.js';
 export type ClaimsParts = {
   readonly maps: LocalMap;
   readonly store: Pick<StateMachine, 'places'>;
-  /** Whether a replica of the shard is being begun or removed. */
+  /** Whether a replica of the shard is being created or removed. */
   readonly isChanging: (shardId: ShardId) => boolean;
 };
 
 export class Claims {
   constructor(private readonly parts: ClaimsParts) {}
 
-  /** Of a shard whose state does not say where it lies. */
+  /** The claim of a shard whose state does not record its range. */
   arcOf(shardId: ShardId): Arc {
     const { maps, store, isChanging } = this.parts;
     let arc = maps.arcOf(shardId);
@@ -31,13 +32,13 @@ export class Claims {
     return arc;
   }
 
-  /** The shard that it was cut off, the one that this was cut off, and so on. */
+  /** The shard's ancestors by splits, nearest first. */
   originsOf(shardId: ShardId): readonly ShardId[] {
     const from = this.parts.maps.shard(shardId)?.split?.from;
     return from === undefined ? [] : [from, ...this.originsOf(from)];
   }
 
-  /** Whether the state of one of these takes its place here. */
+  /** Whether the local state of an ancestor still covers the shard's range. */
   isCovered(shardId: ShardId): boolean {
     const { maps, store, isChanging } = this.parts;
     return this.originsOf(shardId).some((origin) => {

@@ -1,12 +1,15 @@
 /**
- * Carries out what a forced recovery has decided for a shard (`MapShard.forced`), each time a replica is opened. That includes a replica which a
- * split creates later, with the configuration of before the recovery.
+ * Applies a forced recovery's decision for a shard (`MapShard.forced`) each time a replica is opened. This includes a
+ * replica that a split creates later, with a configuration from before the recovery.
  *
  * Invariants:
- * 1. The chosen replica keeps its whole log. Behind it come a configuration of this replica alone, and the leap of the revisions.
- * 2. No other replica of before the recovery takes part again: two of them might be a majority of an old configuration.
- * 3. Each step can be repeated after a crash. The log's last term says whether it was done.
- * 4. A replica is not forced once its shard has other replicas again: it would lead alone beside them.
+ * 1. The chosen replica keeps its whole log. Two entries are appended: a configuration with this replica as sole voter,
+ *    and a jump of the revision counter.
+ * 2. No other replica from before the recovery participates again, because two of them might form a majority of an old
+ *    configuration.
+ * 3. Each step can be repeated after a crash. The log's last term shows whether it was done.
+ * 4. A replica is not forced once its shard has other replicas again, because it would become a second, independent
+ *    leader.
  */
 import {
   type Clock,
@@ -61,18 +64,24 @@ const soleVoter = ({ replicaId, nodeId }: ForcedReplica): Configuration => ({
 export const isChosen = ({ forced }: MapShard, nodeId: NodeId, replicaId: number): boolean =>
   forced?.nodeId === nodeId && forced.replicaId === replicaId;
 
-/** Whether a move has ended since the recovery. That takes a leader, so the chosen replica was forced before. */
+/**
+ * Whether a replica move has completed since the recovery. That needs a leader, so the chosen replica was already
+ * forced once.
+ */
 const hasMovedOn = (shard: MapShard, chosen: NodeId): boolean =>
   shard.isSplitting !== true && (shard.replicas.length - (shard.adding ?? 0) > 1 || !isPlacedOn(shard, chosen));
 
-/** The groups of the log, with the empty replicas that this node is to create. The caller commits the log. */
+/**
+ * Returns the groups in the log, plus the empty replicas that the recovery assigns to this node. The caller commits the
+ * log.
+ */
 export async function withEmptyReplicas({ wal, store, maps }: ForcingParts, nodeId: NodeId): Promise<Wal['recovered']> {
   const groups = new Map(wal.recovered);
   for (const shard of allShards(maps.current)) {
     const { id: shardId, forced } = shard;
     if (forced?.isEmpty !== true || forced.nodeId !== nodeId) continue;
     if (groups.get(shardId)?.replicaId === forced.replicaId) continue;
-    // The log begins after a snapshot, so that later replicas get the arc with one.
+    // The log starts after a snapshot, so that later replicas must receive a snapshot, which carries the range.
     const snapshot = { index: 1, term: 1, configuration: soleVoter(forced) };
     const isCut = shard.split !== undefined || maps.halvesOf(shardId).length > 0;
     await store.replacer.beginEmpty({ shardId, arc: arcOf(shard) }, snapshot, isCut);
@@ -86,7 +95,10 @@ export async function withEmptyReplicas({ wal, store, maps }: ForcingParts, node
 export const hasUsableState = ({ appliedIndex, needsSnapshot }: ShardPosition): boolean =>
   appliedIndex > 0 && !needsSnapshot;
 
-/** Begins a log behind the state, if the recovery chose that state and it has not been forced yet. The caller commits the log. */
+/**
+ * Starts a new log after the applied state, if the recovery chose that state and it has not been forced yet. The caller
+ * commits the log.
+ */
 export function logOfChosenState(
   { wal }: ForcingParts,
   nodeId: NodeId,
@@ -104,7 +116,7 @@ export function logOfChosenState(
   return { shardId, replicaId: forced.replicaId, hardState, snapshot, entries: [], damage: undefined };
 }
 
-/** The log to go on with, or why the replica is given up. The caller commits the log. */
+/** Returns the log to continue with, or why the replica must be replaced. The caller commits the log. */
 export function afterRecovery(
   parts: ForcingParts,
   nodeId: NodeId,
@@ -134,7 +146,7 @@ function force(
 ): ReplicaLog {
   const { term } = forced;
   const { index } = entries.at(-1) ?? snapshot;
-  // A split that no surviving map has was never applied on a survivor. Its id may be given to another shard.
+  // A split that is in no surviving map was never applied on a survivor. Its shard id may be reused.
   const isLostSplit = (entry: Entry): boolean => (splitOrderOf(entry)?.into ?? 0) > recovery.shardCount;
   const kept = entries.map((entry) =>
     isLostSplit(entry) ? { ...entry, type: EntryType.NoOp, data: emptyBytes } : entry,

@@ -1,4 +1,4 @@
-/** How a node parts from its groups before it stops: others lead them, and what is in flight is answered. */
+/** Graceful shutdown: the node transfers its leaderships and answers the operations in flight before it stops. */
 import { type Clock, type NodeId, pause } from '../../../base/index.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { Answers } from '../operations/answers.js';
@@ -7,18 +7,18 @@ import { handOverAll } from './balance.js';
 const lookEveryMs = 10;
 const tryEveryMs = 100;
 const maxPartingMs = 3000;
-/** Where nobody takes over for so long, nobody will. */
+/** If no transfer can be started after this long, the node stops waiting. */
 const patienceMs = 1000;
 
 export type GracefulStopParts = {
   readonly clock: Clock;
   readonly groups: RaftGroups;
   readonly answers: Pick<Answers, 'inflight'>;
-  /** Others lead in its stead, where there are any. */
+  /** Whether a node should get leadership only if no other candidate exists. */
   readonly isUnfit: (node: NodeId) => boolean;
 };
 
-/** Resolves once nothing is led here and nothing is in flight, or it takes too long. */
+/** Resolves once this node leads nothing and has no operations in flight, or on timeout. */
 export async function stopGracefully(parts: GracefulStopParts): Promise<void> {
   const { clock, groups, answers, isUnfit } = parts;
   const beganMs = clock.nowMs();

@@ -1,13 +1,13 @@
-/** What the log says of the replicas here, for a start on which their state does not. */
+/** Summarizes the local replicas from the log alone, for a start at which their state is not available. */
 import type { ShardId } from '../../../base/index.js';
 import { type Configuration, decodeConfiguration, EntryType } from '../../../raft/index.js';
 import type { RecoveredGroup, Wal } from '../../../storage/wal/index.js';
 
 export type LogFacts = {
   readonly hasReplicas: boolean;
-  /** Some replica has taken writes, or may have: the cluster is founded. */
+  /** Whether some replica has or may have accepted writes, which means that the cluster is bootstrapped. */
   readonly hasData: boolean;
-  /** Shards of which nobody else has a replica. */
+  /** The shards whose only voter is on this node. */
   readonly soleReplicas: readonly ShardId[];
 };
 

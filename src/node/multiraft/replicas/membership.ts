@@ -1,16 +1,16 @@
 /**
- * The leader's part in where replicas are: it leads its group's membership, step by step, to what the cluster map asks
- * for. A node that should have a replica is invited to begin one; the new replica is taken in as a learner, and once it
- * has caught up it takes the place of one that should not be there, through a joint configuration (thesis §4.2.1, §4.3).
- * A replica that is begun anew on its own node (`replica-repair.ts`) takes the place of the old one the same way.
+ * Membership changes: a leader moves its group's configuration, step by step, to what the cluster map specifies. It
+ * invites each node that should have a replica to create one. The new replica joins as a learner, and once it has
+ * caught up it replaces a surplus voter through joint consensus (thesis §4.2.1, §4.3). A replica rebuilt on its own
+ * node (`replica-repair.ts`) replaces the old one in the same way.
  *
- * Everything a step needs stands in the configuration and the map, so any later leader goes on where this one stopped.
+ * Each step depends only on the configuration and the map, so any later leader continues where this one stopped.
  *
  * Invariants:
- * 1. A leader follows no map that is older than the one its configuration follows: each step is stamped with the epoch of
+ * 1. A leader never follows a map older than the one its configuration follows. Each step is stamped with the epoch of
  *    the shard's entry in the map.
- * 2. A shard is reported settled only when that stamp is committed. So whoever leads later knows of the move, and nobody
- *    takes it back to where the manager has meanwhile said that nothing is needed any more.
+ * 2. A shard is reported as settled only once that stamp is committed. Every later leader therefore knows of the move,
+ *    and none moves the shard back to a node that the manager has since released.
  */
 import { type Logger, type NodeId, type ReplicaId, RingraftError } from '../../../base/index.js';
 import { isMoving, type MapShard, type ShardReport } from '../../../protocol/wire/index.js';
@@ -18,12 +18,12 @@ import { isJoint } from '../../../raft/index.js';
 import type { Group } from '../groups/group.js';
 import { isPlacedOn } from '../map/local-map.js';
 
-/** How far behind a learner may be when it is made a voter: a joint configuration commits without it at once. */
+/** The maximum lag of a learner that is promoted. The joint configuration can commit at once without it. */
 const nearlyCaughtUpEntries = 16;
 
 /**
- * Throws when the group's own replica cannot be given up: BUSY while another change is under way, NO_QUORUM when the
- * other voters are no majority, so that nobody could take in its replacement.
+ * Throws if the group cannot spare the local replica: BUSY during another membership change, and NO_QUORUM if the other
+ * voters are not a majority and so could not add its replacement.
  */
 export function checkDispensable({ raft, shardId, replicaId }: Group): void {
   const { voters, outgoing, learners } = raft.configuration;
@@ -36,8 +36,9 @@ export function checkDispensable({ raft, shardId, replicaId }: Group): void {
 }
 
 /**
- * Makes `newId` on `node` a learner of the group, in place of any other learner there. Safe to repeat. Throws
- * NOT_LEADER, or BUSY when the membership is changing already or this node does not know why the other should have one.
+ * Adds `newId` on `node` as a learner, in place of any other learner on that node. It is idempotent, and returns only
+ * once the change is committed. Throws NOT_LEADER, or BUSY if a membership change is in flight or the local map places
+ * no replica on that node.
  */
 export function takeInLearner(group: Group, shard: MapShard | undefined, node: NodeId, newId: ReplicaId): void {
   const { raft } = group;
@@ -49,7 +50,7 @@ export function takeInLearner(group: Group, shard: MapShard | undefined, node: N
     });
   }
   if (configuration.voters.includes(newId) || configuration.learners.includes(newId)) {
-    // Not before it is certain to stay: the new replica comes to life on this word.
+    // The change must be committed first, because the requester creates the replica as soon as this succeeds.
     if (raft.isConfigurationCommitted) return;
     throw new RingraftError('BUSY', 'the change is not committed yet');
   }
@@ -64,10 +65,13 @@ export function takeInLearner(group: Group, shard: MapShard | undefined, node: N
   throw new RingraftError('BUSY', typeof proposed === 'string' ? `not now: ${proposed}` : 'the change is under way');
 }
 
-/** What a step came to: the membership changes or leadership moves, or a node has to be invited, or there is nothing. */
+/**
+ * The result of a step: a membership change or leadership transfer has started, a node must be invited, or nothing is
+ * to do.
+ */
 export type MembershipStep = 'changed' | { readonly invite: NodeId } | undefined;
 
-/** One step of a leader towards the map. Does nothing while an earlier step is under way. */
+/** Takes the leader's next step towards the map. Does nothing while an earlier step is in flight. */
 export function stepTowards(group: Group, shard: MapShard, nowMs: number, logger: Logger): MembershipStep {
   const { raft } = group;
   if (!raft.isLeader || isJoint(raft.configuration) || !raft.isConfigurationCommitted) return undefined;
@@ -76,7 +80,7 @@ export function stepTowards(group: Group, shard: MapShard, nowMs: number, logger
   return step.promote() ?? step.dropLearners() ?? step.dropVoters() ?? step.invite() ?? step.stamp();
 }
 
-/** Whether this node has yet to hear of the map that the group follows. */
+/** Whether this node's map is older than the one that the group's configuration follows. */
 const isOutdated = ({ raft }: Group, shard: MapShard): boolean => (raft.configuration.epoch ?? 0) > shard.epoch;
 
 class Step {
@@ -109,7 +113,7 @@ class Step {
     return progress?.state === 'replicate' && raft.lastIndex - progress.matchIndex <= nearlyCaughtUpEntries;
   }
 
-  /** A lone voter gets two others at once: a group of two would stop with the loss of either. */
+  /** A sole voter adds two voters at once, because a group of two would stop if either failed. */
   private promoteTwo(): MembershipStep {
     const { shardId, replicaId } = this.group;
     const isElsewhere = (id: ReplicaId): boolean => this.homeOf(id) !== this.homeOf(replicaId);
@@ -122,7 +126,7 @@ class Step {
     );
   }
 
-  /** A learner that has caught up begins to vote, in the place of another replica where there is one too many. */
+  /** Promotes a learner that has caught up. It replaces a surplus voter if there is one. */
   promote(): MembershipStep {
     const { raft, replicaId, shardId } = this.group;
     if (this.voters.length === 1 && this.goal.size > 2) return this.promoteTwo();
@@ -133,9 +137,10 @@ class Step {
       if (!this.hasCaughtUp(learner)) continue;
       const surplus = this.voters.filter((id) => !this.isWanted(id));
       const others = surplus.filter((id) => id !== replicaId);
-      // The dead first: each one of them among the voters takes from what the group can bear.
+      // Unresponsive voters are replaced first, because each one reduces the group's fault tolerance.
       const old = sameHome ?? others.find((id) => !raft.isResponsive(id)) ?? others[0];
-      // The leader itself has to go: another voter sees to that, unless all decline; else the learner, as soon as it votes.
+      // If the leader itself is the surplus voter, it transfers leadership to another voter. If all decline, the
+      // learner is promoted first and takes over.
       const isLeaderLeft = old === undefined && surplus.length > 0;
       if (isLeaderLeft && this.hasHeir()) return this.handOver();
       const voters =
@@ -150,7 +155,10 @@ class Step {
     return undefined;
   }
 
-  /** Whether a voter that stays may yet take over. After one has declined, the leader waits for no silent one. */
+  /**
+   * Whether a remaining voter may still take over. Once one has declined, the leader no longer waits for unresponsive
+   * ones.
+   */
   private hasHeir(): boolean {
     const { raft, replicaId, transferTurns } = this.group;
     const staying = this.voters.filter((id) => id !== replicaId && this.isWanted(id));
@@ -158,7 +166,7 @@ class Step {
     return willing.some((id) => willing.length === staying.length || raft.isResponsive(id));
   }
 
-  /** Learners that are not wanted any more: their move was given up. */
+  /** Removes the learners whose move was cancelled. */
   dropLearners(): MembershipStep {
     const isReplacement = (id: ReplicaId): boolean =>
       this.voters.some((other) => this.homeOf(other) === this.homeOf(id));
@@ -167,13 +175,14 @@ class Step {
     return this.propose(this.voters, kept);
   }
 
-  /** Voters that are too many, once all that should vote do. */
+  /** Removes surplus voters once all wanted replicas vote. */
   dropVoters(): MembershipStep {
     const kept = this.voters.filter((id) => this.isWanted(id));
     if (kept.length === this.voters.length || kept.length < this.goal.size) return undefined;
     if (!kept.includes(this.group.replicaId)) return this.handOver();
     if (this.voters.length - kept.length === 1) return this.propose(kept, this.learners);
-    // Those that go may be what keeps the group alive. An entry shows who is there: a quiet group does not know.
+    // The voters to remove may be needed for the quorum. A quiescent group does not know which are alive, so an entry
+    // probes them first.
     const { raft, replicaId } = this.group;
     if (raft.configuration.epoch !== this.shard.epoch) return this.propose(this.voters, this.learners);
     const isThere = (id: ReplicaId): boolean =>
@@ -182,8 +191,8 @@ class Step {
   }
 
   /**
-   * A node without a replica; and one whose learner never answers: it may have stopped after the learner was taken in
-   * and before the replica was there, and then knows nothing of it.
+   * Picks a wanted node that has no replica, or whose learner never responds. That node may have stopped after the
+   * learner was added but before the replica was created, and then knows nothing of it.
    */
   invite(): MembershipStep {
     for (const node of this.goal) {
@@ -195,7 +204,7 @@ class Step {
     return undefined;
   }
 
-  /** All is where it should be, and was before: that is on record before the manager is told. */
+  /** If the membership already matches the map, this commits the map's epoch before the manager is notified. */
   stamp(): MembershipStep {
     if (!isMoving(this.shard) || this.group.raft.configuration.epoch === this.shard.epoch) return undefined;
     const isInPlace = this.voters.length === this.goal.size && this.voters.every((id) => this.isWanted(id));
@@ -208,7 +217,7 @@ class Step {
     return typeof this.group.raft.proposeConfiguration(target) === 'string' ? undefined : 'changed';
   }
 
-  /** To the voters that stay, in turn, the one furthest along first. */
+  /** Transfers leadership to the remaining voters in turn, the most up to date first. */
   private handOver(): MembershipStep {
     const { raft, replicaId, transferTurns } = this.group;
     const matchOf = (id: ReplicaId): number => raft.progressOf(id)?.matchIndex ?? 0;
@@ -219,7 +228,10 @@ class Step {
   }
 }
 
-/** What a leader tells the manager of a shard whose membership is not settled yet in the map; undefined: it is. */
+/**
+ * The leader's progress report to the manager. Undefined if this replica is not the leader, or the shard is settled
+ * both here and in the map.
+ */
 export function reportOf({ raft, nodes, shardId }: Group, shard: MapShard): ShardReport | undefined {
   if (!raft.isLeader) return undefined;
   const { configuration } = raft;

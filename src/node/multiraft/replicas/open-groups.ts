@@ -1,16 +1,17 @@
 /**
- * Brings the replicas of this node back from disk: puts what the log remembers and what the state machine has applied
- * together, or begins a new group. What the log remembers takes part, whatever the map says: the map may be old.
+ * Recovers this node's replicas at start by joining the log with the applied state, or creates new groups. A replica
+ * found in the log is opened regardless of the map, because the map may be old.
  *
- * What can be found, per shard:
- * 1. Neither, where the map places a replica here: on the first start of a founding node a new one, with the map's first
- *    configuration. Otherwise it was given up, or never begun, and is begun anew from its leader.
- * 2. Both, the state at or after the log's beginning: go on from the state's applied index. A state ahead of the log's
- *    end (a snapshot was installed, then the machine stopped before the log said so) makes the log begin after it;
- *    what was applied was committed, so nothing is lost by that.
- * 3. A state behind the log's beginning, or damage in the log: acknowledged entries or votes may be missing here. The
- *    replica never votes nor acknowledges again under its id: it is replaced (`replica-repair.ts`).
- * 4. A half whose keys another replica here still has: it waits (`halves.ts`).
+ * The cases for each shard:
+ * 1. Neither log nor state, but the map places a replica here. At the first start of a bootstrap node, a replica is
+ *    created with the map's initial configuration. Otherwise it was removed or never created, and is rebuilt from its
+ *    leader.
+ * 2. Both exist, and the state is at or after the log's start. The replica continues from the applied index. If the
+ *    state is beyond the log's end (the machine stopped after installing a snapshot but before logging it), the log
+ *    restarts after the state. Nothing is lost, because applied entries are committed.
+ * 3. The state is behind the log's start, or the log is damaged. Acknowledged entries or votes may be missing, so the
+ *    replica never votes or acknowledges under its id again. It is replaced (`replica-repair.ts`).
+ * 4. The shard is a split-off half whose keys another local replica still has. It stays dormant (`split-replicas.ts`).
  */
 import {
   type Clock,
@@ -50,19 +51,19 @@ export type OpenGroupsParts = {
   readonly lostState?: (shardId: ShardId) => string | undefined;
 };
 
-/** A replica that must not take part any more, or that is only to be begun. */
+/** A replica that must no longer participate, or that has yet to be created. */
 export type DamagedReplica = {
   readonly shardId: ShardId;
-  /** `noReplica`: not even that can be read. */
+  /** `noReplica` if there was none or its id is unreadable. */
   readonly replicaId: ReplicaId;
-  /** What is wrong with the one that was here; undefined: nothing, there was none. */
+  /** Why the previous replica is unusable. Undefined if there was none. */
   readonly reason: string | undefined;
 };
 
 const noMembers: Configuration = { voters: [], outgoing: [], learners: [], learnersNext: [] };
 const newHardState: HardState = { currentTerm: 0, votedFor: noReplica, commitIndex: 0 };
 
-/** What was found of a shard: a replica to go on with, or the need for another one. */
+/** The result of recovering a shard: a log to continue with, or the need for a new replica. */
 type Found = ReplicaLog | { readonly damage: string | undefined };
 
 type OpenedGroups = {
@@ -91,7 +92,7 @@ export async function openGroups(
     }
     if (shard.isLost === true && recovered === undefined) continue;
     if (!isPlaced && recovered === undefined) {
-      // A replica was moved away, and the node ended before it had removed everything.
+      // A replica was moved away, and the node stopped before it had removed all its data.
       if ((await store.hasStateOf(shardId)) || (await store.isInterrupted(shardId))) await store.removeShard(shardId);
       continue;
     }
@@ -106,7 +107,10 @@ export async function openGroups(
   return { opened, damaged, dormant };
 }
 
-/** Halves that have a state come before the shards that they were cut off, and those that have none behind them (`claims.ts`). */
+/**
+ * Split-off halves that have a state are opened before their parent shards, and those without one after them
+ * (`claims.ts`).
+ */
 async function inOrderOfOpening({ maps, store }: OpenGroupsParts): Promise<readonly MapShard[]> {
   const first: MapShard[] = [];
   const others: MapShard[] = [];
@@ -121,7 +125,7 @@ async function inOrderOfOpening({ maps, store }: OpenGroupsParts): Promise<reado
   return [...first.reverse(), ...others];
 }
 
-/** The replica of an open shard, or why it has to be begun anew. The caller commits the log. */
+/** Returns the replica of an open shard, or why it must be rebuilt. The caller commits the log. */
 export function resumeGroup(
   parts: OpenGroupsParts,
   options: HostOptions,
@@ -142,14 +146,14 @@ export function resumeGroup(
   if (position.appliedIndex === 0) store.createShard(shard.id, found.snapshot.configuration);
   if (recovered === undefined) wal.appendGroup(shard.id, replicaId, found.snapshot);
   const group = buildGroup(parts, options, shard, replicaId, found, position.appliedIndex);
-  // The node ended between a split and what follows it.
+  // The node stopped after a split but before it released the log.
   if (position.keptArc !== undefined && found.snapshot.index === 0) releaseUpTo(wal, group, position);
   return group;
 }
 
 /**
- * The log of a shard that was split does not begin with its first entry any more: on the disk it begins after this durable position.
- * Memory keeps what followers may lack, but an empty replica gets a snapshot.
+ * Releases the on-disk log of a split shard up to this durable position, so that it no longer starts at its first
+ * entry. Memory keeps the entries that followers may lack, but an empty replica gets a snapshot.
  */
 export function releaseUpTo(wal: Wal, group: Group, { appliedIndex, appliedTerm, configuration }: ShardPosition): void {
   wal.release(group.shardId, { index: appliedIndex, term: appliedTerm, configuration });
@@ -157,16 +161,16 @@ export function releaseUpTo(wal: Wal, group: Group, { appliedIndex, appliedTerm,
   if (group.raft.firstIndex === 1) group.raft.compact(1);
 }
 
-/** What the log has of a replica that has never done anything. */
+/** The log of a new, empty replica. */
 export const emptyGroup = (shardId: ShardId, replicaId: ReplicaId): RecoveredGroup => ({
   ...{ shardId, replicaId, hardState: newHardState },
   ...{ snapshot: { index: 0, term: 0, configuration: noMembers }, entries: [], damage: undefined },
 });
 
 /**
- * Whether replicas may begin here with the map's first configuration. The first start of a founding node may be broken
- * off anywhere and is then gone on with, which the mark says; without it a log is that of an earlier life whose state was
- * taken away.
+ * Whether replicas may be created with the map's initial configuration. A bootstrap node's first start may be
+ * interrupted at any point, and a durable marker lets it resume. Without that marker, an existing log belongs to an
+ * earlier incarnation whose state was removed.
  */
 async function beginFirstStart({ notebook, wal }: OpenGroupsParts, { mayFound }: HostOptions): Promise<boolean> {
   const reached = await notebook.firstStart();
@@ -177,8 +181,8 @@ async function beginFirstStart({ notebook, wal }: OpenGroupsParts, { mayFound }:
 }
 
 /**
- * Begins a replica that knows nothing, under an id that was never used: whatever was there of the shard is removed
- * first. It waits for its leader.
+ * Creates an empty replica under an id that was never used, after removing any local data of the shard. It then waits
+ * for its leader.
  */
 export async function createReplica(
   parts: OpenGroupsParts,
@@ -204,8 +208,8 @@ function buildGroup(
   appliedIndex: number,
 ): Group {
   const preferred = shard.replicas[0]?.nodeId ?? options.nodeId;
-  // Where all nodes start at once, whoever should lead is elected at once: nobody stands against it. In a new group nobody
-  // waits yet.
+  // Replicas other than the preferred leader delay their first election, so that it wins unopposed when all nodes start
+  // together. The delay is longer in a new group, where no client is waiting yet.
   const yieldedMs =
     restored.hardState.currentTerm === 0 ? options.raft.electionTimeoutMs : options.raft.electionTimeoutMs / 2;
   const yieldMs = preferred === options.nodeId ? 0 : yieldedMs;
@@ -231,7 +235,8 @@ function restore(
   if (recovered === undefined) {
     if (wal.damage !== undefined) return { damage: wal.damage };
     if (position.appliedIndex > 0) return { damage: 'there is state and no log' };
-    // Given up and not yet begun anew; never with the first configuration again (docs/pitfalls.md 22).
+    // A replica that was removed and not yet rebuilt must never restart with the initial configuration
+    // (docs/pitfalls.md 22).
     return mayFound ? firstState(maps.current, shard) : { damage: undefined };
   }
   if (recovered.damage !== undefined) return { damage: recovered.damage };
@@ -248,7 +253,7 @@ function restore(
   if (appliedTerm === position.appliedTerm && position.appliedIndex <= lastIndex) {
     return { hardState: withCommit(recovered.hardState, position.appliedIndex), snapshot, entries };
   }
-  // The log of a half begins so.
+  // An empty log behind the state is normal for a split-off half, and needs no warning.
   if (shard.split === undefined || lastIndex > 0) {
     const fields = { shardId: shard.id, appliedIndex: position.appliedIndex, lastIndex };
     logger.warn(fields, 'the state is ahead of the log: the log begins after it');
@@ -260,7 +265,7 @@ function restore(
   return { hardState, snapshot: reset, entries: [] };
 }
 
-/** The id of a node's first replicas: its place among the founding nodes. */
+/** The id of a node's initial replicas: its 1-based position among the bootstrap nodes. */
 const foundingReplicaId = (map: ClusterMap, node: NodeId): ReplicaId =>
   replicaId(map.nodes.findIndex(({ id }) => id === node) + 1);
 
@@ -279,13 +284,13 @@ function termAt({ snapshot, entries }: RecoveredGroup, index: number): number | 
   return entries[index - snapshot.index - 1]?.term;
 }
 
-/** What is applied was committed, even when the hard state on disk is older than that. */
+/** Applied entries are committed, even if the hard state on disk is older. */
 const withCommit = (hardState: HardState, appliedIndex: number): HardState =>
   hardState.commitIndex >= appliedIndex ? hardState : { ...hardState, commitIndex: appliedIndex };
 
 const atLeastTerm = (hardState: HardState, term: number): HardState =>
   hardState.currentTerm >= term ? hardState : { ...hardState, currentTerm: term, votedFor: noReplica };
 
-/** Everything appended so far is durable. */
+/** Resolves once everything appended so far is durable. */
 export const commit = (wal: Wal): Promise<void> =>
   new Promise((resolve, reject) => wal.commit((error) => (error === undefined ? resolve() : reject(error))));

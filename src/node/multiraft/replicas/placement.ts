@@ -1,4 +1,7 @@
-/** Replicas and leaders go where the map wants them, step by step; quickly while there are steps to take. */
+/**
+ * Periodically moves replicas and leaders towards the placement in the map. It runs more often while there are steps to
+ * take.
+ */
 import type { Clock, Logger, NodeId } from '../../../base/index.js';
 import type { ShardReport } from '../../../protocol/wire/index.js';
 import type { RaftGroups } from '../groups/groups.js';
@@ -7,7 +10,7 @@ import type { Replicas } from './replicas.js';
 
 const usualIntervalMs = 1000;
 const busyIntervalMs = 100;
-/** While there is something to tell the manager. */
+/** The interval while there are reports for the manager. */
 const reportIntervalMs = 250;
 const soonMs = 10;
 
@@ -18,7 +21,7 @@ export type PlacementParts = {
   readonly replicas: Replicas;
   /** Whether a node should not lead. */
   readonly isUnfit: (node: NodeId) => boolean;
-  /** Told of the shards led here that are not as the map wants them; not when there are none. */
+  /** Receives the reports of the shards led here that do not match the map. Never called with an empty list. */
   readonly onReports: (reports: readonly ShardReport[]) => void;
 };
 
@@ -31,14 +34,14 @@ export class Placement {
     this.dueMs = this.parts.clock.nowMs() + usualIntervalMs;
   }
 
-  /** Another one is in force. */
+  /** Brings the next step forward, because the map has changed. */
   onMap(): void {
     this.dueMs = Math.min(this.dueMs, this.parts.clock.nowMs() + soonMs);
   }
 
   check(nowMs: number): void {
     const { logger, groups, replicas, isUnfit, onReports } = this.parts;
-    // Before the node stops it gives up what it leads, to whomever it can.
+    // A stopping node already transfers its leaderships to any replica that can take them.
     if (nowMs < this.dueMs || groups.isParting) return;
     const hasChanged = replicas.step(nowMs);
     const moved = balanceLeaders(groups, nowMs, logger, isUnfit);

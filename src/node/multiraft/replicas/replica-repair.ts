@@ -1,16 +1,17 @@
 /**
- * Replaces replicas of this node that must not go on: their log is damaged, or somebody asked for it.
+ * Rebuilds local replicas that must not continue, because their log is damaged or a rebuild was requested.
  *
- * What such a replica acknowledged or voted may be lost, so it never speaks again under its id (docs/pitfalls.md 23, 35;
- * "Protocol-Aware Recovery", FAST'18). The node draws a new id, asks the shard's leader to take it in as a learner, and
- * begins an empty replica under it; the leader brings it up to date and swaps it for the old one (`membership.ts`).
+ * Such a replica may have lost acknowledged entries or votes, so it never sends a message under its id again
+ * (docs/pitfalls.md 23, 35; "Protocol-Aware Recovery", FAST'18). The node draws a new id, asks the shard's leader to
+ * add it as a learner, and creates an empty replica with it. The leader brings that replica up to date and swaps it for
+ * the old one (`membership.ts`).
  *
  * Invariants:
- * 1. An id that was drawn is used for one replica only: it is durable in the log before the replica exists, and a life
- *    that ends before that draws another.
- * 2. Nothing of the old replica is removed before the leader has answered.
- * 3. A new replica is in a directory that is marked for as great a feature level as its leader's: this node's map may be older
- *    than the level that is in force.
+ * 1. A drawn id is used for only one replica. It is durable in the log before the replica exists, and if the node stops
+ *    before that, it draws another.
+ * 2. No data of the old replica is removed before the leader has responded.
+ * 3. A new replica's directory is marked for at least its leader's feature level, because this node's map may not show
+ *    the active level yet.
  */
 import {
   type Clock,
@@ -31,11 +32,11 @@ import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { DamagedReplica } from './open-groups.js';
 
-/** After the first question; each later one waits twice as long as the one before, up to the most. */
+/** The first retry delay. It doubles up to `maxBetweenMs`. */
 const askAgainMs = 20;
 const maxBetweenMs = 250;
 
-/** What the leader of the shard is asked, for a replica of this node to be taken in. */
+/** The request that asks a shard's leader to add a new replica on this node as a learner. */
 export const replacementRequest = (
   { nodeId, highestLevel: level = newestFeatureLevel }: HostOptions,
   shardId: ShardId,
@@ -52,9 +53,9 @@ export type ReplicaRepairParts = {
   readonly options: HostOptions;
   readonly maps: LocalMap;
   readonly groups: RaftGroups;
-  /** Begins the empty replica, in a directory that is marked for `level`; see `createReplica`. */
+  /** Marks the directory for `level` and creates the empty replica. See `createReplica`. */
   readonly create: (shard: MapShard, replicaId: ReplicaId, level: number) => Promise<Group>;
-  /** The replica is there: from now on it takes part. */
+  /** Called when the new replica exists and can start participating. */
   readonly onCreated: (group: Group) => void;
 };
 
@@ -71,7 +72,7 @@ export class ReplicaRepair {
     this.inbox = parts.bus.newInbox();
   }
 
-  /** What waits to be replaced. */
+  /** The replicas that wait to be rebuilt. */
   get waiting(): Iterable<DamagedReplica> {
     return this.repairs.values();
   }
@@ -85,7 +86,7 @@ export class ReplicaRepair {
     return [...this.repairs.values()].some(({ isCreating }) => isCreating);
   }
 
-  /** `newId`: that the leader has taken in already. */
+  /** Queues a rebuild. `newId` is passed if the leader has already added that learner. */
   add(replica: DamagedReplica, newId: ReplicaId = drawReplicaId(this.parts.random)): void {
     const { logger } = this.parts;
     this.repairs.set(replica.shardId, { ...replica, newId, isCreating: false });
@@ -96,7 +97,10 @@ export class ReplicaRepair {
     if (this.subscription !== undefined) this.askSoon();
   }
 
-  /** The map places the shard elsewhere. One that is being created goes on, and is removed when it is there. */
+  /**
+   * Cancels a rebuild because the map places the shard elsewhere. A replica that is already being created is completed
+   * and then removed.
+   */
   drop(shardId: ShardId): void {
     if (this.repairs.get(shardId)?.isCreating === false) this.repairs.delete(shardId);
   }
@@ -115,7 +119,7 @@ export class ReplicaRepair {
     this.subscription?.unsubscribe();
   }
 
-  /** The first answers say that the change is under way, and it seldom takes long. */
+  /** Resets the backoff. The first responses only say that the change is in flight, and it rarely takes long. */
   private askSoon(): void {
     this.betweenMs = askAgainMs;
     this.ask();
@@ -152,7 +156,7 @@ export class ReplicaRepair {
     if (repair === undefined || repair.isCreating || !('member' in answer) || answer.member !== repair.newId) return;
     const { maps, groups, create, onCreated } = this.parts;
     const shard = maps.shard(shardId);
-    // A frozen node may have told a forced recovery of the old state.
+    // A frozen node must keep the old state, which it may have reported to a forced recovery.
     if (shard === undefined || groups.hasEnded) return;
     repair.isCreating = true;
     create(shard, repair.newId, answer.level ?? firstFeatureLevel).then(

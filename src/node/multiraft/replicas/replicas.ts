@@ -1,14 +1,14 @@
 /**
- * The replicas this node holds: found at the start, begun when a shard's leader invites, begun anew when they cannot go
- * on, removed when the map places them elsewhere.
+ * The lifecycle of this node's replicas. They are opened at start, created when a shard's leader invites the node,
+ * rebuilt when they cannot continue, and removed when the map places them elsewhere.
  *
  * Invariants:
- * 1. A replica is removed only when the map, which the system shard keeps, neither places nor tolerates it here any more;
- *    by then the shard's leader has committed a configuration without it. A map that is older than the replica proves
- *    nothing: what an earlier life saved, or others pass on, counts only once the manager has shown its map in this life.
- * 2. Of a removed replica the tombstone in the log is durable before its data go, so that no start brings it back.
- * 3. While a shard is being removed no new replica of it begins.
- * 4. A map that places a replica here is on the disk before the replica exists: a start with an older one would find
+ * 1. A replica is removed only when the map in the system shard neither places nor tolerates it here. By then the
+ *    shard's leader has committed a configuration without it. A map older than the replica proves nothing, so a saved
+ *    or forwarded map counts only once the manager has sent its own map during this incarnation.
+ * 2. A removed replica's tombstone is durable in the log before its data is deleted, so that no restart brings it back.
+ * 3. While a shard is being removed, no new replica of it is created.
+ * 4. A map that places a replica here is on disk before the replica exists. A restart with an older map would find
  *    invariant 1 met, and remove a voter.
  */
 import {
@@ -45,12 +45,12 @@ import { ReplicaRepair } from './replica-repair.js';
 import { SplitReplicas } from './split-replicas.js';
 
 export type RemovalFollower = {
-  /** The replica takes part no more: what waits for it must be answered. */
+  /** Called when a replica stops participating. All operations that wait for it must be answered. */
   onRemoved(group: Group): void;
 };
 
 export type CutFollower = {
-  /** A split has taken keys from the replica. */
+  /** Called when a split has moved keys out of the replica. */
   onCut(group: Group): void;
 };
 
@@ -69,7 +69,7 @@ export type ReplicasParts = {
   readonly cutFollowers?: readonly CutFollower[];
   /** Resolves once the map, or a newer one, is durable. */
   readonly keepMap: () => Promise<void>;
-  /** Whether the node's envelopes arrive. */
+  /** Whether envelopes from the node have arrived recently. */
   readonly isHeard?: (node: NodeId) => boolean;
   /** See `HostParts`. */
   readonly lostState?: (shardId: ShardId) => string | undefined;
@@ -84,7 +84,7 @@ export class Replicas {
   private readonly repair: ReplicaRepair;
   readonly claims: Claims;
   readonly halves: SplitReplicas;
-  /** Placed here and not there, at the last look. */
+  /** The shards that were placed here but had no replica at the last check. */
   private missing: ReadonlySet<ShardId> = new Set();
   private isConfirmed = false;
   removed = 0;
@@ -116,7 +116,7 @@ export class Replicas {
     });
   }
 
-  /** Brings back what the disk holds. */
+  /** Recovers the replicas from disk. */
   async open(): Promise<void> {
     const { opened, damaged, dormant } = await openGroups({ ...this.parts, claims: this.claims }, this.options);
     for (const group of dormant) this.halves.addDormant(group);
@@ -134,23 +134,23 @@ export class Replicas {
     this.halves.stop();
   }
 
-  /** What waits to be begun anew. */
+  /** The replicas that wait to be rebuilt. */
   get waiting(): Iterable<DamagedReplica> {
     return this.repair.waiting;
   }
 
-  /** The ids under which this node takes part, or is going to in the half of a split. */
+  /** The ids of this node's active replicas and dormant split-off halves. */
   get ids(): ReadonlySet<ReplicaId> {
     return new Set([...[...this.parts.groups].map(({ replicaId }) => replicaId), ...this.halves.dormantIds]);
   }
 
-  /** Whether a replica of this node is being replaced, begun or removed. */
+  /** Whether a local replica is being rebuilt, created or removed. */
   get isReplacing(): boolean {
     for (const _ of this.repair.waiting) return true;
     return this.removing.size > 0;
   }
 
-  /** Whether a state is being split, cleared, or parted from its log. */
+  /** Whether a replica's state is being split, cleared, or detached from its log. */
   get isChangingState(): boolean {
     return this.halves.isBusy || this.repair.isCreating || this.removing.size > 0;
   }
@@ -170,7 +170,7 @@ export class Replicas {
     groups.mark(group);
   }
 
-  /** What was wrong with the whole is wrong with its half. */
+  /** Starts the replica of a split-off half, which inherits any damage of its parent. */
   private beginHalf(group: Group): void {
     const { damage } = this.parts.store;
     this.begin(group);
@@ -178,7 +178,7 @@ export class Replicas {
     if (reason !== undefined) damage.onDamaged(group.shardId, reason);
   }
 
-  /** Takes a newer map over. Throws CONFIG for one of another cluster. */
+  /** Adopts the map if it is newer. Throws CONFIG if it belongs to another cluster. */
   adopt(map: ClusterMap): boolean {
     const { maps, groups } = this.parts;
     if (!maps.adopt(map)) return false;
@@ -190,7 +190,10 @@ export class Replicas {
     return true;
   }
 
-  /** The manager's map as of a moment in this life. Throws CONFIG for one of another cluster. */
+  /**
+   * Adopts a map that was the manager's current one during this incarnation, which allows removals. Throws CONFIG if it
+   * belongs to another cluster.
+   */
   confirm(map: ClusterMap): boolean {
     this.isConfirmed = true;
     const isNewer = this.adopt(map);
@@ -204,7 +207,8 @@ export class Replicas {
     for (const group of [...groups]) {
       const shard = maps.shard(group.shardId);
       if (shard === undefined || isPlacedOn(shard, this.options.nodeId) || group.installing) continue;
-      // By invariant 1 it leads nobody; it will notice, and the next step removes it. A sole voter from an older disk would never notice.
+      // By invariant 1, this leader is deposed. It will notice, and a later step removes it. A sole voter from a
+      // rolled-back disk would never notice.
       if (group.raft.isLeader && !group.isOfOlderDisk) continue;
       logger.info({ shardId: shard.id, replicaId: group.replicaId }, 'its place is elsewhere: removing a replica');
       this.release(group);
@@ -215,9 +219,9 @@ export class Replicas {
       const shard = maps.shard(shardId);
       if (shard === undefined || isPlacedOn(shard, this.options.nodeId)) continue;
       this.repair.drop(shardId);
-      // Its old state would take space, and be in the way of its halves.
+      // The old state is removed, because it would use space and block its split-off halves.
       if (this.repair.isWaiting(shardId) || !store.places.isOpen(shardId)) continue;
-      // A replica that was found damaged at the start is still in the log, and would keep its segments.
+      // A replica that was found damaged at start is still in the log, and would pin its segments.
       this.parts.wal.appendTombstone(shardId);
       this.removing.add(shardId);
       this.removeData(shard).catch((error: unknown) => groups.fail(error));
@@ -231,7 +235,7 @@ export class Replicas {
     this.removing.delete(shard.id);
   }
 
-  /** From here on nothing of the replica reaches log, state or network. The caller commits the log. */
+  /** From here on, no output of the replica reaches the log, the state or the network. The caller commits the log. */
   private release(group: Group): void {
     this.halves.leaveVoters(group);
     this.end(group);
@@ -242,14 +246,14 @@ export class Replicas {
     group.isRemoved = true;
     groups.remove(group);
     for (const follower of removalFollowers) follower.onRemoved(group);
-    // Their answers leave with the next turn.
+    // The next turn sends the resulting responses.
     groups.schedule();
     wal.appendTombstone(group.shardId);
   }
 
   /**
-   * Gives up this node's replica of a shard and has it replaced by a new one, brought up from the leader. Throws
-   * WRONG_SHARD when there is none, BUSY while the membership changes, NO_QUORUM when the others are no majority.
+   * Discards the local replica of a shard and rebuilds it from the leader. Throws WRONG_SHARD if there is none, BUSY
+   * during a membership change, and NO_QUORUM if the other voters are not a majority.
    */
   rebuild(shardId: ShardId, reason: string): void {
     const group = this.parts.groups.get(shardId);
@@ -261,7 +265,7 @@ export class Replicas {
     this.replace(group, reason);
   }
 
-  /** The same for a replica whose successor is a learner already (`successors.ts`). */
+  /** Like `rebuild`, for a replica whose successor is already a learner (`successors.ts`). */
   giveWay(group: Group, reason: string, successor: ReplicaId): void {
     this.replace(group, reason, successor);
   }
@@ -280,8 +284,8 @@ export class Replicas {
   }
 
   /**
-   * Has replicas replaced that may have forgotten entries and votes. They leave no vote to their halves. Resolves once no start can bring
-   * them back.
+   * Rebuilds replicas that may have lost entries and votes. Their split-off halves do not inherit their votes. Resolves
+   * once no restart can bring them back.
    */
   async condemn(condemned: readonly Group[], isLostHalf: (id: ReplicaId) => boolean, reason: string): Promise<void> {
     const { wal, clock, groups } = this.parts;
@@ -291,7 +295,7 @@ export class Replicas {
     }
     this.halves.dropDormant(isLostHalf);
     await commit(wal);
-    // The new replica clears the state, which an installation must not write to afterwards.
+    // The new replica clears the state, so a running snapshot installation must finish first.
     while (condemned.some(({ installing }) => installing) && !groups.hasEnded) await pause(clock, installLookMs);
     for (const { shardId, replicaId } of condemned) {
       this.removing.delete(shardId);
@@ -299,7 +303,10 @@ export class Replicas {
     }
   }
 
-  /** A shard's leader wants a replica here. Throws BUSY when this node does not know why, or is not ready. */
+  /**
+   * Handles a leader's invitation to host a replica. Throws BUSY if the local map does not place it here, or the node
+   * is not ready.
+   */
   accept({ shardId, term, configurationIndex, members }: Invitation): void {
     const id = shardId as ShardId;
     const shard = this.parts.maps.shard(id);
@@ -316,15 +323,18 @@ export class Replicas {
     if (members.includes(replicaId) || raft.isLeader || group.installing || term < raft.currentTerm) return;
     const { voters, learners } = raft.configuration;
     const isMember = voters.includes(replicaId) || learners.includes(replicaId);
-    // An old invitation, from before this replica was taken in.
+    // This is a stale invitation from before the replica was added.
     if (isMember && raft.configurationIndex >= configurationIndex) return;
     this.parts.logger.info({ shardId, replicaId }, 'a replica from before it was moved away: beginning a new one');
     this.replace(group, undefined);
   }
 
-  /** Follows the map, and leads the membership of the groups led here towards it; whether something changed. */
+  /**
+   * Reconciles the local replicas, and the membership of the groups led here, with the map. Returns whether anything
+   * changed.
+   */
   step(nowMs: number): boolean {
-    // The manager waits to hear of the new half.
+    // A split counts as a change, because the manager is waiting for the new half's report.
     let hasChanged = this.parts.maps.isSplitting;
     this.removeObsolete();
     this.halves.wake();
@@ -344,7 +354,10 @@ export class Replicas {
     return hasChanged;
   }
 
-  /** A replica that is placed here, and that nobody invites to: the invitation was lost, or what came of it. */
+  /**
+   * Creates a replica that is placed here but was missing at two checks in a row. Its invitation, or the result of it,
+   * was lost.
+   */
   private beginMissing(): void {
     const { maps } = this.parts;
     const missing = new Set<ShardId>();
@@ -358,7 +371,10 @@ export class Replicas {
     this.missing = missing;
   }
 
-  /** A node that is heard, and whose voter does not answer, may have that voter's predecessor on an older copy of its disk. */
+  /**
+   * Invites live nodes whose voter does not respond. Such a node may have the voter's predecessor on a rolled-back
+   * disk.
+   */
   private inviteMuteVoters(group: Group): void {
     const { raft, nodes } = group;
     const { voters, outgoing, learners } = raft.configuration;
@@ -388,7 +404,7 @@ export class Replicas {
     }
   }
 
-  /** Of the groups led here, those that are not as the map wants them. */
+  /** The reports of the groups led here that do not match the map. */
   reports(): readonly ShardReport[] {
     const reports: ShardReport[] = [];
     for (const group of this.parts.groups) {

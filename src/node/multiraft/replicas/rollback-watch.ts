@@ -1,15 +1,20 @@
 /**
- * Notices that this node runs on an older copy of its disk, and has its replicas replaced: they may have forgotten entries and votes.
+ * Detects that this node runs on a rolled-back disk, such as a restored VM snapshot. Its replicas may have lost entries
+ * and votes, so they are rebuilt.
  *
- * There are two kinds of proof. A shard's leader names an entry that the replica here acknowledged and no longer has (`Audit`). Or another
- * node has heard a greater log mark from this one than its disk has. The log mark grows with every synced write of the log, and every
- * envelope carries it. Nodes remember each other's marks in memory only, so a cluster that is rolled back as a whole proves nothing.
+ * There are two kinds of proof. A shard's leader names an entry that the local replica acknowledged and no longer has
+ * (`Audit`). Or a peer has received a greater log mark from this node than the disk has. The log mark grows with every
+ * synced log write, and every envelope carries it. Nodes keep each other's marks only in memory, so a rollback of the
+ * whole cluster is not detected.
  *
  * Invariants:
- * 1. One proof condemns every replica whose id the node had at its start. The halves of a split have the id of the whole.
- * 2. The marks of an envelope are judged before its messages, so a node with a proof gets no vote from a condemned replica.
- * 3. The log mark leaps past all earlier ones, durably only after the tombstones: a crash in between repeats the proof.
- * 4. A replica without which its shard has no majority is kept, because no leader could take in its replacement.
+ * 1. One proof condemns every replica whose id the node had at start. The halves of a split have the id of their
+ *    parent.
+ * 2. An envelope's marks are checked before its messages, so a peer that has a proof gets no vote from a condemned
+ *    replica.
+ * 3. The log mark then jumps past all earlier ones. The jump becomes durable only after the tombstones, so a crash in
+ *    between repeats the proof.
+ * 4. A replica without which its shard has no majority is kept, because no leader could add its replacement.
  */
 import { assertNever, type Clock, type Logger, type NodeId, type ReplicaId } from '../../../base/index.js';
 import type { LogMarks } from '../../../protocol/wire/index.js';
@@ -32,7 +37,7 @@ export type RollbackWatchParts = {
   readonly groups: RaftGroups;
   readonly peers: Pick<RaftPeers, 'haveAllTestified'>;
   readonly replicas: Pick<Replicas, 'ids' | 'condemn'>;
-  /** The leaderless copies here may lack writes that they acknowledged. */
+  /** Called when the local leaderless replicas may lack writes that they acknowledged. */
   readonly onRollback: () => void;
   /** See `HostParts`. */
   readonly restart?: () => void;
@@ -49,9 +54,9 @@ export class RollbackWatch implements RollbackPort {
   readonly counters = { rollbacksFound: 0 };
   private base = 0;
   private readonly startBatch: number;
-  /** The ids of the replicas that the disk had at the start, until they are condemned. */
+  /** The ids of the replicas that were on disk at start. Cleared once they are condemned. */
   private startIds: ReadonlySet<ReplicaId> = new Set();
-  /** The replicas of invariant 4, each with the configuration that it had on the older disk. */
+  /** The replicas kept by invariant 4, each with the configuration that it had on the rolled-back disk. */
   private readonly kept = new Map<Group, Configuration>();
   private waitsUntilMs = Number.NEGATIVE_INFINITY;
   private isRestarting = false;
@@ -60,7 +65,7 @@ export class RollbackWatch implements RollbackPort {
     this.startBatch = parts.wal.durableBatch;
   }
 
-  /** Call it after the replicas are open, and before any envelope is sent. */
+  /** Must be called after the replicas are open, and before any envelope is sent. */
   async open(): Promise<void> {
     this.base = await this.parts.notebook.logMarkBase();
     this.startIds = this.parts.replicas.ids;
@@ -78,7 +83,8 @@ export class RollbackWatch implements RollbackPort {
   onMarks(from: NodeId, { heardLogMark, earlierLogMark }: LogMarks): void {
     const isOlderStart = earlierLogMark > this.base + this.startBatch;
     if ((!isOlderStart && heardLogMark <= this.logMark) || this.parts.groups.hasEnded) return;
-    // A greater mark under this life's own number: the machine may have been resumed with its memory, so no replica is above suspicion.
+    // If the greater mark is from this very incarnation, the machine may have been resumed with its memory, and every
+    // replica is suspect.
     const ids = isOlderStart ? this.startIds : this.parts.replicas.ids;
     this.condemn(ids, `${from} has seen writes that its log no longer has`, Math.max(heardLogMark, earlierLogMark));
   }
@@ -95,16 +101,17 @@ export class RollbackWatch implements RollbackPort {
     notebook.noteIncarnation(incarnation).then(restart, (error: unknown) => groups.fail(error));
   }
 
-  /** Hot. */
+  /** Hot path. */
   admits(group: Group, { type, from }: Message, nowMs: number): boolean {
-    // After a start, elections wait for the other nodes: any of them may have a proof.
+    // After a start, elections wait until all peers have reported, because any of them may have a proof.
     if (type === 'VoteRequest' || type === 'VoteResponse') {
       return nowMs >= this.waitsUntilMs || this.parts.peers.haveAllTestified;
     }
     if (this.kept.size === 0 || (type !== 'AppendRequest' && type !== 'HeartbeatRequest')) return true;
     const { configuration } = group.raft;
     if (this.kept.get(group) !== configuration || members(configuration).includes(from)) return true;
-    // The shard has got more replicas since the copy was taken, and one of them leads.
+    // The shard has gained replicas since the disk was copied, and one of them leads, so the kept replica can be
+    // rebuilt.
     this.kept.delete(group);
     this.giveUp((id) => id === group.replicaId, [group]);
     return false;
@@ -118,7 +125,7 @@ export class RollbackWatch implements RollbackPort {
         if (!this.kept.has(group) || isReplaceable(group)) {
           this.condemn(this.startIds.has(replicaId) ? this.startIds : replicas.ids, `shard ${shardId}: ${detail}`, 0);
         }
-        // Of two voters the other one has every committed entry, and is elected again.
+        // With two voters, the other one has every committed entry and is elected again.
         if (!group.isRemoved) raft.leaveTerm();
         break;
       case 'twoLeaders':
@@ -137,7 +144,9 @@ export class RollbackWatch implements RollbackPort {
     groups.mark(group);
   }
 
-  /** The replica may have the last copy of acknowledged writes, so only the operator has it replaced. */
+  /**
+   * Sidelines the replica. It may have the last copy of acknowledged writes, so only an operator may have it rebuilt.
+   */
   private setAside(group: Group, detail: string): void {
     const { logger, options } = this.parts;
     const { shardId } = group;
@@ -150,7 +159,7 @@ export class RollbackWatch implements RollbackPort {
     logger.error({ shardId, detail, advice }, message);
   }
 
-  /** `seenMark`: the greatest log mark of this node that another node is known to have heard. */
+  /** `seenMark` is the greatest log mark of this node that a peer is known to have received. */
   private condemn(ids: ReadonlySet<ReplicaId>, proof: string, seenMark: number): void {
     const { logger, groups, options, onRollback } = this.parts;
     const suspects = [...groups].filter(({ replicaId }) => ids.has(replicaId));
@@ -158,7 +167,7 @@ export class RollbackWatch implements RollbackPort {
     const replaced = suspects.filter(isReplaceable);
     this.startIds = new Set();
     this.base = Math.max(firstLogMarkOf(options.incarnation), seenMark, this.logMark) + logMarksPerLife;
-    // A node that started without replicas has nothing to distrust, and only its mark has to move on.
+    // A node that started without replicas has nothing to distrust. Only its mark must advance.
     if (ids.size > 0) {
       this.counters.rollbacksFound++;
       const shards = replaced.map(({ shardId }) => shardId);

@@ -1,12 +1,14 @@
 /**
- * Replicas of shards that a split makes. Each begins under the id that the old half has on this node: by the entry that splits, with all
- * the data; or empty, where a snapshot of the old half leaves that entry out, or the old half is given up before it has applied it.
+ * Creates the replicas of shards that result from a split. Each one takes the replica id that its parent has on this
+ * node. It starts with all its data when the split entry is applied. It starts empty if a snapshot of the parent skips
+ * that entry, or the parent is discarded before applying it.
  *
  * Invariants:
- * 1. The map on the disk has a half before any state here is cut for it.
- * 2. Its group is in the log before the old half lets go of its keys, and takes part only afterwards. So it has never voted where the old
- *    half still has them, and is begun under that id once.
- * 3. Before it takes part the log of the old half begins behind the split: nothing is ever applied again to keys that are the new one's.
+ * 1. The saved map contains the new half before any local state is split for it.
+ * 2. The half's group is in the log before the parent releases its keys, and participates only afterwards. So it never
+ *    votes while the parent still has the keys, and is created under that id only once.
+ * 3. Before the half participates, the parent's log is released past the split, so no entry is ever replayed on the
+ *    half's keys.
  */
 import { type Clock, type Logger, pause, type ReplicaId, type ShardId } from '../../../base/index.js';
 import type { MapShard, SplitOrder } from '../../../protocol/wire/index.js';
@@ -44,20 +46,20 @@ export type SplitReplicasParts = OpenGroupsParts & {
   readonly claims: Claims;
   /** Resolves once the map, or a newer one, is durable. */
   readonly keepMap: () => Promise<void>;
-  /** The shard has lost keys. */
+  /** Called when a split has moved keys out of the group. */
   readonly onCut: (group: Group) => void;
   readonly onBegun: (group: Group) => void;
   readonly onDamaged: (replica: DamagedReplica) => void;
 };
 
 export class SplitReplicas implements SplitFollower {
-  /** In the log, and covered. */
+  /** The halves that are in the log but whose range is still covered by an ancestor's state. */
   private readonly dormant = new Map<ShardId, RecoveredGroup>();
-  /** Their states are being made, opened or removed. */
+  /** The halves whose states are being created, opened or removed. */
   private readonly changing = new Set<ShardId>();
-  /** By the new half: the old one, as it was after the split. */
+  /** The parent and its position right after the split, by the new half's id. */
   private readonly cuts = new Map<ShardId, { readonly group: Group; readonly position: ShardPosition }>();
-  /** The shards whose states are being cut. */
+  /** The parent shards whose states are being split. */
   private readonly cutting = new Set<ShardId>();
   private isStopped = false;
   splitsApplied = 0;
@@ -68,12 +70,12 @@ export class SplitReplicas implements SplitFollower {
     this.isStopped = true;
   }
 
-  /** What an earlier life left. */
+  /** Registers a dormant half that an earlier incarnation left in the log. */
   addDormant(group: RecoveredGroup): void {
     this.dormant.set(group.shardId, group);
   }
 
-  /** Whether a split is between its start and the replica of its new half. */
+  /** Whether a split has started and the replica of its new half is not running yet. */
   get isBusy(): boolean {
     return this.cutting.size + this.changing.size > 0;
   }
@@ -82,7 +84,7 @@ export class SplitReplicas implements SplitFollower {
     return [...this.dormant.values()].map(({ replicaId }) => replicaId);
   }
 
-  /** These halves never take part under their ids. The caller commits the log. */
+  /** Discards the matching dormant halves, which then never participate under their ids. The caller commits the log. */
   dropDormant(isLost: (id: ReplicaId) => boolean): void {
     for (const { shardId, replicaId } of [...this.dormant.values()]) {
       if (!isLost(replicaId)) continue;
@@ -95,7 +97,7 @@ export class SplitReplicas implements SplitFollower {
     return this.changing.has(shardId);
   }
 
-  /** Whether nobody else may begin a replica of the shard here. */
+  /** Whether a split is responsible for the shard's local replica, so that no other component may create one. */
   isExpected(shardId: ShardId): boolean {
     return this.dormant.has(shardId) || this.changing.has(shardId) || this.parts.claims.isCovered(shardId);
   }
@@ -111,7 +113,7 @@ export class SplitReplicas implements SplitFollower {
     return goesOn();
   }
 
-  /** Resolves once a snapshot of the group that ends there may be installed. */
+  /** Resolves once a snapshot of the group whose range ends at `arcEnd` may be installed. */
   async prepareSnapshot(group: Group, arcEnd: number): Promise<void> {
     const { maps, store } = this.parts;
     const claimEnd = store.places.arcOf(group.shardId)?.end ?? 0;
@@ -119,7 +121,10 @@ export class SplitReplicas implements SplitFollower {
     if (skipped.length > 0) await this.sow(group, store.places.positionOf(group.shardId).configuration.voters, skipped);
   }
 
-  /** The replica goes, with splits that it has agreed to and not applied. Their halves count on its vote. The caller commits the log. */
+  /**
+   * Called before a replica is removed. Logs the halves of its committed but unapplied splits, because those count on
+   * its vote. The caller commits the log.
+   */
   leaveVoters(group: Group): void {
     const { maps, store } = this.parts;
     const { raft, shardId } = group;
@@ -140,13 +145,13 @@ export class SplitReplicas implements SplitFollower {
     await commit(this.parts.wal);
   }
 
-  /** Learners have no part in halves, unless a forced recovery has chosen them. */
+  /** Learners get no replica of a half, unless a forced recovery has chosen them. */
   private appendGroups({ replicaId }: Group, voters: Configuration['voters'], halves: readonly MapShard[]): void {
     const { wal, claims, options } = this.parts;
     for (const half of halves) {
       const isForced = isChosen(half, options.nodeId, replicaId);
       if (!voters.includes(replicaId) && !isForced) continue;
-      // A replica that a recovery made from a state has a new id, and its half takes the place of one under the old id.
+      // A replica that a recovery created from a state has a new id. Its half replaces a dormant one with the old id.
       const dormant = this.dormant.get(half.id);
       if (dormant !== undefined && (dormant.replicaId === replicaId || !isForced)) continue;
       if (!isPlacedOn(half, options.nodeId) || !claims.isCovered(half.id)) continue;
@@ -177,10 +182,10 @@ export class SplitReplicas implements SplitFollower {
     this.change(into);
   }
 
-  /** Those that nothing covers any more take part. */
+  /** Starts the dormant halves that are no longer covered. */
   wake(): void {
     const { groups, claims } = this.parts;
-    // The log has an installed snapshot some turns later than the engine.
+    // An installed snapshot reaches the log a few turns after the engine, so the half waits for that.
     const isInstalling = (shardId: ShardId): boolean =>
       claims.originsOf(shardId).some((id) => groups.get(id)?.installing);
     for (const shardId of [...this.dormant.keys()].sort((one, other) => one - other)) {

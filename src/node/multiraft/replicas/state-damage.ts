@@ -1,11 +1,14 @@
 /**
- * Replicas here of which the engine no longer holds what was written to it. Their logs and votes are honest, so they go on voting and
- * acknowledging until they can be spared; but others lead, answer and are copied from in their stead, and a new one takes their place.
- * The same is done with one that reads well, and is another one than the others are (`Comparisons`).
+ * Handles local replicas whose state in the engine is corrupt. Their logs and votes are still valid, so they keep
+ * voting and acknowledging until they can be spared. Meanwhile other replicas lead, serve reads and send snapshots, and
+ * then a new replica replaces them. A readable replica that has diverged from the majority (`Comparisons`) is treated
+ * the same way.
  *
  * Invariants:
- * 1. A replica is given up only when the others are a majority without it, and know of its successor (`successors.ts`).
- * 2. Where nobody stands in for a replica it serves what reads well: nobody is worse off for the damage than without it.
+ * 1. A replica is discarded only when the other voters are a majority without it and know its successor
+ *    (`successors.ts`).
+ * 2. If no other replica can stand in, the damaged one serves whatever is readable, so that only damaged data is
+ *    unavailable.
  */
 import type { Logger, ReplicaId, ShardId } from '../../../base/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
@@ -27,25 +30,34 @@ export type StateDamageParts = SuccessorsParts & {
   readonly reads: Pick<ShardReads, 'giveUp'>;
   readonly peers: RaftPeers;
   /**
-   * The engine's files are damaged, and a compaction will fail on them for ever. Called once, when every shard here that has other
-   * replicas can do without this node for a while: it is to stop in good order, and to start over a new engine with a copy of all that
-   * reads well. Absent: damaged replicas are begun anew, one by one, in the engine there is.
+   * Rebuilds the engine, because compactions would fail on its damaged files forever. Called once, when every local
+   * shard that has other replicas can spare this node for a while. The node must stop gracefully and restart on a new
+   * engine with a copy of all readable data. If absent, damaged replicas are rebuilt one by one in the existing engine.
    */
   readonly renewState?: (reason: string) => void;
 };
 
 const replaceEveryMs = 1000;
-/** Of a replica that an earlier life had a successor for. It says nothing of the engine's files. */
+/**
+ * The damage reason for a replica whose successor an earlier incarnation requested. It implies nothing about the
+ * engine's files.
+ */
 const askedBefore = 'an earlier life of this node asked for another replica';
-/** A leader says so again every two seconds, while all others are sound. */
+/**
+ * How long the leader's permission to be replaced is valid. The leader renews it every two seconds while all other
+ * replicas are healthy.
+ */
 const mayGoForMs = 5000;
-/** How far behind its leader the last replicas may be when this one goes. */
+/** The maximum lag of the other replicas at which a leader can be spared. */
 const muchEntries = 1000;
 
 export class StateDamage {
-  /** What was found first, in this life. It is of the engine's files: that the shard's state is another one by now mends nothing. */
+  /**
+   * The first damage found in this incarnation. It concerns the engine's files, so replacing the shard's state does not
+   * clear it.
+   */
   private reason: string | undefined;
-  /** Replicas that are to go though the engine is as good as it was. */
+  /** Whether some replicas must be replaced although the engine is undamaged. */
   private hasOutgoing = false;
   private isRenewing = false;
   private nextReplaceMs = 0;
@@ -57,7 +69,7 @@ export class StateDamage {
     this.successors = new Successors(parts);
   }
 
-  /** Takes over what was found so far, and hears of the rest. */
+  /** Handles the damage found so far, and subscribes to further reports. */
   start(): void {
     const { damage } = this.parts.store;
     damage.onDamaged = (shardId, reason) => this.note(shardId, reason);
@@ -66,7 +78,7 @@ export class StateDamage {
     if (damage.index !== undefined) this.noteIndex(damage.index);
   }
 
-  /** No shard has lost anything: a new engine gets the index from their data. */
+  /** No shard has lost data, because a new engine rebuilds the index from it. */
   private noteIndex(reason: string): void {
     this.parts.logger.error({ reason }, 'the ordered index is damaged: others scan until the state is renewed');
     this.reason ??= `the ordered index: ${reason}`;
@@ -84,15 +96,18 @@ export class StateDamage {
   private mark(group: Group, reason: string): void {
     group.damage = reason;
     group.standIns = new StandIns();
-    // Until the next look.
+    // This is an assumption until the next check.
     group.hasStandIn = group.raft.configuration.voters.length > 1;
   }
 
-  /** The leader of the shard says that this replica differed from a majority of the others after an entry; `mayGo`: see `AdminRequest`. */
+  /**
+   * Handles the leader's report that this replica's digest at `index` differed from the majority's. See `AdminRequest`
+   * for `mayGo`.
+   */
   outvote(group: Group, index: number, mayGo: boolean, nowMs: number): void {
     const { store, logger } = this.parts;
     const { shardId } = group;
-    // What does not read takes a way of its own.
+    // An unreadable state is already being handled as engine damage.
     if (store.damage.reasonOf(shardId) !== undefined || !this.isStillSo(shardId, index)) return;
     if (group.damage === undefined) {
       const reason = `after entry ${index} it held something else than a majority of the replicas`;
@@ -103,7 +118,9 @@ export class StateDamage {
     this.hasOutgoing = true;
   }
 
-  /** Not once the state is another one, nor once it is compared anew. */
+  /**
+   * Whether the digest at `index` is still the current one. False once the state is replaced or a newer digest exists.
+   */
   private isStillSo(shardId: ShardId, index: number): boolean {
     return this.parts.store.digests.of(shardId).newest?.index === index;
   }
@@ -118,7 +135,7 @@ export class StateDamage {
 
   check(nowMs: number): void {
     if (nowMs >= this.nextLookMs) this.lookForAsked(nowMs);
-    // Before the node stops it gives up what it leads, to whomever it can.
+    // A stopping node already transfers its leaderships to any replica that can take them.
     if ((this.reason === undefined && !this.hasOutgoing) || this.parts.groups.isParting) return;
     for (const group of this.parts.groups) if (group.damage !== undefined) this.relieve(group, nowMs);
     if (nowMs < this.nextReplaceMs || this.isRenewing || this.parts.replicas.isReplacing) return;
@@ -127,7 +144,9 @@ export class StateDamage {
     this.replace(this.reason, nowMs);
   }
 
-  /** What an earlier life found, and had a successor for, this one may not come across. */
+  /**
+   * Resumes replacements that an earlier incarnation started. This one might never read the damaged data and notice it.
+   */
   private lookForAsked(nowMs: number): void {
     const { store, groups } = this.parts;
     this.nextLookMs = nowMs + replaceEveryMs;
@@ -144,14 +163,14 @@ export class StateDamage {
     const { outvoted } = group;
     if (store.damage.reasonOf(shardId) !== undefined) group.outvoted = undefined;
     else if (outvoted === undefined || !this.isStillSo(shardId, outvoted.index)) {
-      // A snapshot took the place of the state.
+      // A snapshot has replaced the damaged state.
       group.damage = undefined;
       group.outvoted = undefined;
       group.isStuck = false;
       return;
     }
     group.isStuck = store.isStuck(shardId);
-    // Also those that were confirmed since the last look.
+    // This includes the reads that were confirmed since the last check.
     if (group.isStuck && group.waitingReads.length > 0) reads.giveUp(group);
     const { standIns } = group;
     const { electionTimeoutMs } = options.raft;
@@ -173,7 +192,7 @@ export class StateDamage {
     groups.mark(group);
   }
 
-  /** Begins one of them anew, if there is one that may go. The engine is as good as it was. */
+  /** Rebuilds one replica that may be replaced without renewing the engine. Returns whether it found one. */
   private replaceOutgoing(nowMs: number): boolean {
     for (const group of this.parts.groups) {
       const isOutvoted = (group.outvoted?.mayGoUntilMs ?? 0) >= nowMs;
@@ -191,12 +210,12 @@ export class StateDamage {
     return true;
   }
 
-  /** The engine as a whole, or replica by replica where nobody renews that. */
+  /** Renews the whole engine, or without `renewState` rebuilds the damaged replicas one by one. */
   private replace(reason: string, nowMs: number): void {
     const { groups, renewState, logger } = this.parts;
     const held = [...groups];
     const damaged = held.filter(({ damage, outvoted }) => damage !== undefined && outvoted === undefined);
-    // Each asks for its own, whatever the others wait for.
+    // Each damaged replica requests its successor independently of the rest.
     const successors = damaged.map((group) =>
       this.areOthersHeard(group, nowMs) ? this.successors.of(group) : undefined,
     );
@@ -217,7 +236,7 @@ export class StateDamage {
     return (this.parts.maps.shard(shardId)?.replicas.length ?? 0) > 1;
   }
 
-  /** Whether another replica leads, and the nodes of all others were heard lately. */
+  /** Whether another replica leads, and the nodes of all other voters were heard recently. */
   private areOthersHeard({ raft, replicaId, nodes }: Group, nowMs: number): boolean {
     const { peers, options } = this.parts;
     const others = raft.configuration.voters.filter((id) => id !== replicaId);
@@ -228,7 +247,10 @@ export class StateDamage {
     });
   }
 
-  /** Whether the others of the group are there, are a majority without this node's replica, and nothing changes among them. */
+  /**
+   * Whether the other voters are alive and form a majority without the local replica, and no membership change is in
+   * flight.
+   */
   private canSpare(group: Group, nowMs: number): boolean {
     const { raft, replicaId } = group;
     const { voters, outgoing, learners } = raft.configuration;

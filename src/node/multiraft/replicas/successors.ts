@@ -1,9 +1,10 @@
 /**
- * Keeps a place for the replica that is to follow one that still votes and acknowledges: the new one is a learner of the group, under an
- * id drawn for it, before the old one is given up.
+ * Reserves a place for the successor of a damaged replica that still votes and acknowledges. The successor is added as
+ * a learner under a new id before the old replica is discarded.
  *
- * Invariant: of a group no two replicas are given up at once for the damage of their states. A replica goes only when its successor is the
- * first learner and every other voter is known to have that in its log; whoever has it there gives up nothing until the change is over.
+ * Invariant: no two replicas of a group are discarded at once because of state damage. A replica is discarded only when
+ * its successor is the first learner and every other voter is known to have that configuration in its log. A voter that
+ * has it discards nothing until the change is complete.
  */
 import { drawReplicaId, type Random, type ReplicaId, type ShardId } from '../../../base/index.js';
 import type { Bus, BusSubscription } from '../../../protocol/transport/index.js';
@@ -21,10 +22,13 @@ export type SuccessorsParts = {
 
 type Successor = {
   readonly id: ReplicaId;
-  /** The one in which it is a learner, with an entry of the log at or after which it is in force: where the log begins it moves on. */
+  /**
+   * The configuration in which the successor is a learner. `index` is a log index at which it applies, saved because
+   * compaction advances the core's value.
+   */
   configuration: Configuration | undefined;
   index: number;
-  /** All other voters have it. */
+  /** Whether all other voters have that configuration. */
   isKnown: boolean;
 };
 
@@ -41,7 +45,10 @@ export class Successors {
     this.subscription?.unsubscribe();
   }
 
-  /** The id under which this node's replica may be begun anew now; undefined: not yet. Asks for what is missing: call it again. */
+  /**
+   * Returns the id under which the local replica may be rebuilt now. Otherwise it sends the next request and returns
+   * undefined, and must be called again.
+   */
   of(group: Group): ReplicaId | undefined {
     const { raft, shardId, replicaId } = group;
     const { voters, outgoing, learners } = raft.configuration;
@@ -61,7 +68,7 @@ export class Successors {
     }
     const { id } = successor;
     if (!learners.includes(id)) {
-      // Another change is under way: it comes first.
+      // If there is another learner, its membership change comes first.
       if (learners.length === 0) this.ask(group, replacementRequest(this.parts.options, shardId, id), 0);
       return undefined;
     }
@@ -77,8 +84,8 @@ export class Successors {
   }
 
   /**
-   * A learner that has its place on this node, beside the replica here: what is to follow that. Where this life has not asked for it an earlier
-   * one has. Nobody else can begin it, and all other changes of the membership wait for it.
+   * Finds a learner on this node beside the local voter, which must be its successor. This incarnation or an earlier
+   * one requested it. Only this node can create it, and all other membership changes wait for it.
    */
   placeHere({ raft, replicaId, nodes }: Group): ReplicaId | undefined {
     const { voters, learners } = raft.configuration;
@@ -86,7 +93,7 @@ export class Successors {
     return learners.find((id) => nodes.get(id) === this.parts.options.nodeId);
   }
 
-  /** The replica is another one now. */
+  /** Called when the replica has been replaced. */
   forget(shardId: ShardId): void {
     this.byShard.delete(shardId);
   }
@@ -102,7 +109,7 @@ export class Successors {
     bus.publish('client', adminSubject(options.cluster, leaderNode), Buffer.from(JSON.stringify(request)), { replyTo });
   }
 
-  /** What the leader knows of the others: each has its log up to there, under the id it votes with. */
+  /** Checks in the leader's status whether every other voter's log has reached the configuration's index. */
   private answered(subject: string, answer: AdminAnswer): void {
     if (!('status' in answer)) return;
     const [shardId, replicaId, index] = subject

@@ -1,16 +1,17 @@
 /**
- * Moves snapshots between nodes, beside the consensus traffic: on their own lane, in chunks, a few at a time.
+ * Transfers Raft snapshots between nodes (InstallSnapshot), apart from the consensus traffic: on their own connection,
+ * in chunks, a few at a time.
  *
- * The sender offers (`begin`), streams chunks with at most `windowChunks` unanswered, and ends; the receiver writes
- * into a staging file and answers each step. Only when the whole is staged and verified does the receiver's core see a
- * SnapshotRequest. The state in use is not touched before.
+ * The sender offers a snapshot (`begin`), streams chunks with at most `windowChunks` unacknowledged, and sends `end`.
+ * The receiver writes them to a staging file and acknowledges each step. Its Raft core sees the SnapshotRequest only
+ * when the whole snapshot is staged and verified. The live state is untouched until then.
  *
  * Invariants:
- * 1. Chunks are staged in order; one that comes twice is answered again and written once.
- * 2. A lost message is sent again after `retryMs`; after `maxTries` without progress the transfer is abandoned and the
- *    core told, which will ask for another one.
- * 3. At most one transfer per follower and shard at a time from this node, and at most `maxSending` in all; together they
- *    send no more than `settings.snapshotBytesPerSecond` of the cluster map.
+ * 1. Chunks are staged in order. A duplicate is acknowledged again but written once.
+ * 2. A lost message is resent after `retryMs`. After `maxTries` without progress, the transfer is abandoned and
+ *    reported to the core, which requests another.
+ * 3. This node runs at most one transfer per follower and shard, and at most `maxSending` in total. Together they send
+ *    no more than the cluster map's `settings.snapshotBytesPerSecond`.
  */
 import {
   type Clock,
@@ -76,7 +77,10 @@ export class SnapshotMover {
     });
   }
 
-  /** Rejects where the snapshot would clear what another replica here has, or leave keys to a half that the map here lacks. */
+  /**
+   * Rejects if the snapshot would clear another local replica's keys, or leave keys to a split-off half that the local
+   * map lacks.
+   */
   private async makeRoom(group: Group, keptEnd: number | undefined): Promise<void> {
     const { maps, store, halves } = this.parts;
     const { shardId } = group;
@@ -114,7 +118,6 @@ export class SnapshotMover {
     for (const subscription of this.subscriptions.splice(0)) subscription.unsubscribe();
   }
 
-  /** Another map is in force. */
   onMap({ settings }: ClusterMap): void {
     this.bandwidth.setRate(settings.snapshotBytesPerSecond);
   }
@@ -128,7 +131,7 @@ export class SnapshotMover {
     };
   }
 
-  /** The core found that this follower needs a snapshot. Answers it with `reportSnapshot` in any case. */
+  /** Sends the snapshot that the Raft core requested for a follower, and passes the outcome to `reportSnapshot`. */
   send(group: Group, request: SnapshotRequest): void {
     const node = group.nodes.get(request.to);
     if (this.stopped || node === undefined) return;
@@ -139,8 +142,9 @@ export class SnapshotMover {
     };
     if (group.sendingSnapshots.has(request.to)) return;
     if (this.sending >= maxSending || group.isStoodInFor) {
-      // The core will find the follower behind again; by then there may be room, or another leader. Where there is none a damaged state is
-      // tried: what does not read ends the snapshot, and what does may be all that is needed.
+      // The core will request it again, and by then a slot may be free or another replica may lead. If none can stand
+      // in, a damaged state is tried anyway. Unreadable data aborts the snapshot, but the readable part may be all that
+      // it needs.
       this.parts.clock.after(1000, () => report(false));
       group.sendingSnapshots.add(request.to);
       return;
@@ -197,7 +201,7 @@ export class SnapshotMover {
     }
   }
 
-  /** Replaces the shard's state by the staged snapshot the core has accepted. */
+  /** Replaces the shard's state with the staged snapshot that the core has accepted. */
   install(group: Group, ready: Ready, done: () => void): void {
     const { snapshot } = ready;
     const staged = this.receiver.take(group.shardId);

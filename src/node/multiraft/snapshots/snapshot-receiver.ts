@@ -1,9 +1,12 @@
 /**
- * The receiving side of snapshots: stages what comes, in order, and hands the whole to the consensus core.
+ * Receives snapshots: it stages the chunks in order and passes the complete snapshot to the Raft core.
  *
- * Invariants: 1. one transfer a shard; a newer offer replaces an older one. 2. What is staged touches nothing in use.
- * 3. Writes of one transfer happen one after another; the answer to a chunk follows its write. 4. Only what arrived whole, by
- * its own checksum, and is what was announced reaches the core; anything else is refused, and comes again.
+ * Invariants:
+ * 1. There is one transfer per shard. A newer offer replaces an older one.
+ * 2. Staging does not touch the live state.
+ * 3. The writes of a transfer are sequential, and a chunk is acknowledged after it is written.
+ * 4. A snapshot reaches the core only if its checksum shows it complete and it matches the offer. Any other is refused
+ *    and sent again.
  */
 import { type Clock, type Logger, messageOf, type ShardId } from '../../../base/index.js';
 import type { BusMessage } from '../../../protocol/transport/index.js';
@@ -26,7 +29,7 @@ type Incoming = {
   readonly arcEnd: number | undefined;
   readonly file: StagingFile;
   readonly check: SnapshotCheck;
-  /** Last step staged; begin is 0. */
+  /** The sequence number of the last staged step. `begin` is 0. */
   staged: number;
 };
 
@@ -36,9 +39,9 @@ export type SnapshotReceiverParts = {
   readonly files: SnapshotFiles;
   readonly room?: Pick<DiskRoom, 'isFull'>;
   readonly groups: RaftGroups;
-  /** Resolves once a snapshot that ends there may be installed; rejects where none may. */
+  /** Resolves once a snapshot whose range ends at `arcEnd` may be installed. Rejects if it may not. */
   readonly makeRoom: (group: Group, arcEnd: number | undefined) => Promise<void>;
-  /** A whole, verified snapshot is staged: the core decides. */
+  /** Called when a complete, verified snapshot is staged. The Raft core decides whether to install it. */
   readonly onStaged: (group: Group, request: SnapshotRequest) => void;
 };
 
@@ -47,10 +50,10 @@ type Answer = (answer: SnapshotAnswer) => void;
 export class SnapshotReceiver {
   private readonly incoming = new Map<ShardId, Incoming>();
   private readonly staged = new Map<ShardId, StagedSnapshot>();
-  /** Steps of all transfers, one after another. */
+  /** Serializes the steps of all transfers. */
   private work: Promise<void> = Promise.resolve();
   private stopped = false;
-  /** Staged, what was given up later included. */
+  /** The total bytes staged, including abandoned transfers. */
   bytes = 0;
 
   constructor(private readonly parts: SnapshotReceiverParts) {}
@@ -59,7 +62,7 @@ export class SnapshotReceiver {
     this.stopped = true;
   }
 
-  /** The staged snapshot of a shard, which from here on belongs to the caller. */
+  /** Returns the shard's staged snapshot, which the caller then owns. */
   take(shardId: ShardId): StagedSnapshot | undefined {
     const staged = this.staged.get(shardId);
     this.staged.delete(shardId);
@@ -122,21 +125,21 @@ export class SnapshotReceiver {
       answer({ error: 'this transfer is not known here' });
       return;
     }
-    // An earlier step again, or one whose predecessor was lost: say how far it got.
+    // For a duplicate step, or one whose predecessor was lost, the last staged step is acknowledged again.
     if (sequence !== incoming.staged + 1) {
       answer({ ack: incoming.staged });
       return;
     }
     if (kind === 'chunk') {
       await this.orGiveUp(incoming, () => incoming.check.add(body));
-      // Of what fails a part may be there: it cannot go on from there.
+      // A failed append may have written part of the chunk, so the transfer cannot continue.
       await this.orGiveUp(incoming, () => incoming.file.append(body));
       this.bytes += body.length;
       incoming.staged = sequence;
     } else if (kind === 'end') {
       const { group, request } = incoming;
       await this.orGiveUp(incoming, () => incoming.check.end(group.shardId, request.snapshot));
-      // Other replicas may have come or gone meanwhile.
+      // The range is checked again, because other local replicas may have been created or removed meanwhile.
       await this.orGiveUp(incoming, () => this.parts.makeRoom(group, incoming.arcEnd));
       await this.orGiveUp(incoming, async () => {
         this.staged.set(group.shardId, await incoming.file.finish());

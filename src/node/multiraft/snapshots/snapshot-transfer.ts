@@ -1,11 +1,14 @@
 /**
- * The sending side of one snapshot: a window of chunks over a lane that may lose messages (go-back-N), at the rate that
- * the node's bandwidth for snapshots leaves it.
+ * Sends one snapshot as a sliding window of chunks over a lossy connection (go-back-N), within the node's snapshot
+ * bandwidth limit.
  *
- * Wire: messages to the transfer's subject with headers `Snap-Kind` (begin, chunk, end), `Snap-Seq` and `Snap-Crc` (CRC-32 of
- * body, kind and number; what is damaged counts as lost); begin's body is JSON, a chunk's body is bytes. Answers, of kind
- * `answer` and number 0, come to the reply subject as JSON `{"ack": seq}` (everything up to it is staged) or `{"error": "..."}`.
- * begin is 0, chunks count from 1, end is the last chunk's number plus one.
+ * Wire format: messages go to the transfer's subject with the headers `Snap-Kind` (begin, chunk, end), `Snap-Seq` and
+ * `Snap-Crc`. The checksum is the CRC-32 of body, kind and sequence number, and a damaged message counts as lost. The
+ * body of `begin` is JSON, and that of a chunk is raw bytes. `begin` has number 0, chunks count from 1, and `end` has
+ * the last chunk's number plus one.
+ *
+ * Responses have kind `answer` and number 0. They go to the reply subject as JSON: `{"ack": seq}` (everything up to it
+ * is staged) or `{"error": "..."}`.
  */
 import { crc32 } from 'node:zlib';
 import {
@@ -23,7 +26,7 @@ import type { SnapshotRequest } from '../../../raft/index.js';
 export type SnapshotBegin = {
   readonly shardId: ShardId;
   readonly request: SnapshotRequest;
-  /** Past its last position on the ring; absent: no split has cut the shard. */
+  /** The exclusive end of the snapshot's ring range. Absent if the shard was never split. */
   readonly arcEnd?: number;
 };
 export type SnapshotAnswer = { readonly ack: number } | { readonly error: string };
@@ -41,14 +44,14 @@ export const stepHeaders = (step: Step): Readonly<Record<string, string>> => ({
   [snapshotChecksumHeader]: checksum(step),
 });
 
-/** undefined: it was damaged on its way. The body is the message's. */
+/** Returns undefined if the checksum does not match. The body shares the message's buffer. */
 export function stepOf({ headers, payload }: BusMessage): Step | undefined {
   const kind = headers?.[snapshotKindHeader] ?? '';
   const step = { kind, sequence: Number(headers?.[snapshotSequenceHeader]), body: payload };
   return headers?.[snapshotChecksumHeader] === checksum(step) ? step : undefined;
 }
 
-/** Small enough to take no noticeable time on either side. */
+/** A chunk is small enough not to block the event loop noticeably on either side. */
 const chunkBytes = 64 * 1024;
 const windowChunks = 8;
 const retryMs = 1000;
@@ -68,11 +71,11 @@ export class SnapshotTransfer {
       readonly bus: Bus;
       readonly clock: Clock;
       readonly subject: string;
-      /** Asked before each step: false once the transfer has become pointless. */
+      /** Checked before each step. Returns false once the transfer is no longer needed. */
       readonly isWanted: () => boolean;
-      /** Waited for before each chunk. */
+      /** The rate limiter that each chunk waits for. */
       readonly bandwidth: TokenBucket;
-      /** Told of everything that goes, what goes again included. */
+      /** Called with the size of every message sent, including retransmissions. */
       readonly onBytes: (bytes: number) => void;
     },
   ) {
@@ -85,7 +88,7 @@ export class SnapshotTransfer {
     this.subscription.unsubscribe();
   }
 
-  /** Sends it all; resolves with the bytes sent once the receiver has staged and checked the whole. */
+  /** Sends the snapshot. Resolves with its size once the receiver has staged and verified all of it. */
   async run(begin: SnapshotBegin, nextChunk: (maxBytes: number) => Promise<Buffer | undefined>): Promise<number> {
     let sequence = 0;
     let bytes = 0;
@@ -97,7 +100,7 @@ export class SnapshotTransfer {
       const whole = await nextChunk(maxBytes);
       if (whole === undefined) break;
       bytes += whole.length;
-      // One record alone may be longer: what clients of a shard were answered can be many megabytes.
+      // A single record may exceed a chunk. The stored responses to a shard's clients can take many megabytes.
       for (let from = 0; from < whole.length; from += maxBytes) {
         const chunk = whole.subarray(from, from + maxBytes);
         await work.rest();
@@ -120,7 +123,7 @@ export class SnapshotTransfer {
   }
 
   private publish(step: Step): void {
-    // A message may be sent again, and the bus owns what it is given.
+    // The body is copied, because it may be resent and the bus takes ownership of what it is given.
     const body = Buffer.from(step.body);
     this.parts.bus.publish('snapshot', this.parts.subject, body, { replyTo: this.inbox, headers: stepHeaders(step) });
     this.parts.onBytes(body.length);

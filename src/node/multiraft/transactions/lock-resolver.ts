@@ -1,11 +1,13 @@
 /**
- * What a shard does about transactions over several shards that its keys take part in, while it is led here. Coordinators end what they
- * begin; this is for what somebody needs before that, and for what a coordinator has left.
+ * The participant side of two-phase commit: resolves the locks of cross-shard transactions in the shards led here.
+ * Coordinators normally finish their own transactions. The resolver acts when a reader needs the outcome sooner, or
+ * when a coordinator has died.
  *
  * Invariants:
- * 1. A key is unlocked by what home has decided, and by nothing else.
- * 2. Whoever asks what a locked key holds is told so after home was asked, and home is asked after that.
- * 3. Time is counted here from when a lock was first seen: no clock of another node, and none that jumps, ends a transaction.
+ * 1. A key is unlocked only by the decision of the transaction's primary shard (`home`).
+ * 2. A read of a locked key is answered only after a query to the primary shard that began after the read arrived.
+ * 3. Timeouts run on the local monotonic clock from when a lock was first seen. Neither another node's clock nor a
+ *    clock jump ends a transaction.
  */
 import { type Clock, type Logger, mapKey, messageOf } from '../../../base/index.js';
 import { Branch, type KeyLock, StepKind } from '../../../protocol/wire/index.js';
@@ -15,13 +17,16 @@ import type { RaftGroups } from '../groups/groups.js';
 import type { LocalMap } from '../map/local-map.js';
 import { proposeStep } from './own-steps.js';
 
-/** To the other shards of a transaction, whichever nodes lead them. All reject where a shard cannot be asked. */
+/**
+ * A client for the other shards of a transaction, on whichever nodes lead them. Each method rejects if a shard is
+ * unreachable.
+ */
 export type TransactionDoor = {
-  /** What home has decided for the attempt; `None`: nothing by now. */
+  /** The primary shard's decision for the attempt, or `None` if it is undecided so far. */
   decisionFor(lock: KeyLock): Promise<Branch>;
-  /** The same, and from here on that stands for ever. */
+  /** Like `decisionFor`, but the result is final: an undecided attempt can never commit afterwards. */
   settle(lock: KeyLock): Promise<Branch>;
-  /** Resolves once the other shards have done their part. */
+  /** Resolves once the other shards have applied the decision. */
   finish(decision: KnownDecision): Promise<void>;
 };
 
@@ -31,26 +36,32 @@ export type LockResolverParts = {
   readonly store: Pick<StateMachine, 'transactionsIn'>;
   readonly maps: LocalMap;
   readonly groups: RaftGroups;
-  /** Absent until there is one. */
+  /** Returns undefined until the node's client is connected. */
   readonly door: () => TransactionDoor | undefined;
 };
 
 const lookEveryMs = 100;
-/** A coordinator that lives needs some milliseconds. */
+/** The age at which a lock counts as abandoned. A live coordinator needs only a few milliseconds. */
 const maxLockMs = 500;
-/** Until the others are told what was decided here. Coordinators say that they know within a second or so. */
+/**
+ * The age at which a decision made here is pushed to the other shards. A live coordinator confirms it within about a
+ * second.
+ */
 const maxDecisionMs = 3000;
 
 type Answer = (isKnown: boolean) => void;
 
-/** Whether something may have been decided for the key that does not show in its shard yet. */
+/** Whether the lock may hide a committed write that its shard has not applied yet. */
 export const mayHide = (lock: KeyLock | undefined): lock is KeyLock =>
   lock !== undefined && (lock.thenPlan !== null || lock.elsePlan !== null);
 
 export class LockResolver {
-  /** Questions to home, by shard and attempt: those asked while one is under way wait for the next. */
+  /**
+   * The queries to primary shards in flight, by shard and attempt. Callers that arrive during a query wait for the next
+   * one.
+   */
   private readonly asking = new Map<string, Answer[]>();
-  /** When locks and decisions that are still there were seen first, by shard and attempt. */
+  /** When each remaining lock and decision was first seen, by shard and attempt. */
   private seen = new Map<string, number>();
   private readonly underWay = new Set<string>();
   private dueMs = 0;
@@ -59,8 +70,8 @@ export class LockResolver {
   constructor(private readonly parts: LockResolverParts) {}
 
   /**
-   * Calls back once everything shows that was decided for these keys before this call; false: nobody could say. What is locked then was
-   * not decided when this was called.
+   * Calls back once every decision made for these locks before this call is applied here, or with false if that could
+   * not be determined. A key that is still locked was undecided at the time of the call.
    */
   reveal(group: Group, locks: readonly KeyLock[], done: Answer): void {
     const attempts = new Map(locks.map((lock) => [mapKey(lock.attempt), lock]));
@@ -90,7 +101,7 @@ export class LockResolver {
         answer(isKnown);
         for (const later of next) this.ask(group, attempt, lock, later);
       });
-      // What follows from it happens outside a turn.
+      // The callbacks ran outside a turn, so a turn is needed to send their output.
       this.parts.groups.schedule();
     });
   }
@@ -105,7 +116,7 @@ export class LockResolver {
     }
   }
 
-  /** Does here what was decided; whether that is done. */
+  /** Applies the decision to this shard. Resolves with whether it was applied. */
   private async finish(group: Group, { attempt }: KeyLock, branch: Branch): Promise<boolean> {
     const keys = this.parts.store.transactionsIn(group.shardId).keysLockedBy(attempt);
     const [first] = keys;
@@ -113,7 +124,7 @@ export class LockResolver {
     return proposeStep(this.parts, group, first, { kind: StepKind.Finish, attempt, keys, branch });
   }
 
-  /** Looks for what a coordinator has left. */
+  /** Resolves the locks and decisions that a coordinator has abandoned. */
   check(nowMs: number): void {
     const { groups, store } = this.parts;
     if (nowMs < this.dueMs || groups.isParting) return;
@@ -152,7 +163,7 @@ export class LockResolver {
     });
   }
 
-  /** What fails is tried again at the next look. */
+  /** Runs at most one task per shard and attempt. A failed one is retried at the next check. */
   private once({ shardId }: Group, attempt: Buffer, work: (door: TransactionDoor) => Promise<void>): void {
     const { door, logger } = this.parts;
     const name = `${shardId} ${mapKey(attempt)}`;

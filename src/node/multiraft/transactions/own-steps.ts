@@ -1,4 +1,4 @@
-/** Steps of transactions that the leader of a shard takes by itself. */
+/** Proposes the transaction steps that a shard's leader takes on its own. */
 import type { Clock } from '../../../base/index.js';
 import {
   CommandKind,
@@ -14,7 +14,10 @@ import type { LocalMap } from '../map/local-map.js';
 
 export type OwnEntriesParts = { readonly clock: Clock; readonly maps: LocalMap; readonly groups: RaftGroups };
 
-/** Resolves with whether it was applied here; false: perhaps, and it may be proposed again. `about`: any key of the shard. */
+/**
+ * Resolves with true if the step was applied here. With false its outcome is unknown, and it may be proposed again.
+ * `about` is any key of the shard.
+ */
 export function proposeStep(
   parts: OwnEntriesParts,
   group: Group,

@@ -1,4 +1,4 @@
-/** Where a text stops being JSON. JSON.parse knows, but tells the position only in some of its messages. */
+/** Finds the position of a JSON syntax error. `JSON.parse` includes it in only some of its messages. */
 
 const token =
   /[ \t\r\n]*(?:([{}[\],:])|("(?:[ !#-[\]-\uffff]|\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4}))*")|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null)/y;
@@ -8,7 +8,7 @@ type Expected = 'value' | 'valueOrEnd' | 'name' | 'nameOrEnd' | 'colon' | 'comma
 
 const closing = { '{': '}', '[': ']' } as const;
 
-/** The position of the first token that cannot stand where it does; the text's length where something is missing. */
+/** Returns the position of the first unexpected token, or the length of the text if it ends too early. */
 export function jsonErrorPosition(text: string): number {
   const open: (keyof typeof closing)[] = [];
   let expected: Expected = 'value';

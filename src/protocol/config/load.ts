@@ -1,4 +1,4 @@
-/** Reads the configuration: defaults, file, environment, flags, each over the one before. */
+/** Loads the configuration. In rising precedence, the sources are defaults, file, environment and flags. */
 import { dirname, resolve } from 'node:path';
 import { messageOf, type NodeId, RingraftError, readTextFile } from '../../base/index.js';
 import { jsonErrorPosition } from './json-position.js';
@@ -17,15 +17,15 @@ type NamedNode = Omit<DeepReadonly<ConfigShape>['nodes'][number], 'id'> & { read
 export type ClusterConfig = Omit<DeepReadonly<ConfigShape>, 'nodes'> & { readonly nodes: readonly NamedNode[] };
 
 export type LoadOptions = {
-  /** `path.to.setting=value`; the value as JSON where it is JSON, else as text. */
+  /** Each is `path.to.setting=value`. The value is parsed as JSON if possible, and is a string otherwise. */
   readonly overrides?: readonly string[];
-  /** Variables `KVD_PATH__TO__SETTING`, and `NATS_URL` for the servers. */
+  /** The environment: `KVD_PATH__TO__SETTING` for a setting, and `NATS_URL` for the servers. */
   readonly env?: Readonly<Record<string, string | undefined>>;
 };
 
-/** Variables of kvd that are no settings. */
+/** Environment variables of kvd that are not settings. */
 const reserved = new Set(['KVD_', 'KVD_NODE', 'KVD_CONFIG', 'KVD_CLUSTER', 'KVD_HTTP']);
-/** What Kubernetes, and Docker's links, tell every container of a service that is called `kvd`. */
+/** The variables that Kubernetes and Docker links inject into containers for a service named `kvd`. */
 const ofService = /^KVD_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_\w+)?)$/;
 
 const failure = (source: string, problems: readonly Problem[]): RingraftError => {
@@ -38,7 +38,7 @@ function syntaxProblem(text: string, error: unknown): Problem {
   const before = text.slice(0, jsonErrorPosition(text)).split('\n');
   const line = before.length;
   const column = (before[before.length - 1]?.length ?? 0) + 1;
-  // The message may go on with a piece of the text, over lines: the position says it better.
+  // Strip the excerpt that the message may quote. It can span lines, and the position is more useful.
   const what = messageOf(error).replace(/ in JSON.*$|, (\.\.\.)?".*$/s, '');
   return { path: `line ${line}, column ${column}`, message: `not JSON: ${what}` };
 }
@@ -66,7 +66,7 @@ const parseValue = (text: string): unknown => {
 };
 
 function assign(target: unknown, path: readonly string[], value: unknown): void {
-  // Assigning to it would change objects everywhere, not the configuration.
+  // Guard against prototype pollution.
   if (path.includes('__proto__')) throw new RingraftError('CONFIG', `${path.join('.')}: unknown setting`);
   let at = target as Record<string, unknown>;
   for (const part of path.slice(0, -1)) {
@@ -76,7 +76,7 @@ function assign(target: unknown, path: readonly string[], value: unknown): void 
   at[path[path.length - 1] as string] = value;
 }
 
-/** KVD_RAFT__LEASE_MS is raft.leaseMs. */
+/** Converts one segment of a variable name, so that KVD_RAFT__LEASE_MS becomes raft.leaseMs. */
 const camelCase = (words: string): string =>
   words.toLowerCase().replace(/_([a-z0-9])/g, (_, letter: string) => letter.toUpperCase());
 
@@ -110,14 +110,17 @@ function freeze<T>(value: T): T {
 }
 
 /**
- * Loads and checks a configuration; paths come back absolute. Throws CONFIG with every mistake at once, each
- * with its path (`fields.problems`).
+ * Loads and validates a configuration, and makes its file paths absolute. Throws CONFIG with all mistakes at once, each
+ * with the path of its setting (`fields.problems`).
  */
 export function loadConfig(path: string, options: LoadOptions = {}): ClusterConfig {
   return build(path, dirname(path), readObject(path), options);
 }
 
-/** Of a node that joins a cluster: from a file where there is one, with what it joins put in, else from defaults. */
+/**
+ * Builds the configuration of a node that joins a cluster, from the file if there is one and otherwise from defaults.
+ * The given cluster name and node override the file's.
+ */
 export function joinConfig(
   path: string | undefined,
   { cluster, ...node }: { readonly cluster: string; readonly id: string } & Omit<NamedNode, 'id'>,
@@ -138,7 +141,7 @@ function readObject(path: string): object {
   throw failure(path, [{ path: '(the file)', message: 'must be a JSON object' }]);
 }
 
-/** The files of a connection, wherever the program was started. */
+/** Resolves the connection's file paths, so that they do not depend on the working directory. */
 function withAbsolutePaths(nats: ConfigShape['nats'], directory: string): ConfigShape['nats'] {
   const absolute = <T extends object>(settings: T): T => {
     const entries = Object.entries(settings).map(([name, value]) => {

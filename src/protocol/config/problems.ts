@@ -1,4 +1,4 @@
-/** Turns what zod found into lines a person can act on. */
+/** Turns zod's validation issues into actionable messages. */
 import type * as z from 'zod';
 import { closest } from '../../base/index.js';
 
@@ -13,7 +13,7 @@ const pathText = (path: readonly PropertyKey[]): string =>
 const valueAt = (input: unknown, path: readonly PropertyKey[]): unknown =>
   path.reduce<unknown>((value, part) => (value as Record<PropertyKey, unknown> | undefined)?.[part], input);
 
-/** The names that may stand in the object at `path`, by walking the JSON Schema. */
+/** Returns the property names that the JSON Schema allows in the object at `path`. */
 function knownNames(schema: unknown, path: readonly PropertyKey[]): readonly string[] {
   type Node = { properties?: Record<string, Node>; items?: Node };
   let at = schema as Node | undefined;

@@ -7,9 +7,9 @@ import { parseByteRate, parseSize } from '../../base/text/index.js';
 
 type Quantity = {
   readonly names: RegExp;
-  /** undefined: the text is no such quantity. */
+  /** Returns undefined if the text is not a valid quantity of this kind. */
   readonly read: (text: string) => number | undefined;
-  /** For the JSON Schema. */
+  /** The pattern for the JSON Schema. */
   readonly pattern: string;
 };
 
@@ -32,7 +32,7 @@ const quantities: readonly Quantity[] = [
 
 const quantityNamed = (name: string): Quantity | undefined => quantities.find(({ names }) => names.test(name));
 
-/** Turns text into milliseconds and bytes, in place. Other text stays, and the schema refuses it. */
+/** Converts durations and sizes to milliseconds and bytes, in place. Invalid text is left for the schema to refuse. */
 export function readQuantities(input: unknown): void {
   if (typeof input !== 'object' || input === null) return;
   const settings = input as Record<string, unknown>;
@@ -43,7 +43,9 @@ export function readQuantities(input: unknown): void {
   }
 }
 
-/** Lets a JSON Schema take these settings as text, too: its bounds hold for numbers, and a pattern for text. */
+/**
+ * Extends a JSON Schema to accept these settings as strings too. Its bounds apply to numbers, and a pattern to strings.
+ */
 export function describeQuantities(schema: object): object {
   const nodes = Object.entries(schema).map(([name, node]): [string, unknown] => {
     if (typeof node !== 'object' || node === null || Array.isArray(node)) return [name, node];

@@ -217,7 +217,7 @@ function checkDuplicates(
 
 const ofMerging = ['merge', 'writeQuorum', 'readQuorum', 'strict'] as const;
 
-/** What leaderless buckets have and others have not, and the other way round. */
+/** Checks the settings that only leaderless buckets may have, and those that they may not. */
 function checkMerging({ buckets, replication }: Shape, issue: Issue): void {
   for (const [at, bucket] of buckets.entries()) {
     const wrong = (name: keyof typeof bucket, message: string): void => issue(message, ['buckets', at, name]);
@@ -235,7 +235,7 @@ function checkMerging({ buckets, replication }: Shape, issue: Issue): void {
   }
 }
 
-/** A policy needs what it is for. */
+/** Checks that each eviction policy has the quota or cache share that it applies to. */
 function checkBounds({ buckets }: Shape, issue: Issue): void {
   for (const [at, { mode, maxBytes, evict = 'none', cacheShare, cacheEvict = 'none' }] of buckets.entries()) {
     const wrong = (name: string, message: string): void => issue(message, ['buckets', at, name]);
@@ -246,7 +246,7 @@ function checkBounds({ buckets }: Shape, issue: Issue): void {
   }
 }
 
-/** What no single field can be wrong about. */
+/** Checks the constraints that span several fields. */
 function crossCheck(config: Shape, issue: Issue): void {
   const { raft: times, nodes, buckets, replication } = config;
   if (replication > nodes.length) {

@@ -1,20 +1,23 @@
-/** What is asked of an index, as programs say it, as people write it, and as the places that it comes to. */
+/**
+ * Secondary index query conditions: their object form, their text form, and the range of index keys (`Places`) that
+ * they select.
+ */
 import { described, isRecord, ownOptions, RingraftError } from '../../base/index.js';
 import { allPlaces, checkedLength, type Places, placesLike, placesOf, placesOfPrefix, type Scalar } from './entries.js';
 import type { Source } from './source.js';
 
-/** Together: what meets all of them. None: everything in the index. */
+/** A match must meet all of the conditions. Without any, everything in the index matches. */
 export type Conditions = {
   readonly eq?: Scalar;
   readonly gt?: Scalar;
   readonly gte?: Scalar;
   readonly lt?: Scalar;
   readonly lte?: Scalar;
-  /** Of a text. */
+  /** Matches strings that begin with this one. */
   readonly prefix?: string;
 };
 
-/** An index by its name, and what is asked of it; a plain value is meant to be equal. */
+/** An index name and its conditions. A plain value means equality. */
 export type Where = { readonly [index: string]: Scalar | Conditions };
 
 export type Asked = { readonly index: string; readonly conditions: Conditions };
@@ -44,7 +47,7 @@ function checkOperand(name: ConditionName, operand: unknown): asserts operand is
   throw bad(`${name} takes a text, a number, true, false or null, not ${described(operand)}`);
 }
 
-/** Where all the conditions are met; undefined: nowhere. */
+/** Returns the index range that meets all the conditions, or undefined if it is empty. */
 export function placesFor(conditions: Conditions): Places | undefined {
   let { gte, lt } = allPlaces;
   for (const name of conditionNames) {
@@ -58,13 +61,15 @@ export function placesFor(conditions: Conditions): Places | undefined {
   return Buffer.compare(gte, lt) < 0 ? { gte, lt } : undefined;
 }
 
-/** Parts of keys are texts, whatever they look like. */
+/**
+ * Like `placesFor`, but for an index over a key part the operands are treated as strings, since key parts always are.
+ */
 export function placesIn(source: Source, conditions: Conditions): Places | undefined {
   if (source.type === 'value') return placesFor(conditions);
   return placesFor(Object.fromEntries(Object.entries(conditions).map(([name, operand]) => [name, String(operand)])));
 }
 
-/** `{age: {gte: 18}}`, as it comes from a program. Throws BAD_REQUEST. */
+/** Validates a `where` object such as `{age: {gte: 18}}`. Throws BAD_REQUEST. */
 export function askedWhere(where: unknown): Asked {
   const [entry, ...others] = isRecord(where) ? Object.entries(ownOptions(where)) : [];
   if (entry === undefined || others.length > 0) {
@@ -80,8 +85,8 @@ export function askedWhere(where: unknown): Asked {
 }
 
 /**
- * Conditions that are undefined are left out. Only a literal `{}` asks for everything: a missing variable, a `Date` or an id object has no
- * conditions either, and must not find every key.
+ * Validates the conditions and drops undefined ones. Only a literal `{}` matches everything: an undefined variable, a
+ * `Date` or an id object has no conditions either, and must not match every key.
  */
 function conditionsIn(index: string, asked: unknown): Conditions {
   const given = isRecord(asked) ? Object.entries(ownOptions(asked)) : [];
@@ -99,12 +104,12 @@ function conditionsIn(index: string, asked: unknown): Conditions {
   );
 }
 
-/** Made by `{}`, in this realm or another, or by `Object.create(null)`. */
+/** Whether the value was created by `{}`, in any realm, or by `Object.create(null)`. */
 function isLiteral(value: unknown): boolean {
   return isRecord(value) && Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) === null;
 }
 
-/** A number, true, false, null or a text in quotes as JSON has them; anything else is a text as it stands. */
+/** Parses a JSON number, boolean, null or quoted string. Anything else is taken as a literal string. */
 export function scalarIn(text: string): Scalar {
   try {
     const value: unknown = JSON.parse(text);
@@ -113,7 +118,7 @@ export function scalarIn(text: string): Scalar {
   return text;
 }
 
-/** Behind `=`: `an*` is a beginning, `18..30` a range with both its ends. In quotes neither means anything. */
+/** Parses the operand of `=`: `an*` is a prefix, and `18..30` an inclusive range. In quotes, neither is special. */
 function equalTo(operand: string): Conditions {
   if (operand.startsWith('"')) return { eq: scalarIn(operand) };
   const range = operand.indexOf('..');
@@ -133,15 +138,17 @@ const signs: ReadonlyMap<string, (operand: string) => Conditions> = new Map([
   ['<', (operand) => ({ lt: scalarIn(operand) })],
 ]);
 
-/** The longest sign counts, also one that an index cannot answer: `age<>18` must not ask for texts below `>18`. */
+/**
+ * Matches the longest operator, including unsupported ones: `age<>18` must not be read as "less than the string `>18`".
+ */
 const conditionPattern = /^(.*?)(===?|=>|=<(?=[\d\s-])|<>|!==?|[<>]=?|=)(.*)$/s;
 
-/** `points>=100` as people write it; without a sign all that the index has. */
+/** Parses a condition such as `points>=100`. An index name alone matches everything in the index. */
 export function parseCondition(text: string): Asked {
   const [, before, sign = '', after = ''] = conditionPattern.exec(text) ?? [];
   if (before === undefined) return { index: text, conditions: {} };
   const index = before.trimEnd();
-  // Blanks before the sign show that those behind it are no part of the value.
+  // If there are spaces before the operator, those after it are not part of the value either.
   const operand = index === before ? after : after.trimStart();
   const conditionsOf = signs.get(sign);
   if (conditionsOf === undefined || index === '' || (operand === '' && sign !== '=')) {

@@ -1,25 +1,28 @@
 /**
- * Entries of indexes as bytes, whose order is that of what they stand for. They are on disk and travel between nodes
- * (docs/data-format.md): changing one loses entries.
+ * The order-preserving byte encoding of secondary index entries. An entry is an encoded value, and a place is an entry
+ * followed by the user key. They are stored on disk and sent between nodes (docs/data-format.md), so changing the
+ * encoding loses entries.
  *
  *   place = entry user-key
- *   entry = kind:u8 rest        16 null, 17 false, 18 true; 32 and a number:f64, all bits turned of a negative one, else the first; 48 and
- *                               a text, in which 00 is 00 ff. Behind it 00 01, or 00 02 and a hash:16 bytes where that is its beginning
+ *   entry = kind:u8 rest
+ *     16 null, 17 false, 18 true
+ *     32 number: an f64, with all bits flipped if it is negative, otherwise only the sign bit
+ *     48 string: its bytes with 00 escaped as 00 ff, then 00 01; if truncated, 00 02 and a 16-byte hash
  *
- * Invariant: no entry is the beginning of another one, so places are in the order of entries, then of keys.
+ * Invariant: no entry is a prefix of another, so places sort by entry and then by key.
  */
 import { createHash } from 'node:crypto';
 import { prefixEnd, RingraftError } from '../../base/index.js';
 import { partOfKey, type Source, selected } from './source.js';
 
-/** What an index has of values and keys. Objects have no entries. */
+/** The values that can be indexed. Objects get no entries. */
 export type Scalar = null | boolean | number | string;
 
 const Kind = { Null: 16, False: 17, True: 18, Number: 32, Text: 48, End: 64 } as const;
 
-/** Longer texts are in the order of their beginnings of so many bytes. Which of them is equal to another one is known all the same. */
+/** Longer strings are ordered only by this many leading bytes. Equality still works, through their hash. */
 export const maxTextBytes = 512;
-/** Different elements of a list that are in an index. */
+/** The maximum number of distinct array elements that are indexed for one key. */
 export const maxElements = 256;
 
 const numberBytes = 9;
@@ -29,7 +32,7 @@ const longTextEnd = Buffer.from([0, 2]);
 
 const kindOnly = (kind: number): Buffer => Buffer.from([kind]);
 
-/** What all texts begin with that begin with this one. */
+/** Returns the common prefix of the entries of all strings that begin with `text`. */
 function textHead(text: Buffer): Buffer {
   if (!text.includes(0)) return Buffer.concat([kindOnly(Kind.Text), text]);
   const escaped: number[] = [Kind.Text];
@@ -49,7 +52,7 @@ function textEntry(text: Buffer): Buffer {
 function numberEntry(number: number): Buffer {
   const bytes = Buffer.allocUnsafe(numberBytes);
   bytes[0] = Kind.Number;
-  // There is one 0.
+  // Normalize -0 to 0.
   bytes.writeDoubleBE(number === 0 ? 0 : number, 1);
   const isNegative = (bytes[1] as number) >= 0x80;
   if (isNegative) for (let at = 1; at < numberBytes; at++) bytes[at] = ~(bytes[at] as number);
@@ -66,7 +69,7 @@ export function entryOf(scalar: Scalar): Buffer {
 const isScalar = (value: unknown): value is Scalar =>
   value === null || typeof value === 'boolean' || typeof value === 'number' || typeof value === 'string';
 
-/** Of a list the elements stand for themselves. */
+/** Yields the scalars at the path. An array yields each of its scalar elements. */
 function* scalarsIn(value: unknown, steps: Extract<Source, { type: 'value' }>['steps']): Generator<Scalar> {
   for (const found of selected(value, steps)) {
     if (isScalar(found)) yield found;
@@ -74,7 +77,10 @@ function* scalarsIn(value: unknown, steps: Extract<Source, { type: 'value' }>['s
   }
 }
 
-/** What one index has of a key. `isCut`: the value has more different elements than `maxElements`, and the index lacks the rest. */
+/**
+ * One key's entries in one index. `isCut` means that the value has more than `maxElements` distinct elements, and the
+ * rest are not indexed.
+ */
 export type Indexed = { readonly entries: readonly Buffer[]; readonly isCut: boolean };
 
 const nothingIndexed: Indexed = { entries: [], isCut: false };
@@ -90,14 +96,17 @@ function indexedIn(value: unknown, steps: Extract<Source, { type: 'value' }>['st
   }
   const found = [...entries.values()];
   if (found.length < 2) return { entries: found, isCut };
-  // Halves of surrogate pairs are different texts with the same bytes.
+  // Deduplicate again: strings with different lone surrogates encode to the same bytes.
   const isFirst = (entry: Buffer, at: number): boolean => at === 0 || !entry.equals(found[at - 1] as Buffer);
   return { entries: found.sort(Buffer.compare).filter(isFirst), isCut };
 }
 
 const objectBegins = /^\s*[[{]/;
 
-/** undefined, which nothing is found in: it is no JSON. */
+/**
+ * Returns undefined, in which no path matches, if the value is not JSON. Unless `isWhole`, only objects and arrays are
+ * parsed.
+ */
 function parsed(value: Buffer, isWhole: boolean): unknown {
   const text = value.toString();
   if (!isWhole && !objectBegins.test(text)) return undefined;
@@ -119,7 +128,7 @@ function indexedOf(sources: readonly Source[], key: Buffer, value: Buffer): read
   });
 }
 
-/** The entries of a key in each index, all different and in order. */
+/** Returns a key's entries in each index, distinct and sorted. */
 export const entriesOf = (sources: readonly Source[], key: Buffer, value: Buffer): readonly (readonly Buffer[])[] =>
   indexedOf(sources, key, value).map(({ entries }) => entries);
 
@@ -130,17 +139,17 @@ export function addsNoElement(source: Source, before: Buffer, after: Buffer): bo
   return [...scalarsIn(parsed(after, true), source.steps)].every((element) => known.has(element));
 }
 
-/** A field that is null has no value. */
+/** Whether the entry counts for uniqueness. Null does not. */
 export const isCompared = (entry: Buffer): boolean => entry[0] !== Kind.Null;
 
-/** Those that are compared where a value may exist once: a field that is null has none. */
+/** Returns the entries that a unique index compares, which excludes null. */
 export const uniqueValuesOf = (sources: readonly Source[], key: Buffer, value: Buffer): readonly Indexed[] =>
   indexedOf(sources, key, value).map(({ entries, isCut }) => ({ entries: entries.filter(isCompared), isCut }));
 
 export const tooManyElementsWords = ({ name, on }: { readonly name: string; readonly on: string }): string =>
   `the value has more than ${maxElements} different elements at ${on}, and unique index ${name} holds at most ${maxElements} of one key; nothing was changed`;
 
-/** Where the entry ends in a place. */
+/** Returns the offset in a place at which the entry ends and the user key begins. */
 function endOfEntry(place: Buffer): number {
   if (place[0] === Kind.Number) return numberBytes;
   if (place[0] !== Kind.Text) return 1;
@@ -153,20 +162,20 @@ function endOfEntry(place: Buffer): number {
 
 export const keyOfPlace = (place: Buffer): Buffer => place.subarray(endOfEntry(place));
 
-/** Places from `gte` to before `lt`. */
+/** The range of places [gte, lt). */
 export type Places = { readonly gte: Buffer; readonly lt: Buffer };
 
 const from = (start: Buffer): Places => ({ gte: start, lt: prefixEnd(start) as Buffer });
 
-/** Everything, in order: null, false, true, numbers, texts. */
+/** The whole index, in the order null, false, true, numbers, strings. */
 export const allPlaces: Places = { gte: kindOnly(Kind.Null), lt: kindOnly(Kind.End) };
 
-/** Of keys that have this entry. */
+/** The places of all keys that have this entry. */
 export const placesOfEntry = from;
 
 export const placesOf = (scalar: Scalar): Places => from(entryOf(scalar));
 
-/** Throws BAD_REQUEST where the index does not know the order of so long texts. */
+/** Returns the string's bytes. Throws BAD_REQUEST if it is longer than the part by which the index orders strings. */
 export function checkedLength(text: string): Buffer {
   const bytes = Buffer.from(text);
   if (bytes.length <= maxTextBytes) return bytes;
@@ -176,7 +185,7 @@ export function checkedLength(text: string): Buffer {
 
 export const placesOfPrefix = (prefix: string): Places => from(textHead(checkedLength(prefix)));
 
-/** Of everything that is compared with it: of the same kind, where true and false are one. */
+/** The places of all values comparable with `scalar`: those of the same type, where true and false are one type. */
 export function placesLike(scalar: Scalar): Places {
   if (typeof scalar === 'boolean') return { gte: kindOnly(Kind.False), lt: kindOnly(Kind.True + 1) };
   return from(entryOf(scalar).subarray(0, 1));

@@ -1,22 +1,22 @@
 /**
- * What an index is over: a path into values that are JSON, or a part of the key. Written as `$.address.city`, `$['first name']`,
- * `$.lines[0].sku`, `$.lines[*].sku` for every element, `$` for a value that is a number or a text itself, and `key:2` for the second part of
- * keys between `/` or `.`.
+ * The source of a secondary index: a path into JSON values, or a part of the key. Examples are `$.address.city`,
+ * `$['first name']`, `$.lines[0].sku`, `$.lines[*].sku` for every element, `$` for a value that is itself a number or
+ * string, and `key:2` for the second part of a key split at `/` or `.`.
  */
 import { RingraftError } from '../../base/index.js';
 
-/** Every element of a list. */
+/** The path step `[*]`. */
 const everyElement = Symbol('every element');
 type Step = string | number | typeof everyElement;
 
 export type Source =
   | { readonly type: 'value'; readonly steps: readonly Step[] }
-  | { readonly type: 'key' /** From 0 on. */; readonly part: number };
+  | { readonly type: 'key' /** `part` counts from 0. */; readonly part: number };
 
 const maxSourceBytes = 200;
 
 const keyPart = /^key:([1-9]\d?)$/;
-/** One step of a path, from `lastIndex` on: a name, a place in a list, every element, a name in quotes. */
+/** Matches one path step at `lastIndex`: a name, an array index, `[*]`, or a quoted name. */
 const step = /\.([^.[\]'"\s]+)|\[(\d{1,9})\]|\[(\*)\]|\['((?:[^'\\]|\\['\\])*)'\]|\["((?:[^"\\]|\\["\\])*)"\]/y;
 
 const unescaped = (quoted: string): string => quoted.replace(/\\(.)/g, '$1');
@@ -27,7 +27,7 @@ const sourceForms =
 const wrong = (text: string, what: string): RingraftError =>
   new RingraftError('BAD_REQUEST', `${JSON.stringify(text)} is no path: ${what}`);
 
-/** Throws BAD_REQUEST with what there is instead. */
+/** Throws BAD_REQUEST with a description of the valid forms. */
 export function parseSource(text: string): Source {
   if (Buffer.byteLength(text) > maxSourceBytes)
     throw wrong(`${text.slice(0, 40)}...`, `at most ${maxSourceBytes} bytes`);
@@ -48,7 +48,7 @@ export function parseSource(text: string): Source {
   return { type: 'value', steps };
 }
 
-/** What the steps lead to; nothing where one leads nowhere. */
+/** Yields the values that the path selects. A step that matches nothing yields nothing. */
 export function* selected(value: unknown, steps: readonly Step[], at = 0): Generator<unknown> {
   if (at === steps.length) {
     yield value;
@@ -66,7 +66,7 @@ export function* selected(value: unknown, steps: readonly Step[], at = 0): Gener
 const slash = 0x2f;
 const dot = 0x2e;
 
-/** The bytes of a key at this place between `/` or `.`; undefined: it has fewer parts. */
+/** Returns the given part (from 0) of a key split at `/` or `.`, or undefined if it has fewer parts. */
 export function partOfKey(key: Buffer, part: number): Buffer | undefined {
   let start = 0;
   let left = part;

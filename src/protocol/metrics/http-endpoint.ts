@@ -1,15 +1,15 @@
-/** A few pages of plain text over HTTP, for programs that watch others: nothing can be changed there. */
+/** A small read-only HTTP server with plain text pages, for monitoring systems. */
 import { createServer, type ServerResponse } from 'node:http';
 import { type AddressInfo, isIPv6 } from 'node:net';
 import { messageOf, RingraftError } from '../../base/index.js';
 
 export type Page = { readonly status: number; readonly text: string; readonly type?: string };
 
-/** By path, as `/metrics`. */
+/** The page handlers by path, such as `/metrics`. */
 export type Pages = Readonly<Record<string, () => Page | Promise<Page>>>;
 
 export type HttpEndpoint = {
-  /** With the port that it has. */
+  /** Includes the port that was actually bound. */
   readonly url: string;
   close(): Promise<void>;
 };
@@ -19,7 +19,10 @@ type WebAddress = { readonly host: string; readonly port: number };
 const localHost = '127.0.0.1';
 const plainText = 'text/plain; charset=utf-8';
 
-/** `9100` and `localhost:9100` are for this machine alone, `0.0.0.0:9100` and `[::]:9100` for every address it has. Throws CONFIG. */
+/**
+ * Parses a listen address. `9100` and `localhost:9100` bind to loopback, and `0.0.0.0:9100` and `[::]:9100` to all
+ * interfaces. Throws CONFIG.
+ */
 export function parseWebAddress(text: string): WebAddress {
   const [, bracketed, plain, digits = text] = /^(?:\[([^\]]+)\]|([^:\s]*)):(\d+)$/.exec(text) ?? [];
   const port = /^\d+$/.test(digits) ? Number(digits) : Number.NaN;
@@ -28,7 +31,7 @@ export function parseWebAddress(text: string): WebAddress {
   throw new RingraftError('CONFIG', `${text} is no address to listen on: 9100 is one, or 0.0.0.0:9100`);
 }
 
-/** Rejects with UNREACHABLE where the address cannot be had. */
+/** Rejects with UNREACHABLE if the address cannot be bound. */
 export async function openHttpEndpoint(address: string, pages: Pages): Promise<HttpEndpoint> {
   const { host, port } = parseWebAddress(address);
   const server = createServer((request, response) => {

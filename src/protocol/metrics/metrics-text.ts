@@ -1,4 +1,4 @@
-/** Figures of nodes as Prometheus text. The only file that imports prom-client. */
+/** Renders node metrics in the Prometheus text format. This is the only file that imports prom-client. */
 import { type Metric, Registry } from 'prom-client';
 import { type LatencyFigures, latencyBoundsMs } from '../../base/index.js';
 import type { NodeStatus } from '../wire/index.js';
@@ -10,7 +10,7 @@ type Labels = Readonly<Record<string, string>>;
 type Sample = { readonly metricName?: string; readonly labels: Labels; readonly value: number };
 type Type = 'gauge' | 'counter' | 'histogram';
 
-/** All samples of one name: they stand together, whichever node they are of. */
+/** All samples of one metric name. The format requires them to be adjacent, whichever node they come from. */
 class Family {
   private readonly values: Sample[] = [];
 
@@ -24,7 +24,7 @@ class Family {
     this.values.push({ labels, value });
   }
 
-  /** In seconds. Buckets count what is in those before them, too. */
+  /** Adds a histogram in seconds, with cumulative buckets. */
   addLatencies(labels: Labels, { counts, sumMs }: LatencyFigures): void {
     let passed = 0;
     for (const [at, count] of counts.entries()) {
@@ -37,19 +37,19 @@ class Family {
     this.values.push({ metricName: `${this.name}_count`, labels, value: passed });
   }
 
-  /** What the registry asks of a metric. */
+  /** The interface that prom-client's registry expects of a metric. */
   async get() {
     const { name, help, type, values } = this;
     return { name, help, type, values, aggregator: 'sum' as const };
   }
 }
 
-/** What no node tells by itself. */
+/** Cluster-wide metrics, which no single node reports. */
 export type ClusterFigures = {
   readonly cluster: string;
-  /** Of the cluster, and do not answer. */
+  /** The cluster members that did not respond. */
   readonly silentNodes: readonly string[];
-  /** By the name behind `ringraft_cluster_`. */
+  /** Each `name` is prefixed with `ringraft_cluster_`. */
   readonly gauges: readonly { readonly name: string; readonly help: string; readonly value: number }[];
 };
 

@@ -1,8 +1,4 @@
-/**
- * What there is to measure of a node, by name.
- *
- * What only grows is a counter, and its name ends in `_total`.
- */
+/** Defines the Prometheus metrics of a node. A value that only grows is a counter, and its name ends in `_total`. */
 import type { LatencyFigures } from '../../base/index.js';
 import type { NodeStatus, ShardStatus } from '../wire/index.js';
 
@@ -63,7 +59,7 @@ function noteMirrors({ mirrors = [] }: NodeStatus, { gauge }: FigureSink): void 
   }
 }
 
-/** They go down as well. */
+/** The keys of `counters` that can also decrease, and are therefore exported as gauges. */
 const amounts: ReadonlySet<string> = new Set([
   'apiScansWaiting',
   'cachedBytes',
@@ -84,7 +80,7 @@ const amounts: ReadonlySet<string> = new Set([
 ]);
 const milliseconds = /Ms$/;
 
-/** Those of the first release were gauges, and stay, beside their counters. */
+/** The first release exported these counters as gauges. The gauges remain, alongside the counters. */
 const releasedAsGauges: ReadonlySet<string> = new Set([
   ...['batches', 'deletes', 'diskStalls', 'envelopesReceived', 'envelopesSent', 'expiredReclaimed', 'gets', 'logTrims'],
   ...['puts', 'raftMessagesDropped', 'raftMessagesSent', 'readIndexRequests', 'refused', 'replicasRebuilt'],

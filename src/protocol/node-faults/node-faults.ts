@@ -1,34 +1,37 @@
 /**
- * Faults of one node as files: what is to be in force (`FILE`), and what the node says is (`FILE.seen`). Both are JSON and
- * replaced as a whole, so that nobody reads a half of one.
+ * Fault injection for one node, controlled through files: `FILE` has the requested faults, and `FILE.seen` those that
+ * the node reports as active. Both are JSON and are replaced atomically, so a reader never sees a partial file.
  */
 import { randomUUID } from 'node:crypto';
 import { readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { messageOf, RingraftError } from '../../base/index.js';
 
-/** What is done to one node from inside, for what needs no network and no root: kvd reads it from a file (`--faults`). */
+/**
+ * Faults injected inside the node's process, which need no network tools or root. kvd reads them from a file
+ * (`--faults`).
+ */
 export type NodeFaults = {
   readonly disk?: {
     /** New log segments are refused as by a full disk (ENOSPC). */
     readonly full?: boolean;
-    /** Every durable write takes so much longer. */
+    /** Added to the duration of every durable write. */
     readonly writeDelayMs?: number;
   };
-  /** Added to the wall clock; the monotonic clock goes on as ever, as when a real one is set. */
+  /** Added to the wall clock. The monotonic clock is unaffected, as when a real clock is set. */
   readonly clockOffsetMs?: number;
 };
 
-/** What kvd writes beside the file (`<file>.seen`), so that who injects a fault can see that it is in force. */
+/** What kvd writes to `<file>.seen`, so that the injecting tool can confirm that a fault is active. */
 export type NodeFaultsSeen = {
   readonly pid: number;
   readonly inForce: NodeFaults;
-  /** Since the process began: writes that were refused, and that were delayed, by a fault. */
+  /** The numbers of writes that faults have refused and delayed since the process started. */
   readonly refusedWrites: number;
   readonly delayedWrites: number;
   readonly wallMs: number;
 };
 
-/** Twenty years: time stamps in the log begin at 1970. */
+/** Twenty years. The shifted clock must stay after 1970, where log timestamps begin. */
 const maxOffsetMs = 20 * 365 * 86_400_000;
 const maxDelayMs = 3_600_000;
 
@@ -52,7 +55,7 @@ function numberOf(value: unknown, name: string, least: number, most: number): nu
   return value;
 }
 
-/** Throws BAD_REQUEST, saying what is wrong. */
+/** Throws BAD_REQUEST with a description of the mistake. */
 export function parseNodeFaults(text: string): NodeFaults {
   let value: unknown;
   try {
@@ -76,7 +79,7 @@ export function parseNodeFaults(text: string): NodeFaults {
   ]);
 }
 
-/** All of them at once: delays and offsets add up. What does nothing is left out. */
+/** Combines faults. Delays and offsets add up, and settings without effect are omitted. */
 export function mergeNodeFaults(all: readonly NodeFaults[]): NodeFaults {
   const full = all.some(({ disk }) => disk?.full === true);
   const writeDelayMs = all.reduce((sum, { disk }) => sum + (disk?.writeDelayMs ?? 0), 0);
@@ -93,7 +96,9 @@ export const writeNodeFaults = (path: string, faults: NodeFaults): Promise<void>
 export const writeNodeFaultsSeen = (path: string, seen: NodeFaultsSeen): Promise<void> =>
   replace(seenPathOf(path), seen);
 
-/** What the node that takes its faults from `path` last said; undefined: it has said nothing yet. */
+/**
+ * Returns the latest report of the node that reads its faults from `path`, or undefined if it has not written one yet.
+ */
 export async function readNodeFaultsSeen(path: string): Promise<NodeFaultsSeen | undefined> {
   const text = await readIfThere(seenPathOf(path));
   return text === undefined ? undefined : (JSON.parse(text) as NodeFaultsSeen);
@@ -108,7 +113,7 @@ export async function readIfThere(path: string): Promise<string | undefined> {
   }
 }
 
-/** Under its name the file is always whole, whoever else writes it. */
+/** Replaces the file atomically, even if there are concurrent writers. */
 async function replace(path: string, value: NodeFaults | NodeFaultsSeen): Promise<void> {
   const staged = `${path}.${randomUUID()}`;
   try {

@@ -1,71 +1,79 @@
 /**
- * Every operation on one key, described once. The public API, the client, permissions, `kvctl` and the tables of
- * docs/api.md take theirs from here. What a write does to its key stands in src/storage/state-machine/commands.
+ * The catalogue of single-key operations, each described once. The NATS API, the client, permissions, `kvctl` and the
+ * tables of docs/api.md are derived from it. The effect of each write is implemented in
+ * src/storage/state-machine/commands.
  *
- * A new operation is an entry here and a method in src/client/direct/key-methods.ts, where the state machine has a command for it.
+ * If the state machine has a command for it, a new operation needs only an entry here and a method in
+ * src/client/direct/key-methods.ts.
  */
 import { type MergeKind, OperationKind } from '../wire/index.js';
 
-/** What an operation tells once it is done; how that looks is for each door. */
+/** The kind of result that an operation returns. Each API decides how to present it. */
 export type Told =
-  /** The value with its facts (revision, how it was read, when it expires); nothing of a key that is not there. */
+  /** The value and its metadata (revision, how it was read, expiry). Nothing if the key does not exist. */
   | 'value'
-  /** The same without the value. */
+  /** The metadata of the value, without the value. */
   | 'facts'
   | 'revision'
-  /** Whether the key was there, and the revision of the write. */
+  /** Whether the key existed, and the revision of the write. */
   | 'found'
-  /** What a number came to. */
+  /** The new value of a number. */
   | 'number'
-  /** How long a value is now. */
+  /** The new length of the value. */
   | 'length'
-  /** The value that a write replaced or removed, and the revision of the write; nothing where the key was not there. */
+  /** The value that a write replaced or removed, and the revision of the write. Nothing if the key did not exist. */
   | 'oldValue'
-  /** All members of a set; none where there is no such key. */
+  /** All members of a set. Empty if the key does not exist. */
   | 'members'
   /** Whether a member is in a set. */
   | 'membership'
-  /** What was written under a key, the newest last; nothing of a key that has no version left. */
+  /** The stored versions of a key, oldest first. Nothing if no version is left. */
   | 'versions'
-  /** That it is done: there is nothing else to tell of it. */
+  /** Only an acknowledgement. */
   | 'done'
-  /** How long a lease has left, and what hangs on it; nothing where there is no such lease. */
+  /** A lease's remaining time and attached keys. Nothing if the lease does not exist. */
   | 'lease';
 
-/** The field that is the whole body of an answer where the key stands in the subject. */
+/** The field that forms the whole response body when the request has its key in the subject. */
 export type AnswerBody = 'value' | 'found' | 'ttlMs' | 'number' | 'members' | 'versions' | 'keys';
 
 export type OperationDescription = {
-  /** In one line, for whoever looks for it. */
+  /** A one-line summary for help texts and docs. */
   readonly about: string;
-  /** What the client calls it. Several operations may be one method with other options. */
+  /** The client method. Several operations may share one method with different options. */
   readonly method: string;
-  /** How nodes are asked. */
+  /** The operation code in requests to nodes. */
   readonly kind: OperationKind;
   readonly access: 'read' | 'write';
-  /** Beside the key. An amount is 1 where it is left out. */
+  /** The argument besides the key. An amount defaults to 1. */
   readonly takes?: 'value' | 'amount' | 'member' | 'changes';
-  /** What that is, in words. */
+  /** A description of that argument. */
   readonly taken?: string;
-  /** Of a write: one may be given unless this says otherwise. `absent`: there must be no such key. */
+  /**
+   * For a write: by default a condition is optional. `needed` requires one, and `absent` means that the key must not
+   * exist.
+   */
   readonly condition?: 'needed' | 'absent';
-  /** Of a write that leaves nothing behind. */
+  /** The write takes no TTL, because it stores nothing that could expire. */
   readonly hasNoTimeToLive?: true;
-  /** Of a read: a revision may be named. */
+  /** The read accepts a revision. */
   readonly readsVersions?: true;
-  /** Of a write: the key may hang on a lease. */
+  /** The write can attach the key to a lease. */
   readonly mayHang?: true;
-  /** Its key is the name of a lease. */
+  /** The key is the name of a lease. */
   readonly isOfLease?: true;
-  /** Of a removal: the older versions may go with it. */
+  /** The delete can also purge the key's older versions. */
   readonly mayPurge?: true;
   readonly tells: Told;
   readonly answerBody?: AnswerBody;
-  /** A key that is not there is an answer, no error. */
+  /** A missing key is a normal result, not an error. */
   readonly tellsOfMissingKeys?: true;
-  /** In leaderless buckets: how values must merge for it, or those of a map's field. Absent: in whatever way. Empty: it is not for them. */
+  /**
+   * The merge kinds of a leaderless bucket (or map field) that support the operation. Absent means all, and empty means
+   * that leaderless buckets do not support it.
+   */
   readonly merges?: readonly MergeKind[];
-  /** Buckets with a leader do not have it. */
+  /** Only leaderless buckets support the operation. */
   readonly isOfLeaderless?: true;
 };
 
@@ -313,6 +321,6 @@ export const operations = {
 export type OperationName = keyof typeof operations;
 export const operationNames = Object.keys(operations) as readonly OperationName[];
 
-/** As users know what has this kind on the wire. */
+/** Returns the user-facing name for a wire operation code. */
 export const nameOfKind = (kind: number): string =>
   operationNames.find((name) => operations[name].kind === kind) ?? `kind ${kind}`;

@@ -1,4 +1,6 @@
-/** The rows about operations on one key in docs/api.md (`scripts/build-operation-tables.mjs` writes them). */
+/**
+ * Generates the table rows for single-key operations in docs/api.md. `scripts/build-operation-tables.mjs` writes them.
+ */
 import { type AnswerBody, type OperationDescription, operations, type Told } from './catalogue.js';
 
 const described = Object.entries<OperationDescription>(operations);
@@ -33,7 +35,7 @@ const told: Readonly<Record<Told, string>> = {
   lease: '`leftMs`, `grantedMs`, `keyCount`, `keys` (as many as find room), `revision`',
 };
 
-/** Beside its name. */
+/** The request fields of a lease operation, besides the lease name. */
 function leaseFields({ access, hasNoTimeToLive }: OperationDescription): readonly string[] {
   if (access === 'read') return ['`timeoutMs`'];
   return hasNoTimeToLive === true ? ['`expectedRevision`', '`timeoutMs`'] : ['`ttlMs`', '`requestId`', '`timeoutMs`'];
@@ -66,7 +68,7 @@ const fieldsRow = ([name, description]: (typeof described)[number]): string =>
 const isOfOperation = (row: string, begin: (name: string) => string): boolean =>
   described.some(([name]) => row.startsWith(begin(name)));
 
-/** Puts rows in place of those that begin like one of them, at the first one's place. */
+/** Replaces the existing operation rows with `rows`, at the position of the first one. */
 function replaceRows(lines: readonly string[], begin: (name: string) => string, rows: readonly string[]): string[] {
   const first = lines.findIndex((line) => isOfOperation(line, begin));
   const others = (from: number, to?: number): readonly string[] =>
@@ -74,7 +76,7 @@ function replaceRows(lines: readonly string[], begin: (name: string) => string, 
   return [...others(0, first), ...rows, ...others(first)];
 }
 
-/** The page with the rows as they should be. */
+/** Returns the page with up-to-date rows. */
 export function withOperationTables(page: string): string {
   const lines = replaceRows(page.split('\n'), (name) => `| \`kv.${name}.<bucket>.<key>\` |`, described.map(rawRow));
   return replaceRows(lines, (name) => `| ${name} | `, described.map(fieldsRow)).join('\n');

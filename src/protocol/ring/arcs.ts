@@ -1,6 +1,6 @@
 /**
- * Shards as arcs: the ring cut into `count` arcs as equal as whole positions allow. Arc i is
- * [floor(i * 2^32 / count), floor((i + 1) * 2^32 / count)).
+ * Shards as arcs: the ring is divided into `count` arcs that are as equal as integer positions allow. Arc i is [floor(i
+ * * 2^32 / count), floor((i + 1) * 2^32 / count)).
  */
 import { assert, type ShardId, shardId } from '../../base/index.js';
 import { ringSize } from './hash.js';
@@ -18,7 +18,7 @@ export function equalArcs(count: number, firstShardId = 1): readonly ShardArc[] 
   }));
 }
 
-/** Position in `starts` (ascending, first 0) of the arc that holds `position`. */
+/** Returns the index in `starts` (ascending, beginning with 0) of the arc that contains `position`. */
 export function arcAt(starts: readonly number[], position: number): number {
   let low = 0;
   let high = starts.length - 1;

@@ -1,18 +1,20 @@
 /**
- * The cheapest change of "which shards on which nodes" that keeps every limit: a minimum-cost flow from shards through
- * their domains to nodes. Pure, whole numbers only.
+ * Assigns shards to nodes with the fewest moves that satisfy all limits: a minimum-cost flow from shards through
+ * failure domains to nodes. Pure, with integer costs only.
  *
- * What is cheapest, each before all that follow:
- * 1. every node within its limits (a caller that asks for the impossible gets the nearest), every shard within the bounds of its domains;
- * 2. fewest shards placed where they are not at present;
- * 3. what is placed anew goes to nodes early in the shard's walk that are below their fair load, then to the node with
- *    the lowest load for its share. This one is a good choice, not the best there is.
+ * The objectives, in strict priority order:
+ * 1. Every node is within its load limits, and every shard within the bounds of its failure domains. If that is
+ *    impossible, the result is the closest approximation.
+ * 2. As few replicas as possible are placed on new nodes.
+ * 3. New placements prefer nodes early in the shard's ring walk that are below their fair load, then the node with the
+ *    lowest load for its share. This is a heuristic, not an optimum.
  *
- * How it stays quick: all that may stay stays, and then one replica after another is brought from where it is too many
- * to where it is missing, by the cheapest chain of hand-overs. Nearly always that is a single step, and then the cost
- * known to be the least (1) is recognised without a search: `straight`. Searches do what is left (`HandOvers`).
+ * For speed, every replica that may stay is kept. Replicas are then moved one at a time from overloaded to underloaded
+ * nodes along the cheapest chain of hand-overs (augmenting path). That is nearly always a single step of the known
+ * minimum cost 1, which `straight` finds without a search. `HandOvers` searches for the rest.
  *
- * Invariant: within a stage the cost of the cheapest chain never falls; so a chain of the known least cost is cheapest.
+ * Invariant: within a stage the cost of the cheapest chain never decreases, so a chain of the known minimum cost is a
+ * cheapest one.
  */
 import { assert, lowest } from '../../base/index.js';
 import { HandOvers, type Start, type Survey, unreachable } from './hand-overs.js';
@@ -20,7 +22,10 @@ import { type AssignmentProblem, Holdings, type NodeLimits, none } from './holdi
 import { wholeUp } from './shares.js';
 import { ZoneLists } from './zone-lists.js';
 
-/** From nodes with more than `high`, and shards that lack a copy if those are asked for, to nodes with less than `low`. */
+/**
+ * A class of chains. They start at nodes loaded above `high` (and, with `takesLacking`, at shards that lack a replica),
+ * and end at nodes loaded below `low`.
+ */
 type Kind = { readonly takesLacking: boolean; readonly high: Int32Array; readonly low: Int32Array };
 
 class Assignment {
@@ -30,7 +35,7 @@ class Assignment {
   private readonly most: Int32Array;
   private readonly fairUp: Int32Array;
   private readonly room: ZoneLists;
-  /** Shards that lack copies. */
+  /** The shards that lack replicas. */
   private lacking: readonly number[];
 
   constructor(private readonly problem: AssignmentProblem) {
@@ -57,7 +62,7 @@ class Assignment {
       ],
       false,
     );
-    // What was moved early on may have become needless: it goes back.
+    // Undo early moves that have become unnecessary.
     this.stage([{ takesLacking: false, high: least, low: most }], false, 0);
     this.placeAnyhow();
     this.evenOut();
@@ -68,7 +73,7 @@ class Assignment {
     this.lacking = this.lacking.filter((shard) => this.holdings.lacks(shard) > 0);
   }
 
-  /** Follows chains of these kinds, all of the least cost before any of a higher one, while it is below `end`. */
+  /** Applies chains of these kinds in order of rising cost, while the cost is below `end`. */
   private stage(kinds: readonly Kind[], isStraightCheapest: boolean, end = unreachable): void {
     if (isStraightCheapest) for (const kind of kinds) this.straight(kind);
     let last = -unreachable;
@@ -124,7 +129,7 @@ class Assignment {
     for (const node of this.givers(kind)) while (this.loadOf(node) > (high[node] as number) && follow({ node }));
   }
 
-  /** All chains of one step and of cost 1. */
+  /** Applies all single-step chains of cost 1. */
   private straight(kind: Kind): void {
     if (kind.takesLacking) {
       const isToFill = kind.low === this.most;
@@ -135,7 +140,7 @@ class Assignment {
     else for (const to of this.takers(kind)) this.drawTo(to, givers, kind);
   }
 
-  /** Places shards that lack copies on nodes with less than `low`. */
+  /** Places missing replicas on nodes loaded below `low`. */
   private placeLacking(low: Int32Array): void {
     const { walk, limits } = this.problem;
     const room = Int32Array.from(limits, (_, node) => (low[node] as number) - this.loadOf(node));
@@ -152,7 +157,7 @@ class Assignment {
     this.updateLacking();
   }
 
-  /** The node with the lowest load for its share that the shard may go to. */
+  /** Returns the eligible node with the lowest load for its share. */
   private emptiest(shard: number, room: Int32Array): number | undefined {
     let best: number | undefined;
     const consider = (node: number): void => {
@@ -173,7 +178,10 @@ class Assignment {
     return best;
   }
 
-  /** Relieves one node where each shard has few nodes to go to: trying those is quicker than trying all givers. */
+  /**
+   * Moves replicas off one node. Used when each shard has few allowed nodes, so that trying those is faster than trying
+   * all givers.
+   */
   private giveFrom(from: number, { high, low }: Kind): void {
     let at = this.holdings.firstOf(from);
     while (at !== none && this.loadOf(from) > (high[from] as number)) {
@@ -194,10 +202,11 @@ class Assignment {
     this.holdings.put(shard, to);
   }
 
-  /** Fills one node from the givers, the fullest one first. */
+  /** Fills one node from the givers, fullest first. */
   private drawTo(to: number, givers: readonly number[], { high, low }: Kind): void {
     let open = givers.filter((node) => node !== to);
-    // A shard that did not fit does not fit later either, while `to` alone gains: each list is gone through once.
+    // While only `to` gains replicas, a shard that did not fit will not fit later, so each giver's list is traversed
+    // once.
     const reached = new Map(open.map((node) => [node, this.holdings.firstOf(node)]));
     while (this.loadOf(to) < (low[to] as number)) {
       open = open.filter((node) => this.loadOf(node) > (high[node] as number));
@@ -216,7 +225,7 @@ class Assignment {
     }
   }
 
-  /** Whether to hand a holding over costs 1. */
+  /** Whether this replica can move directly to `to` at cost 1. */
   private isStraight(holding: number, from: number, to: number): boolean {
     const shard = this.holdings.shardOf(holding);
     if (this.holdings.costOf(holding) === 1 || this.holdings.cost(shard, to) === 0) return false;
@@ -224,15 +233,15 @@ class Assignment {
     return (allowed === undefined || allowed.includes(to)) && this.holdings.fits(shard, to, from);
   }
 
-  /** What no limit leaves room for goes to the emptiest node. */
+  /** Places the replicas that fit within no limit, ignoring the load limits. */
   private placeAnyhow(): void {
     if (this.lacking.length === 0) return;
     this.placeLacking(new Int32Array(this.holdings.nodeCount).fill(unreachable));
   }
 
   /**
-   * Where limits cannot be met: brings loads as near to them as can be, the furthest node first. Nodes that a search in
-   * vain has reached can give nothing to others, so each is searched in vain once.
+   * If the limits cannot be met, brings the loads as close to them as possible, worst node first. Nodes reached by a
+   * failed search cannot give anything away, so each takes part in at most one failed search.
    */
   private evenOut(): void {
     if (this.nodesWhere((node) => this.excess(node) !== 0).length === 0) return;
@@ -247,13 +256,13 @@ class Assignment {
     }
   }
 
-  /** Replicas above the limits, negative below, 0 within. */
+  /** The number of replicas above the node's limits. It is negative below them, and 0 within. */
   private excess(node: number): number {
     const load = this.loadOf(node);
     return Math.max(0, load - (this.most[node] as number)) + Math.min(0, load - (this.least[node] as number));
   }
 
-  /** What one replica less is worth, and one more costs, by the square of the excess. */
+  /** The gain from removing one replica, measured by the squared excess. `burden` is the cost of adding one. */
   private relief(node: number): number {
     if (this.loadOf(node) <= (this.least[node] as number)) return 2 * this.excess(node) - 1;
     return Math.max(0, 2 * this.excess(node) - 1);
@@ -265,5 +274,5 @@ class Assignment {
   }
 }
 
-/** The nodes of every shard. */
+/** Returns the nodes of every shard. */
 export const assign = (problem: AssignmentProblem): readonly (readonly number[])[] => new Assignment(problem).solve();

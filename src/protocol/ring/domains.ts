@@ -1,11 +1,12 @@
 /**
- * What fails together: hosts, in zones, in regions. Each such domain has bounds for the replicas of one shard. Pure.
+ * Failure domains: hosts within zones within regions. Each domain has bounds on the replicas of one shard. Pure.
  *
- * 1. Replicas are on distinct hosts. With too few hosts they are spread over them as evenly as their nodes allow.
- * 2. As far as that lets them, they are spread evenly over the regions, and within each over its zones.
- * 3. Where neither hosts nor regions tell nodes apart, zones are distinct if there are enough; else every zone has one.
- * 4. The domains are a tree, and the bounds of each can be met by those in it. So the sets of nodes that may hold a shard
- *    are the bases of a matroid: one can be found node by node, and two lead to each other one exchange at a time.
+ * 1. Replicas are on distinct hosts. With too few hosts, they are spread over them as evenly as the hosts' nodes allow.
+ * 2. Subject to that, they are spread evenly over the regions, and within each region over its zones.
+ * 3. If neither hosts nor regions distinguish the nodes, replicas are in distinct zones if there are enough. Otherwise
+ *    every zone has at least one.
+ * 4. The domains form a tree, and the bounds of each can be met by its children. The valid node sets of a shard are
+ *    therefore the bases of a matroid: one can be built node by node, and any two are connected by single exchanges.
  */
 import type { NodeId } from '../../base/index.js';
 
@@ -13,41 +14,47 @@ export type PlacementNode = {
   readonly id: NodeId;
   readonly zone: string;
   readonly weight: number;
-  /** Absent: it has one of its own. */
+  /** If absent, the node has a host to itself. */
   readonly host?: string | undefined;
-  /** Counts once every node names one. */
+  /** Takes effect only once every node names a region. */
   readonly region?: string | undefined;
 };
 
 export type Domain = {
   readonly kind: 'cluster' | 'region' | 'zone' | 'host';
-  /** Domains, or nodes by their place in the list that was given. */
+  /** The child domains, or nodes by their index in the input list. */
   readonly parts: readonly (Domain | number)[];
-  /** Replicas of one shard. */
+  /** The minimum and maximum number of replicas of one shard in this domain. */
   least: number;
   most: number;
 };
 
-/** The regions that replicas are spread over. None while a node names none: it would be taken for a region of its own. */
+/**
+ * The regions that replicas are spread over. Empty while any node lacks a region, since that node would count as a
+ * region of its own.
+ */
 export function regionsOf(nodes: readonly PlacementNode[]): readonly string[] {
   const regions = new Set(nodes.map(({ region }) => region));
   return regions.size < 2 || regions.has(undefined) ? [] : ([...regions] as string[]);
 }
 
-/** Whether some nodes share a host, and not all of them one. */
+/** Whether some nodes share a host, and there is more than one host. */
 function hasSharedHosts(nodes: readonly PlacementNode[]): boolean {
   const hosts = new Set(nodes.map(hostOf)).size;
   return hosts > 1 && hosts < nodes.length;
 }
 
-/** The same for nodes that share a machine. No name of a host has a blank. */
+/**
+ * A key that is equal for nodes on the same machine. The leading space avoids collisions, since host names contain
+ * none.
+ */
 export const hostOf = ({ id, host }: PlacementNode): string => host ?? ` ${id}`;
 
-/** Whether hosts or regions have a say. */
+/** Whether hosts or regions affect placement. */
 export const isBeyondZones = (nodes: readonly PlacementNode[]): boolean =>
   hasSharedHosts(nodes) || regionsOf(nodes).length > 0;
 
-/** In the order in which their keys first appear. */
+/** Groups the items by key, in order of first appearance. */
 export function groupsOf<Item>(items: readonly Item[], keyOf: (item: Item) => unknown): readonly Item[][] {
   const groups = new Map<unknown, Item[]>();
   for (const item of items) {
@@ -61,7 +68,7 @@ export function groupsOf<Item>(items: readonly Item[], keyOf: (item: Item) => un
 const leastOf = (part: Domain | number): number => (typeof part === 'number' ? 0 : part.least);
 const mostOf = (part: Domain | number): number => (typeof part === 'number' ? 1 : part.most);
 
-/** With the bounds that its parts give it. */
+/** Creates a domain whose bounds are the sums of its parts' bounds. */
 const domainOf = (kind: Domain['kind'], parts: Domain['parts']): Domain => ({
   kind,
   parts,
@@ -69,7 +76,10 @@ const domainOf = (kind: Domain['kind'], parts: Domain['parts']): Domain => ({
   most: parts.reduce<number>((sum, part) => sum + mostOf(part), 0),
 });
 
-/** Narrows the bounds, so that of `replicas` none has two more than another that could have had one more. */
+/**
+ * Narrows the bounds so that `replicas` are spread evenly: no domain gets two more than another that could take one
+ * more.
+ */
 function evenOut(domains: readonly Domain[], replicas: number): void {
   const heldAt = ({ least, most }: Domain, level: number): number => Math.min(most, Math.max(least, level));
   let level = 1;
@@ -77,7 +87,7 @@ function evenOut(domains: readonly Domain[], replicas: number): void {
   for (const domain of domains) [domain.least, domain.most] = [heldAt(domain, level - 1), heldAt(domain, level)];
 }
 
-/** A host, with the node that says where it stands. */
+/** A host, and the node whose zone and region give its location. */
 type Machine = { readonly host: Domain; readonly place: PlacementNode };
 
 function machinesOf(nodes: readonly PlacementNode[]): readonly Machine[] {
@@ -85,12 +95,12 @@ function machinesOf(nodes: readonly PlacementNode[]): readonly Machine[] {
   const isShared = hasSharedHosts(nodes);
   return groupsOf([...nodes.keys()], (at) => (isShared ? hostOf(nodeAt(at)) : at)).map((members) => ({
     host: domainOf('host', members),
-    // A machine stands in one place, whatever its nodes say.
+    // A machine has one location. If its nodes disagree, the one with the lowest id decides.
     place: members.map(nodeAt).reduce((first, node) => (node.id < first.id ? node : first)),
   }));
 }
 
-/** A host of one node that may go without a replica bounds nothing. */
+/** A single-node host without a lower bound adds no constraint, so the node stands for it. */
 const partOf = ({ host }: Machine): Domain | number =>
   host.parts.length === 1 && host.least === 0 ? (host.parts[0] as number) : host;
 
@@ -120,7 +130,7 @@ function zonesAlone(nodes: readonly PlacementNode[], replication: number): reado
   );
 }
 
-/** The whole cluster. With fewer nodes than replicas its bounds cannot be met. */
+/** Returns the root domain. With fewer nodes than replicas, its bounds cannot be met. */
 export function domainsOf(nodes: readonly PlacementNode[], replication: number): Domain {
   const isEven = isBeyondZones(nodes) && nodes.length >= replication;
   const parts = isEven ? regionsWithHosts(nodes, replication) : zonesAlone(nodes, replication);

@@ -1,13 +1,15 @@
 /**
- * The cheapest chains of hand-overs that bring one replica from where it is too many to where it is missing. A step
- * `a -> b` hands one shard from a to b; its cost is 1 when that makes the shard leave where it is at present, -1 when
- * it brings it back, else 0. The search goes over nodes; shards are looked at through the lists of the nodes.
+ * Finds the cheapest chains of hand-overs (augmenting paths) that move one replica from an overloaded node to an
+ * underloaded one. A step `a -> b` hands one shard from a to b. It costs 1 if the shard leaves a node that holds it
+ * today, -1 if it returns to one, and otherwise 0. The search runs over nodes, and reaches shards through each node's
+ * list.
  *
- * 1. A chain leaves every shard with as many copies, on distinct nodes, within the bounds of its domains.
- * 2. No cycle of hand-overs has a negative cost: chains are followed in order of their cost, cheapest first. That is
- *    what makes the end the cheapest (successive shortest paths).
- * 3. While chains of one cost are followed, those that remain go through nodes at their surveyed distances only, and
- *    a node that led to no end leads to none later. So between two surveys no node is searched twice in vain.
+ * Invariants:
+ * 1. A chain leaves every shard with the same number of replicas, on distinct nodes, within the bounds of its domains.
+ * 2. No cycle of hand-overs has a negative cost, because chains are applied cheapest first. That makes the result
+ *    optimal (successive shortest paths).
+ * 3. While chains of one cost are applied, the remaining ones pass through nodes only at their surveyed distances, and
+ *    a dead-end node stays a dead end. So no node is searched in vain twice between two surveys.
  */
 import { assert } from '../../base/index.js';
 import { type Holdings, none } from './holdings.js';
@@ -15,14 +17,14 @@ import { ZoneLists } from './zone-lists.js';
 
 type Step = { readonly shard: number; readonly from: number; readonly to: number };
 
-/** A chain begins at a node that gives one replica away, or at a shard that lacks a copy. */
+/** A chain begins at a node that gives one replica away, or at a shard that lacks a replica. */
 export type Start = { readonly node: number } | { readonly shard: number };
 
-/** What chains cost before any of that cost is followed. */
+/** The shortest-path costs, computed before any chain of that cost is applied. */
 export type Survey = {
-  /** Of the cheapest chain to an end; `unreachable` when there is none. */
+  /** The cost of the cheapest chain to an end node, or `unreachable` if there is none. */
   readonly cost: number;
-  /** Of the cheapest chain to each node. */
+  /** The cost of the cheapest chain to each node. */
   readonly distances: Int32Array;
 };
 
@@ -37,10 +39,13 @@ export class HandOvers {
   private readonly queue: number[] = [];
   /** Nodes labelled by the present search. */
   private readonly touched: number[] = [];
-  /** Nodes worth a label, for shards that leave their place and for those that have left it before. */
+  /**
+   * The nodes whose labels can still improve: `leaving` for replicas that are on their original node, and `wandering`
+   * for those that have already moved.
+   */
   private readonly leaving: ZoneLists;
   private readonly wandering: ZoneLists;
-  /** Whether a label is worth having. */
+  /** Whether the current search should give this label to the node. */
   private isWanted: (node: number, label: number) => boolean = () => false;
   private isEnd: (node: number) => boolean = () => false;
   private end = none;
@@ -59,17 +64,17 @@ export class HandOvers {
     this.wandering = new ZoneLists(zoneOf);
   }
 
-  /** Forgets which nodes led to no end. */
+  /** Clears the labels that mark dead ends. */
   forget(): void {
     this.label.fill(unreachable);
   }
 
-  /** Whether a search that failed has been at the node. */
+  /** Whether a failed search has reached the node. */
   isInVain(node: number): boolean {
     return this.label[node] !== unreachable;
   }
 
-  /** How far all nodes and the nearest end are from `starts`. Forgets. */
+  /** Computes the distances from `starts` to all nodes and to the nearest end. Clears the dead-end labels. */
   survey(starts: Iterable<Start>, isEnd: (node: number) => boolean): Survey {
     this.forget();
     this.begin(
@@ -86,7 +91,7 @@ export class HandOvers {
     };
   }
 
-  /** Follows a cheapest chain from `start` to one of the ends; false when there is none of the survey's cost. */
+  /** Applies a cheapest chain from `start` to an end node. Returns false if there is none of the survey's cost. */
   follow(start: Start, isEnd: (node: number) => boolean, { cost, distances }: Survey): boolean {
     this.begin(
       (node, label) => this.label[node] === unreachable && label === distances[node],
@@ -153,7 +158,10 @@ export class HandOvers {
     }
   }
 
-  /** Labels the nodes `from` can hand the shard to; `base` is what it costs to come to a node where the shard is now. */
+  /**
+   * Labels the nodes to which `from` can hand the shard. `base` is the cost of reaching a node that holds the shard
+   * today.
+   */
   private relax(shard: number, from: number, base: number, nodes: ZoneLists): void {
     const { present, allowed } = this.holdings.problem;
     for (const to of allowed?.[shard] ?? (present[shard] as readonly number[])) {
@@ -184,8 +192,8 @@ export class HandOvers {
   }
 
   /**
-   * Two steps with one shard that could not go together do not occur: then the shard could also go at once from where
-   * it first leaves to where it last comes, at no higher cost, and the search, which goes step by step, took that.
+   * A chain never has two conflicting steps for one shard. If it did, the shard could move directly from its first
+   * source to its last target at no higher cost, and the breadth-first search would have found that first.
    */
   private apply(steps: readonly Step[]): void {
     for (const { shard, from } of steps) if (from !== none) this.holdings.take(shard, from);

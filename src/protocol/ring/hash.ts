@@ -1,8 +1,8 @@
 /**
- * Where a key lies on the ring: a position in [0, 2^32), xxh32 with seed 0 of its placement bytes. Beside it a longer hash from the same
- * library, of anything.
+ * Consistent hashing of keys. A key's ring position in [0, 2^32) is the xxh32, with seed 0, of its placement bytes. The
+ * file also provides a general 64-bit hash from the same library.
  *
- * Invariant: the position of a key never changes. It stands in every stored key, so the function is part of the data
+ * Invariant: the position of a key never changes. It is part of every stored key, so the function belongs to the data
  * format: changing it, the seed or the tag rule loses data.
  */
 import xxhash from 'xxhash-wasm';
@@ -26,8 +26,8 @@ export async function initHash(): Promise<void> {
 }
 
 /**
- * The bytes that place a key: what stands between the first `{` and the next `}` when that is not empty, else the
- * whole key. So `{user1}/name` and `{user1}/mail` share a shard.
+ * Returns the bytes that determine a key's position: its hash tag, which is the text between the first `{` and the next
+ * `}`, or the whole key if there is no tag or it is empty. So `{user1}/name` and `{user1}/mail` share a shard.
  */
 export function placementBytes(key: Buffer): Buffer {
   const open = key.indexOf(openingBrace);
@@ -37,8 +37,8 @@ export function placementBytes(key: Buffer): Buffer {
 }
 
 /**
- * Up to the end of what stands in braces, where that places the key. Every key that begins with these bytes has the same position. undefined:
- * the whole key places it.
+ * Returns the key up to and including the closing brace of its hash tag. Every key with this prefix has the same
+ * position. Returns undefined if the key has no tag.
  */
 export function placingPrefix(key: Buffer): Buffer | undefined {
   const placing = placementBytes(key);
@@ -52,7 +52,7 @@ export function ringHash(key: Buffer): number {
   return xxh32(placementBytes(key));
 }
 
-/** xxh64: 64 bits, the same on every machine. No secret: whoever wants two texts with one hash finds them. */
+/** xxh64, which is the same on every machine. It is not cryptographic: an attacker can find collisions. */
 export function hash64(bytes: Uint8Array, seed = 0n): bigint {
   assert(xxh64 !== undefined, 'initHash() has not finished');
   return xxh64(bytes, seed);

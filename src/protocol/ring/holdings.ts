@@ -1,10 +1,12 @@
 /**
- * Which nodes hold which shard while a plan is made. Plain, mutable typed arrays: a plan of 100,000 shards touches them
- * hundreds of millions of times, and a table of shards by nodes would take hundreds of megabytes.
+ * The working assignment of shards to nodes while a plan is computed. A holding is one replica on one node. It uses
+ * plain mutable typed arrays: a plan of 100,000 shards accesses them hundreds of millions of times, and a shard-by-node
+ * table would take hundreds of megabytes.
  *
+ * Invariants:
  * 1. A shard is held by at most `copies` nodes, all distinct.
- * 2. The nodes that hold a shard are within the bounds of their domains, or can be completed so (`Spread`).
- * 3. Every holding is in the list of its node, so that what a node holds is found without looking at all shards.
+ * 2. The nodes that hold a shard are within the bounds of their domains, or can be completed to be (`Spread`).
+ * 3. Every holding is in its node's linked list, so a node's shards are found without scanning all shards.
  */
 import { assert } from '../../base/index.js';
 import type { Spread } from './spread.js';
@@ -13,23 +15,23 @@ export type NodeLimits = {
   readonly least: number;
   readonly most: number;
   readonly fair: number;
-  /** What the node holds besides: it counts as load and stays. */
+  /** Additional replicas on the node that count as load but never move. */
   readonly fixed: number;
 };
 
 /** Shards and nodes are numbered from 0. */
 export type AssignmentProblem = {
   readonly shardCount: number;
-  /** Of the nodes, for `copies` replicas. */
+  /** The failure domain bounds of the nodes, for `copies` replicas. */
   readonly spread: Spread;
   readonly limits: readonly NodeLimits[];
-  /** Nodes each shard is to be on. */
+  /** The number of replicas of each shard. */
   readonly copies: number;
-  /** Where each shard is now; the first one is kept where that may be. */
+  /** The current nodes of each shard. The first is kept if possible. */
   readonly present: readonly (readonly number[])[];
-  /** Where each shard may be; without it, anywhere. */
+  /** The nodes allowed for each shard. If absent, all are. */
   readonly allowed?: readonly (readonly number[])[];
-  /** The first few nodes of the shard's walk that `accept`; without it no node is nearer than another. */
+  /** Returns the first node early in the shard's ring walk that `accept` accepts. If absent, no node is preferred. */
   readonly walk?: (shard: number, accept: (node: number) => boolean) => number | undefined;
 };
 
@@ -41,7 +43,7 @@ export class Holdings {
   readonly load: Int32Array;
   readonly copies: number;
   readonly zoneOf: Int32Array;
-  /** What the problem's `spread` holds at the moment: this shard, but for that node. */
+  /** Caches what the problem's `spread` currently holds: the nodes of `spreadShard`, except `spreadExcept`. */
   private spreadShard = none;
   private spreadExcept = none;
   private readonly copiesOf: Uint8Array;
@@ -50,7 +52,7 @@ export class Holdings {
   private readonly next: Int32Array;
   private readonly previous: Int32Array;
   private readonly head: Int32Array;
-  /** 1 for a holding that is none at present. */
+  /** 1 for a holding that is not in the current placement. */
   private readonly isNew: Uint8Array;
 
   constructor(readonly problem: AssignmentProblem) {
@@ -71,7 +73,7 @@ export class Holdings {
     for (let shard = shardCount - 1; shard >= 0; shard--) if (isChoice[shard]) this.keep(shard);
   }
 
-  /** Keeps what may stay: the first replica, then those on nodes with the lowest load for their share. */
+  /** Keeps the replicas that may stay: the first one, then those on the nodes with the lowest load for their share. */
   private keep(shard: number): void {
     const nodes = this.problem.present[shard] as readonly number[];
     const [first = none] = nodes;
@@ -81,7 +83,7 @@ export class Holdings {
     }
   }
 
-  /** Load against the fair one. */
+  /** The node's load relative to its fair load. */
   share(node: number): number {
     return (this.load[node] as number) / Math.max((this.problem.limits[node] as NodeLimits).fair, 1e-3);
   }
@@ -90,17 +92,17 @@ export class Holdings {
     return [...nodes].sort((a, b) => this.share(a) - this.share(b) || a - b);
   }
 
-  /** Copies the shard has not got yet. */
+  /** The number of replicas that the shard still lacks. */
   lacks(shard: number): number {
     return this.copies - (this.copiesOf[shard] as number);
   }
 
-  /** Whether the shard may go to a node, leaving another if `from` is one. */
+  /** Whether the shard may be placed on `to` after leaving `from`, which may be `none`. */
   fits(shard: number, to: number, from: number): boolean {
     return to !== from && this.spreadOf(shard, from).admits(to);
   }
 
-  /** False: the shard fits no node of the zone, even once `from` holds it no more. */
+  /** Returns false if the shard fits on no node of the zone, even after leaving `from`. */
   mayEnter(shard: number, zone: number, from: number): boolean {
     return this.spreadOf(shard, from).mayAdmitIn(zone);
   }
@@ -119,7 +121,7 @@ export class Holdings {
     return spread;
   }
 
-  /** Whether the shard keeps rule 2. */
+  /** Whether the shard satisfies invariant 2. */
   isSpread(shard: number): boolean {
     const { spread } = this.problem;
     const nodes = this.nodesOf(shard);
@@ -143,7 +145,10 @@ export class Holdings {
     return none;
   }
 
-  /** 0 where the shard is now, else 1: the replicas that move are what a plan costs. */
+  /**
+   * 0 if the node holds the shard in the current placement, otherwise 1. A plan's cost is the number of replicas that
+   * move.
+   */
   cost(shard: number, node: number): number {
     return (this.problem.present[shard] as readonly number[]).includes(node) ? 0 : 1;
   }
@@ -176,7 +181,7 @@ export class Holdings {
     (this.load[node] as number)--;
   }
 
-  /** The holdings of a node one after another: the first one, and what follows one; `none` at the end. */
+  /** `firstOf` and `following` iterate over a node's holdings, and return `none` at the end. */
   firstOf(node: number): number {
     return this.head[node] as number;
   }

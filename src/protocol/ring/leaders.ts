@@ -1,11 +1,11 @@
 /**
- * Which replica of each shard should lead it. Pure and deterministic like `planPlacement`.
+ * Chooses the preferred leader of each shard. Pure and deterministic, like `planPlacement`.
  *
- * 1. A leader is one of the shard's replicas, in the first of the preferred regions that has one, and there in the first
- *    of the preferred zones; where none has, any.
- * 2. Of the shards led in one preferred place, and of those led elsewhere, every node there leads within one of its part
- *    by weight; where its replicas do not allow that, as near as they do.
- * 3. Within that as few leaders as possible change from the present preference, the first replica.
+ * 1. A leader is one of the shard's replicas: in the first preferred region that has one, and there in the first
+ *    preferred zone that has one. If there is none, any replica may lead.
+ * 2. Among the shards led at one preference rank (including "not preferred"), every node of that rank leads its
+ *    weighted share, plus or minus one. If its replicas do not allow that, it comes as close as possible.
+ * 3. Subject to that, as few leaders as possible differ from the current preference, which is the first replica.
  */
 import { append, assert, type NodeId, type ShardId } from '../../base/index.js';
 import { assign } from './assignment.js';
@@ -15,13 +15,13 @@ import { wholeDown, wholeUp } from './shares.js';
 import { Spread } from './spread.js';
 
 export type LeaderOptions = {
-  /** Zones that should lead, the most wanted first. Without it, every zone is as good as any other. */
+  /** The zones that should lead, most preferred first. If absent, all zones are equal. */
   readonly leaderZones?: readonly string[];
-  /** The same of regions. They go before zones. */
+  /** The regions that should lead, most preferred first. They take precedence over zones. */
   readonly leaderRegions?: readonly string[];
 };
 
-/** Leaders of `shards` among those of their replicas that are on `nodes`; each has one at least. */
+/** Chooses each shard's leader among its replicas on `nodes`. Every shard must have at least one there. */
 function spreadAmong(
   shards: readonly PlacedShard[],
   nodes: readonly PlacementNode[],
@@ -49,7 +49,7 @@ function spreadAmong(
   });
 }
 
-/** What is not wanted comes last. */
+/** A name that is not listed ranks last. */
 const rankIn = (wanted: readonly string[], name: string): number =>
   wanted.includes(name) ? wanted.indexOf(name) : wanted.length;
 

@@ -1,13 +1,14 @@
 /**
- * Which nodes hold which shard in a fresh cluster; `plan.ts` changes that. Pure: the same input gives the same placement on every
- * machine. It must stay so in every version: each founding node begins the replicas that it has by its own calculation.
+ * The initial placement of shards on nodes in a new cluster. Later changes are planned in `plan.ts`. The same input
+ * must give the same placement on every machine and in every version, because each founding node computes on its own
+ * which replicas to create.
  *
- * 1. Each node stands on the ring at virtual points in proportion to its weight; a shard walks clockwise from the
- *    middle of its arc over distinct nodes (its preference list).
- * 2. Replicas of a shard are on distinct nodes, and in distinct zones while there are enough zones. Where hosts or
- *    regions have a say, they are within the bounds of `domains.ts`.
- * 3. Loads are bounded: no node holds more than ceil(1.1 * its fair share) replicas ("consistent hashing with bounded
- *    loads"), unless distinctness leaves no other choice.
+ * 1. Each node has virtual points on the ring in proportion to its weight. A shard walks clockwise from the middle of
+ *    its arc over distinct nodes (its preference list).
+ * 2. A shard's replicas are on distinct nodes, and in distinct zones if there are enough. If hosts or regions affect
+ *    placement, the replicas are within the bounds of `domains.ts`.
+ * 3. No node holds more than ceil(1.1 * its fair share) replicas ("consistent hashing with bounded loads"), unless rule
+ *    2 leaves no other choice.
  */
 import { assert, lowerBound, type NodeId } from '../../base/index.js';
 import type { ShardArc } from './arcs.js';
@@ -20,7 +21,7 @@ import { Spread } from './spread.js';
 export type Placement = { readonly replicas: readonly (readonly NodeId[])[] };
 
 const pointsPerWeight = 64;
-/** A node holds at most so many times its fair share. */
+/** A node's maximum load as a multiple of its fair share. */
 export const loadFactor = 1.1;
 
 /** How many virtual points a node of that weight has. */
@@ -42,13 +43,13 @@ export function virtualPoints(nodes: readonly PlacementNode[]): readonly Point[]
 export const middleOf = ({ start, end }: Pick<ShardArc, 'start' | 'end'>): number =>
   Math.floor((start + end) / 2) % ringSize;
 
-/** Where the walk from `position` begins among the points. */
+/** The index of the point at which a walk from `position` begins. */
 function startAt(points: readonly Point[], position: number): number {
   const at = lowerBound(points, (point) => point.position < position);
   return at === points.length ? 0 : at;
 }
 
-/** The first node of the walk from `position` that is accepted, looking at `most` points. */
+/** Returns the first accepted node on the walk from `position`, examining at most `most` points. */
 export function firstOnWalk(
   points: readonly Point[],
   position: number,
@@ -74,13 +75,13 @@ export function preferenceList(
   return [...seen];
 }
 
-/** Replicas and preferred leaders of each node, and in which zones a node has room. */
+/** Counts the replicas and preferred leaders of each node, and tracks which zones have spare capacity. */
 class Loads {
   private readonly bound: ReadonlyMap<PlacementNode, number>;
   private readonly load: Map<PlacementNode, number>;
   private readonly leaders: Map<PlacementNode, number>;
   readonly zoneCount: number;
-  /** How many nodes of each zone have room; zones without are not here. */
+  /** The number of nodes with spare capacity in each zone. Zones without any are omitted. */
   readonly roomy = new Map<string, number>();
 
   constructor(nodes: readonly PlacementNode[], replicas: number) {
@@ -105,7 +106,7 @@ class Loads {
     else this.roomy.delete(node.zone);
   }
 
-  /** Leaders are spread by the same bound: the replica with the fewest for its weight. */
+  /** Picks as leader the replica whose node leads the fewest shards for its weight. */
   addLeader(replicas: readonly PlacementNode[]): PlacementNode {
     const led = (node: PlacementNode): number => this.leaders.get(node) as number;
     const leader = replicas.reduce((best, node) => (led(node) / node.weight < led(best) / best.weight ? node : best));
@@ -114,11 +115,11 @@ class Loads {
   }
 }
 
-/** The nodes of the shard that walks from `position`. */
+/** Chooses the nodes of the shard whose walk begins at `position`. */
 function choose(points: readonly Point[], position: number, replication: number, loads: Loads): PlacementNode[] {
   const chosen: PlacementNode[] = [];
   const zones = new Set<string>();
-  // Whether a node can be found is asked first: a walk in vain goes all around the ring.
+  // Check first that a suitable node exists, because a failed walk goes around the whole ring.
   const take = (isThereOne: () => boolean, accept: (node: PlacementNode) => boolean): void => {
     while (chosen.length < replication && isThereOne()) {
       const node = firstOnWalk(points, position, (each) => !chosen.includes(each) && accept(each)) as PlacementNode;
@@ -143,10 +144,10 @@ function choose(points: readonly Point[], position: number, replication: number,
   return chosen;
 }
 
-/** Points that a shard looks at for a node with room. */
+/** The maximum number of points that a shard examines for a node with spare capacity. */
 const maxSteps = 256;
 
-/** Chooses the nodes of one shard after another, where hosts or regions have a say. */
+/** Returns a function that chooses the nodes of one shard per call. Used if hosts or regions affect placement. */
 function spreadChooser(
   points: readonly Point[],
   given: readonly PlacementNode[],

@@ -1,15 +1,16 @@
 /**
- * From the placement there is to the one there should be, moving as little as can be. Pure: the same input gives the
- * same plan on every machine, in whatever order nodes and shards are given. Needs `initHash()` before.
+ * Plans a rebalancing from the current placement to a balanced one, with as few moves as possible. The same input gives
+ * the same plan on every machine, in whatever order nodes and shards are given. Requires that `initHash()` has
+ * completed.
  *
  * 1. A shard's replicas are on distinct nodes, and spread over hosts, regions and zones (`domains.ts`).
- * 2. No node holds more than 1.1 times its fair share, rounded up to a whole replica; nor less than 0.9 times, rounded
- *    down. A node that holds nothing yet gets its whole share. Fair is by weight, as far as rule 1 lets it
- *    (`fairShares`); then the bounds can always be met.
- * 3. Within that no plan moves fewer replicas. So a placement within its bounds stays as it is, and planning again
- *    from the target moves nothing.
- * 4. What moves goes to nodes below their fair load, early in the shard's walk around the ring; else to the node with the
- *    lowest load for its share.
+ * 2. Every node holds at most 1.1 times its fair share, rounded up, and at least 0.9 times, rounded down. A node that
+ *    holds nothing yet gets its whole share. Shares follow the weights as far as rule 1 allows (`fairShares`), so these
+ *    bounds can always be met.
+ * 3. Subject to that, no plan moves fewer replicas. A placement within its bounds therefore stays as it is, and
+ *    planning again from the target moves nothing.
+ * 4. A replica that moves goes to a node below its fair load early in the shard's ring walk, or else to the node with
+ *    the lowest load for its share.
  */
 import { assert, type NodeId, type ShardId } from '../../base/index.js';
 import type { ShardArc } from './arcs.js';
@@ -20,33 +21,38 @@ import { firstOnWalk, loadFactor, middleOf, type Point, virtualPoints } from './
 import { fairShares, wholeDown, wholeUp } from './shares.js';
 import { Spread } from './spread.js';
 
-/** A shard where it lies now; the first replica is its preferred leader. */
+/** A shard with its current nodes. The first replica is its preferred leader. */
 export type PlacedShard = ShardArc & { readonly replicas: readonly NodeId[] };
 
-/** `from` null: one replica more than now; `to` null: one fewer. */
+/** A null `from` adds a replica, and a null `to` drops one. */
 export type Move = { readonly shardId: ShardId; readonly from: NodeId | null; readonly to: NodeId | null };
 
 export type NodeLoad = {
   readonly id: NodeId;
-  /** Replicas now, and after the moves. */
+  /** The node's replica count before and after the moves. */
   readonly before: number;
   readonly after: number;
-  /** Replicas it should hold by weight, and the bounds; 0 for a node that leaves. */
+  /** The node's fair replica count by weight, and its bounds. All are 0 for a node that leaves. */
   readonly fair: number;
   readonly least: number;
   readonly most: number;
 };
 
 export type PlacementPlan = {
-  /** In order of shards. */
+  /** Sorted by shard. */
   readonly moves: readonly Move[];
-  /** The shards as given, where they lie after the moves. */
+  /** The shards with their nodes after the moves. */
   readonly target: readonly PlacedShard[];
-  /** Nodes that stay or come, in order of their ids, then those that leave. */
+  /** The nodes that stay or join, sorted by id, then those that leave. */
   readonly replicasPerNode: readonly NodeLoad[];
-  /** Replicas that any plan would have to move: the fair shares of nodes that come, or what is left without a node. */
+  /**
+   * The number of replicas that any plan must move: the fair shares of the joining nodes or the replicas left without a
+   * node, whichever is more.
+   */
   readonly idealMoves: number;
-  /** Parts of all replicas; a replica that is only dropped does not count as moved. */
+  /**
+   * The moved and the ideal moves as fractions of all replicas. A replica that is only dropped does not count as moved.
+   */
   readonly movedShare: number;
   readonly idealShare: number;
 };
@@ -55,10 +61,11 @@ const minFactor = 2 - loadFactor;
 
 const byId = (a: { readonly id: NodeId }, b: { readonly id: NodeId }): number => (a.id < b.id ? -1 : 1);
 
-/** Loads the node may end with. Replicas on one node are at most one per shard. */
+/** Computes the node's load limits. A node holds at most one replica per shard. */
 function loadOf(id: NodeId, before: number, fair: number, shardCount: number): Omit<NodeLoad, 'after'> {
   const most = Math.min(shardCount, wholeUp(loadFactor * fair));
-  // Never emptied where it should hold one: planned again it would be taken for a newcomer, and get its whole share.
+  // Never empty a node that should hold a replica. The next plan would take it for a new node and give it its whole
+  // share.
   const kept = Math.max(Math.min(1, wholeDown(fair)), wholeDown(minFactor * fair));
   const least = Math.min(shardCount, before === 0 ? wholeDown(fair) : kept);
   return { id, before, fair, least, most };
@@ -66,7 +73,7 @@ function loadOf(id: NodeId, before: number, fair: number, shardCount: number): O
 
 const walkSteps = 32;
 
-/** The assignment's walk: the shard's, as far as it is likely to lead to something. */
+/** Returns the `walk` function for the assignment: a shard's ring walk, limited to `walkSteps` points. */
 function walkOf(
   shards: readonly PlacedShard[],
   nodes: readonly PlacementNode[],
@@ -81,11 +88,11 @@ function walkOf(
   };
 }
 
-/** The numbers of those of `ids` that are known. */
+/** Maps node ids to their indexes, and skips unknown ones. */
 export const numbersOf = (ids: readonly NodeId[], indexOf: ReadonlyMap<NodeId, number>): readonly number[] =>
   ids.flatMap((id) => indexOf.get(id) ?? []);
 
-/** The moves of one shard; a replica goes to a node of its own zone where it can. */
+/** Pairs a shard's old and new nodes into moves, within the same zone where possible. */
 function movesOf(
   shardId: ShardId,
   left: readonly NodeId[],
@@ -104,7 +111,10 @@ function movesOf(
   ];
 }
 
-/** Each move's replica in the place of the one it replaces, so that the preferred leader changes only with its node. */
+/**
+ * Puts each new replica at the position of the one it replaces, so that the preferred leader changes only if its
+ * replica moves.
+ */
 function applyMoves(shard: PlacedShard, moves: readonly Move[]): PlacedShard {
   const kept = shard.replicas.flatMap((id) => {
     const move = moves.find(({ from }) => from === id);
@@ -118,7 +128,9 @@ function applyMoves(shard: PlacedShard, moves: readonly Move[]): PlacedShard {
 }
 
 export type PlanOptions = {
-  /** Shards that stay as they are, even where that is wrong: they are being moved, say. They count as load. */
+  /**
+   * Shards that must stay as they are even if misplaced, for example because they are being moved. They count as load.
+   */
   readonly pinned?: ReadonlySet<ShardId>;
 };
 
@@ -128,7 +140,7 @@ const countById = (shards: readonly PlacedShard[]): ReadonlyMap<NodeId, number> 
   return counts;
 };
 
-/** Where the shards that may move should lie: for each the numbers of its nodes, ascending. */
+/** Returns the target node indexes, ascending, of each shard that may move. */
 function assigned(
   shards: readonly PlacedShard[],
   nodes: readonly PlacementNode[],

@@ -1,17 +1,17 @@
 /**
- * How many replicas each node should hold: its part by weight, as far as its host, zone and region let it.
+ * Computes each node's fair share of replicas: its share by weight, as far as its host, zone and region allow.
  *
- * Weight alone cannot decide: of three zones of weights 4, 1 and 1 each holds one replica of every shard, whatever the
- * weights say. So a node's part of an average shard is at most 1, a domain's part within its bounds, and
- * what does not fit goes to the others by weight. Such parts can always be met to a whole replica: they are a fractional
- * solution of a flow, and flows have whole ones.
+ * Weight alone cannot decide. With three zones of weights 4, 1 and 1, each zone holds one replica of every shard
+ * regardless. So a node's share of an average shard is at most 1, a domain's share stays within its bounds, and the
+ * excess goes to the other nodes by weight. These shares can always be met to within one replica, because they are a
+ * fractional solution of a flow problem, which then also has an integer solution.
  */
 import { lowest } from '../../base/index.js';
 import { type Domain, domainsOf, type PlacementNode } from './domains.js';
 
 const halvings = 100;
 
-/** The level at which the increasing `partAt` reaches `wanted`. */
+/** Finds by bisection the level at which the increasing function `partAt` reaches `wanted`. */
 function levelOf(wanted: number, highest: number, partAt: (level: number) => number): number {
   let [low, high] = [0, highest];
   for (let at = 0; at < halvings; at++) {
@@ -47,7 +47,7 @@ export function fairShares(
   return shares;
 }
 
-/** Bisection leaves a share a hair beside its value; a whole share must round to itself. */
+/** A tolerance for the error of the bisection, so that an integer share rounds to itself. */
 const hair = 1e-6;
 export const wholeUp = (share: number): number => Math.ceil(share - hair);
 export const wholeDown = (share: number): number => Math.floor(share + hair);

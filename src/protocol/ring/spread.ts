@@ -1,8 +1,8 @@
 /**
- * Which nodes may take a further replica of one shard, by the bounds of their domains. Plain, mutable typed arrays: a plan
- * asks hundreds of millions of times.
+ * Determines which nodes may take another replica of one shard, given the bounds of their failure domains. It uses
+ * plain mutable typed arrays, because a plan queries it hundreds of millions of times.
  *
- * A domain claims its lower bound of those around it, even while it is empty. So a node is admitted only where the shard
+ * A domain claims its lower bound from its ancestors even while it is empty, so a node is admitted only if the shard
  * can still be completed.
  */
 import { type Domain, domainsOf, type PlacementNode } from './domains.js';
@@ -10,18 +10,18 @@ import { type Domain, domainsOf, type PlacementNode } from './domains.js';
 const outside = -1;
 
 export class Spread {
-  /** Of each node, numbered from 0. */
+  /** The zone of each node. Zones are numbered from 0. */
   readonly zoneOf: Int32Array;
-  /** By the numbers of domains. */
+  /** The parent of each domain. This and the next three arrays are indexed by domain number. */
   private readonly around: Int32Array;
   private readonly least: Int32Array;
   private readonly most: Int32Array;
   /** What the parts of a domain hold or claim. */
   private readonly claimed: Int32Array;
-  /** The domains of nodes, and of zones. */
+  /** The innermost domain of each node. `zones` has the domain of each zone. */
   private readonly innermost: Int32Array;
   private readonly zones: number[] = [];
-  /** With too few hosts: a host may have a claim in a zone that has no room for others. */
+  /** With too few hosts, a host may have a claim in a zone that is full for other hosts. */
   private hasHostClaims = false;
   private readonly held: number[] = [];
 
@@ -46,7 +46,7 @@ export class Spread {
     for (const { domain, around } of all) if (around !== outside) (this.claimed[around] as number) += domain.least;
   }
 
-  /** Begins with another shard. */
+  /** Resets the state for another shard. */
   clear(): void {
     for (let node = this.held.pop(); node !== undefined; node = this.held.pop()) {
       let at = this.innermost[node] as number;
@@ -66,7 +66,7 @@ export class Spread {
     return this.hasRoom(this.innermost[node] as number) && !this.held.includes(node);
   }
 
-  /** Adds those that are admitted, the first ones first; gives them. */
+  /** Adds the admissible nodes in order, and returns them. */
   addSome(nodes: readonly number[]): readonly number[] {
     return nodes.filter((node) => {
       const isAdmitted = this.admits(node);
@@ -75,7 +75,7 @@ export class Spread {
     });
   }
 
-  /** False: no node of the zone is admitted. */
+  /** Returns false if no node of the zone can be admitted. */
   mayAdmitIn(zone: number): boolean {
     return this.hasHostClaims || this.hasRoom(this.zones[zone] as number);
   }

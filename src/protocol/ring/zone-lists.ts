@@ -1,8 +1,8 @@
-/** Nodes in lists by their zone, made anew and used up over and over; a list that is used up costs nothing more. */
+/** Reusable lists of nodes by zone, which are filled and drained repeatedly. A drained list costs nothing to skip. */
 import { highest } from '../../base/index.js';
 
 export class ZoneLists {
-  /** Nodes zone by zone, and where each zone begins. */
+  /** All nodes, sorted by zone. `starts` has the offset of each zone. */
   private readonly order: Int32Array;
   private readonly starts: readonly number[];
   private readonly nodes: Int32Array;
@@ -35,7 +35,7 @@ export class ZoneLists {
     }
   }
 
-  /** Asks `takerOf` for each zone; strikes the nodes off that the taker takes. */
+  /** Gets a predicate for each zone from `takerOf`, and removes the nodes that it accepts. */
   drain(takerOf: (zone: number) => ((node: number) => boolean) | undefined): void {
     for (let at = this.zones.length - 1; at >= 0; at--) {
       const zone = this.zones[at] as number;

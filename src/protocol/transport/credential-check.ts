@@ -8,10 +8,14 @@ import { type CredentialFiles, CredentialReader, type ExpiryDate } from './crede
 import { fetchServerChain } from './server-certificates.js';
 
 const handshakeTimeoutMs = 3000;
-/** A server whose certificates are far from their end is asked this often. Any other is asked at each check. */
+/**
+ * The polling interval for a server whose certificates are far from expiry. Any other server is polled at each check.
+ */
 const askEveryMs = 300_000;
 const retryMs = 30_000;
-/** The certificates of a server that does not respond count for this long, so that a restart does not end an alert. */
+/**
+ * The certificates of an unresponsive server are remembered for this long, so that a restart does not clear an alert.
+ */
 const rememberMs = 3_600_000;
 
 type Seen = { readonly chain: readonly X509Certificate[]; readonly atMs: number };
@@ -27,7 +31,7 @@ function addressesIn(text: string): readonly NatsAddress[] {
   }
 }
 
-/** The servers of a configuration that it reaches by TLS. */
+/** The configured servers that are reached over TLS. */
 export const tlsServersOf = ({ servers, tls }: NatsLogin): readonly TlsServer[] =>
   servers
     .flatMap(addressesIn)
@@ -47,7 +51,7 @@ export class CredentialCheck {
     this.reader = new CredentialReader(files);
   }
 
-  /** Never rejects. One call at a time. */
+  /** Never rejects. Calls must not overlap. */
   async run(servers: readonly TlsServer[], signal?: AbortSignal): Promise<Credentials> {
     const { dates, unreadable, trusted } = await this.reader.read();
     await this.ask(servers, signal);
@@ -71,7 +75,7 @@ export class CredentialCheck {
     const due = servers.filter(({ shown }) => this.expiring.has(shown) || !this.askedMs.has(shown));
     if (due.length === 0 || signal?.aborted) return;
     const ended = new AbortController();
-    // Each handshake listens to it.
+    // Each handshake adds a listener to the signal.
     setMaxListeners(0, ended.signal);
     const end = (): void => ended.abort();
     const timer = this.clock.after(handshakeTimeoutMs, end);
@@ -80,7 +84,7 @@ export class CredentialCheck {
       due.map(async (server) => {
         const chain = await fetchServerChain(server, this.files, ended.signal);
         if (chain !== undefined) this.seen.set(server.shown, { chain, atMs: nowMs });
-        // A server that was never read is asked again soon.
+        // Retry sooner if the server's chain has never been read.
         const isKnown = this.seen.has(server.shown);
         this.askedMs.set(server.shown, isKnown ? nowMs : nowMs - askEveryMs + retryMs);
       }),
@@ -90,7 +94,10 @@ export class CredentialCheck {
   }
 }
 
-/** Each certificate once, the earliest first. Of several with one subject in one place, the earliest counts. */
+/**
+ * Merges the results without duplicates, sorted by expiry. If several have the same kind, source and subject, the
+ * earliest counts.
+ */
 export function mergeCredentials(all: readonly Credentials[]): Credentials {
   const latestFirst = all.flatMap(({ expiries }) => expiries).sort((one, other) => other.expiresAtMs - one.expiresAtMs);
   const expiries = new Map(latestFirst.map((one) => [JSON.stringify([one.kind, one.source, one.subject]), one]));

@@ -33,7 +33,7 @@ function certificatesIn(text: string): readonly X509Certificate[] {
 const endOf = ({ validTo }: X509Certificate): number => Date.parse(validTo) || 0;
 
 function dateOf(kind: CredentialKind, source: string, certificate: X509Certificate): ExpiryDate {
-  // A certificate may have its names in an extension alone.
+  // A certificate may have its names only in the subjectAltName extension.
   const name = certificate.subject || certificate.subjectAltName || '';
   const subject = name.replaceAll('\n', ', ').slice(0, maxSubjectLength);
   return { kind, source, subject, expiresAtMs: endOf(certificate) };
@@ -93,7 +93,7 @@ export class TrustedCertificates {
 }
 
 export type ReadFiles = {
-  /** Of the client certificate and the login. */
+  /** The expiry dates of the client certificate and the login. */
   readonly dates: readonly ExpiryDate[];
   readonly unreadable: readonly UnreadableCredential[];
   /** Without a CA file, the first call parses the root certificates of Node.js. */

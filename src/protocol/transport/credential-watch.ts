@@ -23,7 +23,7 @@ export class CredentialWatch {
   private loggedMs = new Map<string, number>();
   private timer: Timer | undefined;
 
-  /** Begins at once. */
+  /** Starts checking immediately. */
   constructor(
     private readonly parts: CredentialWatchParts,
     { nats, remotes }: WatchedLogins,

@@ -1,4 +1,4 @@
-/** Reads a key-value bucket of JetStream, for those who move from it. */
+/** Reads a JetStream key-value bucket, for migration to Ringraft. */
 import { messageOf, messageTtlOf, RingraftError } from '../../base/index.js';
 import type { NatsConnection } from './nats-client.js';
 import { type LaneEvents, NatsLane } from './nats-lane.js';
@@ -7,26 +7,26 @@ import type { NatsOptions } from './nats-options.js';
 export type JetStreamEntry = {
   readonly key: Buffer;
   readonly value: Buffer;
-  /** Milliseconds since 1970; undefined: for ever. */
+  /** In milliseconds since 1970. Undefined if the entry never expires. */
   readonly expiresAtMs: number | undefined;
 };
 
 const nanosPerMs = 1_000_000;
 const usualTimeoutMs = 5000;
-/** Asked for at a time: few, for each may have a mebibyte. */
+/** The fetch size. It is small because each message may be a mebibyte. */
 const messagesPerPage = 64;
-/** The server forgets a consumer that nobody has asked for so long. */
+/** The server deletes a consumer that has been inactive for this long. */
 const consumerLifeMs = 60_000;
 
 const nobodyListens: LaneEvents = { connectionChanged: () => {}, failed: () => {}, limitChanged: () => {} };
 
-/** Of a single message, as servers from 2.11 on know it: a duration, or seconds. */
+/** Parses a per-message TTL (NATS 2.11 and later), which is a duration or seconds. */
 function ownLifeMs(text: string | undefined): number | undefined {
   if (text === undefined || text === '' || text === 'never') return undefined;
   return messageTtlOf(text);
 }
 
-/** Every key with its newest value. A key that changes meanwhile comes with its old or its new one. */
+/** Yields every key with its latest value. A key that changes meanwhile has either its old or its new value. */
 export async function* readJetStreamBucket(options: NatsOptions, bucket: string): AsyncGenerator<JetStreamEntry> {
   if (!/^[-\w]+$/.test(bucket)) throw new RingraftError('BAD_REQUEST', `no bucket of JetStream is called ${bucket}`);
   const lane = new NatsLane('client', options, nobodyListens);

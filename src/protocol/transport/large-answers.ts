@@ -1,29 +1,30 @@
 /**
- * Large answers on their way out. A connection sends what it is given in order, so whoever is given a small answer waits for all that
- * was given before: one asker who reads a lot at once would keep all others waiting. So only so many bytes of large answers are
- * under way at a time, for all together and for each asker; the others wait, and askers take turns.
+ * Paces large responses to prevent head-of-line blocking. A connection sends in order, so one client that reads a lot
+ * would delay the small responses of all other clients. The bytes of large responses in flight are therefore limited,
+ * in total and per client ("asker"). The rest wait, and clients are served round-robin.
  *
  * Invariants:
- * 1. An answer is either sent or refused, once.
- * 2. It is under way until the server has it, by a round trip that was begun behind it.
- * 3. While others get small answers an asker for whom more waits rests four times as long as its last answer took. Its part counts as
- *    under way until then, the room of all is free at once.
- * 4. Where none of an asker is under way its next one may go, however large it is, unless others fill the connection.
+ * 1. A response is either sent or refused, once.
+ * 2. It is in flight until a round trip begun after it shows that the server has it.
+ * 3. While other clients get small responses, a client with a backlog pauses for four times as long as its last
+ *    response took. During the pause the bytes still count against its own limit, but not against the total.
+ * 4. A client with nothing in flight may be sent its next response, however large, unless other clients fill the
+ *    connection.
  */
 import type { Clock } from '../../base/index.js';
 import type { Bus } from './bus.js';
 import type { ReplyTo } from './local-channel.js';
 
-/** A smaller one is nothing that anybody would notice, and goes at once. */
+/** A smaller response causes no noticeable delay, and is sent immediately. */
 export const minLargeBytes = 64 * 1024;
 
 export type LargeAnswerLimits = {
-  /** No further answer leaves while more are under way: of all askers, and of one. */
+  /** No further response is sent while this many bytes are in flight, in total or for one client. */
   readonly underWayBytes: number;
   readonly underWayBytesOfAsker: number;
-  /** Of those that wait; what would make it more is refused. */
+  /** The memory limit for waiting responses. A response that would exceed it is refused. */
   readonly heldBytes: number;
-  /** Of an asker for whom more waits, after each answer. */
+  /** The longest pause after each response for a client with a backlog. */
   readonly maxRestMs: number;
 };
 
@@ -34,23 +35,26 @@ const usualLimits: LargeAnswerLimits = {
   maxRestMs: 200,
 };
 
-/** The usual limits, with another one for those that wait. */
+/** The default limits, with a different memory limit for waiting responses. */
 export const holding = (heldBytes = usualLimits.heldBytes): LargeAnswerLimits => ({ ...usualLimits, heldBytes });
 
-/** For each millisecond that an answer took. */
+/** The pause as a multiple of the time that a response took. */
 const restForTime = 4;
-/** Whoever got a small answer in this time is likely to ask again. */
+/** A client that got a small response within this time is likely to send more requests. */
 const recentMs = 2000;
 
-/** For an answer that is not at hand when its turn comes. It counts as under way from `hold` on, and the function that it returns says that it was sent. */
+/**
+ * For a response that is not ready when its turn comes. After `hold` it counts as in flight, and the sender calls the
+ * returned function once it is sent.
+ */
 export type AnswerTurn = { hold(): () => void };
 
 export type LargeAnswer = {
   readonly bytes: number;
-  /** What it keeps in memory while it waits. */
+  /** The memory that the response occupies while it waits. */
   readonly heldBytes: number;
   send(turn: AnswerTurn): void;
-  /** Absent: it must not be refused, for it tells what became of writes. */
+  /** Absent if the response must not be refused, because it reports the outcome of writes. */
   refuse?(): void;
 };
 
@@ -59,12 +63,12 @@ type Asker = { readonly name: ReplyTo; underWayBytes: number; readonly waiting: 
 
 const sweepMs = 50;
 
-/** A client hears everything on one inbox, with a token of its own behind it for each answer. */
+/** Identifies the client by its inbox: the reply subject without its last token, which differs for each request. */
 const askerOf = (replyTo: ReplyTo): ReplyTo =>
   typeof replyTo === 'string' ? replyTo.slice(0, Math.max(0, replyTo.lastIndexOf('.'))) || replyTo : replyTo;
 
 export class LargeAnswers {
-  /** Those of whom anything is under way or waits; who is served goes to the end. */
+  /** The clients with responses in flight or waiting, in round-robin order. */
   private readonly askers = new Map<ReplyTo, Asker>();
   private underWayBytes = 0;
   private heldBytes = 0;
@@ -76,12 +80,15 @@ export class LargeAnswers {
   constructor(
     private readonly bus: Pick<Bus, 'flush' | 'isConnected'>,
     private readonly clock: Clock,
-    /** What waited for so long is refused: whoever asked for it is about to ask again. Absent: it waits on. */
+    /**
+     * A response that has waited this long is refused, because its client is about to retry. If absent, responses wait
+     * indefinitely.
+     */
     private readonly maxWaitMs?: number,
     private readonly limits = usualLimits,
   ) {}
 
-  /** Sends the answer now or later, or refuses it. */
+  /** Sends the response now or later, or refuses it. */
   add(replyTo: ReplyTo, answer: LargeAnswer): void {
     const name = askerOf(replyTo);
     let asker = this.askers.get(name);
@@ -101,12 +108,12 @@ export class LargeAnswers {
     }
   }
 
-  /** Somebody is served who would wait for what is large. */
+  /** Records a small response, which shows that there are clients whom large responses would delay. */
   noteSmallAnswer(): void {
     this.smallAnswerMs = this.clock.nowMs();
   }
 
-  /** All that waits leaves at once: the process is about to end. */
+  /** Sends all waiting responses immediately. Called at shutdown. */
   sendAll(): void {
     for (const asker of [...this.askers.values()])
       for (const { answer } of this.take(asker, asker.waiting.length)) this.send(asker, answer);
@@ -161,7 +168,7 @@ export class LargeAnswers {
         this.sendWaiting();
       } else release();
     };
-    // What was lost with the connection is not under way any more either.
+    // A response that was lost with the connection is no longer in flight either.
     if (this.bus.isConnected('client')) this.bus.flush('client').then(arrived, arrived);
     else this.clock.defer(arrived);
   }

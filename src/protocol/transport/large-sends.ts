@@ -1,10 +1,11 @@
 /**
- * Large payloads go to the socket as they are. The client library (2.29) joins all that it sends into a new buffer, and each such buffer
- * brings V8's next whole collection nearer. This reaches into the library; a conformance test needs it to be as it is.
+ * Writes large payloads to the socket without copying. The client library (2.29) concatenates everything it sends into
+ * a new buffer, and each such buffer brings V8's next full collection closer. This file depends on the library's
+ * internals, which a conformance test checks.
  */
 import type { Socket } from 'node:net';
 
-/** What is smaller is copied sooner than it is written by itself. */
+/** A smaller payload is cheaper to copy than to write separately. */
 const largeBytes = 4 * 1024;
 const lineEnd = Buffer.from('\r\n');
 
@@ -18,7 +19,7 @@ type Protocol = {
 
 const protocolOf = (connection: object): Protocol => (connection as { readonly protocol: Protocol }).protocol;
 
-/** Of a connection that stands, from now on. */
+/** Patches an established connection. */
 export function sendLargeAsItIs(connection: object): void {
   const protocol = protocolOf(connection);
   const flush = protocol.flushPending.bind(protocol);
@@ -28,7 +29,7 @@ export function sendLargeAsItIs(connection: object): void {
     if (!hasLarge || !connected) return flush();
     const pieces = outbound.buffers.slice();
     outbound.reset();
-    // One system call for all of them.
+    // Corking writes all pieces in one system call.
     transport.socket?.cork();
     let from = 0;
     for (const [at, piece] of pieces.entries()) {
@@ -42,7 +43,7 @@ export function sendLargeAsItIs(connection: object): void {
   };
 }
 
-/** One message without headers, whose payload is these pieces of so many bytes together. */
+/** Publishes one message without headers. Its payload is the pieces, whose total size is `bytes`. */
 export function publishPieces(
   connection: object,
   { subject, replyTo, bytes }: { readonly subject: string; readonly replyTo: string; readonly bytes: number },

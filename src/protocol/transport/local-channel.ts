@@ -1,25 +1,28 @@
 /**
- * The way for operations from a client to the node of its own process, and for what became of them back: in memory, without NATS.
+ * An in-memory channel between a client and the node in the same process. It carries operations and their results
+ * without NATS.
  *
  * Invariants:
- * 1. Neither side runs code of the other in the midst of its own work: the node tells results at the end of a turn, and never within
- *    `take`.
- * 2. A batch and its operations are the node's once it has taken them, and results are the client's once it was told them. Both sides
- *    only read the bytes in them, for as long as they like.
- * 3. What goes through the door is refused, paced and limited as it would be on its way through NATS.
+ * 1. Neither side calls into the other in the middle of its own work. The node delivers results at the end of a turn,
+ *    never within `take`.
+ * 2. The node owns a batch and its operations once it has taken them, and the client owns the results once they are
+ *    delivered. Both sides only read the bytes in them, and may keep them indefinitely.
+ * 3. Operations on this channel are refused, paced and limited exactly as they would be over NATS.
  */
 import type { NodeId } from '../../base/index.js';
 import type { ClusterMap, OperationBatch, ResultBatch } from '../wire/index.js';
 
-/** Where results are told. One function for each that waits for them, not one a batch: the node knows who asks by it. */
+/** Receives results. Use one function per client, not one per batch, because the node identifies the client by it. */
 export type TellResults = (batch: ResultBatch) => void;
 
-/** Where results go: a subject, or somebody in this process. */
+/** The destination of results: a subject, or a callback in this process. */
 export type ReplyTo = string | TellResults;
 
 export type LocalChannel = {
   readonly nodeId: NodeId;
-  /** Whether somebody is there. What was taken before it closed has been answered; NATS knows whom to ask after that. */
+  /**
+   * Whether the node accepts operations. Those taken before it closed have been answered, and later ones go over NATS.
+   */
   readonly isOpen: boolean;
   take(batch: OperationBatch, tell: TellResults): void;
   /** Calls back with each cluster map of the node in which a bucket has changed. */

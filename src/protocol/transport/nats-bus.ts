@@ -1,10 +1,11 @@
 /**
- * The bus over NATS: one connection a lane.
+ * The NATS implementation of `Bus`, with one connection per lane.
  *
  * Invariants:
- * 1. Nothing published while a lane is down is sent when it is up again: stale consensus traffic is worse than none.
- * 2. No message asks for an answer on an internal subject: NATS does not check who may publish on a reply subject, so
- *    an application could have a node say to another, with the node's permissions, what the application stored before.
+ * 1. Nothing published while a lane is down is sent when it is up again, because stale consensus traffic is worse than
+ *    none.
+ * 2. No message is delivered with an internal reply subject. NATS does not check who may publish on a reply subject, so
+ *    an application could otherwise make one node send data of its choice to another, with the node's permissions.
  */
 import { asBuffer, lowest, RingraftError } from '../../base/index.js';
 import { isInternalSubject } from '../wire/index.js';
@@ -15,7 +16,10 @@ import { NatsLane } from './nats-lane.js';
 import type { NatsOptions } from './nats-options.js';
 import { wrongNatsOption } from './nats-options.js';
 
-/** For so long after a server with a smaller limit took over, what was measured by the former one is lost, and no mistake. */
+/**
+ * For this long after switching to a server with a lower size limit, a message sized for the former limit is dropped
+ * rather than treated as an error.
+ */
 const formerLimitMs = 10_000;
 
 class NatsBus implements Bus {
@@ -44,7 +48,7 @@ class NatsBus implements Bus {
     this.maxPayloadBytes = this.minLimit();
   }
 
-  /** Rejects unless every lane is connected; then none is. */
+  /** Connects all lanes. If any fails, closes them all and rejects. */
   async open(): Promise<void> {
     const opened = await Promise.allSettled([...this.lanes.values()].map((lane) => lane.open()));
     const failed = opened.find((result) => result.status === 'rejected');
@@ -66,7 +70,8 @@ class NatsBus implements Bus {
   get hasSingleServer(): boolean {
     return [...this.lanes.values()].every(({ connection }) => {
       const { info } = connection ?? {};
-      // One that has lost all others still names its cluster; one of an earlier release may name none, and still tell of others.
+      // Check both: a server that has lost all its peers still names its cluster, and an older release may list peers
+      // without naming one.
       return info !== undefined && info.cluster === undefined && (info.connect_urls ?? []).length === 0;
     });
   }
@@ -82,7 +87,7 @@ class NatsBus implements Bus {
     return lane;
   }
 
-  /** Lanes may be with different servers. */
+  /** Lanes may be connected to different servers. */
   private minLimit(): number {
     return lowest([...this.lanes.values()].map(({ maxPayloadBytes }) => maxPayloadBytes));
   }
@@ -108,7 +113,8 @@ class NatsBus implements Bus {
         const replyTo = isInternalSubject(reply) ? undefined : reply || undefined;
         handler({ subject, payload: asBuffer(data), replyTo, ...readHeaders(message) });
       } catch (bug) {
-        // The client would stop reading and say nothing; a broken invariant has to stop the process.
+        // Rethrow outside the client library, which would silently stop reading. A broken invariant must stop the
+        // process.
         queueMicrotask(() => {
           throw bug;
         });
@@ -131,7 +137,7 @@ class NatsBus implements Bus {
     try {
       connection.publish(subject, payload, publishOptions(options));
     } catch (cause) {
-      // Only the client knows how long headers become.
+      // Only the client library knows the encoded size of the headers.
       if (!isTooLong(cause)) throw cause;
       this.refuseTooLarge(payload.length, ' with headers');
     }
@@ -181,10 +187,11 @@ class NatsBus implements Bus {
 }
 
 /**
- * Connects, one connection a lane. Rejects with UNREACHABLE when no server lets it in in time, DENIED when one refuses the
- * log-in, BAD_REQUEST for an option it does not know.
- * Later interruptions are mended for ever, and told to `onConnectionChange`; why they last, to `onError`.
- * `onPayload` is told of every message that comes or goes.
+ * Connects to NATS, with one connection per lane. Rejects with UNREACHABLE if no server accepts the connection in time,
+ * DENIED if one refuses the login, and BAD_REQUEST for an unknown option.
+ *
+ * After a later interruption the bus reconnects indefinitely. It reports the interruption to `onConnectionChange`, and
+ * the reasons why it lasts to `onError`. `onPayload` is called with the size of every message sent or received.
  */
 export async function connectNats(
   options: NatsOptions,
@@ -193,7 +200,7 @@ export async function connectNats(
 ): Promise<Bus> {
   const wrong = wrongNatsOption(options);
   if (wrong !== undefined) throw wrong;
-  // The library would go to 127.0.0.1:4222, which may be anybody's.
+  // The library would default to 127.0.0.1:4222, which may be an unrelated server.
   if (options.servers.length === 0) throw new RingraftError('CONFIG', 'no NATS server was named');
   const bus = new NatsBus(options, wanted, onPayload);
   await bus.open();

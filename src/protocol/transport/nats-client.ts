@@ -1,8 +1,10 @@
 /**
- * One attempt to connect to one server, and what the client library says in our words. The only file that imports `nats`.
+ * Makes one connection attempt to one server, and translates the client library's errors. This is the only file that
+ * imports `nats`.
  *
- * The library (2.29) mends connections too, but waits by the wall clock, gives up after two refused log-ins, and leaves an attempt that
- * hangs open, to end whenever it likes. So each connection here lives once (`reconnect: false`), and `NatsLane` makes the next.
+ * The library (2.29) can reconnect too, but it waits by the wall clock, gives up after two refused logins, and leaves a
+ * hung attempt open indefinitely. So connections are made with `reconnect: false`, and `NatsLane` does the
+ * reconnecting.
  */
 import { readFileSync } from 'node:fs';
 import { createConnection, isIP, type Socket } from 'node:net';
@@ -32,16 +34,24 @@ import { WholeMessages } from './whole-messages.js';
 export type { Msg, NatsConnection, Status, Subscription } from 'nats';
 export { createInbox };
 
-/** As good as never: the library takes a connection for dead whose answers wait behind much else. `NatsLane` looks after it. */
+/**
+ * Effectively disables the library's pings, which declare a connection dead if the pongs queue behind other traffic.
+ * `NatsLane` checks liveness instead.
+ */
 const pingIntervalMs = 2_000_000_000;
 const noRespondersCode = 503;
 
-/** Why a server was not entered. `what` says it of `PLACES`, so that several of one kind become one sentence. */
+/**
+ * Why a connection attempt failed. `what` has the placeholder `PLACES` for the address, so that identical failures of
+ * several servers merge into one sentence.
+ */
 export type Refusal = {
   readonly code: 'DENIED' | 'UNREACHABLE';
   readonly what: string;
   readonly cause: unknown;
-  /** It hung up, and with that its last words were lost: who writes to a closed socket reads no more. */
+  /**
+   * The server closed the connection and its error text was lost, because a write to a closed socket ends reading too.
+   */
   readonly isMute?: true;
 };
 
@@ -57,14 +67,16 @@ function readSecret(path: string): Buffer {
   }
 }
 
-/** The first line that is one: the `nk` tool writes remarks, and everybody a line end. */
+/**
+ * Returns the first line that is a seed. The file may also have comments from the `nk` tool, and a trailing newline.
+ */
 function readSeed(path: string): Buffer {
   const seed = /^S[A-Z2-7]+$/m.exec(readSecret(path).toString())?.[0];
   if (seed === undefined) throw new RingraftError('CONFIG', `${path} holds no seed of an nkey user`);
   return Buffer.from(seed);
 }
 
-/** Whom the options name goes before whom the address names. */
+/** Credentials in the options take precedence over those in the server address. */
 function accessOptions(options: NatsOptions, server: PooledServer): ConnectionOptions {
   const { credentialsFile, nkeySeedFile } = options;
   const given = [options.user, options.token, credentialsFile, nkeySeedFile];
@@ -90,17 +102,20 @@ function tlsOptions({ tls }: NatsOptions, { wantsTls }: PooledServer): Connectio
   };
 }
 
-/** The library hands all options on to the transport it makes, those it does not know included. */
+/** The library passes all options to the transport that it creates, including unknown ones. */
 type OwnOptions = ConnectionOptions & { readonly onRingraftTransport?: (transport: NodeTransport) => void };
 
 const connectTransport = NodeTransport.prototype.connect;
-/** Nobody else's connections are touched: their options have no such field. */
+/** The patch does not affect other connections in the process, because their options lack this field. */
 NodeTransport.prototype.connect = function (server, options) {
   (options as OwnOptions).onRingraftTransport?.(this);
   return connectTransport.call(this, server, options);
 };
 
-/** As the library does it, but the socket reads into memory of ours. TLS takes the socket over, and reads in its own way. */
+/**
+ * Dials like the library, but the socket reads into buffers from `WholeMessages`. With TLS this has no effect, since
+ * TLS takes over the socket's reads.
+ */
 function dialSocket({ hostname, port }: { readonly hostname: string; readonly port: number }): Promise<Socket> {
   const pieces: Buffer[] = [];
   const messages = new WholeMessages((bytes) => pieces.push(bytes));
@@ -112,7 +127,8 @@ function dialSocket({ hostname, port }: { readonly hostname: string; readonly po
   const callback = (count: number): boolean => {
     const isElsewhere = messages.take(count);
     if (isDeferred) return true;
-    // Node goes on reading into the former memory where anything throws that this callback has set off.
+    // Defer delivery when the buffer changes: if code called from this callback threw, Node.js would keep reading into
+    // the old buffer.
     isDeferred = isElsewhere;
     if (isDeferred) setImmediate(deliver);
     else deliver();
@@ -125,7 +141,10 @@ function dialSocket({ hostname, port }: { readonly hostname: string; readonly po
   });
 }
 
-/** One attempt as its transport knows it: the library tells neither of it nor of what the server said before it hung up. */
+/**
+ * Observes one connection attempt at the transport level. The library exposes neither the transport nor what the server
+ * sent before it closed the connection.
+ */
 class Handshake {
   private transport: NodeTransport | undefined;
   private heard = '';
@@ -135,7 +154,7 @@ class Handshake {
 
   constructor(private readonly certificateName: string) {}
 
-  /** A name may stand for several addresses, which are tried one after another. */
+  /** Called once for each address, since a host name may resolve to several that are tried in turn. */
   follow(transport: NodeTransport): void {
     this.abandon();
     this.transport = transport;
@@ -151,7 +170,7 @@ class Handshake {
     transport.startTLS = () => {
       const { options } = transport;
       const tls = typeof options.tls === 'object' ? options.tls : {};
-      // Where no name is given, Node.js takes a certificate for "localhost".
+      // Without an explicit name, Node.js would verify the certificate against "localhost".
       const name = this.certificateName;
       const identity = isIP(name) === 0 ? { servername: name } : { host: name };
       transport.options = { ...options, tls: { ...tls, ...identity } as NonNullable<ConnectionOptions['tls']> };
@@ -172,19 +191,22 @@ class Handshake {
     return this.transport?.socket !== undefined;
   }
 
-  /** The connection stands. */
+  /** Called once the connection is established. */
   end(): void {
     this.transport?.socket?.off('data', this.hear);
     this.heard = '';
   }
 
-  /** The library leaves open what it gives up before it was greeted. */
+  /** Destroys the socket, which the library leaks if it gives up before the server's greeting. */
   abandon(): void {
     this.transport?.socket?.on('error', () => {}).destroy();
   }
 }
 
-/** Of what a server says, such as "Authorization Violation" or "User Authentication Expired"; not that the log-in took too long. */
+/**
+ * Whether a server error is a login refusal, such as "Authorization Violation" or "User Authentication Expired". An
+ * authentication timeout is not.
+ */
 export const isLoginRefusal = (said: string): boolean => /authorization|authentication (?!timeout)/i.test(said);
 
 function refusalOf(error: unknown, handshake: Handshake): Refusal {
@@ -212,11 +234,14 @@ function refusalOf(error: unknown, handshake: Handshake): Refusal {
     : unreachable('no NATS server answers at PLACES');
 }
 
-/** Node's own errors come from the handshake, or from the socket with the name of the system call. */
+/** An error of Node.js itself comes from the TLS handshake unless it names a system call, as socket errors do. */
 const isAboutTls = (error: unknown): boolean =>
   error instanceof NatsError ? error.code === 'TLS' : error instanceof Error && !('syscall' in error);
 
-/** Node.js does not say which certificate of a chain has expired, and a server does not say why it refuses a certificate or a JWT. */
+/**
+ * Adds any expired credentials to the refusal. Node.js does not report which certificate of a chain has expired, and a
+ * server does not report why it refuses a certificate or a JWT.
+ */
 async function withExpired(
   refusal: Refusal,
   server: PooledServer,
@@ -229,7 +254,7 @@ async function withExpired(
   return expired.length === 0 ? refusal : { ...refusal, what: `${refusal.what.trimEnd()} (${expired.join('; ')})` };
 }
 
-/** Throws CONFIG where a file of the options cannot be read; everything else is told. */
+/** Throws CONFIG if a file named in the options cannot be read. Any other failure is returned as a `Refusal`. */
 export async function dialNats(
   server: PooledServer,
   options: NatsOptions,
@@ -265,10 +290,10 @@ export async function dialNats(
   }
 }
 
-/** What the client keeps: what the server said last, and the socket. */
+/** The client library's internal state: the server's last error, and the socket. */
 type Inner = { readonly protocol: { readonly lastError?: Error; readonly transport?: { readonly socket?: Socket } } };
 
-/** For a server that has fallen silent: the client would wait until it had taken everything that was sent before. */
+/** Destroys the socket of a silent server. The library's own close would wait for all pending output to be accepted. */
 export const hangUp = (connection: NatsConnection): void => {
   (connection as unknown as Inner).protocol.transport?.socket?.destroy();
 };
@@ -276,20 +301,23 @@ export const hangUp = (connection: NatsConnection): void => {
 export const isEncrypted = (connection: NatsConnection): boolean =>
   (connection as unknown as Inner).protocol.transport?.socket instanceof TLSSocket;
 
-/** What the library says of a server lacks it. */
+/** The library's type for the server info lacks this field. */
 export const streamDomainOf = ({ info }: NatsConnection): string | undefined =>
   (info as { readonly domain?: string } | undefined)?.domain;
 
-/** An error that left the connection as it is, in the server's words. */
+/** The server's text of the last error that did not close the connection. */
 export const lastErrorOf = (connection: NatsConnection): string =>
   (connection as unknown as Inner).protocol.lastError?.message ?? 'an error';
 
-/** Where the client keeps how long the headers are, before it reads them. A conformance test needs it to be there. */
+/**
+ * Exposes the header length that the library knows before it parses them. A conformance test checks this internal
+ * field.
+ */
 type ParsedMsg = Msg & { readonly _msg: { readonly hdr: number } };
 
 /**
- * Anybody can send any headers. The client reads them when they are first looked at, throws for those it does not like,
- * which ends its reading of the connection, and takes time that grows with the square of their number.
+ * Parses untrusted headers safely. The library parses them on first access, in time quadratic in their number. It
+ * throws for malformed ones, which would end its read loop for the connection.
  */
 export function readHeaders(message: Msg): Pick<BusMessage, 'headers' | 'hasBadHeaders' | 'noResponders'> {
   const { data } = message;
@@ -319,6 +347,6 @@ export function publishOptions({ replyTo, headers, status }: PublishOptions): Na
   };
 }
 
-/** Only the client knows how long headers become. */
+/** Whether the library refused a message as too large. Only it knows the encoded size of the headers. */
 export const isTooLong = (error: unknown): boolean =>
   error instanceof NatsError && error.code === 'MAX_PAYLOAD_EXCEEDED';

@@ -1,15 +1,16 @@
 /**
- * One lane: a connection to NATS, and another one whenever it has ended or its server is about to.
+ * One lane: a connection to NATS that is replaced whenever it ends or its server is about to shut down.
  *
- * The client library (2.29) can connect again by itself. But it waits by the wall clock, gives up after a second refused log-in, and
- * stays until the server has left. It also takes a server for dead whose answer to a ping waits behind a lot of requests; here any word
- * of the server counts.
+ * The client library (2.29) can reconnect by itself. But it waits by the wall clock, gives up after a second refused
+ * login, and stays with a server until that has exited. It also declares a server dead whose pong queues behind many
+ * requests, whereas here any message from the server counts.
  *
  * Invariants:
- * 1. There is always a connection, or an attempt to make one, until the lane is closed: nothing a server says ends it.
- * 2. All waiting is by the monotonic clock.
- * 3. Whoever listens does so on every connection that stands. Where a server leaves in good order (lame duck mode) that
- *    is two for a moment, and a message may be heard twice; none is lost.
+ * 1. Until the lane is closed, there is always a connection or an attempt to make one. Nothing that a server sends ends
+ *    the lane.
+ * 2. All waiting uses the monotonic clock.
+ * 3. Every subscription exists on every open connection. When a server shuts down gracefully (lame duck mode) there are
+ *    briefly two, so a message may be received twice, but none is lost.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, RingraftError } from '../../base/index.js';
@@ -32,19 +33,19 @@ import type { NatsOptions } from './nats-options.js';
 import { type PooledServer, ServerPool } from './server-pool.js';
 
 const defaultConnectTimeoutMs = 5000;
-/** Between two rounds through all servers; and where one of them says no, which costs it more. */
+/** The pause between two rounds through all servers. It is longer after a refusal, which costs the server more. */
 const retryMs = 100;
 const refusedRetryMs = 1000;
 const pingMs = 1000;
-/** So many pings in a row without a word from the server, and it is gone. */
+/** The server counts as gone after this many consecutive pings without any message from it. */
 const maxSilentPings = 2;
-/** Permissions can change while a connection stands, and nobody tells. */
+/** The retry interval for denied subscriptions. Permissions can change on an open connection without notice. */
 const listenAgainMs = 2000;
-/** Of one attempt, however long the caller waits: another server may answer. */
+/** Limits one attempt regardless of the caller's timeout, because another server may respond. */
 const maxAttemptMs = 10_000;
 const usualPayloadBytes = 1024 * 1024;
 
-/** Somebody who listens, whatever connections there are. */
+/** A subscription that outlives individual connections. */
 type Listener = {
   readonly subject: string;
   readonly queue: string | undefined;
@@ -57,15 +58,15 @@ type Listener = {
 export type LaneEvents = {
   readonly connectionChanged: (lane: Lane, connected: boolean) => void;
   readonly failed: (lane: Lane, error: RingraftError) => void;
-  /** `maxPayloadBytes` is another. */
+  /** Called when `maxPayloadBytes` changes. */
   readonly limitChanged: () => void;
 };
 
-/** One round trip. False: the connection ended before; the client would wait for ever. */
+/** Makes one round trip. Resolves with false if the connection ends first, where the library would wait forever. */
 const flushed = (connection: NatsConnection): Promise<boolean> =>
   Promise.race([connection.flush().then(() => true), connection.closed().then(() => false)]).catch(() => false);
 
-/** Once the server has had, and sent, everything that was on its way. */
+/** Closes the connection gracefully, after everything in flight in both directions has arrived. */
 const hungUp = (connection: NatsConnection): Promise<unknown> =>
   Promise.race([connection.drain(), connection.closed()]).catch(() => connection.close());
 
@@ -73,7 +74,7 @@ function unsubscribe(listener: Listener): void {
   for (const { subscription } of listener.on.splice(0)) if (!subscription.isClosed()) subscription.unsubscribe();
 }
 
-/** Once everything was heard that the server had sent, however much that is; or the connection has ended. */
+/** Resolves once all messages that the server had sent are delivered, however many, or the connection has ended. */
 async function drained({ on }: Listener): Promise<void> {
   const standing = on.filter(({ subscription }) => !subscription.isClosed());
   await Promise.all(
@@ -93,13 +94,13 @@ const joined = (refusals: ReadonlyMap<PooledServer, Refusal>): RingraftError => 
 };
 
 export class NatsLane {
-  /** Where messages go; undefined while there is none. */
+  /** The connection to publish on. Undefined while the lane is disconnected. */
   connection: NatsConnection | undefined;
   maxPayloadBytes = usualPayloadBytes;
   private readonly pool: ServerPool;
   private readonly closing = new AbortController();
   private readonly listeners = new Set<Listener>();
-  /** Why servers refused the lane, in their own words, since it was connected last. */
+  /** The last informative failure of each server since the lane was last connected. */
   private readonly lastWords = new Map<PooledServer, Refusal>();
   private usesTls = false;
   private isDialling = false;
@@ -113,7 +114,7 @@ export class NatsLane {
     this.pool = new ServerPool(options.servers);
   }
 
-  /** The first connection: tried again until the time is out, since servers and clients may start together. */
+  /** Makes the first connection. Retries until the timeout, since servers and clients may start together. */
   async open(): Promise<void> {
     const deadlineMs = performance.now() + (this.options.connectTimeoutMs ?? defaultConnectTimeoutMs);
     for (;;) {
@@ -134,7 +135,7 @@ export class NatsLane {
     return Math.min(this.options.connectTimeoutMs ?? defaultConnectTimeoutMs, maxAttemptMs);
   }
 
-  /** Asks each server once, until one takes the lane in. Otherwise: why none did. */
+  /** Tries each server once. Returns undefined as soon as one accepts, otherwise the reason for each failure. */
   private async dialAll(): Promise<ReadonlyMap<PooledServer, Refusal> | undefined> {
     const refusals = new Map<PooledServer, Refusal>();
     for (let left = this.pool.size; left > 0 && !this.isClosed; left--) {
@@ -174,9 +175,9 @@ export class NatsLane {
     else this.events.connectionChanged(this.name, true);
   }
 
-  /** Everything the former server still sends is heard, and everything it was sent is passed on. */
+  /** Closes the former connection without losing messages in either direction. */
   private async leave(former: NatsConnection, next: NatsConnection): Promise<void> {
-    // The new one has heard who listens before the former forgets it.
+    // The new server must have the subscriptions before the former one drops them.
     await flushed(next);
     await hungUp(former);
   }
@@ -197,7 +198,7 @@ export class NatsLane {
     }
   }
 
-  /** A server that sends anything is there, however late its answers to pings are. */
+  /** Detects a silent server. One that sends anything counts as alive, however late its pongs are. */
   private async ping(connection: NatsConnection): Promise<void> {
     let pongs = 0;
     let heard = -1;
@@ -220,7 +221,7 @@ export class NatsLane {
 
   private onStatusError(connection: NatsConnection, { permissionContext: refused }: Status): void {
     if (refused === undefined) {
-      // What ends the connection is told at its end.
+      // An error that closes the connection is reported by `onEnd`.
       if (!connection.isClosed()) this.report('UNREACHABLE', `NATS reports: ${lastErrorOf(connection)}`);
       return;
     }
@@ -235,7 +236,7 @@ export class NatsLane {
     if (!isKnown) this.events.failed(this.name, error);
   }
 
-  /** Until the server lets everybody listen who wants to. */
+  /** Retries denied subscriptions until the server allows them all. */
   private async listenAgain(): Promise<void> {
     if (this.isListeningAgain) return;
     this.isListeningAgain = true;
@@ -251,7 +252,7 @@ export class NatsLane {
         this.listen(listener, connection);
       }
       const isAnswered = await flushed(connection);
-      // What the server refused before that is told a little later.
+      // The library reports a denial that came before the pong slightly later.
       await new Promise(setImmediate);
       if (!isAnswered) continue;
       for (const [listener, refusal] of tried) if (listener.refusal === refusal) listener.refusal = undefined;
@@ -270,14 +271,14 @@ export class NatsLane {
     void this.dialOn();
   }
 
-  /** For as long as it takes. */
+  /** Reconnects, retrying until it succeeds or the lane is closed. */
   private async dialOn(): Promise<void> {
     if (this.isDialling) return;
     this.isDialling = true;
     let told = '';
     while (!this.isClosed) {
       const refusals = await this.dialAll().catch((error: unknown): RingraftError => {
-        // Files with certificates and keys may be away while they are renewed.
+        // Certificate and key files may be missing briefly while they are renewed.
         if (isRingraftError(error)) return error;
         throw error;
       });
@@ -310,7 +311,7 @@ export class NatsLane {
     const { subject, queue, callback } = listener;
     const subscription = connection.subscribe(subject, {
       ...(queue === undefined ? {} : { queue }),
-      // What is not permitted is told by the connection's status.
+      // Permission errors are reported through the connection's status instead.
       callback: (error, message) => {
         if (error === null && listener.isOpen) callback(message);
       },
@@ -347,7 +348,7 @@ export class NatsLane {
     if (!isAnswered) throw new RingraftError('UNREACHABLE', 'the connection to NATS is lost');
   }
 
-  /** Sends what is pending, then hangs up. */
+  /** Sends what is pending, then closes the connection. */
   async close(): Promise<void> {
     this.closing.abort();
     if (this.connection !== undefined) await hungUp(this.connection);

@@ -1,4 +1,7 @@
-/** What `connectNats` takes: a misspelt name of a certificate or a user would connect without. */
+/**
+ * The options of `connectNats`. They are validated, because a misspelt certificate or user option would otherwise
+ * connect without it.
+ */
 import {
   type ExactOptionsOf,
   knownOptions,
@@ -26,21 +29,24 @@ export const natsLogin = {
   credentialsFile: path,
   /** Path of a file with the seed of an nkey user. */
   nkeySeedFile: path,
-  /** First tokens of every inbox, so that permissions can keep one user's responses from another; `_INBOX` by default. */
+  /**
+   * The first tokens of every inbox subject, so that permissions can hide one user's responses from another. Default:
+   * `_INBOX`.
+   */
   inboxPrefix: text,
-  // `true`: with the certificates that Node.js trusts.
+  // TLS files, or `true` to use the root certificates of Node.js.
   tls: optionKind<OptionsOf<typeof tlsFiles>>('an object', (value) => value === true || object.accepts(value)),
 };
 
 const firstConnection = {
-  /** The first connection fails with UNREACHABLE after this long. Later ones are tried for ever. */
+  /** The first connection fails with UNREACHABLE after this long. Reconnects are retried indefinitely. */
   connectTimeoutMs: orNull(milliseconds),
 };
 
 /** How to reach NATS. */
 export type NatsOptions = {
   readonly servers: readonly string[];
-  /** Shown by the server's connection list. */
+  /** The name shown in the server's connection list. */
   readonly name: string;
 } & OptionsOf<typeof natsLogin> &
   ExactOptionsOf<typeof firstConnection>;
@@ -57,7 +63,7 @@ export const natsOptionNames: readonly string[] = Object.keys(kinds);
 const natsOptions = knownOptions(kinds);
 const tlsOptions = knownOptions(tlsFiles);
 
-/** One object may hold what connects a client to its cluster, too. */
+/** The same object may also hold the options of the Ringraft client. */
 const sharedOptions = knownOptions({
   cluster: unused,
   timeoutMs: unused,

@@ -35,7 +35,10 @@ function chainOf(leaf: DetailedPeerCertificate): readonly X509Certificate[] {
   return chain.slice(0, maxChainLength).map(({ raw }) => new X509Certificate(raw));
 }
 
-/** The server's own certificate first. Empty: it offers no TLS. undefined: the handshake failed, or the signal ended it. */
+/**
+ * Returns the chain with the server's own certificate first, or an empty one if the server offers no TLS. Returns
+ * undefined if the handshake failed or was aborted.
+ */
 export async function fetchServerChain(
   { host, port, certificateName }: TlsServer,
   { tls: { certFile, keyFile } = {} }: CredentialFiles,
@@ -55,7 +58,7 @@ export async function fetchServerChain(
     const secure = connect({ socket, ...identity, ...name, rejectUnauthorized: false }).on('error', () => {});
     await once(secure, 'secureConnect', { signal });
     const chain = chainOf(secure.getPeerCertificate(true));
-    // The server gets the end of the handshake, and closes first.
+    // Let the server receive the end of the handshake and close first.
     await once(secure.resume().end(), 'close', { signal }).catch(() => {});
     return chain;
   } catch {

@@ -1,15 +1,15 @@
 /**
- * The servers that a connection may go to, in turn: those that were named, and those that a server told of.
+ * The round-robin pool of NATS servers: those that were configured, and those discovered from a server's INFO.
  *
- * Invariant: what a server tells of never takes away one that was named.
+ * Invariant: discovery never removes a configured server.
  */
 import { isIP } from 'node:net';
 import { type NatsAddress, parseNatsAddress } from '../../base/index.js';
 
 export type PooledServer = NatsAddress & {
-  /** What its certificate has to be made out to. */
+  /** The name that the server's certificate must have. */
   readonly certificateName: string;
-  /** The address asks for it (`tls://`): without TLS a password would be there for all to read. */
+  /** The address has the scheme `tls://`. Falling back to plain text would expose the password. */
   readonly wantsTls: boolean;
   readonly wasNamed: boolean;
 };
@@ -26,7 +26,7 @@ function shuffled<T>(items: readonly T[], random: () => number): T[] {
 export class ServerPool {
   private servers: PooledServer[];
 
-  /** In random order, so that not everybody goes to the first. */
+  /** Shuffles the servers, so that not all clients connect to the first. */
   constructor(named: readonly string[], random: () => number = Math.random) {
     const servers = named.map(parseNatsAddress).map((server) => ({
       ...server,
@@ -45,20 +45,23 @@ export class ServerPool {
     return this.servers.length;
   }
 
-  /** Whoever was asked last is asked again after all others. */
+  /** Returns the next server and moves it to the end of the list. */
   next(): PooledServer {
     const [server] = this.servers.splice(0, 1) as [PooledServer];
     this.servers.push(server);
     return server;
   }
 
-  /** `told`: where the other servers of its cluster are, as `teller` says. They are entered with the same user. */
+  /**
+   * Updates the discovered servers from the addresses that `teller` advertises for its cluster. They get the same
+   * credentials as `teller`.
+   */
   learn(teller: PooledServer, told: readonly string[]): void {
     const { user, password, token, wantsTls } = teller;
     const access = { ...(user === undefined ? {} : { user, password }), ...(token === undefined ? {} : { token }) };
     const news = new Map(
       told.map(parseNatsAddress).map((server): [string, PooledServer] => {
-        // An IP address is seldom in a certificate; the name by which the cluster was found is.
+        // A certificate rarely contains an IP address, but does contain the name by which the cluster was reached.
         const certificateName = isIP(server.host) === 0 ? server.host : namedFor(teller, server.host);
         return [placeOf(server), { ...server, ...access, certificateName, wantsTls, wasNamed: false } as PooledServer];
       }),

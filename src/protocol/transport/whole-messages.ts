@@ -1,25 +1,27 @@
 /**
- * Cuts what a NATS server sends so that a large message is in one piece. The client library (2.29) would gather it in a buffer that
- * doubles, out of a new buffer for each read. Here it gets memory of its own size, and the socket reads the rest of it straight into that.
+ * Frames the stream from a NATS server so that a large message arrives in one piece. The client library (2.29) would
+ * allocate a buffer for each read and gather them in another that doubles. Here a large message gets one buffer of its
+ * exact size, and the socket reads the rest directly into it.
  *
- * Invariant: every byte is passed on, once and in order, whatever it is. Only where the cuts lie follows from the protocol.
+ * Invariant: every byte is passed on once and in order, whatever the content. Parsing the protocol affects only the
+ * chunk boundaries.
  */
 
-/** What is smaller the library gathers at little cost. */
+/** The library gathers smaller messages at little cost. */
 const minWholeBytes = 8 * 1024;
-/** No server takes more: such a length is no reason to take memory. */
+/** No server accepts more, so a larger declared length does not justify an allocation. */
 const maxWholeBytes = 128 * 1024 * 1024;
-/** Of a control line: enough for its last number. */
+/** How much of the end of a control line is kept: enough for its last number. */
 const lineEndBytes = 16;
 
 const [carriageReturn, lineFeed, zero, nine] = Buffer.from('\r\n09') as unknown as [number, number, number, number];
-/** Of MSG and HMSG. No other word of a server begins so. */
+/** The first letters of MSG and HMSG. No other server operation begins with them. */
 const firstBytesOfMessages = Buffer.from('MmHh');
 
-/** For all sockets: what is read into it is copied before the next read. */
+/** The read buffer of all sockets. Its contents are copied before the next read. */
 const shared = Buffer.allocUnsafeSlow(64 * 1024);
 
-/** The number that stands before the line feed at `end`, and its carriage return. */
+/** Parses the number that precedes the line feed at `end` and its carriage return. */
 function numberBefore(bytes: Buffer, end: number): number {
   let number = 0;
   let at = bytes[end - 1] === carriageReturn ? end - 2 : end - 1;
@@ -33,19 +35,19 @@ function numberBefore(bytes: Buffer, end: number): number {
 
 export class WholeMessages {
   private whole: { readonly memory: Buffer; filledBytes: number } | undefined;
-  /** Of a small message that an earlier read ended in. */
+  /** The remaining bytes of a small message in which an earlier read ended. */
   private leftBytes = 0;
   /** The control line that an earlier read ended in. */
   private line: { readonly isOfMessage: boolean; readonly end: Buffer } | undefined;
 
   constructor(private readonly pass: (bytes: Buffer) => void) {}
 
-  /** Where the next read is to go. */
+  /** The buffer for the next read. */
   get memory(): Buffer {
     return this.whole?.memory.subarray(this.whole.filledBytes) ?? shared;
   }
 
-  /** So many bytes were read into `memory`. True: the next read is to go elsewhere. */
+  /** Processes `count` bytes that were read into `memory`. Returns true if the next read goes to a different buffer. */
   take(count: number): boolean {
     const { whole } = this;
     if (whole === undefined) {
@@ -62,7 +64,7 @@ export class WholeMessages {
     return true;
   }
 
-  /** Gives where a large message begins that these bytes end in, or else their end. */
+  /** Returns the start of a large message that is incomplete at the end of `bytes`, or else the length of `bytes`. */
   private walk(bytes: Buffer): number {
     let at = this.leftBytes;
     while (at < bytes.length) {
@@ -95,7 +97,7 @@ const payloadBytes = (begun: Buffer | undefined, bytes: Buffer, feedAt: number):
     ? numberBefore(bytes, feedAt)
     : numberBefore(Buffer.concat([begun, bytes.subarray(0, feedAt)]), begun.length + feedAt);
 
-/** A small buffer that is kept would keep the whole pool that it was cut from. */
+/** Copies outside Node's buffer pool, since a retained small buffer would keep its whole pool slab alive. */
 function ownCopy(bytes: Buffer, length: number): Buffer {
   const copy = Buffer.allocUnsafeSlow(length);
   bytes.copy(copy, 0, 0, length);

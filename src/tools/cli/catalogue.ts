@@ -1,6 +1,7 @@
 /**
- * The commands by their first word, in the order of the help: `commands/up.ts` is `kvctl up`, and `commands/node.ts` lists those below
- * `kvctl node`. Each is loaded when it is wanted: loading them all takes as long as everything else that most commands do.
+ * The top-level commands of kvctl, in help order. `commands/up.ts` is `kvctl up`, and `commands/node.ts` lists the
+ * subcommands of `kvctl node`. Commands are loaded lazily, because loading all of them takes as long as running a
+ * typical one.
  */
 import { type OperationDescription, operationNames, operations } from '../../protocol/operations/index.js';
 import type { Command, Group } from './frame/command.js';
@@ -63,7 +64,10 @@ const ofClusters: readonly Entry[] = [
   ['ring', async () => (await import('./commands/ring.js')).ring],
 ];
 
-/** What commands are called as well. Each says so itself, for the help; here it is known before one is loaded. */
+/**
+ * Command aliases. Each command also declares its own for the help; this table resolves an alias before any command is
+ * loaded.
+ */
 export const otherNames: ReadonlyMap<string, string> = new Map([
   ['set', 'put'],
   ['rm', 'del'],
@@ -71,7 +75,10 @@ export const otherNames: ReadonlyMap<string, string> = new Map([
   ['ls', 'scan'],
 ]);
 
-/** Operations on one key that no command has words for. Those with a condition of their own are options of others. */
+/**
+ * The single-key operations whose commands are generated from their descriptions. Lease operations are left out, and so
+ * are conditional operations, which are options of other commands.
+ */
 export const described = operationNames.filter((name) => {
   const { condition, isOfLease }: OperationDescription = operations[name];
   return condition === undefined && isOfLease !== true && !ofKeys.some(([word]) => word === name);
@@ -88,8 +95,8 @@ const catalogue: ReadonlyMap<string, Load> = new Map<string, Load>([
 ]);
 
 /**
- * The commands that a line may mean whose first argument this is: one if it names one, else all, since help, completion and what
- * is said of a word that is no command are about all of them.
+ * Loads the command that the first argument names. If it names none, loads all commands, because help, completion and
+ * suggestions for unknown commands need all of them.
  */
 export async function loadCommands(first: string | undefined): Promise<readonly (Command | Group)[]> {
   const named = catalogue.get(otherNames.get(first ?? '') ?? first ?? '');

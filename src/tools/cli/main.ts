@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-/** kvctl: the composition root. Builds the NATS adapter, hands the outside to `run`. */
+/** The entry point and composition root of kvctl. Passes the NATS adapter and the process's streams to `run`. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { packageRoot } from '../../base/index.js';
@@ -12,16 +12,16 @@ const { version } = JSON.parse(readFileSync(join(packageRoot(), 'package.json'),
 async function main(): Promise<void> {
   const interrupt = new AbortController();
   process.on('SIGINT', () => {
-    // The first asks the command to end; a command that does not is ended.
+    // The first Ctrl-C asks the command to stop. A second one, or a delay of two seconds, ends the process.
     if (interrupt.signal.aborted) process.exit(exitCodes.interrupted);
     interrupt.abort();
     setTimeout(() => process.exit(exitCodes.interrupted), 2000).unref();
   });
-  // Whoever read our output has seen enough (`kvctl scan | head`).
+  // EPIPE is not a failure: the reader has closed the pipe, as in `kvctl scan | head`.
   process.stdout.on('error', (error: NodeJS.ErrnoException) =>
     process.exit(error.code === 'EPIPE' ? exitCodes.ok : exitCodes.error),
   );
-  // Nobody reads what we say of the work: that is no reason to end it.
+  // A closed stderr is no reason to abort the command.
   process.stderr.on('error', () => {});
   const io = {
     out: process.stdout,

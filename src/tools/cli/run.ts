@@ -1,6 +1,6 @@
 /**
- * kvctl from arguments to exit code, with everything of the outside handed in, so that tests need no process. What yargs must not do
- * is to run a command whose arguments are wrong.
+ * Runs kvctl from arguments to exit code. All I/O is injected, so tests need no child process. A command never runs
+ * with invalid arguments.
  */
 import { exitCodes, type Io, withGuardedTerminals } from '../terminal/index.js';
 import { loadCommands } from './catalogue.js';
@@ -35,20 +35,22 @@ import {
 
 type Line = {
   readonly argv: readonly string[];
-  /** Where the command stands. */
+  /** The index of the command name in `argv`. */
   readonly place: number;
-  /** What it may be: one, or all. */
+  /** The command that the line names, or all commands if it names none. */
   readonly commands: readonly (Command | Group)[];
-  /** The shell asks what could stand at its end. */
+  /** True if the shell is requesting completions for the line. */
   readonly isCompleting: boolean;
-  /** For which completion is. */
+  /** The shell named in `kvctl completion SHELL`. */
   readonly shell: Shell | undefined;
-  /** What yargs gets to see, and what it does not. */
+  /** `visible` is what yargs parses. `operands` are the words hidden from it behind placeholders. */
   readonly visible: readonly string[];
   readonly operands: readonly string[];
 };
 
-/** Of one that has no commands below it further words are keys, values and names. */
+/**
+ * Returns whether the line names a command without subcommands, so that the remaining words are keys, values or names.
+ */
 const takesText = ([first, ...others]: readonly (Command | Group)[]): boolean =>
   first !== undefined && others.length === 0 && !('commands' in first) && first.below === undefined;
 
@@ -56,7 +58,7 @@ async function readLine(given: readonly string[]): Promise<Line> {
   const { argv, shell } = withoutShell(given);
   const isCompleting = argv[0] === completionOption;
   const place = placeOfCommand(argv);
-  // A word that is being typed may become another command.
+  // A word that is being completed may still become another command, so load all of them.
   const commands = await loadCommands(isCompleting && place === argv.length - 1 ? undefined : argv[place]);
   const { visible, operands } = isCompleting
     ? { visible: argv, operands: [] }
@@ -66,7 +68,7 @@ async function readLine(given: readonly string[]): Promise<Line> {
 
 type Execute = (command: Command) => (raw: Record<string, unknown>) => Promise<void>;
 
-/** The commands with their options, as yargs has them. */
+/** Registers the commands and their options with yargs. */
 function withCommands(parser: Argv, { argv, place, commands }: Line, env: Io['env'], execute: Execute): Argv {
   const typed = argv.slice(place, place + 2);
   const described = (loaded: Command | Group): string =>
@@ -91,7 +93,10 @@ function withCommands(parser: Argv, { argv, place, commands }: Line, env: Io['en
   return commands.reduce((all, loaded) => ('commands' in loaded ? addGroup(all, loaded) : add(all, loaded)), parser);
 }
 
-/** Completion by yargs, and by us where it knows nothing. `ask`: told of names that only the cluster knows. */
+/**
+ * Registers shell completion, with yargs' own as the fallback. `ask` is called when names must be fetched from the
+ * cluster.
+ */
 const withCompletion = (parser: Argv, { argv, commands }: Line, ask: (names: WantedNames) => void): Argv =>
   parser.completion(
     completionWord,
@@ -112,7 +117,7 @@ const withCompletion = (parser: Argv, { argv, commands }: Line, ask: (names: Wan
 const exitCodesText =
   'Every option can be given as KVCTL_<OPTION>. Exit codes: 0 ok, 1 error, 2 usage, 3 not found,\n4 conflict, 5 no leader or quorum, 6 time-out (outcome unknown), 7 not permitted, 8 saved in part.';
 
-/** Runs one command line; resolves with the exit code. Never throws for what a user can do wrong. */
+/** Runs one command line and resolves with the exit code. It never throws for a user error. */
 export async function run(given: readonly string[], streams: Io, dependencies: Dependencies): Promise<number> {
   const io = withGuardedTerminals(streams);
   const line = await readLine(given);
@@ -141,7 +146,7 @@ export async function run(given: readonly string[], streams: Io, dependencies: D
     }
   };
   const empty = globalOptions(yargsFor(visible, shell))
-    // What we say ourselves is English: half of the help in another language would help nobody.
+    // kvctl's own texts are in English, so yargs must not translate its part of the help.
     .locale('en')
     .scriptName('kvctl')
     .usage('kvctl - talk to a Ringraft cluster\n\nUsage: $0 <command> [options]')
@@ -165,7 +170,7 @@ export async function run(given: readonly string[], streams: Io, dependencies: D
     .showHelpOnFail(false)
     .fail((message, error) => {
       const lacksOperand = message?.startsWith('Not enough');
-      // yargs takes the word behind an unknown option for its value, and then misses that operand.
+      // yargs takes the word after an unknown option as its value, and then reports a missing argument instead.
       const unknown = lacksOperand ? undeclaredOption(parser, visible) : undefined;
       if (unknown !== undefined) throw new UsageError(`Unknown argument: ${unknown}`);
       const advice = lacksOperand ? '; --help behind the command shows what it takes' : '';

@@ -1,17 +1,18 @@
 /**
- * Who may ask the console anything. It has the rights of whoever started it, and any page in any browser on this machine can send requests
- * to it. So:
+ * Access control for the web console. The console has the permissions of the user who started it, and any web page in a
+ * browser on this machine can send requests to it. Therefore:
  *
- * 1. Every address begins with a token that only the terminal was told. There are no cookies, which a browser would send by itself.
- * 2. `Host` is a name of this machine: a foreign name that was made to lead here does not get in (DNS rebinding).
- * 3. `Origin`, where a browser sends one, is the console's own.
+ * 1. Every URL path starts with a token that is printed only to the terminal. There are no cookies, which a browser
+ *    would send automatically.
+ * 2. `Host` must be a loopback name, which defeats DNS rebinding.
+ * 3. `Origin`, if the browser sends it, must be the console's own.
  */
 import { createHash, timingSafeEqual } from 'node:crypto';
 
 export type Refusal = { readonly status: 403; readonly text: string };
 
 export type Admitted = {
-  /** Behind the token, without its slash. */
+  /** The path after the token, without the leading slash. */
   readonly path: string;
   readonly query: URLSearchParams;
 };
@@ -22,12 +23,12 @@ export type Asked = {
   readonly origin: string | undefined;
 };
 
-/** The port may be another one: somebody's tunnel from another machine. */
+/** Any port is allowed, because the user may connect through a tunnel from another machine. */
 const localHost = /^(127\.0\.0\.1|localhost|\[::1\])(:\d+)?$/i;
 
 const digest = (text: string): Buffer => createHash('sha256').update(text).digest();
 
-/** Takes as long whatever is wrong. */
+/** Compares in constant time. */
 const isSame = (given: string, token: string): boolean => timingSafeEqual(digest(given), digest(token));
 
 const refused = (text: string): Refusal => ({ status: 403, text });

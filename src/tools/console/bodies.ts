@@ -1,16 +1,16 @@
-/** The JSON that a page sends, and what it gets back. */
+/** Reads JSON request bodies and writes JSON responses. */
 import { isUtf8 } from 'node:buffer';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { isRingraftError, messageOf, RingraftError, repeatedField } from '../../base/index.js';
 import { givenTwice } from './fields.js';
 
-/** A value of the greatest size, all of it characters that JSON writes with six. */
+/** Fits a value of the maximum size even if JSON escapes every byte with six characters. */
 const maxBodyBytes = 6 * 1024 * 1024;
 
 type Fields = Readonly<Record<string, unknown>>;
 
 export async function readFields(request: IncomingMessage): Promise<Fields> {
-  // A form of another page cannot send this type.
+  // A cross-site HTML form cannot send this content type, which prevents CSRF.
   if (!/^application\/json\b/.test(request.headers['content-type'] ?? '')) {
     throw new RingraftError('BAD_REQUEST', 'an order comes as application/json');
   }
@@ -35,7 +35,7 @@ function objectIn(text: string): Fields {
     const read: unknown = JSON.parse(text);
     if (typeof read === 'object' && read !== null && !Array.isArray(read)) return read as Fields;
   } catch {
-    // Said below.
+    // The error is thrown below.
   }
   throw new RingraftError('BAD_REQUEST', 'an order is a JSON object');
 }

@@ -1,4 +1,7 @@
-/** A cluster as the pages show it: from what its nodes, its map and its manager say. Pure. */
+/**
+ * Builds the cluster state that the pages display, from the node statuses, the cluster map and the manager's view.
+ * Pure.
+ */
 
 import { type NodeId, systemShardId } from '../../base/index.js';
 import { counted } from '../../base/text/index.js';
@@ -34,21 +37,21 @@ import { keyName } from './shown-keys.js';
 
 export type Seen = ClusterMapAnswer & {
   readonly nodes: readonly SurveyedNode[];
-  /** undefined: no manager answers. */
+  /** Undefined if no manager responds. */
   readonly view: ClusterView | undefined;
   readonly rates: ReadonlyMap<string, Rate>;
-  /** Newest first. */
+  /** The recent changes of the cluster map, newest first. */
   readonly changes: readonly MapChange[];
   readonly busy: BusyKeys;
   readonly wallMs: number;
 };
 
-/** What is wrong, in words. */
+/** Formats a health finding as a message. */
 export type Words = (finding: BackupFinding | ClusterFinding | NodeFinding) => string;
 
 const ringSize = 2 ** 32;
 
-/** What the replicas say themselves is newer than what one node has heard. */
+/** The leaders that the replicas report take precedence, because those in one node's map response may be stale. */
 function shardsOf({ map, leaders, nodes }: Seen): readonly ShardNews[] {
   const told = leadersTold(map, nodes);
   return map.shards.map(({ id, arcStart, arcEnd, replicas, leaving }, at) => {
@@ -89,7 +92,7 @@ const bucketNews = ({ name, mode, merging, ttlMs, history = 1, indexes = [] }: M
   indexes: indexes.map((index) => index.name),
 });
 
-/** Less than one a second is nobody, or the console itself. */
+/** Keys with less than one operation per second are omitted: they are idle, or only the console reads them. */
 const busyNews = ({ keys, advice }: BusyKeys): BusyNews => ({
   keys: keys
     .filter(({ readsPerSecond, writesPerSecond }) => readsPerSecond + writesPerSecond >= 1)
@@ -119,7 +122,7 @@ function findingsOf(seen: Seen, leaders: readonly (NodeId | null)[], words: Word
     if (unled.length > 0)
       told.push({ severity: 'problem', text: words({ type: 'noLeader', severity: 'problem', shards: unled }) });
   }
-  // Some things are seen from two sides.
+  // Remove duplicates, because several checks may report the same finding.
   return told.filter(({ text }, at) => told.findIndex((other) => other.text === text) === at);
 }
 

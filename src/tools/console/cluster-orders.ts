@@ -1,10 +1,10 @@
-/** Orders about nodes, shards and buckets. Those that take something away want its name typed. */
+/** The console's admin commands for nodes, shards and buckets. Destructive ones require the user to type the name. */
 import { order, orderBucket } from '../../client/admin/index.js';
 import { checkTyped } from './fields.js';
 import type { Orders } from './messages/requests.js';
 import type { ConsoleParts } from './parts.js';
 
-/** Resolves once the node leads the shard. */
+/** Transfers leadership. Resolves once the node leads the shard. */
 export async function lead({ client, timeoutMs }: ConsoleParts, { shard, to }: Orders['lead']): Promise<object> {
   await client.transferLeader(shard, to, timeoutMs);
   return {};
@@ -18,7 +18,7 @@ const confirmed =
   };
 
 export const drain = confirmed('drain');
-/** BUSY while it holds something still: it is drained first. */
+/** Fails with BUSY while the node still holds replicas. The manager drains it first. */
 export const decommission = confirmed('decommission');
 
 export async function recommission(
@@ -28,7 +28,7 @@ export async function recommission(
   return { epoch: await order(client, { op: 'recommission', node }, timeoutMs) };
 }
 
-/** With the usual settings; the manager judges what is asked for. */
+/** Creates a bucket with default settings. The manager validates the request. */
 export async function createBucket(
   { client, timeoutMs }: ConsoleParts,
   { bucket, mode, merge }: Orders['create-bucket'],

@@ -1,6 +1,6 @@
 /**
- * Looks at the cluster every other second, less often while no page is open, and keeps the figures of the last ten minutes: whoever opens one
- * sees them at once.
+ * Polls the cluster every two seconds, or less often while no page is open. It keeps ten minutes of metrics, so that a
+ * new page can draw its charts at once.
  */
 import { type Clock, messageOf, pauseUnlessAborted } from '../../base/index.js';
 import { askHistory, viewIfManaged } from '../../client/admin/index.js';
@@ -15,10 +15,10 @@ import { addCounts, type Counted, msWithin, type Rate, ratesBetween } from './ra
 const everyMs = 2000;
 const unseenEveryMs = 10_000;
 const keptMs = 10 * 60_000;
-/** A node or manager that does not answer should not keep the others waiting. */
+/** The request timeout. It is short so that one unresponsive node or manager does not delay the whole poll. */
 const maxAnswerMs = 1500;
 const shownChanges = 8;
-/** They are measured over half a minute. */
+/** The poll interval for hot keys. Nodes measure them over half a minute, so they change slowly. */
 const busyEveryMs = 10_000;
 
 export type ClusterPollerParts = {
@@ -28,7 +28,7 @@ export type ClusterPollerParts = {
   readonly busyKeys: () => Promise<BusyKeys>;
 };
 
-/** Over all nodes, a second, without so many that the console did itself; null: not known. */
+/** Sums the operations per second of all nodes, minus the console's own `ownRate`. Returns null if no rate is known. */
 function sumOf(rates: ReadonlyMap<string, Rate>, kind: 'reads' | 'writes', ownRate: number): number | null {
   if (rates.size === 0) return null;
   const sum = [...rates.values()].reduce((all, rate) => all + rate[kind], 0);
@@ -52,7 +52,7 @@ export class ClusterPoller {
   private last: Look | undefined;
   private counted: Counted | undefined;
   private probes = 0;
-  /** Aborted when somebody comes. */
+  /** Aborted when a listener is added, which ends the longer idle pause. */
   private wake = new AbortController();
   private changes: readonly MapChange[] = [];
   private busy: BusyKeys = { keys: [], advice: [] };
@@ -60,12 +60,14 @@ export class ClusterPoller {
 
   constructor(private readonly parts: ClusterPollerParts) {}
 
-  /** The newest last. */
+  /** The retained samples, oldest first. */
   get samples(): readonly Sample[] {
     return this.kept;
   }
 
-  /** Told at once what was seen last, and then all that is seen; the function that it gives back ends that. */
+  /**
+   * Calls the listener with the last poll result at once, then with each new one. Returns a function that unsubscribes.
+   */
   listen(listener: (look: Look) => void): () => void {
     this.listeners.add(listener);
     this.wake.abort();
@@ -73,7 +75,7 @@ export class ClusterPoller {
     return () => this.listeners.delete(listener);
   }
 
-  /** Until the signal is aborted. */
+  /** Polls until the signal is aborted. */
   async run(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
       this.tell(await this.look());
@@ -98,7 +100,7 @@ export class ClusterPoller {
       const ownReadMs = await this.timeRead(answer.map);
       const lastMs = this.counted?.atMs ?? 0;
       const { news, rates, counted } = await this.newsOf(answer);
-      // Between two looks there is one read of its own.
+      // The console issues one probe read per poll.
       const ownRate = 1000 / (counted.atMs - lastMs);
       const sample = {
         atMs,
@@ -138,21 +140,24 @@ export class ClusterPoller {
     try {
       this.busy = await this.parts.busyKeys();
     } catch {
-      // They are asked for again.
+      // Keep the previous hot keys. A later poll retries.
     }
   }
 
-  /** They stand in the map's history, which is asked for when the map is another one. */
+  /** Fetches the recent changes from the map's history, but only if the epoch has changed. */
   private async askChanges(epoch: number): Promise<void> {
     if (epoch === this.changes[0]?.epoch) return;
     try {
       this.changes = await askHistory(this.parts.client, shownChanges, undefined, maxAnswerMs);
     } catch {
-      // There is no manager at the moment: they are asked for again.
+      // There is no manager at the moment. The next poll retries.
     }
   }
 
-  /** Of a key that is not there, each time in another shard. null: there is no bucket to ask, or no answer. */
+  /**
+   * Measures the latency of a probe read. Each probe uses a new nonexistent key, so that probes spread over the shards.
+   * Returns null if there is no suitable bucket or no response.
+   */
   private async timeRead({ buckets }: ClusterMap): Promise<number | null> {
     const { client, clock } = this.parts;
     const bucket = buckets.find(({ isRemoved, mode }) => !isRemoved && mode !== 'leaderless');
@@ -161,7 +166,7 @@ export class ClusterPoller {
     try {
       const options = { consistency: 'linearizable', available: false, timeoutMs: maxAnswerMs } as const;
       await client.exists(bucket.name, `console-probe-${this.probes++}`, options);
-      // The first one waits for the client to find its way.
+      // Discard the first probe, which includes the client's discovery of the route.
       return this.probes === 1 ? null : clock.nowMs() - startedMs;
     } catch {
       return null;

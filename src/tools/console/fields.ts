@@ -1,4 +1,7 @@
-/** Checks the fields of a request against its description. An unknown, repeated, mistyped or missing field is refused by name. */
+/**
+ * Validates the fields of a request against its description. The error names the unknown, repeated, mistyped or missing
+ * field.
+ */
 import { knownOptions, RingraftError, unknownName, wrongOption } from '../../base/index.js';
 import {
   mergeDescriptions,
@@ -18,7 +21,7 @@ export const wrongField = (field: string, message: string): RingraftError =>
 export const givenTwice = (name: string): RingraftError =>
   wrongField(name, `field ${JSON.stringify(name.slice(0, 80))} is given twice`);
 
-/** The request has the fields of all `descriptions` together. */
+/** The request may have the fields of all `descriptions` combined. */
 function checkFields(fields: Fields, ...descriptions: readonly RequestDescription[]): void {
   const groups = descriptions.flatMap(({ required, optional, alternatives = [] }) => [
     required,
@@ -26,7 +29,8 @@ function checkFields(fields: Fields, ...descriptions: readonly RequestDescriptio
     ...alternatives,
   ]);
   const known = knownOptions(Object.assign({}, ...groups), 'field');
-  // `wrongOption` passes over names such as `constructor`, which a program's objects may inherit. A request inherits none.
+  // `wrongOption` ignores names such as `constructor`, which a program's objects may inherit. A request inherits none,
+  // so check here.
   const unknown = Object.keys(fields).find((name) => !known.kinds.has(name));
   if (unknown !== undefined) throw wrongField(unknown, unknownName('field', unknown, [...known.kinds.keys()]));
   const wrong = wrongOption(fields, known);

@@ -1,4 +1,4 @@
-/** Changes of keys as they happen, for a page that shows these keys. */
+/** Streams key changes to a page that displays those keys. */
 import { isRingraftError, messageOf } from '../../base/index.js';
 import type { WatchedChange } from '../../client/connection/index.js';
 import { keyOf } from './keys.js';
@@ -8,7 +8,7 @@ import type { ConsoleParts } from './parts.js';
 import { keyRow } from './shown-keys.js';
 import type { EventStream } from './streams.js';
 
-/** A watch begins with all that there is: of more keys than this nobody reads it. */
+/** A watch starts by sending all existing keys. The console gives up if there are more than this. */
 const maxKeysAtFirst = 20_000;
 
 export async function tellKeyChanges(
@@ -46,7 +46,7 @@ async function toldChange({ client }: ConsoleParts, bucket: string, change: Watc
   const { op, key, revision, expiresAtMs, siblings } = change;
   const id = key.toString('base64url');
   if (op !== 'put') return { id, row: null };
-  // An answer has no room for large ones.
+  // A watch response omits large values, so fetch them separately.
   const value = change.value ?? (await client.get(bucket, key))?.value;
   if (value === undefined) return { id, row: null };
   const life = expiresAtMs > 0 ? { expiresAtMs } : {};

@@ -1,4 +1,7 @@
-/** Writes of one key: always upon what the page showed, never upon what somebody else has written since. */
+/**
+ * The console's single-key writes. Each is conditional on the version that the page showed, so it never overwrites a
+ * concurrent write.
+ */
 import { assertNever, keyBehind, RingraftError } from '../../base/index.js';
 import { parseDuration } from '../../base/text/index.js';
 import type { RingraftClient, WriteOptions } from '../../client/direct/index.js';
@@ -10,7 +13,10 @@ import { keyName } from './shown-keys.js';
 
 type Write = Orders['put' | 'put-back'];
 
-/** `revision` 0: there was no such key. A leaderless bucket has a context instead, and nothing where the key is new. */
+/**
+ * Builds the write condition. `revision` 0 means that the key did not exist. A leaderless bucket uses the causal
+ * context instead, and no condition for a new key.
+ */
 async function upon(
   { client }: ConsoleParts,
   { bucket, revision, context }: Write | Orders['delete'],
@@ -19,7 +25,7 @@ async function upon(
     if (revision) throw wrongField('revision', 'revision and context exclude each other');
     return { context };
   }
-  // The bucket may have been made again, of another kind, since the console last fetched the map.
+  // The bucket may have been recreated with another mode since the console last fetched the map.
   await client.map();
   const { mode } = await client.bucketNamed(bucket);
   if (mode === 'leaderless') {
@@ -30,14 +36,17 @@ async function upon(
   return revision === 0 ? { ifAbsent: true } : { ifRevision: revision };
 }
 
-/** `ttl` as people write it, or until `expiresAtMs`, else as the bucket has it. */
+/** Derives the TTL from the duration `ttl` or from `expiresAtMs`. With neither, the bucket's default applies. */
 function lifeOf({ ttl = '', expiresAtMs = null }: Write, wallMs: number): WriteOptions {
   if (ttl.trim() === '') return expiresAtMs === null ? {} : { ttlMs: Math.max(1, expiresAtMs - wallMs) };
   if (expiresAtMs !== null) throw wrongField('expiresAtMs', 'ttl and expiresAtMs exclude each other');
   return { ttlMs: parseDuration(ttl) };
 }
 
-/** An edit keeps the key on its lease. A key that was written since the page showed it fails the condition, whatever its lease is. */
+/**
+ * Looks up the key's lease, so that an edit keeps the key attached to it. If the key has changed since the page showed
+ * it, the write fails its condition anyway.
+ */
 async function leaseOf(
   { client, timeoutMs }: ConsoleParts,
   { bucket, revision }: Write,
@@ -76,7 +85,7 @@ export async function putKey(parts: ConsoleParts, fields: Orders['put']): Promis
   return { id: key.toString('base64url'), revision };
 }
 
-/** What the write of revision `from` left becomes the value again. */
+/** Restores the value that the key had at revision `from`. */
 export async function putBack(parts: ConsoleParts, fields: Orders['put-back']): Promise<object> {
   const { client, timeoutMs } = parts;
   const { bucket, from } = fields;
@@ -95,7 +104,7 @@ export async function deleteKey(parts: ConsoleParts, fields: Orders['delete']): 
   return client.delete(fields.bucket, key, { ...(await upon(parts, fields)), timeoutMs });
 }
 
-/** What values that merge have instead of a put. */
+/** Applies an operation to a CRDT value (counter, set, flag or map), which cannot be replaced with a put. */
 export async function changeMerging({ client, timeoutMs }: ConsoleParts, fields: Orders['merge']): Promise<object> {
   const key = keyIn(fields);
   const { field } = fields;

@@ -1,4 +1,4 @@
-/** Keys of a bucket, page by page; one value, and the whole of it as a file. */
+/** The console's read requests: a page of keys, one value, its versions, and a value as a download. */
 import type { ServerResponse } from 'node:http';
 import { keyBehind, RingraftError } from '../../base/index.js';
 import type { GetResult } from '../../client/direct/index.js';
@@ -9,7 +9,7 @@ import type { ConsoleParts } from './parts.js';
 import { keyName, keyRow, keyVersion, shownValue } from './shown-keys.js';
 
 const pageKeys = 100;
-/** Of values that are read for a page; a page has one key at least. */
+/** A page ends once its values exceed this size. It always has at least one key. */
 const maxPageBytes = 4 * 1024 * 1024;
 
 export const keyOf = (id: string): Buffer => Buffer.from(id, 'base64url');
@@ -54,7 +54,7 @@ export async function sendValue(parts: ConsoleParts, query: Queries['value'], re
   sendJson(response, 200, { ...keyRow(found), shown, context: found.context ?? null } satisfies KeyValue);
 }
 
-/** The newest first. */
+/** Sends the retained versions of a key, newest first. */
 export async function sendVersions(
   { client, timeoutMs }: ConsoleParts,
   query: Queries['versions'],

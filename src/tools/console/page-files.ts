@@ -1,4 +1,7 @@
-/** What a browser loads: three files that scripts/bundle.mjs makes of src/tools/console/pages, and the licences of the libraries in them. */
+/**
+ * The console's static files: those that scripts/bundle.mjs builds from src/tools/console/pages, and the licences of
+ * the bundled libraries.
+ */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { packageRoot, RingraftError } from '../../base/index.js';
@@ -13,7 +16,7 @@ const files = {
   'LICENSES.txt': 'text/plain; charset=utf-8',
 } as const;
 
-/** By their paths below the token; the first page has none. */
+/** Returns the files by their URL path after the token. The path of `index.html` is empty. */
 export function readPageFiles(): ReadonlyMap<string, PageFile> {
   const directory = join(packageRoot(), 'dist', 'console');
   try {

@@ -1,11 +1,11 @@
-/** What the console works with. */
+/** The dependencies of the console server. */
 import type { Clock } from '../../base/index.js';
 import type { ChangePage, Watched } from '../../client/connection/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { Words } from './cluster-news.js';
 
 export type BusyKeys = {
-  /** The busiest first. */
+  /** The hot keys, busiest first. */
   readonly keys: readonly {
     readonly key: Buffer;
     readonly bucket: string;
@@ -18,11 +18,11 @@ export type BusyKeys = {
 export type ConsoleParts = {
   readonly client: RingraftClient;
   readonly clock: Clock;
-  /** Most that an operation may take. */
+  /** The timeout of one operation. */
   readonly timeoutMs: number;
   readonly words: Words;
-  /** What there is, then each change, until the signal is aborted. */
+  /** Watches keys: yields the existing ones, then each change, until the signal is aborted. */
   readonly changes: (watched: Watched, signal: AbortSignal) => AsyncIterable<ChangePage>;
-  /** Which keys are asked for most, and what helps. */
+  /** Fetches the hot keys and the advice about them. */
   readonly busyKeys: () => Promise<BusyKeys>;
 };

@@ -1,11 +1,11 @@
-/** From what nodes have counted since they started to what they do a second, and how long it takes. Pure. */
+/** Derives throughput and latency percentiles from the nodes' cumulative counters. Pure. */
 import { latencyBoundsMs } from '../../base/index.js';
 import type { NodeStatus } from '../../protocol/wire/index.js';
 import type { SurveyedNode } from '../health/index.js';
 
 export type Counted = { readonly atMs: number; readonly nodes: readonly SurveyedNode[] };
 
-/** By `latencyBoundsMs`: how many took how long. Empty: the node does not tell. */
+/** A latency histogram with the bounds `latencyBoundsMs`. Empty if the node reports none. */
 type Counts = readonly number[];
 
 type Done = {
@@ -15,7 +15,7 @@ type Done = {
   readonly writeTimes: Counts;
 };
 
-/** `reads` and `writes` a second; the times are of all that were done since the last look. */
+/** `reads` and `writes` are per second. The histograms cover the operations since the previous poll. */
 export type Rate = Done;
 
 export const addCounts = (all: readonly Counts[]): Counts =>
@@ -23,7 +23,10 @@ export const addCounts = (all: readonly Counts[]): Counts =>
 
 const sumOf = (counts: Counts): number => counts.reduce((sum, count) => sum + count, 0);
 
-/** Reads have a level. An older node counts only what buckets with a leader do. */
+/**
+ * Only reads have a consistency level, which distinguishes them from writes. A node of an older release has no
+ * histograms and does not count leaderless operations.
+ */
 function doneBy({ latencies, counters }: NodeStatus): Done {
   if (latencies === undefined) {
     const writes = (counters.puts ?? 0) + (counters.deletes ?? 0);
@@ -37,7 +40,7 @@ function doneBy({ latencies, counters }: NodeStatus): Done {
 
 const difference = (after: Counts, before: Counts): Counts => after.map((count, at) => count - (before[at] ?? 0));
 
-/** By node. One that is new, silent or has started again since is left out. */
+/** Returns the rates by node. A node that is new, unresponsive or restarted since `before` is omitted. */
 export function ratesBetween(before: Counted, after: Counted): ReadonlyMap<string, Rate> {
   const seconds = (after.atMs - before.atMs) / 1000;
   const rates = new Map<string, Rate>();
@@ -58,7 +61,8 @@ export function ratesBetween(before: Counted, after: Counted): ReadonlyMap<strin
 }
 
 /**
- * Within how many milliseconds this part of them was done; null: there were none. Between two bounds it is as if they were spread evenly.
+ * Returns the quantile `part` of a histogram in milliseconds, interpolating linearly between bounds. Returns null for
+ * an empty histogram.
  */
 export function msWithin(counts: Counts, part: number): number | null {
   const wanted = part * sumOf(counts);

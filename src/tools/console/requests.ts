@@ -1,4 +1,4 @@
-/** What pages may ask for, by the path below the token. */
+/** Routes the console's requests by the URL path after the token. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { readFields, sendJson } from './bodies.js';
 import { createBucket, decommission, drain, lead, recommission, removeBucket } from './cluster-orders.js';
@@ -17,7 +17,7 @@ type Reads = {
 };
 type Writes = { readonly [Path in keyof Orders]: (parts: Parts, fields: Orders[Path]) => Promise<object> };
 
-/** The figures there are, then each look at the cluster. A page that is late misses some. */
+/** Sends the retained samples, then the result of each poll. A page that falls behind misses some results. */
 async function tellLooks(lookout: ClusterPoller, stream: EventStream): Promise<void> {
   stream.tell('samples', lookout.samples);
   const stop = lookout.listen((look) => {

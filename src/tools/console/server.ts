@@ -1,4 +1,7 @@
-/** The web console: a server on this machine alone, which speaks to a cluster with the rights of whoever started it. */
+/**
+ * The HTTP server of the web console. It listens on loopback only, and accesses the cluster with the permissions of the
+ * user who started it.
+ */
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
@@ -12,10 +15,13 @@ import type { ConsoleParts } from './parts.js';
 import { answerOrder, answerQuery, isOrder, isQuery } from './requests.js';
 
 const address = '127.0.0.1';
-/** Each page that is open takes two. */
+/** Each open page holds up to two connections for its event streams. */
 const maxConnections = 200;
 
-/** Nothing but what this server has, and no markup that was not in its pages: a value that looks like some stays text. */
+/**
+ * The Content Security Policy. It allows only this server's resources and no injected markup, so a value that looks
+ * like HTML stays text.
+ */
 const policy = [
   ...["default-src 'none'", "script-src 'self'", "style-src 'self'", "img-src 'self'", "connect-src 'self'"],
   ...["base-uri 'none'", "form-action 'none'", "frame-ancestors 'none'", "require-trusted-types-for 'script'"],
@@ -26,14 +32,14 @@ const everyAnswer = {
   'cache-control': 'no-store',
   'cross-origin-opener-policy': 'same-origin',
   'cross-origin-resource-policy': 'same-origin',
-  // The address has the token.
+  // The URL contains the token, which must not leak in a Referer header.
   'referrer-policy': 'no-referrer',
   'x-content-type-options': 'nosniff',
   'x-frame-options': 'DENY',
 };
 
 export type RunningConsole = {
-  /** With the token. */
+  /** The URL, including the token. */
   readonly url: string;
   close(): Promise<void>;
 };
@@ -49,7 +55,7 @@ async function listen(server: ReturnType<typeof createServer>, port: number): Pr
   }
 }
 
-/** `port` 0: any free one. */
+/** Port 0 selects any free port. */
 export async function startConsole(parts: ConsoleParts, port: number): Promise<RunningConsole> {
   const pages = readPageFiles();
   const token = randomBytes(24).toString('base64url');
@@ -78,7 +84,7 @@ export async function startConsole(parts: ConsoleParts, port: number): Promise<R
     const { host, origin } = request.headers;
     const admitted = admit({ url: request.url, host, origin }, token);
     if (!('status' in admitted) && request.url === `/${token}`) {
-      // From there on the pages name their files.
+      // The pages use relative URLs, which need the trailing slash.
       response.writeHead(308, { location: `/${token}/` });
       response.end();
       return;

@@ -1,4 +1,4 @@
-/** Keys and values as pages show them: as what they are, and no more than fits. Pure. */
+/** Prepares keys and values for display: detects text, JSON or binary data, and truncates large values. Pure. */
 import { isUtf8 } from 'node:buffer';
 import type { KeptVersion, ScanItem } from '../../client/direct/index.js';
 import type { KeyRow, KeyVersion, ShownValue } from './messages/keys.js';
@@ -10,14 +10,14 @@ const previewBytes = 32;
 // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what tells bytes from text.
 const unprintable = /[\u0000-\u0008\u000b\u000c\u000e-\u001f\u007f]/;
 
-/** Undefined where the bytes are no text that people could read. */
+/** Returns undefined if the bytes are not printable UTF-8 text. */
 function textOf(bytes: Buffer): string | undefined {
   if (!isUtf8(bytes)) return undefined;
   const text = bytes.toString();
   return unprintable.test(text) ? undefined : text;
 }
 
-/** Only what has a structure: a number alone is text. */
+/** Only objects and arrays count as JSON. A bare number is shown as text. */
 function isJson(text: string): boolean {
   if (!/^\s*[[{]/.test(text)) return false;
   try {
@@ -28,7 +28,7 @@ function isJson(text: string): boolean {
   }
 }
 
-/** Never a part of a character. */
+/** Decodes the first `bytes` bytes without splitting a character. */
 const beginningOf = (value: Buffer, bytes: number): string =>
   new TextDecoder().decode(value.subarray(0, bytes), { stream: true });
 
@@ -42,14 +42,14 @@ export function shownValue(value: Buffer): ShownValue {
   return { type: isJson(text) ? 'json' : 'text', data, ...facts };
 }
 
-/** What a person types for it as well. */
+/** Returns the display name of a key, which the user also types to confirm a deletion. */
 export function keyName(key: Buffer): string {
   const text = textOf(key);
   return text === undefined || /[\n\r]/.test(text) ? `0x${key.toString('hex')}` : text;
 }
 
 function previewOf(value: Buffer): string {
-  // Each character has four bytes at most.
+  // A UTF-8 character has at most four bytes.
   const start = value.subarray(0, 4 * previewLength);
   const text = textOf(value.length === start.length ? value : Buffer.from(beginningOf(start, start.length)));
   if (text === undefined) return `0x${value.subarray(0, previewBytes).toString('hex')}`;

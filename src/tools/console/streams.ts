@@ -1,9 +1,9 @@
-/** Server-sent events: what goes on, told to a page for as long as it listens. */
+/** A stream of server-sent events to one page. */
 import type { ServerResponse } from 'node:http';
 
-/** A page that does not keep up has so much waiting at most. */
+/** A page with more than this many bytes buffered counts as falling behind. */
 const maxWaitingBytes = 4 * 1024 * 1024;
-/** Something has to come now and then, or whoever stands between closes the connection. */
+/** The keep-alive interval. Proxies close idle connections. */
 const beatMs = 15_000;
 
 export class EventStream {
@@ -20,7 +20,7 @@ export class EventStream {
     });
   }
 
-  /** Aborted when nobody listens any more. */
+  /** Aborted when the page disconnects. */
   get signal(): AbortSignal {
     return this.control.signal;
   }
@@ -33,7 +33,7 @@ export class EventStream {
     if (!this.signal.aborted) this.response.write(`event: ${event}\ndata: ${JSON.stringify(data)}\n\n`);
   }
 
-  /** Until the page has taken what waits for it. */
+  /** Backpressure: if the page has fallen behind, waits until the buffer has drained or the page has disconnected. */
   async drained(): Promise<void> {
     if (!this.isLate) return;
     await new Promise<void>((resolve) => {

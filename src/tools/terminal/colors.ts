@@ -1,4 +1,4 @@
-/** Colours, where a person looks. The only file that imports picocolors. */
+/** Terminal colours. This is the only file that imports picocolors. */
 import picocolors from 'picocolors';
 import { isGuarded, trusted } from './guard.js';
 import type { Io } from './io.js';
@@ -6,7 +6,9 @@ import type { Io } from './io.js';
 export type Colors = ReturnType<typeof picocolors.createColors>;
 type Style = Colors['bold'];
 
-/** The same style with sequences that pass the stream's guard. It resumes after a nested style has ended. */
+/**
+ * Wraps a style so that its escape sequences pass the stream's guard. The style resumes after a nested style has ended.
+ */
 function trustedStyle(stream: object, style: Style): Style {
   const [open = '', close = ''] = style(' ')
     .split(' ')
@@ -14,7 +16,7 @@ function trustedStyle(stream: object, style: Style): Style {
   return (text) => open + String(text).replaceAll(close, close + open) + close;
 }
 
-/** Colours only where a person looks, and NO_COLOR is not set. */
+/** Enables colours only if the stream is a capable terminal and NO_COLOR is not set. */
 export function colorsFor(stream: { readonly isTTY?: boolean }, env: Io['env']): Colors {
   const colors = picocolors.createColors(stream.isTTY === true && !env.NO_COLOR && env.TERM !== 'dumb');
   if (!colors.isColorSupported || !isGuarded(stream)) return colors;

@@ -1,9 +1,9 @@
 /**
- * The one place where output is made safe for a terminal. Everything written to a guarded stream is text: control characters and
- * bidirectional overrides are shown, not obeyed. Pipes and files are not guarded and get the exact bytes.
+ * Protects the terminal from escape sequence injection. A guarded stream displays control characters and bidirectional
+ * overrides as escaped text. Pipes and files are not guarded and get the exact bytes.
  *
- * Invariant: the only escape sequences that pass are those that `trusted` has marked. The mark is random for each process and is never
- * printed, so no key or value can contain it.
+ * Invariant: only escape sequences marked by `trusted` pass the guard. The marker is random for each process and is
+ * never printed, so no key or value can contain it.
  */
 import { closeSync, constants, openSync, statSync } from 'node:fs';
 import { StringDecoder } from 'node:string_decoder';
@@ -21,10 +21,13 @@ const terminals = new WeakMap<object, Stream>();
 
 export const isGuarded = (stream: object): boolean => terminals.has(stream);
 
-/** The terminal itself, for writers that print no keys or values: progress bars, and commands that the user asked to run. */
+/**
+ * Returns the underlying terminal, for writers that print no keys or values: progress bars, and commands that the user
+ * asked to run.
+ */
 export const unguarded = (stream: Stream): Stream => terminals.get(stream) ?? stream;
 
-/** One control sequence of kvctl's own, in the form in which it passes the stream's guard. */
+/** Marks one of kvctl's own control sequences, so that it passes the stream's guard. */
 export const trusted = (stream: object, sequence: string): string => (isGuarded(stream) ? mark + sequence : sequence);
 
 /** Applies `change` to the text between trusted sequences, which keep their marks. */
@@ -71,6 +74,9 @@ function isTerminalPath(path: string): boolean {
   }
 }
 
-/** Makes text safe for the file that the user named: `/dev/tty` and `/dev/stdout` may be the terminal, too. */
+/**
+ * Returns the escaping function for an output file that the user named. `/dev/tty` and `/dev/stdout` may be the
+ * terminal too.
+ */
 export const guardOfPath = (path: string): ((text: string) => string) =>
   isTerminalPath(path) ? onTerminal : (text) => text;

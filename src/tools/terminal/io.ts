@@ -1,4 +1,4 @@
-/** What a command may touch of the outside: data go to `out`, everything else to `err`. */
+/** The streams, environment and interrupt signal of a command. Data goes to `out`, everything else to `err`. */
 export type Io = {
   readonly out: NodeJS.WritableStream & { readonly isTTY?: boolean; readonly columns?: number };
   readonly err: NodeJS.WritableStream & { readonly isTTY?: boolean; readonly columns?: number };
@@ -8,14 +8,14 @@ export type Io = {
   readonly signal: AbortSignal;
 };
 
-/** Everything that stands on standard input. */
+/** Reads the input to its end. */
 export async function readAll(input: AsyncIterable<Uint8Array>): Promise<Buffer> {
   const chunks: Uint8Array[] = [];
   for await (const chunk of input) chunks.push(chunk);
   return Buffer.concat(chunks);
 }
 
-/** Writes and waits while the reader is slow. */
+/** Writes with backpressure: if the stream's buffer is full, resolves only once it has drained. */
 export function write(stream: NodeJS.WritableStream, data: string | Uint8Array): Promise<void> {
   if (stream.write(data)) return Promise.resolve();
   return new Promise((resolve) => stream.once('drain', resolve));
@@ -23,7 +23,10 @@ export function write(stream: NodeJS.WritableStream, data: string | Uint8Array):
 
 const joinedLength = 16_384;
 
-/** Many short texts, written as few long ones; none waits longer than until there is nothing else to do. */
+/**
+ * Coalesces many short writes into few long ones. Buffered text is flushed no later than the end of the current event
+ * loop iteration.
+ */
 export class JoinedWrites {
   private text = '';
   private timer: NodeJS.Immediate | undefined;
@@ -31,7 +34,7 @@ export class JoinedWrites {
 
   constructor(private readonly stream: NodeJS.WritableStream) {}
 
-  /** A promise where there is something to wait for: a slow reader. */
+  /** Buffers the text. If that causes a flush, returns a promise that the caller awaits for backpressure. */
   add(text: string): Promise<void> | undefined {
     this.text += text;
     if (this.text.length >= joinedLength) return this.flush();

@@ -1,4 +1,4 @@
-/** Progress of long work, on standard error: a bar or one line on a terminal, a line every tenth or phase elsewhere. */
+/** Progress reporting on stderr: a bar on a terminal, otherwise one line for every 10 % or phase. */
 import cliProgress from 'cli-progress';
 import { formatCount } from '../../base/text/index.js';
 import { unguarded } from './guard.js';
@@ -10,7 +10,7 @@ export type Progress = { advance(by: number): void; stop(): void };
 const secondsText = (seconds: number): string =>
   seconds < 60 ? `${Math.ceil(seconds)} s` : `${Math.floor(seconds / 60)} m ${Math.ceil(seconds % 60)} s`;
 
-/** `total` undefined: not known. */
+/** If `total` is undefined, no progress is shown. */
 export function startProgress(io: Pick<Io, 'err'>, what: string, total: number | undefined, unit: string): Progress {
   const started = performance.now();
   let done = 0;
@@ -58,9 +58,9 @@ export function startProgress(io: Pick<Io, 'err'>, what: string, total: number |
   };
 }
 
-/** Of work that somebody else does: how far it is may go back, and its size may change. */
+/** A progress indicator for work that runs in the cluster. Its progress may go backwards and its total may change. */
 export type Gauge = {
-  /** `total` undefined: not known yet. */
+  /** `total` is undefined while it is unknown. */
   show(done: number, total: number | undefined, note: string): void;
   stop(): void;
 };

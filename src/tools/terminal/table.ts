@@ -1,4 +1,4 @@
-/** Tables without rules, numbers to the right. The only file that imports string-width. */
+/** Borderless tables with right-aligned numbers. This is the only file that imports string-width. */
 import stringWidth from 'string-width';
 import type { Colors } from './colors.js';
 import { betweenTrusted, withoutMarks } from './guard.js';
@@ -8,15 +8,15 @@ export type Column = { readonly name: string; readonly right?: boolean };
 export type Row = readonly (string | number)[];
 
 const gap = 2;
-/** Rows that say how wide the columns are, where the end of the table is not known yet. */
+/** The number of initial rows that determine the column widths of a streamed table. */
 const usualMeasuredRows = 50;
 
-/** Columns of a terminal; colours take none. The library takes its time, and most texts do not need it. */
+/** Returns the width in terminal columns, ignoring colours. string-width is slow, so simple Latin text bypasses it. */
 const widthOf = (text: string): number => (/^[ -~À-ɏ…]*$/.test(text) ? text.length : stringWidth(withoutMarks(text)));
 
 /**
- * A table whose rows are printed as they come. Its columns are as wide as the first rows want them. A cell that is longer later
- * moves what stands behind it in its own line, and that only as far as it must.
+ * A table that is printed row by row. The first rows determine the column widths. A longer cell in a later row shifts
+ * the rest of that row only, and only as far as necessary.
  */
 export class GrowingTable {
   private readonly widths: number[];
@@ -31,7 +31,7 @@ export class GrowingTable {
     this.widths = columns.map(({ name }) => widthOf(name));
   }
 
-  /** What can be printed now. */
+  /** Adds a row and returns the text that can be printed now. */
   add(row: Row): string {
     const cells = row.map((cell) => betweenTrusted(String(cell), inCell));
     if (this.isMeasured) return this.line(cells);
@@ -40,12 +40,12 @@ export class GrowingTable {
     return this.waiting.length < this.measuredRows ? '' : this.begin();
   }
 
-  /** What is left to print. */
+  /** Returns the text that is still buffered. */
   end(): string {
     return this.isMeasured ? '' : this.begin();
   }
 
-  /** The heading, and the rows that waited for it. */
+  /** Fixes the column widths, and returns the heading and the buffered rows. */
   private begin(): string {
     this.isMeasured = true;
     const heading = this.line(this.columns.map(({ name }) => this.colors.bold(name)));
@@ -71,7 +71,7 @@ export class GrowingTable {
   }
 }
 
-/** A table whose rows are all there. */
+/** Formats a complete table. */
 export function table(columns: readonly Column[], rows: readonly Row[], colors: Colors): string {
   const whole = new GrowingTable(columns, colors, Number.POSITIVE_INFINITY);
   for (const row of rows) whole.add(row);

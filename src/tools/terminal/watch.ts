@@ -1,11 +1,11 @@
-/** The same again every second, until Ctrl-C: on a terminal in place of what was shown before, elsewhere below it. */
+/** Refreshes a command's output every second until Ctrl-C: in place on a terminal, otherwise by appending. */
 import { type Clock, pauseUnlessAborted } from '../../base/index.js';
 import { trusted } from './guard.js';
 import { type Io, write } from './io.js';
 
 export const refreshMs = 1000;
 
-/** `next` gives what is printed; with `isDated` the time stands before it. */
+/** `next` produces the text to print. With `isDated`, the text is prefixed with the time and redrawn in place. */
 export async function repeat(
   { io, clock }: { readonly io: Io; readonly clock: Clock },
   next: () => Promise<string>,
@@ -18,7 +18,7 @@ export async function repeat(
   }
 }
 
-/** Without a flicker: each line is written over the one that stood there. */
+/** Overwrites the previous output line by line instead of clearing the screen, which avoids flicker. */
 function inPlace(text: string, isFirst: boolean, out: Io['out'], clock: Clock): string {
   const dated = `${new Date(clock.wallMs()).toTimeString().slice(0, 8)}  ${text}`;
   if (out.isTTY !== true) return isFirst ? dated : `\n${dated}`;

@@ -1,14 +1,14 @@
-/** A run beside an earlier one: each figure then and now, and in what the two were not the same. */
+/** Compares a benchmark run with an earlier one: the change in each metric, and the settings that differ. */
 import type { EarlierRun } from './earlier-run.js';
 import type { BenchResult, Setting } from './result.js';
 
-/** In percent of the earlier figure; null where that was 0. */
+/** `percent` is the change relative to the earlier value, or null if that value was 0. */
 export type Change = { readonly earlier: number; readonly now: number; readonly percent: number | null };
 
 export const comparedFigures = ['perSecond', 'mean', 'p50', 'p90', 'p99', 'p999', 'max', 'failed', 'unknown'] as const;
 export type ComparedFigure = (typeof comparedFigures)[number];
 
-/** null: that run had no such setting. */
+/** A setting that differs between two runs. A value is null if that run did not have the setting. */
 export type Difference = {
   readonly setting: string;
   readonly earlier: string | number | null;

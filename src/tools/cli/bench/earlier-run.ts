@@ -1,4 +1,4 @@
-/** An earlier result from its file, checked: whoever compares with something else is told what it is. */
+/** Reads and validates the saved benchmark result that `--compare-to` names. */
 import * as z from 'zod';
 import { messageOf, RingraftError, readTextFile } from '../../../base/index.js';
 import { problemsOf } from '../../../protocol/config/index.js';
@@ -6,7 +6,7 @@ import { benchFormat } from './result.js';
 
 const figure = z.number().nonnegative();
 
-/** What a comparison needs; what else stands there is left aside. */
+/** The fields that a comparison needs. Other fields in the file are ignored. */
 const earlierRunSchema = z.object({
   format: z.literal(benchFormat),
   version: z.string(),
@@ -21,7 +21,7 @@ const earlierRunSchema = z.object({
 
 export type EarlierRun = z.infer<typeof earlierRunSchema>;
 
-/** BAD_REQUEST with what is wrong with the file. */
+/** Throws BAD_REQUEST, with the reason, if the text is not a benchmark result. */
 export function parseEarlierRun(text: string, source: string): EarlierRun {
   const refuse = (why: string, cause?: unknown): RingraftError =>
     new RingraftError('BAD_REQUEST', `${source} is no result of kvctl bench -o json: ${why}`, { cause });
@@ -33,7 +33,7 @@ export function parseEarlierRun(text: string, source: string): EarlierRun {
   }
   const parsed = earlierRunSchema.safeParse(input);
   if (parsed.success) return parsed.data;
-  // Of a file in another format one line says enough.
+  // Report one problem only, preferably a wrong `format`, which explains all the others.
   const problems = problemsOf(parsed.error, input, {});
   const told = problems.find(({ path }) => path === 'format') ?? problems[0];
   throw refuse(`${told?.path}: ${told?.message}`);

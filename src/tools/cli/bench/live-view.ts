@@ -1,4 +1,4 @@
-/** A run of bench while it goes on, on a terminal: redrawn in its place, gone when it is over. */
+/** The live terminal display of a running benchmark. It is redrawn in place and erased when the run ends. */
 import { type Clock, highest, lowest, type Timer } from '../../../base/index.js';
 import { formatCount } from '../../../base/text/index.js';
 import type { LatencyMs, Load, Measurements } from '../../load-generator/index.js';
@@ -10,7 +10,7 @@ const secondsShown = 40;
 const barCells = 24;
 
 export type Viewed = {
-  /** What is run, in a few words. */
+  /** A short description of the workload. */
   readonly title: string;
   readonly nowMs: number;
   readonly startMs: number;
@@ -26,7 +26,7 @@ function latencyLine(name: string, { p50, p99, p999 }: Pick<LatencyMs, 'p50' | '
   return `${name.padEnd(12)}${[p50, p99, p999].map(ms).join('')}`;
 }
 
-/** The lines of the picture. Throughput and percentiles of "now" are of the last whole second. */
+/** Returns the lines of the display. The row "last second" covers the last complete second. */
 export function liveLines({ title, nowMs, startMs, endMs, measurements, load }: Viewed): readonly string[] {
   const { countFromMs, intervals, failed, unknown } = measurements;
   const isWarm = nowMs >= countFromMs;
@@ -76,7 +76,10 @@ export class LiveView {
     this.draw([]);
   }
 
-  /** In place of what stands there. A line longer than the terminal is cut: a wrapped one would count as two. */
+  /**
+   * Overwrites the previous display. Long lines are truncated, because a wrapped line would break the count of drawn
+   * lines.
+   */
   private draw(lines: readonly string[]): void {
     const width = (this.io.err.columns ?? 80) - 1;
     const up = this.drawn === 0 ? '' : `\x1b[${this.drawn}A`;

@@ -1,4 +1,4 @@
-/** What a run of bench found, for people. */
+/** Formats a benchmark result for people. */
 
 import { counted, formatCount } from '../../../base/text/index.js';
 import type { LatencyMs } from '../../load-generator/index.js';
@@ -6,7 +6,7 @@ import { type Colors, table } from '../../terminal/index.js';
 import { type Change, type ComparedFigure, type Comparison, changeOf, comparedFigures } from './comparison.js';
 import type { BenchResult, RateResult } from './result.js';
 
-/** Of a core: above it the client may be what limits. */
+/** From this CPU usage on, the report warns that the client may be the bottleneck. */
 const busyClientCores = 0.9;
 
 const ms = (value: number): string => value.toFixed(2);
@@ -101,7 +101,7 @@ export function comparisonTable({ figures }: Comparison, colors: Colors): string
   );
 }
 
-/** Why the two runs may differ though the cluster does not; one a line. */
+/** Returns one line for each reason why two runs may differ even though the cluster has not changed. */
 export function comparisonWarnings({ earlier, differences }: Comparison, isInterrupted: boolean): readonly string[] {
   const said = (value: string | number | null): string => (value === null ? 'not set' : String(value));
   return [

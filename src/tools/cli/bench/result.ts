@@ -1,19 +1,22 @@
-/** What a run found: the shape of `kvctl bench -o json`, which `--compare-to` reads again. */
+/** The result of a benchmark run: the format that `kvctl bench -o json` prints and `--compare-to` reads. */
 import type { Interval, LatencyMs, Load, Measurements, Minutes } from '../../load-generator/index.js';
 
-/** Another one where a figure comes to mean something else. */
+/** The format identifier. Change it when the meaning of a metric changes. */
 export const benchFormat = 'kvctl-bench-1';
 
-/** What makes two runs comparable; `rate` and `maxInFlight` of an open loop, `concurrency` of a closed one. */
+/**
+ * The settings that must match for two runs to be comparable. An open loop has `rate` and `maxInFlight`, a closed loop
+ * `concurrency`.
+ */
 export type Setting = Readonly<Record<string, string | number>>;
 
-/** Whether an open loop could do what was asked of it. */
+/** Reports whether an open-loop run sustained the requested rate. */
 export type RateResult = {
   readonly asked: number;
   readonly achieved: number;
   readonly isKept: boolean;
   readonly mostInFlight: number;
-  /** Due, and not sent for all that was in flight. */
+  /** The maximum number of operations that were due but unsent because the in-flight limit was reached. */
   readonly mostWaiting: number;
   readonly neverSent: number;
 };
@@ -24,22 +27,22 @@ export type BenchResult = {
   readonly date: string;
   readonly setting: Setting;
   readonly isInterrupted: boolean;
-  /** In which answers were counted as throughput. */
+  /** The length of the period in which responses counted towards throughput. */
   readonly seconds: number;
   readonly ok: number;
   readonly failed: number;
   readonly unknown: number;
   readonly errors: Readonly<Record<string, number>>;
   readonly perSecond: number;
-  /** Of an open loop from when operations were due, of a closed one from when they were sent. */
+  /** An open loop measures latency from when an operation was due, a closed loop from when it was sent. */
   readonly latencyMs: LatencyMs;
-  /** Of an open loop: what is left of the latency when the time before the sending is left out. */
+  /** Open loop only: the latency measured from when an operation was sent, without the time it was queued. */
   readonly sentLatencyMs?: LatencyMs;
   readonly rate?: RateResult;
-  /** Of a run of two minutes or more. */
+  /** The latencies of the first and the last minute. Present for runs of two minutes or more. */
   readonly minutes?: Minutes;
   readonly intervals: readonly Interval[];
-  /** CPU this process used, in cores: near 1 means that the client is what is measured. */
+  /** The CPU usage of this process, in cores. A value near 1 means that the client is the bottleneck. */
   readonly clientCpuCores: number;
 };
 
@@ -52,7 +55,10 @@ export type RunFacts = {
   readonly clientCpuSeconds: number;
 };
 
-/** Answers in the last moment and in the last before the first need not be as many. */
+/**
+ * The fraction of the requested rate that counts as sustained. It is below 1 because the number of operations in flight
+ * may differ between the start and the end of the measurement.
+ */
 const keptShare = 0.99;
 
 export function resultOf(measurements: Measurements, load: Load, facts: RunFacts): BenchResult {

@@ -1,4 +1,4 @@
-/** One run of bench: its load, with what is measured of it and what is shown meanwhile. */
+/** Runs one benchmark: generates the load, measures it and shows the live display. */
 import type { Clock } from '../../../base/index.js';
 import { formatCount } from '../../../base/text/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';

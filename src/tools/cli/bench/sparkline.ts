@@ -1,4 +1,4 @@
-/** Numbers as a row of bars: the highest is full, nothing is a gap, whatever is more than nothing can be seen. */
+/** Draws numbers as a sparkline. The maximum is a full bar, zero is a gap, and any positive value is visible. */
 import { highest } from '../../../base/index.js';
 
 const bars = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];

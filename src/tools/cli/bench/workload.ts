@@ -1,4 +1,4 @@
-/** What bench asks of a cluster: operations on random keys of its own, `bench/000000000` and on. */
+/** The benchmark workload: operations on random keys, numbered from `bench/000000000`. */
 import { seededRandom } from '../../../base/index.js';
 import type { Consistency, RingraftClient } from '../../../client/direct/index.js';
 import { inPieces, KeyChooser, numberedKey, type Operate, randomValue } from '../../load-generator/index.js';
@@ -11,14 +11,14 @@ export type Workload = {
   readonly bucket: string;
   readonly valueBytes: number;
   readonly keys: number;
-  /** Of reads. */
+  /** The consistency level of reads. */
   readonly consistency: Consistency;
   readonly timeoutMs: number;
 };
 
 const keyOf = (number: number): Buffer => Buffer.from(numberedKey('bench', number));
 
-/** Stores every key once, so that reads find something. */
+/** Writes every key once, so that reads find a value. */
 export async function loadKeys(
   client: RingraftClient,
   { bucket, valueBytes, keys, timeoutMs }: Workload,
@@ -35,7 +35,7 @@ export async function loadKeys(
   });
 }
 
-/** The next operation of the workload, each time it is called. */
+/** Returns a function that performs one operation of the workload per call. */
 export function operationsOn(client: RingraftClient, workload: Workload): Operate {
   const { operation, bucket, valueBytes, keys, consistency, timeoutMs } = workload;
   const random = seededRandom(2);

@@ -1,4 +1,4 @@
-/** kvctl append: adds to the end of a value without reading it first. */
+/** kvctl append: appends to a value without reading it first. */
 import { exitCodes, json, write } from '../../terminal/index.js';
 import { type Command, text } from '../frame/command.js';
 import { keyFields, withRequestId, writeOptions } from '../parts/key-options.js';

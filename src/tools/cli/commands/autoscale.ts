@@ -1,4 +1,4 @@
-/** kvctl autoscale: nodes come and go as the load wants, by commands of the user. */
+/** kvctl autoscale: adds and removes nodes according to the load, by running shell commands that the user supplies. */
 import { isNodeId, isRingraftError, RingraftError } from '../../../base/index.js';
 import { formatTime, parseCount, parseDuration, parseZone } from '../../../base/text/index.js';
 import { askBucket, askMap, isPassing, order } from '../../../client/admin/index.js';
@@ -25,7 +25,7 @@ const lockName = '{ringraft-autoscale}';
 const stepKey = `${lockName}/step`;
 const lockTtlMs = 15_000;
 const retryMs = 1000;
-/** Leaves room in a node's name for its number. */
+/** Leaves enough characters of a node name for its number. */
 const maxPrefixLength = 40;
 
 type Commands = Readonly<Record<'add' | 'remove', string>>;
@@ -55,7 +55,7 @@ function commandsOf(args: Arguments): Commands {
   throw bad('--add and --remove are the commands that start and end a node; only --dry-run needs neither');
 }
 
-/** Refuses what cannot work, before anything is done. */
+/** Rejects a cluster, policy or bucket that autoscaling cannot work with, before anything changes. */
 async function checkCluster(context: Context, seen: Seen, policy: Policy): Promise<void> {
   const { replication } = seen;
   if (policy.minNodes < replication) throw bad(`--min is at least ${replication}: each shard has so many replicas`);
@@ -76,7 +76,7 @@ async function keptStep(context: Context, policy: Policy): Promise<Step | undefi
   if (found === undefined) return undefined;
   try {
     const kept = JSON.parse(found.value.toString());
-    // A backup or an import may have brought it from another cluster.
+    // A restore or an import may have copied the stored step from another cluster.
     return kept.cluster === context.cluster ? stepIn(kept, policy) : undefined;
   } catch {
     return undefined;
@@ -128,7 +128,7 @@ async function partsFor(context: Context, policy: Policy, commands: Commands, he
   };
 }
 
-/** undefined after Ctrl-C. */
+/** Waits for the lock that allows only one autoscaler to act. Returns undefined after Ctrl-C. */
 async function untilOnlyOne(context: Context): Promise<Held | undefined> {
   const { clock, signal } = context;
   const telling = clock.after(2 * retryMs, () =>

@@ -1,4 +1,4 @@
-/** kvctl backup: its commands, in the order of the help. */
+/** kvctl backup: the subcommands, in help order. */
 import type { Group } from '../frame/command.js';
 import { archive } from './backup/archive.js';
 import { create } from './backup/create.js';

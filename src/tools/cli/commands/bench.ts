@@ -1,4 +1,4 @@
-/** bench: how fast is it, here and now; and what changed since an earlier run. */
+/** kvctl bench: measures throughput and latency, and optionally compares them with an earlier run. */
 import { RingraftError } from '../../../base/index.js';
 import { parseCount, parseDuration, parseSize } from '../../../base/text/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
@@ -15,7 +15,7 @@ import type { Context } from '../frame/context.js';
 import type { Argv } from '../frame/yargs.js';
 
 const usualConcurrency = 256;
-/** As many as the client sends; more would wait in it. */
+/** The client's own limit on operations in flight. More would only queue inside the client. */
 const usualMaxInFlight = 8192;
 
 const optional = { type: 'string', requiresArg: true } as const;
@@ -89,7 +89,9 @@ const workloadOf = ({ args: { bucket, consistency }, timeoutMs }: Context, args:
   timeoutMs,
 });
 
-/** A leaderless bucket has no order of writes that a read could be held to. */
+/**
+ * Defaults to quorum reads for a leaderless bucket, which does not order its writes and so has no linearizable reads.
+ */
 async function fitting({ args }: Context, client: RingraftClient, workload: Workload): Promise<Workload> {
   if (args.consistency !== undefined || workload.operation === 'put') return workload;
   const { map } = await client.map(workload.timeoutMs);
@@ -126,7 +128,7 @@ export const bench: Command = {
       isLive: io.err.isTTY === true && context.args.output !== 'json',
       version,
     };
-    // Before anything is measured: a file that cannot be compared with is known at once.
+    // Read the file first, so that an invalid one fails before the benchmark runs.
     const earlier = comparedPath === undefined ? undefined : readEarlierRun(comparedPath);
     const client = await context.connect();
     const options = { ...asked, workload: await fitting(context, client, asked.workload) };

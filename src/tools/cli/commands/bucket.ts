@@ -1,4 +1,4 @@
-/** kvctl bucket: its commands, in the order of the help. */
+/** kvctl bucket: the subcommands, in help order. */
 import type { Group } from '../frame/command.js';
 import { config } from './bucket/config.js';
 import { create } from './bucket/create.js';

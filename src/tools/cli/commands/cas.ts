@@ -1,4 +1,4 @@
-/** kvctl cas: a value is replaced, if it is still what one thinks it is. */
+/** kvctl cas: compare-and-swap on the value, the revision or the absence of a key. */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { exitCodes } from '../../terminal/index.js';
 import { type Command, flag, optionalText, text } from '../frame/command.js';

@@ -1,4 +1,4 @@
-/** kvctl cluster: its commands, in the order of the help. */
+/** kvctl cluster: the subcommands, in help order. */
 import type { Group } from '../frame/command.js';
 import { advice } from './cluster/advice.js';
 import { growShards } from './cluster/grow-shards.js';

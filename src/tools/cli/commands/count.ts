@@ -1,4 +1,4 @@
-/** kvctl count: how many keys there are. */
+/** kvctl count: counts keys. */
 import { exitCodes, json, write } from '../../terminal/index.js';
 import type { Command } from '../frame/command.js';
 import { prefixOf, withPrefix } from '../parts/prefix.js';
@@ -15,7 +15,7 @@ export const count: Command = advisedRead({
       .option('available', availableOption)
       .example('$0 count -b cities', 'all of them')
       .example('$0 count -b cities IS/', 'those of Iceland'),
-  // A variable that is there for scan must not make a total smaller.
+  // `KVCTL_PREFIX`, set for `scan`, must not silently reduce the count.
   typedOnly: ['prefix'],
   async run(context, args) {
     const bounds = { ...prefixOf(context, args), ...boundsOf(context, args) };

@@ -1,4 +1,4 @@
-/** kvctl del: keys are removed: those named, or all that begin with a prefix. */
+/** kvctl del: deletes keys, by name or by prefix. */
 import { RingraftError } from '../../../base/index.js';
 import { exitCodes, json, write } from '../../terminal/index.js';
 import { type Arguments, type Command, flag, optionalText, texts } from '../frame/command.js';
@@ -71,7 +71,7 @@ export const del: Command = {
       .example('$0 del paris rome oslo', 'in one request; exit code 3 when one of them was not there')
       .example('$0 del --prefix user/17/', 'asks first, and says how many')
       .example('$0 del -b settings theme --purge', 'and nothing is left of its history'),
-  // Variables that are there for other commands must not make this one remove more, or nothing.
+  // Environment variables set for other commands must not make this one delete more, or nothing.
   typedOnly: ['prefix', 'dry-run', 'purge', ...typedMerging],
   async run(context, args) {
     const names = texts(args, 'keys');

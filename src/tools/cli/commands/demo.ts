@@ -1,4 +1,4 @@
-/** kvctl demo: the main job, shown and checked on a cluster of its own, which is gone afterwards. Touches no other. */
+/** kvctl demo: runs the self-checking tour on a temporary cluster. It touches no other cluster. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -16,7 +16,10 @@ const config = {
   buckets: ['default', 'orders'].map((name, at) => ({ name, id: at + 1 })),
 };
 
-/** Ctrl-C, and what else would end this process and leave its cluster behind. */
+/**
+ * Returns a signal that aborts on Ctrl-C, SIGTERM or SIGHUP. The last two would otherwise end this process and leave
+ * its cluster running.
+ */
 function untilToldToEnd(interrupted: AbortSignal): { readonly signal: AbortSignal; forget(): void } {
   const told = new AbortController();
   const end = (): void => told.abort();

@@ -1,4 +1,4 @@
-/** kvctl down: the cluster on this machine is stopped. */
+/** kvctl down: stops the local cluster. */
 import { stopLocalCluster } from '../../local-cluster/index.js';
 import { exitCodes } from '../../terminal/index.js';
 import type { Command } from '../frame/command.js';

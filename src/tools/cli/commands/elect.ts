@@ -1,4 +1,7 @@
-/** kvctl elect: one leads at a time, and says something of itself. */
+/**
+ * kvctl elect: leader election. Campaigns with a value that other clients can read, or prints the current leader's
+ * value.
+ */
 import { RingraftError } from '../../../base/index.js';
 import { leaderKey, elect as stand } from '../../../client/locks/index.js';
 import { exitCodes, json, write } from '../../terminal/index.js';

@@ -1,4 +1,4 @@
-/** kvctl exists: whether there is such a key. */
+/** kvctl exists: checks whether a key exists. */
 import { exitCodes, json, write } from '../../terminal/index.js';
 import { type Command, text } from '../frame/command.js';
 import { factFields, keyFields, readOptions, warnIfStale, withReadOptions } from '../parts/key-options.js';

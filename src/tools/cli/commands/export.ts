@@ -1,4 +1,4 @@
-/** kvctl export: all keys of a bucket, as a file that import reads back. */
+/** kvctl export: writes the keys of a bucket to a file that `kvctl import` can read. */
 import { RingraftError } from '../../../base/index.js';
 import { counted } from '../../../base/text/index.js';
 import type { ScanItem, ScanOptions } from '../../../client/direct/index.js';
@@ -36,10 +36,13 @@ const piped = ({ io }: Context): Output => ({
   abandon: async () => {},
 });
 
-/** Bytes gathered before they are written. */
+/** Output is buffered up to this size before it is written. */
 const writeBytes = 64 * 1024;
 
-/** Resolves with how many records were written. One is always held back, since the last one says that it is the last. */
+/**
+ * Resolves with the number of records written. One record is always held back, because the last one carries the total
+ * as an end marker.
+ */
 async function writeRecords(
   items: AsyncIterable<ScanItem>,
   output: Output,
@@ -63,7 +66,7 @@ async function writeRecords(
   return count;
 }
 
-/** The keys to export, and what ends the export: it reports what they may lack, and returns the exit code. */
+/** The keys to export. `end` reports what the export may lack, and returns the exit code. */
 type Source = { readonly items: AsyncIterable<ScanItem>; readonly end: () => number };
 
 const levelOneWarning = `read at level one: ${levelOneWords}\n`;
@@ -84,7 +87,7 @@ async function survivingKeys(context: Context, args: Arguments, prefix: ScanOpti
 async function currentKeys(context: Context, prefix: ScanOptions): Promise<Source> {
   const { timeoutMs, stallTimeoutMs } = context;
   const client = await context.connect();
-  // In a bucket of mode `available` the level falls when a shard has no leader.
+  // In a bucket of mode `available`, the scan falls back to a weaker consistency level when a shard has no leader.
   const levels = new Set<string>();
   const scan = {
     timeoutMs,
@@ -110,7 +113,7 @@ async function runExport(context: Context, args: Arguments): Promise<number> {
   let formulas = 0;
   const options = {
     format,
-    // Lines of JSON have room for them anyway.
+    // NDJSON can always represent siblings, so it needs no lookup of the bucket's merge kind.
     withSiblings: format !== 'ndjson' && (await mergeKindOf(context, client)) === 'siblings',
     withRevisions: flag(args, 'revisions'),
     keyEncoding: context.args.keyEncoding,
@@ -120,7 +123,7 @@ async function runExport(context: Context, args: Arguments): Promise<number> {
   };
   const output = path === undefined || path === '-' ? piped(context) : await openWholeFile(path);
   let leased = 0;
-  // No format has a place for a lease, and an import would make the key permanent.
+  // Skip keys attached to a lease. No format can record the lease, so an import would make them permanent.
   async function* withoutLeased(items: AsyncIterable<ScanItem>): AsyncGenerator<ScanItem> {
     for await (const item of items) {
       if (item.lease === undefined) yield item;

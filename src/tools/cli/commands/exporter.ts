@@ -1,4 +1,4 @@
-/** kvctl exporter: the figures of all nodes and of the cluster, at one address, for Prometheus. */
+/** kvctl exporter: a Prometheus exporter that serves the metrics of all nodes and of the cluster at one endpoint. */
 import type { ShardId } from '../../../base/index.js';
 import { viewIfManaged } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
@@ -40,7 +40,7 @@ async function scrape(client: RingraftClient, timeoutMs: number): Promise<Page> 
   const ids = map.nodes.map(({ id }) => id);
   const [nodes, view] = await Promise.all([
     survey(client, ids, timeoutMs),
-    // Without a manager there are still the nodes to tell of.
+    // The node metrics are exported even if no manager responds.
     viewIfManaged(client, Math.min(timeoutMs, managerTimeoutMs)),
   ]);
   const unled = shardsWithoutLeader(map, leadersTold(map, nodes));
@@ -53,7 +53,7 @@ async function scrape(client: RingraftClient, timeoutMs: number): Promise<Page> 
   return { status: 200, text: await metricsText(statuses, figures), type: metricsContentType };
 }
 
-/** Prometheus waits ten seconds for an answer. */
+/** Stays well below Prometheus' default scrape timeout of ten seconds. */
 const managerTimeoutMs = 2000;
 
 export const exporter: Command = {

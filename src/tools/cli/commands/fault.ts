@@ -1,4 +1,4 @@
-/** kvctl fault: its commands, in the order of the help. */
+/** kvctl fault: the fault injection subcommands, in help order. */
 import type { Group } from '../frame/command.js';
 import { bridge } from './fault/bridge.js';
 import { brokerRestart } from './fault/broker-restart.js';

@@ -1,4 +1,4 @@
-/** kvctl find: keys and values by what their values say, through an index. */
+/** kvctl find: queries a secondary index. */
 import { RingraftError } from '../../../base/index.js';
 import { parseCount, shellWord } from '../../../base/text/index.js';
 import type { FindOptions, FoundItem, RingraftClient } from '../../../client/direct/index.js';
@@ -12,7 +12,7 @@ import { availableOption, scanLevel } from '../parts/scan-level.js';
 import { itemPrinter } from '../parts/scan-output.js';
 import { advisedRead } from '../parts/without-majority.js';
 
-/** Several conditions are of one index: it has one order. */
+/** Parses the conditions. All must refer to the same index, because the results come in that index's order. */
 function whereOf(args: Arguments): { readonly where: Where; readonly asked: Asked } {
   const [first, ...others] = texts(args, 'conditions').map(parseCondition) as [Asked, ...Asked[]];
   const other = others.find(({ index }) => index !== first.index);
@@ -29,7 +29,7 @@ function whereOf(args: Arguments): { readonly where: Where; readonly asked: Aske
 
 function optionsOf(context: Context, args: Arguments): FindOptions {
   const [prefix, after] = [optionalText(args, 'prefix'), optionalText(args, 'after')];
-  // KVCTL_LIMIT is the size of lists: it does not cap a count or a rank.
+  // `KVCTL_LIMIT` applies to lists only. It must not cap a count or a rank.
   const isList = !flag(args, 'count') && args.rank === undefined;
   const limit = isList || context.isTyped('limit') ? optionalText(args, 'limit') : undefined;
   return {
@@ -47,7 +47,7 @@ export const find: Command = advisedRead({
   describe: 'List keys and values by what an index has of them',
   builder: (parser) =>
     parser
-      // Without it only the last of them would count.
+      // Without this, yargs keeps only the last positional argument.
       .parserConfiguration({ ...parserRules, 'duplicate-arguments-array': true })
       .positional('conditions', {
         type: 'string',
@@ -90,7 +90,7 @@ export const find: Command = advisedRead({
   },
 });
 
-/** Values may have the text of a number, which is another value. */
+/** The hint for an empty result: the stored field may be a string such as "18", which does not equal the number 18. */
 function hintFor({ index, conditions: { eq } }: Asked): string {
   if (eq === undefined || typeof eq === 'string') return '';
   return `; the text ${eq} is written as '${index}="${eq}"'`;

@@ -1,4 +1,4 @@
-/** kvctl get: the value of a key. */
+/** kvctl get: prints the value of a key. */
 import { exitCodes } from '../../terminal/index.js';
 import { type Command, text } from '../frame/command.js';
 import {

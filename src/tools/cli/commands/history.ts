@@ -1,4 +1,4 @@
-/** kvctl history: what was written under a key. */
+/** kvctl history: lists the retained versions of a key. */
 
 import { formatTime } from '../../../base/text/index.js';
 import type { KeptVersion } from '../../../client/direct/index.js';

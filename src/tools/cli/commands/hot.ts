@@ -1,4 +1,4 @@
-/** kvctl hot: which keys and shards are asked for most. */
+/** kvctl hot: shows the hot keys and hot shards. */
 
 import { formatCount } from '../../../base/text/index.js';
 import { colorsFor, exitCodes, inOneLine, json, table, write } from '../../terminal/index.js';

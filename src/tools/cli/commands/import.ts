@@ -1,4 +1,4 @@
-/** kvctl import: what other programs and people wrote, as keys of a bucket. */
+/** kvctl import: bulk-loads a bucket from a file, from standard input or from a JetStream key-value bucket. */
 import { createReadStream } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
@@ -55,7 +55,7 @@ async function openInput(context: Context, path: string | undefined): Promise<{ 
   }
 }
 
-/** Bytes on their way, told to a progress bar. */
+/** Passes the input through and reports its bytes to the progress bar. */
 async function* watched(input: Readable, progress: Progress): AsyncGenerator<Uint8Array> {
   for await (const chunk of input as AsyncIterable<Uint8Array>) {
     progress.advance(chunk.length);
@@ -81,11 +81,11 @@ function delimiterIn(args: Arguments): string | undefined {
   throw new RingraftError('BAD_REQUEST', `--delimiter is ${rule}, not ${JSON.stringify(text)}`);
 }
 
-/** What the work leaves to say at its end. */
+/** Collects what the import reports when it ends. */
 type Told = {
   readonly notes: string[];
   readonly account: Account;
-  /** Is called once keys are or may be stored, so that no later error says `happened: no`. */
+  /** Called once keys are or may be stored, so that no later error claims `happened: no`. */
   readonly onEffect: () => void;
 };
 
@@ -93,7 +93,7 @@ type Work = Told & {
   readonly opened: Opened;
   readonly records: Groups;
   readonly aside: RejectsFile | undefined;
-  /** Is given the key of every write. */
+  /** Counts distinct keys. The key of every write is added to it. */
   readonly keys: DistinctKeys;
 };
 
@@ -123,7 +123,7 @@ function importOptions(context: Context, args: Arguments, { notes, account }: To
   };
 }
 
-/** Numbered instead of lines. */
+/** Numbers the entries. The number takes the place of a line number in a file. */
 async function* numbered(entries: AsyncIterable<JetStreamEntry>): AsyncGenerator<Parsed> {
   let line = 0;
   for await (const entry of entries) yield { ...entry, line: ++line };
@@ -209,7 +209,7 @@ async function importAll(
 
 type Counts = Pick<Stored, 'stored' | 'replaced' | 'present' | 'expired'>;
 
-/** Of several writes of one key, the last has replaced the others. */
+/** Accounts for every row read. If a key was written several times, all writes but the last count as replaced. */
 function balanceOf({ account, keys, aside, notes }: Work, counts: Counts, isFinished: boolean): Balance {
   const stored = keys.count();
   if (keys.failure !== undefined) {
@@ -222,7 +222,7 @@ function balanceOf({ account, keys, aside, notes }: Work, counts: Counts, isFini
   return balance;
 }
 
-/** For `-o json`. Since 0.2, `present` and `expired` are there only where they are not 0. */
+/** The fields for `-o json`. As in release 0.2, `present` and `expired` are omitted when they are 0. */
 function balanceFields({ present, expired, unfinished, ...others }: Balance): object {
   return {
     ...others,
@@ -296,7 +296,7 @@ const maxShownRecords = 3;
 
 const maxShownText = 60;
 
-/** What would be stored; asks nobody. */
+/** The dry run: reports what would be stored, without connecting to the cluster. */
 async function describe(context: Context, work: Work): Promise<number> {
   const { opened, records, aside, keys } = work;
   const first: ImportedRecord[] = [];

@@ -1,4 +1,4 @@
-/** kvctl incr: adds to a number without reading it first. */
+/** kvctl incr: atomically increments an integer value. */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { exitCodes, json, write } from '../../terminal/index.js';
 import { type Command, optionalText, text } from '../frame/command.js';
@@ -16,12 +16,14 @@ function amountFrom(text: string | undefined): number {
 
 const wholeNumber = /^-?\d{1,16}$/;
 
-/** What the value is that cannot be added to; the refusal itself does not say. */
+/**
+ * Reads the value that could not be incremented and adds it to the error, because the node's error does not include it.
+ */
 async function withValue(context: Context, key: Buffer, refusal: unknown): Promise<unknown> {
   if (!isRingraftError(refusal, 'BAD_REQUEST')) return refusal;
   const client = await context.connect();
   const found = await client.get(context.args.bucket, key, { timeoutMs: context.timeoutMs }).catch(() => undefined);
-  // A leaderless bucket has said itself what it takes.
+  // The error of a leaderless bucket already explains what the bucket accepts.
   if (found === undefined || found.context !== undefined) return refusal;
   const value = shownValue(found.value);
   const reason = wholeNumber.test(value)

@@ -1,4 +1,7 @@
-/** kvctl init: a configuration to begin with, and, with --secure, everything that NATS needs to let in only whom it knows. */
+/**
+ * kvctl init: writes an initial configuration. With `--secure` it also writes the keys, certificates and permissions
+ * with which NATS authenticates and authorizes clients.
+ */
 import { existsSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { messageOf, pingSettings, RingraftError } from '../../../base/index.js';
@@ -44,7 +47,7 @@ function writeServerConfig({ configPath, io }: Context, port: number): string | 
   return path;
 }
 
-/** Without --secure: the configuration, and settings for nats-server unless it has a file there. */
+/** Without `--secure`: writes the cluster configuration, and a nats-server configuration unless one exists. */
 async function writePlain(context: Context, args: Arguments): Promise<void> {
   const { configPath, io } = context;
   if (existsSync(configPath) && !flag(args, 'force')) {
@@ -60,7 +63,7 @@ async function writePlain(context: Context, args: Arguments): Promise<void> {
   else await write(io.out, `wrote ${configPath}; ${next[0]} starts the cluster on this machine\n`);
 }
 
-/** rotate-key takes an application's name; node and admin are the other two users. */
+/** `--rotate-key` takes the name of an application, or one of the two built-in users, `node` and `admin`. */
 const userOf = (name: string): UserName => (name === 'node' || name === 'admin' ? name : applicationUser(name));
 
 function changeOf(args: Arguments): SecureChange | undefined {
@@ -113,7 +116,7 @@ function nextAfterCreation({ directory }: Secured, nodes: readonly string[]): re
   ];
 }
 
-/** An application has a subject for each operation and bucket, which is too much to read. */
+/** Summarizes a user's permissions. An application has one subject per operation and bucket, too many to list. */
 function rightsOf({ name, publish }: Secured['users'][number], { state }: Secured): string {
   const application = state.applications.find((each) => applicationUser(each.name) === name);
   if (application === undefined) return publish.join(' ');
@@ -138,7 +141,7 @@ async function report(context: Context, secured: Secured, { hint, next, notes }:
   await write(context.io.out, `${lines.join('\n')}\n`);
 }
 
-/** The other changes write every right anew. */
+/** `--refresh` cannot be combined with other changes. It need not be, because they rewrite all permissions anyway. */
 async function refresh(context: Context, args: Arguments, directory: string): Promise<void> {
   const other = ['app', 'host', 'port', 'nodes', 'jetstreamDomain', 'force', ...changes].find(
     (name) => args[name] !== undefined,

@@ -1,4 +1,4 @@
-/** kvctl keys: keys alone, for people and for pipes. */
+/** kvctl keys: lists keys without their values. */
 import type { Command } from '../frame/command.js';
 import { list, withListing } from '../parts/listing.js';
 import { advisedRead } from '../parts/without-majority.js';

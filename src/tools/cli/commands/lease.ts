@@ -1,4 +1,4 @@
-/** kvctl lease: its commands, in the order of the help. */
+/** kvctl lease: the subcommands, in help order. */
 import type { Group } from '../frame/command.js';
 import { grant } from './lease/grant.js';
 import { ls } from './lease/ls.js';

@@ -1,4 +1,4 @@
-/** kvctl lock: a command runs while a lock is held. */
+/** kvctl lock: runs a command while holding a distributed lock. */
 import { lock as take } from '../../../client/locks/index.js';
 import { json, write } from '../../terminal/index.js';
 import { type Command, text, texts } from '../frame/command.js';

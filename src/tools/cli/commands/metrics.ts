@@ -1,4 +1,4 @@
-/** kvctl metrics: the figures of one node. */
+/** kvctl metrics: prints the metrics of one node. */
 import { exitCodes, write } from '../../terminal/index.js';
 import { type Command, text } from '../frame/command.js';
 

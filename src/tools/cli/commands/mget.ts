@@ -1,4 +1,4 @@
-/** kvctl mget: the values of several keys. */
+/** kvctl mget: prints the values of several keys. */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { colorsFor, exitCodeOf, exitCodes, inOneLine, json, table, write } from '../../terminal/index.js';
 import { type Command, texts } from '../frame/command.js';
@@ -12,7 +12,7 @@ export const mget: Command = {
   describe: 'Print the values of several keys',
   builder: (parser) =>
     withReadOptions(parser)
-      // Without it only the last of them would count.
+      // Without this, yargs keeps only the last positional argument.
       .parserConfiguration({ ...parserRules, 'duplicate-arguments-array': true })
       .positional('keys', { type: 'string', array: true, describe: 'The keys' })
       .example('$0 mget paris rome oslo', 'exit code 3 when one is missing, after the others')

@@ -1,4 +1,4 @@
-/** kvctl mirror: its commands, in the order of the help. */
+/** kvctl mirror: the subcommands, in help order. */
 import type { Group } from '../frame/command.js';
 import { create } from './mirror/create.js';
 import { promote } from './mirror/promote.js';

@@ -1,4 +1,4 @@
-/** kvctl node: its commands, in the order of the help. */
+/** kvctl node: the subcommands, in help order. */
 import type { Group } from '../frame/command.js';
 import { add } from './node/add.js';
 import { decommission } from './node/decommission.js';

@@ -1,4 +1,4 @@
-/** kvctl put: values are stored. */
+/** kvctl put: stores one or more key-value pairs. */
 import { RingraftError } from '../../../base/index.js';
 import { exitCodes } from '../../terminal/index.js';
 import { type Arguments, type Command, text, texts } from '../frame/command.js';

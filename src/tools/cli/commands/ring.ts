@@ -1,4 +1,4 @@
-/** kvctl ring: where the shards lie. */
+/** kvctl ring: shows the placement of shards on the hash ring. */
 
 import { counted, percent } from '../../../base/text/index.js';
 import type { Layout } from '../../ring-view/index.js';

@@ -1,4 +1,4 @@
-/** kvctl scan: keys and values in their order. */
+/** kvctl scan: lists keys and values in key order. */
 import { type Command, flag } from '../frame/command.js';
 import { list, withListing } from '../parts/listing.js';
 import { advisedRead } from '../parts/without-majority.js';

@@ -1,4 +1,4 @@
-/** kvctl shard: its commands, in the order of the help. */
+/** kvctl shard: the subcommands, in help order. */
 import type { Group } from '../frame/command.js';
 import { check } from './shard/check.js';
 import { info } from './shard/info.js';

@@ -1,4 +1,4 @@
-/** kvctl slow: the slowest operations of the last hour, and where their time went. */
+/** kvctl slow: the slow log. Shows the slowest operations of the last hour, with the time spent in each step. */
 
 import { formatTime, parseCount } from '../../../base/text/index.js';
 import { nameOfKind } from '../../../protocol/operations/index.js';
@@ -30,10 +30,10 @@ const stepWords: Readonly<Record<OperationStep, string>> = {
   answerMs: 'to answer',
 };
 
-/** Of the whole. Shorter steps are not named. */
+/** Steps that take no more than this fraction of the total time are omitted. */
 const minShare = 0.05;
 
-/** Where the time went, in the order of the steps. */
+/** Formats the time spent in each step, in execution order. */
 function stepsOf({ kind, tookMs, waitedMs, steps }: SlowOperation): string {
   if (steps !== undefined) {
     return operationSteps
@@ -41,7 +41,7 @@ function stepsOf({ kind, tookMs, waitedMs, steps }: SlowOperation): string {
       .map((step) => `${milliseconds(steps[step] ?? 0)} ${stepWords[step]}`)
       .join(', ');
   }
-  // An older node knows of two.
+  // A node of an older release reports only two steps.
   if (waitedMs === undefined) return '';
   const [before, behind] = isReadKind(kind as OperationKind)
     ? ['until it was sure to show the newest', 'to find the value']

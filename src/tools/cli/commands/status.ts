@@ -1,4 +1,4 @@
-/** kvctl status: what runs, who leads, who lags. */
+/** kvctl status: the health of the cluster: which nodes run, which lead shards, and how far followers lag. */
 import { highest, isRingraftError, type NodeId } from '../../../base/index.js';
 import { formatBytes, shortList } from '../../../base/text/index.js';
 import { checkCredentials } from '../../../client/connection/index.js';
@@ -38,29 +38,31 @@ type NodeRow = {
   readonly leaders: number;
   readonly maxLagEntries: number;
   readonly walBytes: number | null;
-  /** null: it does not run, or is an older one. */
+  /** Null if the node is down or runs an older release. */
   readonly diskSpeed: ComparedDiskSpeed | null;
   readonly disk: NodeStatus['disk'] | null;
-  /** What keeps its state. null: it does not run, or is an older one. */
+  /** The storage engine. Null if the node is down or runs an older release. */
   readonly engine: string | null;
-  /** Replicas that wait to be replaced. */
+  /** The damaged replicas, which wait to be replaced. */
   readonly damaged: readonly { readonly shardId: number; readonly reason: string | null }[];
-  /** The same and the new ones that do not vote yet. */
+  /** The number of damaged replicas plus new replicas that do not vote yet. */
   readonly rebuilding: number;
-  /** Every replica is damaged, or has no log entry and no vote. Absent: not so. */
+  /** Set if every replica of the node is damaged, or is a learner with an empty log. */
   readonly isEmpty?: true;
-  /** Its leaderless copies that wait. null: it does not run. */
+  /** The node's leaderless replicas that wait to be filled, repaired or handed off. Null if the node is down. */
   readonly waitingCopies: WaitingCopies | null;
   readonly clockErrorMs?: number;
-  /** How often it has found, since its start, that its disk is an older copy. Absent: never. */
+  /**
+   * How often since its start the node has detected that its disk was rolled back to an older copy. Absent if never.
+   */
   readonly rollbacksFound?: number;
-  /** Of the shards it leads, those whose replicas do not hold the same. */
+  /** The shards that the node leads and whose replicas have diverged. */
   readonly differing: readonly Differing[];
-  /** The mirrors whose sources it follows. Absent: there are none. */
+  /** The mirrors that this node replicates from their sources. Absent if there are none. */
   readonly mirrors?: NodeStatus['mirrors'];
-  /** Every certificate and login that it depends on, however far from its end. */
+  /** Every certificate and login that the node depends on, whether or not it expires soon. */
   readonly credentials?: NodeStatus['credentials'];
-  /** As its replica of the system shard has it. */
+  /** The last backup, as recorded in the node's replica of the system shard. */
   readonly lastBackup?: NodeStatus['lastBackup'];
 };
 
@@ -125,13 +127,13 @@ type Found = {
   readonly cluster: string;
   readonly natsUrl: string | null;
   readonly healthy: boolean;
-  /** How many shards nobody leads. */
+  /** The number of shards without a leader. */
   readonly leaderless: number;
-  /** A lost majority, and what a forced recovery has left to do. Absent: nothing. */
+  /** Lost majorities, and the remaining steps of a forced recovery. Absent if there are none. */
   readonly recovery?: readonly (RecoveryFinding & { readonly message: string })[];
-  /** null: none is recorded. Absent: no node that responds knows. */
+  /** Null if no backup is recorded. Absent if no responding node knows. */
   readonly lastBackup?: LastBackup | null;
-  /** Of the nodes and of kvctl. They do not count for `healthy`. */
+  /** Expiry warnings for the credentials of the nodes and of kvctl. They do not affect `healthy`. */
   readonly expiryWarnings: readonly (CredentialFinding & { readonly message: string })[];
   readonly nodes: readonly NodeRow[];
   readonly shards: readonly {
@@ -146,7 +148,7 @@ const isWell = ({ running, rebuilding, differing, waitingCopies, mirrors = [] }:
   rebuilding + differing.length + (waitingCopies?.differing ?? 0) === 0 &&
   !mirrors.some(({ isDiverged }) => isDiverged);
 
-/** A supervisor may have restarted a node that lost its disk. */
+/** A running node can lack data too: a supervisor may have restarted it after it lost its disk. */
 const isWithoutData = ({ running, isEmpty }: NodeRow): boolean => !running || isEmpty === true;
 
 async function look(context: Context): Promise<Found> {
@@ -227,7 +229,9 @@ const damageLines = (nodes: readonly NodeRow[]): readonly string[] =>
     }),
   );
 
-/** A divergence waits for the operator. Other failures may pass by themselves. */
+/**
+ * A diverged mirror is a problem, because it needs the operator. Other failures may be transient, so they are warnings.
+ */
 const mirrorLines = (nodes: readonly NodeRow[], colors: Colors): string =>
   nodes
     .flatMap(({ mirrors = [] }) => mirrors)

@@ -1,4 +1,4 @@
-/** kvctl touch: another time to live for a key. */
+/** kvctl touch: sets or removes the TTL of a key. */
 import { RingraftError } from '../../../base/index.js';
 import { exitCodes, json, write } from '../../terminal/index.js';
 import { type Command, flag, optionalText, text } from '../frame/command.js';

@@ -1,4 +1,4 @@
-/** kvctl ttl: how long a key has to live. */
+/** kvctl ttl: prints the remaining TTL of a key. */
 
 import { formatAge } from '../../../base/text/index.js';
 import { exitCodes, json, write } from '../../terminal/index.js';

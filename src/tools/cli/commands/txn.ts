@@ -1,4 +1,4 @@
-/** kvctl txn: compare, then do, as one step. */
+/** kvctl txn: runs an atomic if/then/else transaction. */
 import { readFile } from 'node:fs/promises';
 import { messageOf, RingraftError } from '../../../base/index.js';
 import { type TransactionOutcome, type TransactionResult, transactionWords } from '../../../client/direct/index.js';

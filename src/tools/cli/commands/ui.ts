@@ -1,4 +1,4 @@
-/** kvctl ui: the web console. */
+/** kvctl ui: serves the web console. */
 
 import { parseId } from '../../../base/text/index.js';
 import { exitCodes, write } from '../../terminal/index.js';

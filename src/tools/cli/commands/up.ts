@@ -1,6 +1,6 @@
 /**
- * up: a cluster on this machine, begun or brought back. What was founded stays as it was; what is asked for and cannot be is refused
- * before anything is touched.
+ * kvctl up: bootstraps or restarts the local cluster. An existing cluster keeps the settings that it was bootstrapped
+ * with. Options that conflict with them are rejected before anything changes.
  */
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
@@ -34,9 +34,12 @@ import { engineLine } from '../parts/engine-line.js';
 import { writeFirstConfig } from '../parts/first-config.js';
 
 const longMs = 3_600_000;
-/** A cluster that starts as usual is ready before anybody asks what it does. */
+/** Progress is shown only after this delay, which a normal start does not reach. */
 const silentMs = 3000;
-/** Nodes that stop for the same reason do so one soon after the other. */
+/**
+ * The wait after a failed start before counting the running nodes. Nodes that fail for the same reason exit shortly
+ * after one another.
+ */
 const aftermathMs = 1000;
 
 const count = (args: Arguments, name: string, min: number): number | undefined => {
@@ -46,7 +49,7 @@ const count = (args: Arguments, name: string, min: number): number | undefined =
 
 const topologies = ['single', 'clustered'] as const;
 
-/** What was asked for; undefined: nothing was said of it. */
+/** The requested options. A field is undefined if its option was not given. */
 type Wanted = {
   readonly port: number | undefined;
   readonly nodes: number | undefined;
@@ -84,7 +87,7 @@ function wantedBy(context: Context, args: Arguments): Wanted {
 const clusteredIsOpen = (): RingraftError =>
   new RingraftError('BAD_REQUEST', '--topology clustered is for tests: it goes without --secure');
 
-/** Throws CONFLICT when something else was asked for than what runs. */
+/** Throws CONFLICT if the requested options differ from those of the running cluster. */
 function checkRunning(state: LocalState, founded: Founded | undefined, wanted: Wanted): void {
   const refuse = (what: string): never => {
     throw new RingraftError('CONFLICT', `a local cluster runs already, ${what}; \`kvctl down\` stops it`);
@@ -106,7 +109,10 @@ function checkRunning(state: LocalState, founded: Founded | undefined, wanted: W
   if (config !== undefined) checkFile(founded, config, config === state.source);
 }
 
-/** Says what is waited for, once that takes longer than usual, and at the end which nodes do not run on RocksDB. */
+/**
+ * Waits until the cluster is ready, and shows what it waits for if that takes unusually long. Then lists the nodes that
+ * do not use RocksDB.
+ */
 async function untilReadyAloud(context: Context, state: LocalState): Promise<void> {
   const { clock, io } = context;
   const startedMs = clock.nowMs();
@@ -121,7 +127,10 @@ async function untilReadyAloud(context: Context, state: LocalState): Promise<voi
   io.err.write(engineLine(statuses.map(({ nodeId, engine }) => ({ id: nodeId, engine }))));
 }
 
-/** A cluster that runs is what was asked for; those of its nodes that do not run are started. undefined: none runs. */
+/**
+ * If a cluster is running, checks it against the requested options and starts its stopped nodes. Returns undefined if
+ * none is running.
+ */
 async function startAgain(
   context: Context,
   founded: Founded | undefined,
@@ -140,7 +149,7 @@ async function startAgain(
   return state;
 }
 
-/** Where a cluster is begun and nobody has written a configuration for it, it gets the usual one. */
+/** Returns the configuration path for a new cluster. Writes a default configuration if the user has none. */
 function usualConfig(context: Context, args: Arguments): string {
   const { configPath, stateDirectory, io } = context;
   if (existsSync(configPath)) return configPath;
@@ -148,7 +157,7 @@ function usualConfig(context: Context, args: Arguments): string {
   return writeFirstConfig(context, args);
 }
 
-/** From what there is, as it was founded; without data: as it is asked for. */
+/** An existing cluster starts with the settings that it was bootstrapped with, a new one with the requested options. */
 function startOptions(context: Context, args: Arguments, founded: Founded | undefined, wanted: Wanted): StartOptions {
   const { topology, backend = 'proxy', port = 0, nodes, shards, config } = wanted;
   const secureDirectory = wanted.secureDirectory ?? (config === undefined ? founded?.secureDirectory : undefined);
@@ -174,7 +183,10 @@ function startOptions(context: Context, args: Arguments, founded: Founded | unde
   };
 }
 
-/** After a start that failed: a majority that runs goes on, as it would without whoever waits for all. */
+/**
+ * Cleans up after a failed start. An existing cluster with a running majority is left running, because it can serve.
+ * Otherwise all processes are stopped.
+ */
 async function leaveOrStop(context: Context, isFounded: boolean): Promise<void> {
   const { stateDirectory, processes, clock, io } = context;
   await pause(clock, aftermathMs);
@@ -194,7 +206,7 @@ async function startFresh(
   wanted: Wanted,
 ): Promise<LocalState> {
   if (flag(args, 'installNats')) installNatsServer(process.env, (text) => context.io.err.write(`${text}\n`));
-  // Without it nothing is begun.
+  // Throws if nats-server is missing, before anything is started or written.
   findNatsServer(process.env);
   const options = startOptions(context, args, founded, wanted);
   try {
@@ -205,7 +217,7 @@ async function startFresh(
     await untilReadyAloud(context, state);
     return state;
   } catch (error) {
-    // CONFLICT: somebody else's processes.
+    // After CONFLICT the running processes were not started by this command, so leave them alone.
     if (!isRingraftError(error, 'CONFLICT')) await leaveOrStop(context, options.isFounded === true);
     throw error;
   }
@@ -253,11 +265,11 @@ export const up: Command = {
     const founded = wanted.fresh ? undefined : readFounded(stateDirectory, context.configPath);
     const state = (await startAgain(context, founded, wanted)) ?? (await startFresh(context, args, founded, wanted));
     await write(io.out, `${serverText(state)}\n`);
-    // Scripts take the address alone.
+    // Print the hint only on a terminal. Scripts want just the address.
     if (io.out.isTTY === true) io.err.write('`kvctl ui` shows it in a browser\n');
     if (!flag(args, 'foreground')) return exitCodes.ok;
     io.err.write('running; Ctrl-C stops it all\n');
-    // A timer: nothing else keeps this process there.
+    // The timer keeps the event loop alive; nothing else does.
     while (!io.signal.aborted) await context.pause(longMs);
     await stopLocalCluster(stateDirectory, context);
     return exitCodes.ok;

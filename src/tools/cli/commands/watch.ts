@@ -1,4 +1,4 @@
-/** kvctl watch: what there is, then each change as it happens. */
+/** kvctl watch: prints the current keys, then streams their changes. */
 import { isUtf8 } from 'node:buffer';
 import { RingraftError } from '../../../base/index.js';
 import type { ChangePage } from '../../../client/connection/index.js';
@@ -20,7 +20,7 @@ function watchedKeys(context: Context, args: Arguments): { readonly prefix: Buff
   throw new RingraftError('BAD_REQUEST', 'give a prefix, or --key, not both');
 }
 
-/** Runs the command for each change in turn; the exit code of the one that failed, else 0. */
+/** Runs the `--exec` command for each change in order. Returns the exit code of the first failure, or 0. */
 async function carryOut(
   context: Context,
   command: string,

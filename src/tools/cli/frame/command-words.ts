@@ -1,10 +1,10 @@
-/** The words that call commands, as a tree, and how far a typed line goes in it. */
+/** The tree of command names, and matching of a command line against it. */
 import type { Command, Group } from './command.js';
 
 export type CommandWord = {
-  /** The first is its own, the others mean the same. */
+  /** The primary name, followed by the aliases. */
   readonly names: readonly string[];
-  /** What stands behind it, by name. */
+  /** The names of the command's positional arguments. */
   readonly takes: readonly string[];
   readonly below: readonly CommandWord[];
 };
@@ -26,13 +26,13 @@ export const commandWord = (loaded: Command | Group): CommandWord =>
 
 export type Followed = {
   readonly path: readonly CommandWord[];
-  /** What is typed behind the last of them. */
+  /** The words after the last matched command. */
   readonly rest: readonly string[];
-  /** What could stand there. */
+  /** The commands that may follow the last matched one. */
   readonly next: readonly CommandWord[];
 };
 
-/** `words`: what was typed beside options. */
+/** Matches `words`, the command line without its options, against the command tree. */
 export function follow(words: readonly string[], commands: readonly (Command | Group)[]): Followed {
   const path: CommandWord[] = [];
   let next: readonly CommandWord[] = commands.map(commandWord);

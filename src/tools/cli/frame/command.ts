@@ -1,4 +1,4 @@
-/** A command: its words for the help, its options, what it does. */
+/** The definition of a command (help text, options and handler), and accessors for its parsed arguments. */
 import type { Context } from './context.js';
 import type { Argv } from './yargs.js';
 
@@ -8,43 +8,46 @@ export type Command = {
   readonly command: string | readonly string[];
   readonly describe: string;
   readonly builder?: (parser: Argv) => Argv;
-  /** Options that count only when they are typed: no variable `KVCTL_...` gives them. */
+  /** Options that must be given on the command line. Their `KVCTL_...` environment variables are ignored. */
   readonly typedOnly?: readonly string[];
-  /** Its exit code; nothing: 0. */
+  /** Resolves with the exit code; undefined means 0. */
   readonly run: (context: Context, args: Arguments) => Promise<number | undefined>;
-  /** Called by a further word. */
+  /** The subcommands. */
   readonly below?: readonly Command[];
 };
 
-/** Commands below a word that is none by itself: `kvctl cluster status`. */
+/** A group of subcommands whose name is not a command itself, such as `cluster` in `kvctl cluster status`. */
 export type Group = { readonly name: string; readonly describe: string; readonly commands: readonly Command[] };
 
-/** The word it is called by. */
+/** Returns the primary name of a command. */
 export const nameOf = ({ command }: Command): string => [command].flat()[0]?.split(' ')[0] ?? '';
 
-/** In a list of commands: what it does, without what else there is to say of it. */
+/** Shortens a description for the list of commands: keeps the text before the first colon, semicolon or parenthesis. */
 export const briefly = (describe: string): string => describe.split(/: |; | \(/, 1)[0] as string;
 
 export const text = (args: Arguments, name: string): string => String(args[name]);
 export const optionalText = (args: Arguments, name: string): string | undefined =>
   args[name] === undefined ? undefined : String(args[name]);
-/** Of a positional argument that may be given several times, or of an option that `run` made one list of. */
+/** Returns the values of a variadic positional argument, or of a repeated option that `run` has joined with commas. */
 export function texts(args: Arguments, name: string): readonly string[] {
   const given = args[name];
   if (given === undefined) return [];
   if (!Array.isArray(given)) return String(given).split(',');
-  // yargs has one undefined in the list where nothing was given and it has no default.
+  // yargs returns `[undefined]` for a list that was not given and has no default.
   return given.filter((each) => each !== undefined).map(String);
 }
 export const flag = (args: Arguments, name: string): boolean => args[name] === true;
 
-/** `--name`, `--no-name`, or undefined where neither was given. */
+/** Returns true for `--name`, false for `--no-name`, and undefined if neither was given. */
 export const optionalFlag = (args: Arguments, name: string): boolean | undefined => {
   const value = args[name];
   return typeof value === 'boolean' ? value : undefined;
 };
 
-/** Whether a read may be weaker than it asks for; the bucket says where nobody does. */
+/**
+ * The `--available` option: whether a read may fall back to a weaker consistency level. If it is not given, the
+ * bucket's mode decides.
+ */
 export function availableOf(args: Arguments): { readonly available?: boolean } {
   const available = optionalFlag(args, 'available');
   return available === undefined ? {} : { available };

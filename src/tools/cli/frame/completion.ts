@@ -1,6 +1,6 @@
 /**
- * Completion where yargs knows nothing: names of nodes, shards and buckets, which the cluster is asked for, and files, which the shell
- * knows. Commands, options and their choices are completed by yargs.
+ * Shell completion for what yargs does not know. Names of nodes, shards and buckets come from the cluster, and file
+ * names are left to the shell. yargs completes commands, options and their choices.
  */
 
 import type { ClusterMapAnswer } from '../../../protocol/wire/index.js';
@@ -10,13 +10,13 @@ import { type CommandWord, follow } from './command-words.js';
 import { Context, type Dependencies, type GlobalArguments } from './context.js';
 import { type Shell, shells } from './yargs.js';
 
-/** Prints the script for a shell. */
+/** The command that prints the completion script. */
 export const completionWord = 'completion';
 
-/** The script calls kvctl with it, and with the line that is being typed. */
+/** The completion script calls kvctl with this option, followed by the line being typed. */
 export const completionOption = '--get-yargs-completions';
 
-/** `completion zsh`: yargs knows the first word alone. */
+/** Removes the shell name from `completion zsh`, because yargs accepts only `completion`. */
 export function withoutShell(argv: readonly string[]): {
   readonly argv: readonly string[];
   readonly shell: Shell | undefined;
@@ -26,13 +26,17 @@ export function withoutShell(argv: readonly string[]): {
   return { argv: shell === undefined ? argv : [completionWord, ...more], shell };
 }
 
-/** The script of yargs. It says which shell it is for: yargs would go by the environment, which has that of the log-in. */
+/**
+ * Adapts the script that yargs generates. It must set SHELL when it calls kvctl, because yargs would otherwise complete
+ * for the login shell.
+ */
 export function scriptFor(script: string): string {
   const call = `kvctl ${completionOption}`;
   const shell = script.startsWith('#compdef') ? 'zsh' : script.includes('commandline') ? 'fish' : 'bash';
   const called = script.replaceAll(call, `SHELL=${shell} ${call}`);
   if (shell !== 'fish') return called;
-  // As in the other shells: the line with its first word, and the word being typed even when it is empty. And files, where they go.
+  // Make fish pass the same words as the other shells: the program name, and the current word even when it is empty.
+  // Also complete file names for `import` and `export`.
   const line = called.replace('(commandline -o)[2..-1]', '(commandline -opc) (commandline -ct)').trimEnd();
   return `${line}\ncomplete -F -c kvctl -n '__fish_seen_subcommand_from import export'\n`;
 }
@@ -46,7 +50,7 @@ const names = {
 
 type NamesOf = keyof typeof names;
 
-/** Nothing to offer: then the shell offers its files. */
+/** With no candidates, the shell falls back to file names. */
 const nothing: readonly string[] = [];
 
 const ofOptions: Readonly<Record<string, NamesOf>> = {
@@ -68,35 +72,41 @@ const ofArguments: Readonly<Record<string, NamesOf | typeof nothing>> = {
   shard: 'shards',
 };
 
-/** They take a name that nobody has yet. */
+/** These commands take a new name, so existing names are not offered. */
 const naming = ['bucket create', 'node add'];
 
-/** As yargs hands them over. */
+/** The arguments as yargs passes them to the completion callback. */
 export type CompletedArguments = GlobalArguments & { readonly _: readonly (string | number)[] };
 
 export type TypedLine = {
-  /** Behind `kvctl`; the last one is being typed. */
+  /** The words after `kvctl`. The last one is being typed. */
   readonly words: readonly string[];
-  /** The same without options and their values. */
+  /** `words` without the options and their values. */
   readonly places: readonly string[];
-  /** The option that is written so, if it takes a value of any kind. */
+  /** Returns the name of the option that `word` spells, if that option takes a free-form value. */
   readonly optionWithText: (word: string) => string | undefined;
 };
 
-/** Commands that a word may become where yargs does not say; undefined: it does. */
+/**
+ * Returns the command names to offer for `word` in the cases that yargs misses, or undefined to leave completion to
+ * yargs.
+ */
 function commandsFrom(word: string, known: readonly CommandWord[]): readonly string[] | undefined {
   const own = known.map(({ names }) => names[0] as string);
-  // To yargs `get` is typed, though it may become `getdel`.
+  // yargs treats `get` as complete, although it may become `getdel`.
   if (own.includes(word)) return own;
   return own.some((name) => name.startsWith(word)) ? undefined : known.flatMap(({ names }) => names);
 }
 
-/** What could stand where the line ends: words, or names that the cluster knows; undefined: yargs knows. */
+/**
+ * Returns the candidates for the last word, or the kind of names to fetch from the cluster, or undefined to leave
+ * completion to yargs.
+ */
 export function offerAt(
   { words, places, optionWithText }: TypedLine,
   commands: readonly (Command | Group)[],
 ): readonly string[] | NamesOf | undefined {
-  // Bash makes three words of --bucket=cities.
+  // Bash splits `--bucket=cities` into three words.
   const typed = words.filter((word) => word !== '=');
   const option = optionWithText(typed.at(-2) ?? '');
   if (option !== undefined) return ofOptions[option] ?? nothing;
@@ -112,10 +122,13 @@ export function offerAt(
 
 export type WantedNames = { readonly kind: NamesOf; readonly args: GlobalArguments };
 
-/** Whoever presses a key waits no longer. */
+/** Completion is interactive, so the cluster gets little time to respond. */
 const timeout = '1s';
 
-/** Nothing where there is no cluster, or it says nothing in time: nobody asked for a message. */
+/**
+ * Prints the names that the cluster returns. Prints nothing, not even an error, if there is no cluster or it does not
+ * respond in time.
+ */
 export async function writeNames({ kind, args }: WantedNames, io: Io, dependencies: Dependencies): Promise<void> {
   const context = new Context(io, { ...args, timeout }, dependencies);
   try {
@@ -123,7 +136,7 @@ export async function writeNames({ kind, args }: WantedNames, io: Io, dependenci
     const found = names[kind](await client.map(context.timeoutMs));
     io.out.write(found.map((name) => `${name}\n`).join(''));
   } catch {
-    // The shell goes on with what it knows itself.
+    // The shell falls back to its own completion.
   } finally {
     await context.close();
   }

@@ -1,8 +1,8 @@
-/** A question before something that cannot be undone. */
+/** The confirmation prompt before an irreversible action. */
 import { RingraftError } from '../../../base/index.js';
 import type { Io } from '../../terminal/index.js';
 
-/** Whether a person at the terminal says yes. BAD_REQUEST, naming what to give instead, where there is none. */
+/** Returns whether the user confirms. Throws BAD_REQUEST, suggesting `--yes`, if standard input is not a terminal. */
 export async function confirmed(io: Io, question: string): Promise<boolean> {
   if (io.in.isTTY !== true) throw new RingraftError('BAD_REQUEST', `${question} Nobody can be asked here: give --yes`);
   io.err.write(`${question} [y/N] `);
@@ -10,7 +10,7 @@ export async function confirmed(io: Io, question: string): Promise<boolean> {
   return /^y(es)?$/i.test(answer.trim());
 }
 
-/** What was typed up to the end of the line; nothing at the end of the input, or after Ctrl-C. */
+/** Reads up to the first newline or the end of the input. Returns an empty string after Ctrl-C. */
 async function firstLine({ in: input, signal }: Io): Promise<string> {
   const reading = input[Symbol.asyncIterator]();
   const interrupted = new Promise<undefined>((resolve) => {

@@ -1,4 +1,4 @@
-/** What every command has: the global options, resolved, and a way to the cluster. */
+/** The context passed to every command: the resolved global options and the connection to the cluster. */
 import { existsSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { type Clock, pauseUnlessAborted, RingraftError, systemClock } from '../../../base/index.js';
@@ -24,7 +24,7 @@ import {
 import { type Io, inLines } from '../../terminal/index.js';
 import type { Output } from './outputs.js';
 
-/** As yargs hands them over. */
+/** The global options as yargs parses them. */
 export type GlobalArguments = {
   readonly output?: Output | undefined;
   readonly server?: string | undefined;
@@ -36,29 +36,29 @@ export type GlobalArguments = {
   readonly keyEncoding: Encoding;
   readonly valueEncoding: Encoding;
   readonly stateDir?: string | undefined;
-  /** The options with a value that are on the command line, as opposed to defaults and variables. */
+  /** The value-taking options that appear on the command line, as opposed to defaults and environment variables. */
   readonly typedNames?: readonly string[];
 };
 
 export type Dependencies = {
-  /** Of the program. */
+  /** The version of kvctl. */
   readonly version: string;
   connect(request: ConnectRequest): Promise<RingraftClient>;
-  /** Every key of a key-value bucket of JetStream. */
+  /** Reads every key of a JetStream key-value bucket. */
   readJetStream(request: Omit<ConnectRequest, 'cluster'>, bucket: string): AsyncIterable<JetStreamEntry>;
-  /** Answers to a watch, from a token on, until the signal is aborted. */
+  /** Streams the responses of a watch, starting at the resume token `since`, until the signal is aborted. */
   readChanges(
     request: ConnectRequest,
     watched: Watched,
     since: string | undefined,
     options: ReadingOptions,
   ): AsyncIterable<ChangePage>;
-  /** The real ones unless a test has its own. */
+  /** Tests may replace the clock and the process control. Both default to the system's. */
   readonly clock?: Clock;
   readonly processes?: LocalProcesses;
 };
 
-/** Which cluster is meant, and where. */
+/** The cluster to connect to, and its servers. */
 type Target = Omit<ConnectRequest, 'timeoutMs'>;
 
 const defaultConfig = 'cluster.config.json';
@@ -76,12 +76,18 @@ export class Context {
     private readonly dependencies: Dependencies,
   ) {}
 
-  /** Whether an option that takes a value is on the command line. A variable may be there for other commands. */
+  /**
+   * Returns whether a value-taking option is on the command line. An environment variable does not count, because it
+   * may be meant for other commands.
+   */
   isTyped(option: string): boolean {
     return this.args.typedNames?.includes(option) === true;
   }
 
-  /** For commands that are about all buckets. An alias may give --bucket to every command, so it is not refused. */
+  /**
+   * For commands that apply to all buckets. `--bucket` causes only a warning, because a shell alias may pass it to
+   * every command.
+   */
   warnOfBucketOption(): void {
     if (this.isTyped('bucket')) this.io.err.write('kvctl: --bucket has no effect: this command is about all buckets\n');
   }
@@ -90,7 +96,10 @@ export class Context {
     return parseDuration(this.args.timeout ?? defaultTimeout);
   }
 
-  /** How long a long read may go without progress: to give up in the midst of it costs more than to wait. */
+  /**
+   * The maximum time that a long read may go without progress. The default is generous, because aborting midway costs
+   * more than waiting.
+   */
   get stallTimeoutMs(): number {
     return this.args.timeout === undefined ? usualStallMs : this.timeoutMs;
   }
@@ -99,13 +108,14 @@ export class Context {
     return resolve(this.args.config ?? defaultConfig);
   }
 
-  /** Where a local cluster keeps what it runs: beside the configuration unless told otherwise. */
+  /** The directory with the state of the local cluster. By default it is next to the configuration file. */
   get stateDirectory(): string {
     return resolve(this.args.stateDir ?? `${dirname(this.configPath)}/.ringraft`);
   }
 
   /**
-   * undefined: nobody named one. An empty NATS_URL names none; an empty --server is a mistake, as a rule a variable that is not set.
+   * The servers from `--server` or NATS_URL, or undefined if neither names one. An empty NATS_URL counts as unset. An
+   * empty `--server` is an error, because it usually comes from an unset shell variable.
    */
   private get askedServers(): readonly string[] | undefined {
     const { server } = this.args;
@@ -140,24 +150,28 @@ export class Context {
     return this.io.signal;
   }
 
-  /** Resolves after so long, or at Ctrl-C. */
+  /** Resolves after `ms`, or at Ctrl-C. */
   pause(ms: number): Promise<void> {
     return pauseUnlessAborted(this.clock, ms, this.signal);
   }
 
-  /** Resolves at Ctrl-C, and keeps the process there until then. */
+  /** Resolves at Ctrl-C, and keeps the process alive until then. */
   async untilStopped(): Promise<void> {
     while (!this.signal.aborted) await this.pause(longMs);
   }
 
-  /** The cluster: at the servers asked for, else the local one that runs, else at the servers of the configuration named. */
+  /**
+   * Resolves the cluster to connect to. In order of precedence: the explicitly named servers, the local cluster, the
+   * servers in `--config`.
+   */
   private target(): Target {
     const local = readState(this.stateDirectory);
     const servers = this.askedServers;
     if (servers !== undefined) return this.targetAt(servers, local);
     const named = this.args.config === undefined ? undefined : loadConfig(this.configPath);
     if (local !== undefined && (named === undefined || this.isOfLocal(local, named))) {
-      // To nats-server its own file is nobody, where that is secured.
+      // The file that the local cluster was started from has no credentials for a secured nats-server, so prefer the
+      // cluster's effective configuration.
       const config = named === undefined || this.configPath === local.source ? (localConfig(local) ?? named) : named;
       return {
         config,
@@ -170,8 +184,9 @@ export class Context {
   }
 
   /**
-   * Whether a configuration that was named means the cluster on this machine: that was started from it, or it has its servers. Any
-   * other means the cluster at its own servers, whatever runs here, and whatever both are called.
+   * Returns whether `--config` refers to the local cluster: the cluster was started from that file, or the file lists
+   * one of its servers. Any other file refers to the cluster at its own servers, even if the local cluster has the same
+   * name.
    */
   private isOfLocal(local: LocalState, { cluster, nats }: ClusterConfig): boolean {
     if (cluster !== local.cluster) return false;
@@ -180,8 +195,9 @@ export class Context {
   }
 
   /**
-   * A configuration that merely lies in this directory may say what the cluster at these servers is called, and how to log in. It
-   * never says where to go: nobody named it, and where it names no server its default is one that may be somebody else's.
+   * Resolves the target for explicitly named servers. A configuration file found in the working directory may supply
+   * the cluster name and the credentials, but never the servers: the user did not choose that file, and its default
+   * server may belong to an unrelated system.
    */
   private targetAt(servers: readonly string[], local: LocalState | undefined): Target {
     const isThere = this.args.config !== undefined || existsSync(this.configPath);
@@ -193,7 +209,9 @@ export class Context {
     return { config, servers, cluster };
   }
 
-  /** Those that still run: the port of one that ended may be another program's by now. */
+  /**
+   * Returns the local servers that are still running. Another program may have taken the port of one that has exited.
+   */
   private runningServers(local: LocalState): readonly string[] {
     const brokers = local.brokers.filter((broker) => this.processes.isRunning(broker));
     if (brokers.length > 0) return serversOf({ ...local, brokers });
@@ -220,7 +238,7 @@ export class Context {
     return this.target().cluster;
   }
 
-  /** The cluster on this machine, if that is the one that is meant. */
+  /** The state of the local cluster, if that is the target of this command. */
   get local(): LocalState | undefined {
     const state = readState(this.stateDirectory);
     if (state === undefined) return undefined;
@@ -228,7 +246,7 @@ export class Context {
     return cluster === state.cluster && serversOf(state).some((url) => servers.includes(url)) ? state : undefined;
   }
 
-  /** A client of its own for the cluster on this machine, whichever is meant; who asked for it closes it. */
+  /** Opens a separate client for the local cluster, whatever the command's target is. The caller must close it. */
   connectLocal(local: LocalState, timeoutMs: number): Promise<RingraftClient> {
     const { cluster } = local;
     return this.dependencies.connect({ config: localConfig(local), servers: serversOf(local), cluster, timeoutMs });
@@ -239,7 +257,10 @@ export class Context {
     return this.client;
   }
 
-  /** What there is in the bucket, or has changed since a token, then each change, until Ctrl-C or the signal. */
+  /**
+   * Watches the command's bucket: yields the current keys, or the changes since a resume token, then each new change
+   * until the signal is aborted.
+   */
   changes(
     keys: Omit<Watched, 'bucket'>,
     since: string | undefined,
@@ -248,7 +269,7 @@ export class Context {
     return this.changesIn({ ...keys, bucket: this.args.bucket }, signal, since);
   }
 
-  /** The same of any bucket. */
+  /** Like `changes`, for any bucket. */
   changesIn(watched: Watched, signal: AbortSignal, since?: string): AsyncIterable<ChangePage> {
     const request = { ...this.target(), timeoutMs: this.timeoutMs };
     const onFailing = ({ code, message }: RingraftError): void => {
@@ -257,7 +278,7 @@ export class Context {
     return this.dependencies.readChanges(request, watched, since, { signal, onFailing });
   }
 
-  /** At the servers of the cluster unless others are named. */
+  /** Reads a JetStream key-value bucket from `server`, or by default from the cluster's NATS servers. */
   jetStream(bucket: string, server: string | undefined): AsyncIterable<JetStreamEntry> {
     const { config, servers } =
       server === undefined ? this.target() : { config: undefined, servers: server.split(',') };

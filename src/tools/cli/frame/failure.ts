@@ -1,10 +1,13 @@
-/** What is said when a command fails, and its exit code. */
+/** Turns the failure of a command into an error message and an exit code. */
 import { isRingraftError, messageOf } from '../../../base/index.js';
 import { exitCodeOf, exitCodes, type Io, inLines, json } from '../../terminal/index.js';
 
 export class UsageError extends Error {}
 
-/** Where something is missing, and the message does not say what there is: the command that does. */
+/**
+ * If the message reports an unknown bucket, node or shard without listing the existing ones, suggests the command that
+ * lists them.
+ */
 function adviceFor(message: string): string {
   const [, kind] = /has no (bucket|node|shard) \S+$/.exec(message) ?? [];
   return kind === undefined ? '' : `; \`kvctl ${kind} ls\` lists those there are`;
@@ -22,11 +25,11 @@ const refusals: Readonly<Record<string, string>> = {
   EMFILE: 'too many files are open (ulimit -n)',
 };
 
-/** What the operating system did not let us do with a file, in words; undefined: it is another error. */
+/** Describes a file system error of the operating system in plain words. Returns undefined for other errors. */
 function systemRefusal(error: unknown): string | undefined {
   const { code = '', syscall, path } = error as Partial<NodeJS.ErrnoException>;
   const reason = refusals[code];
-  // Node names the program in the `syscall` of a failed spawn too.
+  // For a failed spawn, Node already includes the program's path in `syscall`.
   const what = path === undefined || syscall === `spawn ${path}` ? syscall : `${syscall} ${path}`;
   return reason === undefined || syscall === undefined ? undefined : `cannot ${what}: ${reason} (${code})`;
 }

@@ -1,12 +1,16 @@
 /**
- * What people type, around yargs: it must not turn text into numbers (keys and values are text), nor lose what stands behind `--`.
+ * Processes the command line before and after yargs, so that keys and values stay text and the operands after `--` are
+ * preserved.
  */
 import { inKebabCase } from './yargs.js';
 
-/** Stands for what was typed behind `--` while yargs looks at the arguments: it must not take it for an option. */
+/**
+ * The prefix of the placeholder that replaces an operand while yargs parses, so that yargs cannot mistake it for an
+ * option.
+ */
 const operandMark = '\u0000operand';
 
-/** `textFrom`: the place from which on words are keys and values. */
+/** Replaces operands with placeholders. `textFrom` is the index from which words are keys and values. */
 export function hideOperands(
   argv: readonly string[],
   textFrom = argv.length,
@@ -14,17 +18,17 @@ export function hideOperands(
   const end = argv.includes('--') ? argv.indexOf('--') : argv.length;
   const operands: string[] = [];
   const hide = (operand: string): string => `${operandMark}${operands.push(operand) - 1}`;
-  // yargs takes the last word for a command if it is `help`: a value would be lost.
+  // yargs treats a final `help` as the help command, which would swallow a key or value.
   const words = argv.slice(0, end).map((given, at) => (given === 'help' && at >= textFrom ? hide(given) : given));
-  // A dash by itself is standard input or output.
+  // A lone dash means standard input or output.
   const before = joinRepeated(words).map((given) => (given === '-' ? hide(given) : given));
   return { visible: [...before, ...argv.slice(end + 1).map(hide)], operands };
 }
 
-/** Options of all commands that take no value. */
+/** The global options that take no value. */
 const flags = ['--help', '-h', '--version'];
 
-/** Where the command stands: behind options of all commands, each with its value. */
+/** Returns the index of the command name, which follows any global options and their values. */
 export function placeOfCommand(argv: readonly string[]): number {
   let at = 0;
   while (argv[at]?.startsWith('-') === true) {
@@ -34,7 +38,7 @@ export function placeOfCommand(argv: readonly string[]): number {
   return at;
 }
 
-/** The arguments that are lists; of any other that was given several times the last counts. */
+/** The arguments that are lists. For any other repeated argument, the last value wins. */
 const variadic = ['settings', 'keys', 'conditions', 'nodes', 'ids', 'groups', 'direction', 'more', 'words', 'members'];
 
 export const restoreOperand = (value: unknown, operands: readonly string[]): unknown =>
@@ -42,7 +46,7 @@ export const restoreOperand = (value: unknown, operands: readonly string[]): unk
     ? operands[Number(value.slice(operandMark.length))]
     : value;
 
-/** What yargs says of words it does not know. */
+/** Restores the operands in an error message of yargs, such as one about unknown arguments. */
 export const restoreIn = (message: string, operands: readonly string[]): string =>
   message.replaceAll(new RegExp(`${operandMark}(\\d+)`, 'g'), (_, at: string) => operands[Number(at)] as string);
 
@@ -65,7 +69,9 @@ const repeatable = [
 const isRepeatable = (option: string, value: string): boolean =>
   repeatable.includes(option) || (option === '--nodes' && !/^\d+$/.test(value));
 
-/** Of an option given several times the last counts; those that may be given several times become one list. */
+/**
+ * Joins the values of each repeatable option into one comma-separated list, because yargs would keep only the last one.
+ */
 function joinRepeated(argv: readonly string[]): string[] {
   const places = new Map<string, number>();
   const joined: string[] = [];

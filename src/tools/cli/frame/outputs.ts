@@ -1,4 +1,4 @@
-/** The forms in which commands print. */
+/** The output formats. */
 
 export const outputs = ['table', 'json', 'raw'] as const;
 

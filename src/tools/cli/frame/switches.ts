@@ -1,12 +1,12 @@
 /**
- * What is typed, or set as a variable, for a switch. yargs reads `--strict=true` and takes every other word for off, so that `--dry-run=yes`
- * would remove: such a line is spelled its way.
+ * Boolean options, on the command line or in environment variables. yargs treats every value but `true` as false, so
+ * `--dry-run=yes` would really delete. Such values are rewritten to `true` or `false`.
  */
 import { parseSwitch } from '../../../base/text/index.js';
 import type { Arguments } from './command.js';
 import { type Argv, inKebabCase, switchesOf, variableOf } from './yargs.js';
 
-/** Of several letters in one word, the last has what stands behind the sign. */
+/** In combined short options, the value after `=` belongs to the last letter. */
 const nameIn = (option: string): string =>
   option.startsWith('--') ? inKebabCase(option.slice(2)) : (option.at(-1) as string);
 
@@ -16,7 +16,10 @@ function spelled(word: string, switches: readonly string[]): string {
   return `${option}=${parseSwitch(typed, option)}`;
 }
 
-/** The line as yargs understands it; undefined: it did. BAD_REQUEST where a word is neither on nor off. */
+/**
+ * Returns the command line with normalized boolean values, or undefined if it needs no change. Throws BAD_REQUEST for a
+ * value that means neither on nor off.
+ */
 export function withSpelledSwitches(parser: Argv, argv: readonly string[]): readonly string[] | undefined {
   const switches = switchesOf(parser);
   const end = argv.includes('--') ? argv.indexOf('--') : argv.length;
@@ -24,7 +27,7 @@ export function withSpelledSwitches(parser: Argv, argv: readonly string[]): read
   return plain.some((word, at) => word !== argv[at]) ? plain : undefined;
 }
 
-/** A variable that says neither on nor off has left its text. */
+/** Rejects an environment variable whose value means neither on nor off. Such a value is still a string in `args`. */
 export function refuseUnclearVariables(parser: Argv, args: Arguments): void {
   for (const name of switchesOf(parser)) {
     const value = args[name];

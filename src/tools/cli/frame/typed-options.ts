@@ -1,27 +1,27 @@
-/** The options that were typed with a value, and the refusal of those whose value yargs would drop. */
+/** Finds the value-taking options on the command line, and rejects those whose value yargs would silently drop. */
 import { type Arguments, texts } from './command.js';
 import { UsageError } from './failure.js';
 import { type Argv, inKebabCase, optionWithText, positionalsOf } from './yargs.js';
 
-/** `value` undefined: it was typed as `--no-NAME`. */
+/** `value` is undefined if the option was given as `--no-NAME`. */
 export type TypedOption = { readonly name: string; readonly value: string | undefined };
 
 /**
- * Options that say what a command acts on. Two values mean both to the user, and only one could count. Other options are settings:
- * the last value overrides earlier ones, such as those of an alias.
+ * Options that select what a command acts on. A user who gives two values expects both to apply, but only one could, so
+ * that is an error. For all other options the last value overrides earlier ones, such as those of a shell alias.
  */
 const selectors = [
   ...['prefix', 'key', 'value', 'field', 'lease', 'revision', 'rank', 'from-file', 'exec'],
   ...['from', 'to', 'at', 'as', 'id', 'source', 'from-nats-kv', 'redis-database', 'zones'],
 ];
 
-/** Of several letters in one word, the last takes the value. */
+/** In combined short options, the last letter takes the value. */
 const nameOfOption = (parser: Argv, option: string): string | undefined =>
   option.startsWith('--')
     ? (optionWithText(parser, option) ?? optionWithText(parser, inKebabCase(option)))
     : optionWithText(parser, `-${option.at(-1)}`);
 
-/** `words`: the line as yargs sees it, without the operands behind `--`. */
+/** `words` is the command line as yargs sees it, without the operands after `--`. */
 export function typedOptions(parser: Argv, words: readonly string[]): readonly TypedOption[] {
   return words.flatMap((word, at): readonly TypedOption[] => {
     const [, negation, option, attached] = /^(--no-)?([\w-]+)(?:=(.*))?$/s.exec(word) ?? [];
@@ -37,10 +37,11 @@ export function refuseLostValues(parser: Argv, typed: readonly TypedOption[], ar
   const positionals = positionalsOf(parser);
   for (const { name, value } of typed) {
     if (value === undefined) {
-      // yargs gives it the value `false`, which would become a request id, a key or a path. `--announce` takes on or off.
+      // yargs would set the option to `false`, which would become a request id, a key or a path. `--announce` does
+      // accept false.
       if (name !== 'announce') throw new UsageError(`--no-${name} is no option: --${name} takes a value`);
     } else if (positionals.includes(name)) {
-      // yargs takes `--key` for the argument `<key>`, unless that is given too.
+      // yargs uses `--key` as the positional argument `<key>`, but drops it if that argument is given too.
       const isTaken = args[name] === value || (Array.isArray(args[name]) && texts(args, name).includes(value));
       if (!isTaken)
         throw new UsageError(`--${name} is no option of this command: give ${JSON.stringify(value)} as an argument`);

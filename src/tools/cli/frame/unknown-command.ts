@@ -1,10 +1,10 @@
-/** Words that are no command here: what was meant, or what other tools call what there is here. */
+/** Suggestions for unknown commands: a similar command name, or the kvctl equivalent of another tool's command. */
 import { closest } from '../../../base/index.js';
 import type { Command, Group } from './command.js';
 import { type CommandWord, follow } from './command-words.js';
 import { UsageError } from './failure.js';
 
-/** What etcdctl, redis-cli, `nats kv` and others have words for, and what does it here. */
+/** Maps commands of etcdctl, redis-cli, `nats kv` and similar tools to their kvctl equivalents. */
 export const otherTools: Readonly<Record<string, string>> = {
   auth: 'init --secure DIRECTORY',
   benchmark: 'bench',
@@ -55,10 +55,10 @@ export const otherTools: Readonly<Record<string, string>> = {
   'shard status': 'shard ls',
 };
 
-/** Shorter ones begin too many others. */
+/** The minimum length for a prefix match. A shorter prefix matches too many commands. */
 const minBeginning = 2;
 
-/** The command whose name is near, or begins so. */
+/** Finds the command whose name is similar to `word` or starts with it. */
 function near(word: string, known: readonly CommandWord[]): string | undefined {
   const found = closest(
     word,
@@ -71,7 +71,7 @@ function near(word: string, known: readonly CommandWord[]): string | undefined {
   return known.find(isMeant)?.names[0];
 }
 
-/** Commands of that name below other words: `node drain` for `drain`. */
+/** Finds subcommands with this name, such as `node drain` for `drain`. */
 const elsewhere = (word: string, known: readonly CommandWord[]): readonly string[] =>
   known.flatMap(({ names, below }) =>
     below.filter((each) => each.names.includes(word)).map((each) => `${names[0]} ${each.names[0]}`),
@@ -94,7 +94,7 @@ function refusal(words: readonly string[], at: number, known: readonly CommandWo
   return `${unknown}; ${before.join(' ')} has ${known.map(({ names }) => names[0]).join(', ')}`;
 }
 
-/** Throws for the first word that should be a command and is none. `words`: what was typed beside options. */
+/** Throws a UsageError for the first unknown command name. `words` is the command line without its options. */
 export function refuseUnknown(words: readonly string[], commands: readonly (Command | Group)[]): void {
   const { path, rest, next } = follow(words, commands);
   if (rest.length > 0 && next.length > 0) throw new UsageError(refusal(words, path.length, next));

@@ -19,7 +19,10 @@ function withoutHelpCache(parser: Argv): Argv {
   return parser;
 }
 
-/** yargs takes the shell from the environment while it is made: for the script it prints, and for the form in which it completes. */
+/**
+ * Creates the parser. yargs reads SHELL during construction to choose the completion script and format, so SHELL is
+ * overridden meanwhile.
+ */
 export function yargsFor(argv: readonly string[], shell: Shell | undefined): Argv {
   const { SHELL } = process.env;
   if (shell !== undefined) process.env.SHELL = shell;
@@ -31,7 +34,7 @@ export function yargsFor(argv: readonly string[], shell: Shell | undefined): Arg
   }
 }
 
-/** Keys and values are text; of an option that is given several times the last counts. */
+/** Keys and values are never parsed as numbers. If an option is repeated, the last value wins. */
 export const parserRules = {
   'parse-numbers': false,
   'parse-positional-numbers': false,
@@ -39,7 +42,7 @@ export const parserRules = {
   'dot-notation': false,
 };
 
-/** yargs' own word on what was declared, which its types leave out. */
+/** The methods with which yargs exposes the declared options. Its type definitions omit them. */
 type Declared = {
   getOptions(): {
     readonly key: Readonly<Record<string, unknown>>;
@@ -56,7 +59,7 @@ export const inKebabCase = (name: string): string => name.replace(/[A-Z]/g, (let
 
 export const variableOf = (option: string): string => `KVCTL_${option.replaceAll('-', '_').toUpperCase()}`;
 
-/** The options of the command that runs that are on or off, by each of their names. */
+/** Returns the names and aliases of the running command's boolean options. */
 export function switchesOf(parser: Argv): readonly string[] {
   const { boolean, alias } = (parser as unknown as Declared).getOptions();
   return boolean.flatMap((name) => [name, ...(alias[name] ?? [])]);
@@ -65,7 +68,7 @@ export function switchesOf(parser: Argv): readonly string[] {
 export const positionalsOf = (parser: Argv): readonly string[] =>
   (parser as unknown as Declared).getGroups()['Positionals:'] ?? [];
 
-/** The first long option among the words that the running command does not have. */
+/** Returns the first long option in `words` that the running command does not declare. */
 export function undeclaredOption(parser: Argv, words: readonly string[]): string | undefined {
   const { key, alias } = (parser as unknown as Declared).getOptions();
   const plain = (name: string): string => name.replaceAll('-', '').toLowerCase();
@@ -77,8 +80,9 @@ export function undeclaredOption(parser: Argv, words: readonly string[]): string
 }
 
 /**
- * Options that are not given are taken from variables: `key-encoding` from KVCTL_KEY_ENCODING. Those of the command that runs alone:
- * yargs' `env` takes every variable that begins so for an option, and refuses a command for what others mean by theirs.
+ * Takes option defaults from environment variables, such as `key-encoding` from KVCTL_KEY_ENCODING. Only the running
+ * command's options are read. yargs' own `env` treats every variable with the prefix as an option, and so would reject
+ * variables meant for other commands.
  */
 export function takeFromEnvironment(
   parser: Argv,
@@ -95,7 +99,7 @@ export function takeFromEnvironment(
   return parser;
 }
 
-/** The option that is typed so, if it takes a value and yargs has no list of what that may be. */
+/** Returns the name of the option that `word` spells, if that option takes a value and has no fixed choices. */
 export function optionWithText(parser: Argv, word: string): string | undefined {
   const { key, boolean, alias, choices } = (parser as unknown as Declared).getOptions();
   const typed = /^--?([^=]+)$/.exec(word)?.[1];

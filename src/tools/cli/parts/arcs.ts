@@ -1,15 +1,15 @@
-/** Arcs of the ring as people read them. */
+/** Formats and parses ranges (arcs) of the hash ring. */
 import { RingraftError, systemShardId } from '../../../base/index.js';
 import { type MapShard, positionText } from '../../../protocol/wire/index.js';
 
-/** Of `[start, end)`, with both ends within: `40000000-7fffffff`. */
+/** Formats `[start, end)` with inclusive bounds, such as `40000000-7fffffff`. */
 export const arcRange = (start: number, end: number): string => `${positionText(start)}-${positionText(end - 1)}`;
 
-/** The system shard has no part of the ring. */
+/** The system shard owns no range of the ring. */
 export const arcText = ({ id, arcStart, arcEnd }: MapShard): string =>
   id === systemShardId ? 'system' : arcRange(arcStart, arcEnd);
 
-/** As they are shown: `6c000000`, with `0x` or without. */
+/** Parses a ring position in the format that kvctl prints, such as `6c000000`. A leading `0x` is optional. */
 export function parsePosition(text: string, what: string): number {
   const digits = /^(?:0x)?([0-9a-f]{8})$/i.exec(text.trim())?.[1];
   if (digits !== undefined) return Number.parseInt(digits, 16);

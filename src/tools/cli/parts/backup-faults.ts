@@ -1,4 +1,4 @@
-/** What commands say of backups that cannot be restored. */
+/** Messages about backups that cannot be restored. */
 
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { Catalog, type Fault, type FoundChain, pointsIn } from '../../backup/index.js';
@@ -22,10 +22,10 @@ export function warnOfPassedOver(io: Io, { passedOver, backup }: FoundChain): vo
   }
 }
 
-/** The same error with the name of a backup taken by `atMs` that could be restored instead, if the error is about the files. */
+/** If the error concerns the backup files, adds to it the id of a restorable backup taken no later than `atMs`. */
 export async function withOlderBackup(error: unknown, store: Storage, atMs: number): Promise<unknown> {
   if (!isRingraftError(error, 'CORRUPT') && !isRingraftError(error, 'CONFIG')) return error;
-  // The first error is the one to report.
+  // A failure here must not hide the original error.
   const catalog = await Catalog.open(store).catch(() => undefined);
   const older = await catalog?.newestSound(atMs);
   if (older === undefined) return error;

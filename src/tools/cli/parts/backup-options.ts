@@ -1,4 +1,4 @@
-/** What commands on backups take: a directory, and which of the backups there is meant. */
+/** The arguments that the backup commands share: the directory, the encryption key and the backup id. */
 import { readFileSync } from 'node:fs';
 import { isRingraftError, messageOf, RingraftError } from '../../../base/index.js';
 import { bytesIn, type Chain, keysIn, type Manifest } from '../../backup/index.js';
@@ -52,7 +52,7 @@ function keyIn(path: string | undefined): Buffer | undefined {
 export const storageIn = ({ io }: Pick<Context, 'io'>, args: Arguments): Storage =>
   openStorage(text(args, 'directory'), { env: io.env, sealKey: keyIn(optionalText(args, 'keyFile')) });
 
-/** What is done in a moment needs no progress. */
+/** Backups smaller than this need no progress bar. */
 const shortBytes = 16 * 1024 * 1024;
 
 export function fileProgress({ io }: Pick<Context, 'io'>, what: string, chain: Chain): Progress {
@@ -60,7 +60,7 @@ export function fileProgress({ io }: Pick<Context, 'io'>, what: string, chain: C
   return bytes < shortBytes ? { advance: () => {}, stop: () => {} } : startProgress(io, what, bytes, 'bytes');
 }
 
-/** In JSON. */
+/** The fields of a backup in JSON output. */
 export const backupFields = (manifest: Manifest): object => ({
   id: manifest.id,
   cluster: manifest.cluster,

@@ -1,4 +1,4 @@
-/** How `kvctl backup` has the cluster record its last good backup. */
+/** Lets `kvctl backup` record the last successful backup in the cluster. */
 import { resolve, sep } from 'node:path';
 import { BackupReporter } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
@@ -8,7 +8,7 @@ export const backupReporter = ({ clock, io }: Context, client: RingraftClient, s
   new BackupReporter({
     client,
     clock,
-    // The record is read from other working directories.
+    // The path must be absolute, because the record is read from other working directories.
     location: shown.includes('://') ? shown : resolve(shown) + sep,
     onFailure: (reason) =>
       void io.err.write(`kvctl: the backup is stored, but \`kvctl status\` may show an older one: ${reason}\n`),

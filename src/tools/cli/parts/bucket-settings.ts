@@ -1,4 +1,4 @@
-/** The settings of buckets as people write and read them. */
+/** Bucket settings: their command-line options, parsing and display. */
 import { formatDuration, RingraftError } from '../../../base/index.js';
 import { formatSize, parseCount, parseDuration, parseSize, parseSwitch } from '../../../base/text/index.js';
 import {
@@ -71,7 +71,10 @@ export const settingOptions = (parser: Argv): Argv =>
     })
     .option('strict', { type: 'boolean', describe: 'Leaderless: with fewer of the replicas there is an error' });
 
-/** They mean something else, or nothing, to other commands and buckets. */
+/**
+ * These options are never read from the environment, because they mean something else, or nothing, to other commands
+ * and buckets.
+ */
 export const typedSettings = [
   ...['announce', 'history', 'merge', 'write-quorum', 'read-quorum', 'strict'],
   ...['max-bytes', 'evict', 'cache-evict'],
@@ -83,13 +86,13 @@ function parseShare(text: string): number {
   throw new RingraftError('BAD_REQUEST', `--cache-share is a number from 0 to 1, not ${text}`);
 }
 
-/** By itself it means on. */
+/** `--announce` without a value means on. */
 function announceGiven(args: Arguments): boolean | undefined {
   const word = optionalText(args, 'announce');
   return word === undefined ? undefined : parseSwitch(word || 'on', '--announce');
 }
 
-/** By itself it means auto. */
+/** An eviction option without a value means `auto`. */
 function policyGiven(args: Arguments, name: string, option: string): PolicyWord | undefined {
   const word = optionalText(args, name);
   if (word === undefined) return undefined;
@@ -109,7 +112,7 @@ function boundsGiven(args: Arguments): BucketWish {
   };
 }
 
-/** What was said of it; what was not stays as it is. */
+/** Returns only the settings that were given, so that all others stay unchanged. */
 export function settingsGiven(args: Arguments): BucketWish {
   const [ttl, maxValue, share] = ['ttl', 'maxValue', 'cacheShare'].map((name) => optionalText(args, name));
   const [writeQuorum, readQuorum] = ['writeQuorum', 'readQuorum'].map((name) => optionalText(args, name));
@@ -171,7 +174,7 @@ const mergingCells = ({ merging }: MapBucket): readonly (string | number)[] =>
     ? mergingColumns.map(() => '-')
     : [merging.kind, merging.writeQuorum, merging.readQuorum, yesOrNo(merging.isStrict)];
 
-/** Columns and rows. What few buckets have stands there where one has it. */
+/** Builds the bucket table. Columns for uncommon settings appear only if some bucket uses them. */
 export function bucketTable(buckets: readonly MapBucket[]) {
   const hasHistory = buckets.some(({ history }) => history !== undefined);
   const hasMerging = buckets.some(({ merging }) => merging !== undefined);

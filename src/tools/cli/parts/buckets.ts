@@ -1,4 +1,4 @@
-/** One bucket as it is shown. */
+/** Prints the details of one bucket. */
 
 import { formatBytes, formatCount } from '../../../base/text/index.js';
 import { askBucket, shownBucket } from '../../../client/admin/index.js';
@@ -9,7 +9,10 @@ import type { Context } from '../frame/context.js';
 import { bucketLines } from './bucket-settings.js';
 import { bucketReplicasLines } from './replica-differences.js';
 
-/** `replicas`: whether they hold the same, where that was asked; so is `indexes`, how far they are built, and `used`. */
+/**
+ * `replicas` (the result of the consistency check), `indexes` (build progress) and `used` (quota usage) are shown only
+ * if the caller has fetched them.
+ */
 export async function show(
   context: Context,
   bucket: MapBucket,

@@ -1,4 +1,4 @@
-/** What single keys, tags and shards take of all traffic, and what helps where that is much. Pure. */
+/** Hot key analysis: the share of traffic that each key, tag and shard receives, and advice for hot spots. Pure. */
 import { supports } from '../../../base/index.js';
 import { placementBytes } from '../../../protocol/ring/index.js';
 import { type ClusterMap, type KeyTraffic, levelOf, type NodeTraffic } from '../../../protocol/wire/index.js';
@@ -8,23 +8,26 @@ export type BusyKey = Rates & { readonly bucketId: number; readonly key: Buffer;
 export type BusyShard = Rates & { readonly shardId: number };
 export type Traffic = Rates & {
   readonly keys: readonly BusyKey[];
-  /** `key` is the tag. */
+  /** In these entries, `key` holds the tag. */
   readonly tags: readonly BusyKey[];
   readonly shards: readonly BusyShard[];
 };
 
-/** A key, or keys of one tag, with less of all traffic are as others. */
+/** The minimum share of all traffic for a key or tag to count as hot. */
 const muchPart = 0.2;
-/** Below so many operations a second nothing is busy. */
+/** The minimum number of operations per second for anything to count as hot. */
 const minPerSecond = 100;
 /** A shard with fewer operations a second is not worth a split. */
 const minSplitPerSecond = 500;
-/** Of a node's part of all operations. No choice of leaders evens out a shard with more. */
+/**
+ * A shard is too hot if its load exceeds this multiple of the average load per node. No placement of leaders can
+ * balance it.
+ */
 const maxNodePart = 1.2;
 
 const sumOf = ({ readsPerSecond, writesPerSecond }: Rates): number => readsPerSecond + writesPerSecond;
 
-/** One for each name, with the rates of all that have it; the busiest first. */
+/** Merges items with the same name by summing their rates, and sorts them busiest first. */
 function together<Item extends Rates>(items: readonly Item[], nameOf: (item: Item) => string): readonly Item[] {
   const byName = new Map<string, Item>();
   for (const item of items) {
@@ -40,14 +43,14 @@ function together<Item extends Rates>(items: readonly Item[], nameOf: (item: Ite
 
 const decoded = (one: KeyTraffic): BusyKey => ({ ...one, key: Buffer.from(one.key, 'base64') });
 
-/** Of an older node they are what its busiest keys show. */
+/** A node of an older release reports no tags, so they are derived from its busiest keys. */
 const tagsOf = ({ keys, tags }: NodeTraffic): readonly BusyKey[] =>
   tags?.map(decoded) ??
   keys
     .map(decoded)
     .flatMap((one) => (placementBytes(one.key) === one.key ? [] : [{ ...one, key: placementBytes(one.key) }]));
 
-/** Of all nodes: several may answer reads of the same key. */
+/** Sums the traffic of all nodes. Several nodes may serve reads of the same key. */
 export function trafficOf(nodes: readonly NodeTraffic[]): Traffic {
   const keys = nodes.flatMap((node) => node.keys.map(decoded));
   const shards = together(
@@ -92,7 +95,7 @@ function tagAdvice(traffic: Traffic, shown: Shown): readonly string[] {
   });
 }
 
-/** Of shards that stand out, and do not owe that to one key or tag. */
+/** Suggests splitting the hot shards whose load does not come mostly from one key or tag. */
 function shardAdvice(traffic: Traffic, map: ClusterMap): readonly string[] {
   if (!supports(levelOf(map), 'loadReports')) return [];
   const all = sumOf(traffic);
@@ -112,7 +115,7 @@ function shardAdvice(traffic: Traffic, map: ClusterMap): readonly string[] {
   );
 }
 
-/** Sentences; none where nothing stands out. `shown`: a key as people read it. */
+/** Returns the advice as sentences, or none if nothing is hot. `shown` formats a key for display. */
 export const adviceOn = (traffic: Traffic, map: ClusterMap, shown: Shown): readonly string[] => [
   ...keyAdvice(traffic, shown),
   ...tagAdvice(traffic, shown),

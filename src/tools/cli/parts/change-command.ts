@@ -1,4 +1,7 @@
-/** --exec: a command of the user's that is run for each change. What changed is in its environment and its input, never in its words. */
+/**
+ * `kvctl watch --exec`: runs the user's command for each change. The change is passed in environment variables and on
+ * standard input, never in the command line.
+ */
 import { isUtf8 } from 'node:buffer';
 import { spawn } from 'node:child_process';
 import { constants } from 'node:os';
@@ -6,20 +9,20 @@ import type { ResetReason, WatchedChange } from '../../../client/connection/inde
 import { exitCodes, unguarded } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
 
-/** An environment takes text without the character 0. */
+/** An environment variable can hold only text without NUL, so other keys are passed as base64. */
 function keyVariables(context: Context, key: Buffer): Record<string, string> {
   const isText = context.args.keyEncoding !== 'utf8' || (isUtf8(key) && !key.includes(0));
   return isText ? { KV_KEY: context.keyText(key) } : { KV_KEY_B64: key.toString('base64') };
 }
 
-/** A command that is run for a change may watch something itself. */
+/** Clears inherited variables, because this watch may itself run inside the `--exec` command of another watch. */
 const noVariables = { KV_KEY: undefined, KV_KEY_B64: undefined, KV_REVISION: undefined, KV_RESET_REASON: undefined };
 
-/** As a shell has it. */
+/** The exit code as a shell reports it. */
 const codeOf = (code: number | null, signal: NodeJS.Signals | null): number =>
   code ?? 128 + (signal === null ? 0 : constants.signals[signal]);
 
-/** Its exit code. `undefined`: everything comes anew, for that reason. */
+/** Runs the command and resolves with its exit code. If `change` is undefined, the watch was reset for `reason`. */
 export function runFor(
   context: Context,
   command: string,
@@ -37,7 +40,7 @@ export function runFor(
   });
   child.stdout.pipe(unguarded(io.out), { end: false });
   child.stderr.pipe(unguarded(io.err), { end: false });
-  // It need not read what it gets.
+  // The command need not read its input.
   child.stdin.on('error', () => {});
   child.stdin.end(change?.value);
   const end = (): void => void child.kill();

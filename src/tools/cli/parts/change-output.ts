@@ -1,4 +1,4 @@
-/** Changes of a watch in each form, a line each. Siblings have a line each, except in JSON. */
+/** Formats the changes of a watch, one per line. Each sibling gets its own line, except in JSON. */
 import type { ResetReason, WatchedChange } from '../../../client/connection/index.js';
 import { inOneLine, jsonLine } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
@@ -6,7 +6,7 @@ import { keyFields, valueFields } from './key-options.js';
 import { siblingFields } from './merging-options.js';
 import { shownKey, shownRevision, shownValue } from './shown.js';
 
-/** Everything there was is told; or everything is told anew. */
+/** `caughtUp` means that all existing keys have been sent. `reset` means that all keys will be sent again. */
 export type Sign = 'caughtUp' | 'reset';
 
 const caughtUpWords = 'that is all there is; changes follow, until Ctrl-C';
@@ -46,7 +46,7 @@ function textLine(context: Context, change: WatchedChange, value: Buffer): strin
   return `${inOneLine([...shown, ...(isPut ? [shownValue(value)] : [])].join('  '))}\n`;
 }
 
-/** For a program a line as well, for people words on standard error. */
+/** With JSON output, returns the event as a line. Otherwise writes a message to stderr and returns an empty string. */
 export function tellSign({ io, args }: Context, sign: Sign, reason?: ResetReason): string {
   if (args.output === 'json') return jsonLine({ op: sign, ...(reason && { reason }) });
   const resetWords = `${resetCauses[reason ?? 'expired']}: forget what was told before, everything comes anew`;

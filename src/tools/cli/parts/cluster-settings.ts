@@ -1,11 +1,11 @@
-/** What can be changed while the cluster runs, as people write it. Pure. */
+/** Parses and formats the cluster settings that can change at runtime. Pure. */
 import { closest, formatDuration, RingraftError } from '../../../base/index.js';
 import { formatSize, parseCount, parseDuration, parseSize, parseSwitch, parseZone } from '../../../base/text/index.js';
 import { configJsonSchema } from '../../../protocol/config/index.js';
 import type { ClusterSettings } from '../../../protocol/wire/index.js';
 
 type Setting<Value> = {
-  /** As people write it; as in the map is accepted as well. */
+  /** The name on the command line. The field name in the cluster map is accepted too. */
   readonly name: string;
   readonly meaning: string;
   readonly parse: (text: string) => Value;
@@ -92,7 +92,7 @@ const names = keys.map((key) => settings[key].name);
 
 export type SettingRow = { readonly name: string; readonly value: string; readonly meaning: string };
 
-/** A setting the answering node does not know is left out. */
+/** Settings that the responding node does not know are omitted. */
 export const settingRows = (values: Partial<ClusterSettings>): readonly SettingRow[] =>
   keys.flatMap((key) => {
     const value = values[key];
@@ -105,7 +105,7 @@ const rowOf = <Value>({ name, meaning, format }: Setting<Value>, value: Value): 
   meaning,
 });
 
-/** Can be given to `cluster set` again. */
+/** Formats settings in the form that `cluster set` accepts. */
 export const settingsLine = (values: Partial<ClusterSettings>): string =>
   settingRows(values)
     .map(({ name, value }) => `${name}=${value}`)
@@ -128,7 +128,7 @@ type SchemaNode = {
   readonly maximum?: number;
 };
 
-/** The bounds a configuration has for it. */
+/** Checks a value against the range that the configuration schema allows. */
 function checkBounds(key: keyof ClusterSettings, value: unknown, text: string): void {
   if (typeof value !== 'number') return;
   const bounds = (configJsonSchema() as SchemaNode).properties?.management?.properties?.[key];
@@ -139,7 +139,7 @@ function checkBounds(key: keyof ClusterSettings, value: unknown, text: string): 
   throw new RingraftError('BAD_REQUEST', `${name} is at ${side} ${format(bound)}, not ${text}`);
 }
 
-/** `maxMoves=8`, `down-after=30s`. */
+/** Parses assignments such as `maxMoves=8` or `down-after=30s`. */
 export function parseSettings(given: readonly string[]): Partial<ClusterSettings> {
   const parsed: Partial<Record<keyof ClusterSettings, unknown>> = {};
   for (const assignment of given) {
@@ -148,7 +148,7 @@ export function parseSettings(given: readonly string[]): Partial<ClusterSettings
     const [name, text] = [assignment.slice(0, at), assignment.slice(at + 1)];
     const key = keyNamed(name);
     if (key in parsed) throw new RingraftError('BAD_REQUEST', `${settings[key].name} is given more than once`);
-    // Where the name has the unit the value needs none.
+    // If the name ends in `Ms`, a plain number means milliseconds.
     const value = settings[key].parse(/Ms$/.test(camelCase(name)) && /^\d+$/.test(text) ? `${text}ms` : text);
     checkBounds(key, value, text);
     parsed[key] = value;

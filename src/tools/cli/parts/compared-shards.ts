@@ -1,4 +1,4 @@
-/** Has shards compared, replicas as well as leaderless copies, and waits for it. */
+/** Requests consistency checks of shards, for both Raft and leaderless replicas, and waits for the results. */
 import type { ShardId } from '../../../base/index.js';
 import { waitUntil } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
@@ -7,14 +7,14 @@ import { type AllComparisons, askComparisons, type ComparisonKind, type ToldComp
 import { startGauge } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
 
-/** What was asked for, by kind; then what came of it, in the order of the shards. */
+/** The shards to check, by kind of replica. `ComparedShards` holds the results, in shard order. */
 export type AskedShards = Readonly<Record<ComparisonKind, readonly ShardId[]>>;
 export type ComparedShards = Readonly<Record<ComparisonKind, readonly ShardComparison[]>>;
 
-/** Comparisons of one kind that are waited for. */
+/** Tracks the pending comparisons of one kind. */
 class Awaited {
   private readonly done = new Map<ShardId, ShardComparison>();
-  /** Nobody sees to them yet: at first, and where a node has gone with the order. */
+  /** The shards whose comparison must be requested: all at first, and later those whose node has lost the request. */
   order: readonly ShardId[];
 
   constructor(
@@ -42,7 +42,7 @@ class Awaited {
   }
 }
 
-/** undefined after Ctrl-C. `before`: what was known of them until now. */
+/** Returns undefined after Ctrl-C. `before` holds the earlier results, so that new ones can be recognized. */
 export async function compareShards(
   context: Context,
   client: RingraftClient,

@@ -1,4 +1,7 @@
-/** A command for an operation on one key that needs no words of its own: all it takes and tells stands in the description. */
+/**
+ * Generates the command for a single-key operation from the operation's description, which specifies its arguments and
+ * result.
+ */
 import type {
   BatchOperation,
   BatchResult,
@@ -27,7 +30,7 @@ import { listed, typedMerging, warnIfMissed, withMergingWrites, writtenFields } 
 import { severalArguments, takingSeveral } from './several-keys.js';
 import { writeValue } from './value-output.js';
 
-/** How they are called, for the help; the bucket is any that holds such values. */
+/** The examples for the help. The bucket names stand for any bucket of the matching type. */
 const examples: Partial<Record<OperationName, readonly (readonly [command: string, what: string])[]>> = {
   getdel: [['getdel job/1', 'of several who ask one gets it']],
   add: [
@@ -95,7 +98,7 @@ async function tellWhether(context: Context, key: Buffer, answer: ContainsResult
   return found ? exitCodes.ok : exitCodes.notFound;
 }
 
-/** Its exit code. */
+/** Prints the result and returns the exit code. */
 async function tell(
   context: Context,
   key: Buffer,
@@ -130,7 +133,7 @@ function withTaken(parser: Argv, { takes, access }: OperationDescription): Argv 
   return takingSeveral(parser).positional('members', { ...severalArguments, describe: 'One member, or several' });
 }
 
-/** An `add` or `remove` of several members is an edit. */
+/** An `add` or `remove` of several members is sent as one `edit`. */
 async function operationOf(
   context: Context,
   args: Arguments,

@@ -1,4 +1,6 @@
-/** The changes of `kvctl edit`: the JSON list that the NATS API takes. The client checks each of them. */
+/**
+ * Parses the changes for `kvctl edit`: the same JSON list that the NATS API takes. The client validates each change.
+ */
 import { isUtf8 } from 'node:buffer';
 import { isRecord, messageOf, RingraftError } from '../../../base/index.js';
 import type { Change } from '../../../client/direct/index.js';
@@ -13,7 +15,7 @@ function fromBase64(text: unknown, what: string): Buffer {
 }
 
 function checkedText(text: unknown): unknown {
-  // Half a surrogate pair would be stored as another character.
+  // A lone surrogate would be stored as U+FFFD.
   if (typeof text === 'string' && /\p{Surrogate}/u.test(text)) throw badRequest('a change is not Unicode text');
   return text;
 }

@@ -1,4 +1,4 @@
-/** A fault as the commands of `kvctl fault` make it: what was done, how to undo it, and its end. */
+/** Shared code of the `kvctl fault` commands: injects a fault, reports it and heals it. */
 import { formatDuration, RingraftError } from '../../../base/index.js';
 import { parseDuration } from '../../../base/text/index.js';
 import { type FaultGround, type FaultSpec, type Injection, injectFault, removeFault } from '../../faults/index.js';
@@ -11,7 +11,7 @@ import type { Argv } from '../frame/yargs.js';
 import { leaderOf, undoText } from './fault-words.js';
 import { requireLocal } from './local-cluster.js';
 
-/** Long enough for what shows at once. */
+/** The timeout for evidence that the fault works. It suffices for faults that take effect immediately. */
 const seenTimeoutMs = 5000;
 
 const longMs = 3_600_000;
@@ -19,7 +19,7 @@ const longMs = 3_600_000;
 export const faultGroundOf = (context: Context): FaultGround =>
   localFaultGround(context.stateDirectory, requireLocal(context, 'faults are for clusters of `kvctl up`'), context);
 
-/** `leader-of:7` stands for a node. */
+/** Resolves a node argument. `leader-of:7` means the current leader of shard 7. */
 export async function nodeMeant(context: Context, word: string): Promise<string> {
   const shard = leaderOf(word);
   if (shard === undefined) return word;
@@ -37,7 +37,7 @@ export const lastOptions = (parser: Argv): Argv =>
     .option('detach', { type: 'boolean', describe: 'Leave it in force and end' })
     .conflicts('for', 'detach');
 
-/** Says what was done and how to undo it, and stays until it is undone. */
+/** Injects the fault and prints how to undo it. Unless `--detach` is given, waits and then heals it. */
 export async function inject(context: Context, args: Arguments, spec: FaultSpec): Promise<number> {
   const { io } = context;
   const ground = faultGroundOf(context);
@@ -56,7 +56,7 @@ export async function inject(context: Context, args: Arguments, spec: FaultSpec)
       : `heals by itself after ${formatDuration(forMs)}; Ctrl-C heals it at once\n`,
   );
   if (forMs !== undefined) await context.pause(forMs);
-  // A timer: nothing else keeps this process there.
+  // The timer keeps the event loop alive; nothing else does.
   else while (!io.signal.aborted) await context.pause(longMs);
   await removeFault(ground, injection);
   if (context.args.output !== 'json') await write(io.out, `healed ${injection.id}\n`);
@@ -75,7 +75,7 @@ async function report(context: Context, { id, spec, description, evidence }: Inj
 
 export const nodeWords = 'A node, or leader-of:SHARD';
 
-/** A fault of one node. */
+/** Builds the command for a fault that affects one node. */
 export const ofNode = (
   kind: 'isolate' | 'bridge' | 'slow-consumer' | 'kill' | 'pause' | 'broker-restart' | 'disk-full',
   describe: string,
@@ -93,7 +93,7 @@ export const ofNode = (
   },
 });
 
-/** Of the links between two nodes, in both directions. */
+/** The arguments of a fault that affects the link between two nodes, in both directions. */
 export const pairArguments = (parser: Argv): Argv =>
   lastOptions(
     parser

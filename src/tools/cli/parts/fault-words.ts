@@ -1,11 +1,11 @@
-/** Faults as people type them. */
+/** Parses the arguments of the `kvctl fault` commands. */
 import { RingraftError } from '../../../base/index.js';
 import { parseByteRate, parseDuration } from '../../../base/text/index.js';
 import type { FaultSpec } from '../../faults/index.js';
 
 const wrong = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 
-/** `n1,n2 | n3,n4,n5`, or one side alone: the others are the other side. */
+/** Parses `n1,n2 | n3,n4,n5`. Nodes that are not named form one more group. */
 export function parseGroups(words: readonly string[], nodes: readonly string[]): readonly (readonly string[])[] {
   const groups = words
     .flatMap((word) => word.split('|'))
@@ -21,7 +21,7 @@ export function parseGroups(words: readonly string[], nodes: readonly string[]):
   return all;
 }
 
-/** `n1 -> n2`, in one word or several. */
+/** Parses `n1 -> n2`, given as one argument or several. */
 export function parseDirection(words: readonly string[]): readonly [string, string] {
   const [from, to, ...more] = words
     .flatMap((word) => word.split(/->|\s+/))
@@ -30,7 +30,7 @@ export function parseDirection(words: readonly string[]): readonly [string, stri
   return [from, to];
 }
 
-/** `20%` or `0.2`. */
+/** Parses `20%` or `0.2`. */
 export function parseShare(text: string): number {
   const match = /^(\d+(?:\.\d+)?)\s*(%)?$/.exec(text.trim());
   const share = match === null ? Number.NaN : Number(match[1]) / (match[2] === undefined ? 1 : 100);
@@ -38,7 +38,7 @@ export function parseShare(text: string): number {
   return share;
 }
 
-/** `50ms`, `50ms±20ms` (or `+-`). */
+/** Parses `50ms`, or `50ms±20ms` with jitter. `+-` may replace `±`. */
 export function parseDelay(text: string): { readonly delayMs: number; readonly jitterMs: number } {
   const [delay = '', jitter] = text.split(/±|\+-|\+\/-/);
   const [delayMs, jitterMs] = [parseDuration(delay, 0), jitter === undefined ? 0 : parseDuration(jitter, 0)];
@@ -46,27 +46,27 @@ export function parseDelay(text: string): { readonly delayMs: number; readonly j
   return { delayMs, jitterMs };
 }
 
-/** `64KiB`, a second. */
+/** Parses a rate such as `64KiB`, in bytes per second. */
 export function parseRate(text: string): number {
   const bytes = parseByteRate(text);
   if (bytes < 1) throw wrong(`${text}: at least a byte a second, or it would be a split`);
   return bytes;
 }
 
-/** `+1h`, `-90s`. */
+/** Parses `+1h` or `-90s`. */
 export function parseOffset(text: string): number {
   const match = /^([+-]?)(.+)$/.exec(text.trim());
   const ms = parseDuration(match?.[2] ?? '');
   return match?.[1] === '-' ? -ms : ms;
 }
 
-/** `leader-of:7`: the shard; undefined: a plain name. */
+/** Returns the shard id in `leader-of:7`, or undefined for a plain node name. */
 export function leaderOf(word: string): number | undefined {
   const match = /^leader-of:(\d+)$/.exec(word);
   return match === null ? undefined : Number(match[1]);
 }
 
-/** What undoes it, for people. */
+/** Describes to the user how to undo the fault. */
 export function undoText(spec: FaultSpec, id: string): string {
   return spec.kind === 'reset' ? 'nothing: what was reset connects again by itself' : `kvctl fault heal ${id}`;
 }

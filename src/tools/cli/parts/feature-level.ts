@@ -1,9 +1,9 @@
-/** The feature level in words. Pure. */
+/** Formats the cluster's feature level. Pure. */
 import { firstFeatureLevel, maxLevelVariable, RingraftError } from '../../../base/index.js';
 import { shortList } from '../../../base/text/index.js';
 import type { ClusterView, LevelView } from '../../../protocol/wire/index.js';
 
-/** What it is, and why it does not rise where it could: `1; 2 waits for n3 (speaks 1)`. */
+/** Formats the current level and, if a higher one exists, why it is not active yet: `1; 2 waits for n3 (speaks 1)`. */
 export function levelText({ current, highest, heldAt, behind }: LevelView): string {
   if (current >= highest) return `${current}`;
   if (heldAt !== null && heldAt <= current) return `${current}, held there`;
@@ -14,7 +14,7 @@ export function levelText({ current, highest, heldAt, behind }: LevelView): stri
   return `${current}; ${next} waits for ${shortList(named)}`;
 }
 
-/** A manager of the first release refuses the setting as one there is none of. */
+/** The error for a manager of release 0.1, which rejects `level` as an unknown setting. */
 export const noLevelsYet = ({ manager }: ClusterView): RingraftError =>
   new RingraftError(
     'BAD_REQUEST',

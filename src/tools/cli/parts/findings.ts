@@ -1,4 +1,4 @@
-/** What is wrong with a cluster and its nodes, in words. */
+/** The messages for health findings about a cluster and its nodes. */
 import { assertNever } from '../../../base/index.js';
 import { counted, formatAge, formatBytes, shortList } from '../../../base/text/index.js';
 import { expiryWords, type LastBackup, slowDiskWords } from '../../../protocol/wire/index.js';
@@ -107,6 +107,6 @@ export function findingText(finding: Finding): string {
   }
 }
 
-/** A line for each. */
+/** Formats one line per warning. */
 export const warningLines = (warnings: readonly string[], colors: Colors): string =>
   warnings.map((warning) => `${colors.yellow('warning:')} ${warning}\n`).join('');

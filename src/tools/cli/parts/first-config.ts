@@ -1,4 +1,4 @@
-/** The configuration that a cluster begins with, as `kvctl init` is asked for it. */
+/** Builds the initial cluster configuration from the options of `kvctl init`. */
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { highest, RingraftError, readTextFile } from '../../../base/index.js';
 import { parseCount, parseId, parseNodeId } from '../../../base/text/index.js';
@@ -28,7 +28,7 @@ export function parseHost(text: string): string {
   throw new RingraftError('BAD_REQUEST', `--host: ${JSON.stringify(text)} is no name of a host and no address`);
 }
 
-/** Names, or how many: n1, n2, ... */
+/** Parses node names, or a count, which yields n1, n2 and so on. */
 function parseNodes(given: readonly string[]): readonly string[] {
   const [first = ''] = given;
   const isCount = given.length === 1 && /^\d+$/.test(first);
@@ -41,7 +41,7 @@ const membersOf = (ids: readonly string[]): Pick<FirstConfig, 'nodes' | 'replica
   replication: ids.length < 3 ? 1 : 3,
 });
 
-/** The cluster to secure: the one whose configuration is at hand, else a new one. */
+/** Returns the existing configuration that `--secure` should secure, or undefined if the cluster is new. */
 export function knownConfig({ configPath, args: { config } }: Context): FirstConfig | undefined {
   if (config === undefined && !existsSync(configPath)) return undefined;
   const { dataDirectory } = loadConfig(configPath);
@@ -74,7 +74,8 @@ export function firstConfig(
 }
 
 /**
- * For a cluster on this machine that nobody has written one for: beside its data, where its nodes look for theirs. The path of it.
+ * Writes a default configuration for a local cluster into its state directory, where the nodes read it. Returns the
+ * path.
  */
 export function writeFirstConfig(context: Context, args: Arguments): string {
   const { stateDirectory } = context;

@@ -1,4 +1,6 @@
-/** Locks and elections of kvctl: what they need, how they are waited for, and how a command runs for as long as one is held. */
+/**
+ * Shared code of `kvctl lock` and `kvctl elect`: their options, waiting, and running a command while a lock is held.
+ */
 import { systemRandom } from '../../../base/index.js';
 import { parseDuration } from '../../../base/text/index.js';
 import type { Held, HoldOptions, LockParts } from '../../../client/locks/index.js';
@@ -35,7 +37,7 @@ export function holdOptions(context: Context, args: Arguments): HoldOptions {
 
 export async function lockParts(context: Context): Promise<LockParts> {
   const client = await context.connect();
-  // Otherwise the command would wait for up to a day without a word.
+  // After a forced recovery no lock is granted for up to a day. Warn, so that the command does not hang silently.
   const known = await client.map(context.timeoutMs).catch(() => undefined);
   if (known !== undefined && areLocksHeld(known.map, context.clock.wallMs()))
     context.io.err.write(`kvctl: ${locksHeldWords}\n`);
@@ -50,7 +52,10 @@ export async function lockParts(context: Context): Promise<LockParts> {
 
 const passedOn = ['SIGTERM', 'SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'] as const;
 
-/** Until the result is called, signals go to the command. If one ended kvctl, the command would go on without the lock. */
+/**
+ * Forwards signals to the command until the returned function is called. If a signal ended kvctl, the command would
+ * keep running without the lock.
+ */
 function passSignals(pass: (signal: NodeJS.Signals) => void): () => void {
   const before = process.rawListeners('SIGINT') as NodeJS.SignalsListener[];
   process.removeAllListeners('SIGINT');
@@ -61,7 +66,7 @@ function passSignals(pass: (signal: NodeJS.Signals) => void): () => void {
   };
 }
 
-/** Resolves with the command's exit code as a shell reports it, or with that of a conflict if the lock was lost. */
+/** Resolves with the command's exit code as a shell reports it, or with the conflict exit code if the lock was lost. */
 export async function runWhileHeld(context: Context, held: Held, words: readonly string[]): Promise<number> {
   const { io, args } = context;
   const variables = { KV_LOCK: held.name, KV_FENCING: String(held.fencing), KV_BUCKET: args.bucket };
@@ -88,7 +93,7 @@ export async function runWhileHeld(context: Context, held: Held, words: readonly
   }
 }
 
-/** Until Ctrl-C, or until it is lost. */
+/** Holds the lock until Ctrl-C or until it is lost, and returns the exit code. */
 export async function holdOn(context: Context, held: Held): Promise<number> {
   await new Promise<void>((resolve) => {
     for (const signal of [context.signal, held.signal]) {

@@ -11,7 +11,7 @@ import { constants } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hasVariables, type ProcessRow, runningProcesses } from './process-table.js';
 
-/** From TERM to KILL. */
+/** The grace period between SIGTERM and SIGKILL. */
 const graceMs = 5000;
 const pollMs = 50;
 
@@ -33,7 +33,10 @@ function send(pid: number, signal: NodeJS.Signals): void {
   }
 }
 
-/** Kills the group if kvctl dies before it calls the result. A KILL for kvctl's own group does not reach the command's. */
+/**
+ * Starts a watchdog that kills the process group if kvctl dies before it calls the returned function. A SIGKILL for
+ * kvctl's own group does not reach the command's group.
+ */
 function killWithKvctl(group: number): () => void {
   const script = `read -r _ || kill -s KILL -- -${group}`;
   const watchdog = spawn('/bin/sh', ['-c', script], { detached: true, stdio: ['pipe', 'ignore', 'ignore'] });
@@ -48,7 +51,10 @@ const pidsOf = (rows: readonly ProcessRow[]): ReadonlySet<number> => new Set(row
 export class Job {
   readonly sharesTerminal = hasControllingTerminal();
   private child: ChildProcess | undefined;
-  /** The job's processes at the last look. An orphan is no longer recognisable by its parent. */
+  /**
+   * The job's processes at the last poll. They are remembered because an orphan can no longer be recognised by its
+   * parent.
+   */
   private known: ReadonlySet<number> = new Set();
   private wasAskedToEnd = false;
   /** The job's processes when HUP was last passed on. Kept apart from `known`, because a daemon may run on until these pids are reused. */
@@ -58,7 +64,7 @@ export class Job {
   constructor(
     private readonly words: readonly string[],
     private readonly environment: NodeJS.ProcessEnv,
-    /** Added to the environment. No other job has the same values. */
+    /** The variables added to the environment. No other job has the same values, so they identify its processes. */
     private readonly variables: Readonly<Record<string, string>>,
   ) {}
 
@@ -91,7 +97,7 @@ export class Job {
     return this.sharesTerminal ? undefined : this.child?.pid;
   }
 
-  /** Once the command has exited, its remaining processes are ended too. */
+  /** Records that the job was asked to end. Once the command has exited, its remaining processes are terminated too. */
   noteAskedToEnd(): void {
     this.wasAskedToEnd = true;
     this.processes();
@@ -135,7 +141,7 @@ export class Job {
     return found;
   }
 
-  /** The command, the members of its group, and all their descendants. */
+  /** Finds the command, the members of its process group, and all their descendants. */
   private find(): readonly ProcessRow[] {
     const all = runningProcesses();
     const { child, variables } = this;

@@ -1,4 +1,4 @@
-/** Options of commands that read and write single keys, and how what was read is told. */
+/** The options of single-key commands, and the output of read results. */
 import { isUtf8 } from 'node:buffer';
 import { parseCount, parseDuration } from '../../../base/text/index.js';
 import type { KeyFacts, ReadOptions, Served, WriteOptions } from '../../../client/direct/index.js';
@@ -8,7 +8,7 @@ import type { Context } from '../frame/context.js';
 import type { Argv } from '../frame/yargs.js';
 import { mergingReads, mergingWrites, warnIfMissed, withMergingReads } from './merging-options.js';
 
-/** A value in JSON: as text where it is text, else base64, as the service API has it. */
+/** A value in JSON output: text if it is valid UTF-8, otherwise base64, as in the NATS API. */
 export const valueFields = (value: Buffer): { value: string } | { valueB64: string } =>
   isUtf8(value) ? { value: value.toString() } : { valueB64: value.toString('base64') };
 
@@ -75,7 +75,7 @@ export function writeOptions(context: Context, args: Arguments): WriteOptions {
   };
 }
 
-/** What a read says beside the value, in JSON. */
+/** The metadata of a read in JSON output. */
 export const factFields = (found: KeyFacts): object => ({
   ...(found.context === undefined ? { revision: found.revision } : {}),
   ...servedFields(found),
@@ -92,10 +92,10 @@ export function servedFields(served: Served): object {
   };
 }
 
-/** One who sees only the value must be told that it may be old. */
+/** Warns on stderr if a read may be stale, because text output shows only the value. */
 export function warnIfStale(context: Context, served: Served): void {
   const { maybeStale, consistency, stalenessMs } = served;
-  // In a leaderless bucket nearly every read may be.
+  // In a leaderless bucket nearly every read may be stale, so warn only about a missed quorum.
   if (served.context !== undefined) {
     warnIfMissed(context, served, 'answered by');
     return;

@@ -1,4 +1,4 @@
-/** The value that a write is given, and what is said of the write. */
+/** Reads the value for a write (from the argument, a file or standard input), and prints the write's result. */
 import { readFile } from 'node:fs/promises';
 import { messageOf, RingraftError } from '../../../base/index.js';
 import type { PutResult } from '../../../client/direct/index.js';

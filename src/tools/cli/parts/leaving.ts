@@ -1,4 +1,4 @@
-/** How far a node is that hands over all it holds. */
+/** Shows the progress of a node drain. */
 
 import type { NodeView } from '../../../protocol/wire/index.js';
 import { startGauge } from '../../terminal/index.js';
@@ -6,7 +6,7 @@ import type { Context } from '../frame/context.js';
 
 export const toGo = ({ replicas, leaving }: NodeView): number => replicas + leaving;
 
-/** A bar over the replicas a node still has to hand over. Its total grows when more than thought are to go. */
+/** A progress bar for the replicas that a node still has to hand over. Its total grows if more replicas turn up. */
 export function leavingGauge(context: Context, what: string) {
   const gauge = startGauge(context.io, what, 'replicas');
   let total: number | undefined;
@@ -24,7 +24,7 @@ export function leavingGauge(context: Context, what: string) {
   };
 }
 
-/** Told once each: they stand in the view for as long as they last. */
+/** Returns a function that prints each problem once, although every poll reports it for as long as it lasts. */
 export function problemTeller({ io }: Context): (problems: readonly string[]) => void {
   const told = new Set<string>();
   return (problems) => {

@@ -1,4 +1,4 @@
-/** `kvctl backup create --consistency one`, and what the other commands say of such a backup. */
+/** `kvctl backup create --consistency one`, and the warnings that other commands print about such a backup. */
 import { resolve } from 'node:path';
 import { RingraftError, TokenBucket } from '../../../base/index.js';
 import { counted, formatBytes } from '../../../base/text/index.js';
@@ -26,7 +26,9 @@ export function warnOfLevelOne(io: Io, manifest: Manifest | undefined): void {
   if (missing !== undefined) io.err.write(`kvctl: backup ${id} is incomplete: ${lackWords(missing)}\n`);
 }
 
-/** A place beside the directory, quoted for a shell. A listing of the directory would include a place inside it. */
+/**
+ * Suggests a sibling of the directory, quoted for a shell. A subdirectory would show up in listings of the directory.
+ */
 export function placeBeside(directory: string): string {
   const isUrl = directory.includes('://');
   const place = isUrl ? directory.replace(/\/+$/, '') : resolve(directory);

@@ -1,4 +1,4 @@
-/** Keys in their order, with their values or alone: what scan and keys do. */
+/** The shared implementation of `scan` and `keys`: lists keys in order, with or without values. */
 
 import { counted, parseCount } from '../../../base/text/index.js';
 import type { ScanItem, ScanOptions } from '../../../client/direct/index.js';
@@ -15,14 +15,14 @@ import { boundsOf, optionsAfter, withBounds, withPages } from './scan-range.js';
 
 type Printed = {
   readonly count: number;
-  /** Keys of them that hold several values side by side. */
+  /** The number of printed keys that have siblings. */
   readonly unsettled: number;
-  /** The last one printed, if there are more behind it. */
+  /** The last key printed, if more keys may follow. */
   readonly last: Buffer | undefined;
   readonly failure?: unknown;
 };
 
-/** Prints items until there are no more, or `limit` of them, or Ctrl-C. */
+/** Prints items until the scan ends, `limit` is reached or the user presses Ctrl-C. */
 async function printItems(
   { io: { out, signal } }: Context,
   items: AsyncIterable<ScanItem>,
@@ -53,7 +53,7 @@ async function printItems(
   return end(printer.end(), { last: undefined });
 }
 
-/** For commands that take `[PREFIX]`. */
+/** Adds the listing options to a command that declares `[PREFIX]`. */
 export const withListing = (parser: Argv): Argv =>
   withPages(withBounds(withPrefix(parser)))
     .option('limit', { alias: 'n', type: 'string', requiresArg: true, describe: 'At most so many' })
@@ -71,7 +71,7 @@ export async function list(context: Context, args: Arguments, { keysOnly, output
     ...scanLevel(context, args),
     ...prefixOf(context, args),
     ...boundsOf(context, args),
-    // One more says whether there are more.
+    // Request one extra item to find out whether more follow.
     ...(limitText === undefined ? {} : { limit: limit + 1 }),
   };
   const client = await context.connect();

@@ -1,4 +1,4 @@
-/** What `cluster advice` and `autoscale` share: how much a node should have to do, and a look at how much it has. */
+/** Shared code of `cluster advice` and `autoscale`: the target load per node, and polling of the current load. */
 import { RingraftError } from '../../../base/index.js';
 import { parseCount } from '../../../base/text/index.js';
 import { askMap, askView } from '../../../client/admin/index.js';
@@ -40,7 +40,7 @@ export function targetsOf(args: Arguments): Targets {
   };
 }
 
-/** The map is asked for only when it has changed. */
+/** Returns a function that polls the cluster. It fetches the map only when the epoch has changed. */
 export function lookerAt(client: RingraftClient, timeoutMs: number): () => Promise<Seen> {
   let map: ClusterMap | undefined;
   return async () => {

@@ -1,9 +1,9 @@
-/** The cluster on this machine, for commands that are about no other. */
+/** Access to the local cluster, for commands that work only on a cluster started by `kvctl up`. */
 import { RingraftError } from '../../../base/index.js';
 import type { LocalControl, LocalState } from '../../local-cluster/index.js';
 import type { Context } from '../frame/context.js';
 
-/** The cluster on this machine, running. `instead`: what to do where there is none. */
+/** Returns the running local cluster, or throws. `instead` is the advice in the error if the target is not local. */
 export function requireLocal({ local, processes, stateDirectory }: Context, instead: string): LocalState {
   if (local === undefined) {
     const message = `this is not a cluster that \`kvctl up\` started here (see --state-dir, ${stateDirectory})`;
@@ -15,7 +15,7 @@ export function requireLocal({ local, processes, stateDirectory }: Context, inst
   return local;
 }
 
-/** For what stops and starts single nodes of it. */
+/** The dependencies for stopping and starting single local nodes. */
 export const controlOf = (context: Context): LocalControl => {
   const { processes, clock, stateDirectory, signal, timeoutMs } = context;
   const current = (): LocalState => requireLocal(context, 'it went away meanwhile');

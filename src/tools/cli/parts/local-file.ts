@@ -3,7 +3,7 @@ import { RingraftError } from '../../../base/index.js';
 import { isUrlLike } from '../../backup-targets/index.js';
 import { type Arguments, optionalText } from '../frame/command.js';
 
-/** Refuses a URL in any of the arguments `names`. */
+/** Rejects a URL in any of the arguments listed in `names`. */
 export function refuseUrls(args: Arguments, names: readonly string[]): void {
   for (const path of names.map((name) => optionalText(args, name))) {
     if (path === undefined || !isUrlLike(path)) continue;

@@ -1,7 +1,10 @@
-/** What more replicas mean for leaderless buckets, whose quorums stay as they are. Pure. */
+/**
+ * Warns when a higher replication factor breaks quorum overlap in leaderless buckets, whose quorums do not change with
+ * it. Pure.
+ */
 import type { ClusterMap } from '../../../protocol/wire/index.js';
 
-/** Of each bucket whose reads met every write, and will not with so many replicas. */
+/** Returns a warning for each bucket where W + R > N holds now but would not hold with `replication` replicas. */
 export const lostOverlaps = (map: ClusterMap, replication: number): readonly string[] =>
   map.buckets.flatMap(({ name, merging, isRemoved }) => {
     if (isRemoved || merging === undefined) return [];

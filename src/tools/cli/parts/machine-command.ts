@@ -1,31 +1,35 @@
-/** A shell command of the user that starts or ends a node's machine. Its text is never changed: names reach it as variables. */
+/**
+ * Runs the user's shell command that starts or stops a node's machine. Names are passed as environment variables, never
+ * substituted into the command.
+ */
 import { spawn } from 'node:child_process';
 import { formatDuration, messageOf } from '../../../base/index.js';
 import type { Context } from '../frame/context.js';
 
-/** From TERM to KILL. */
+/** The grace period between SIGTERM and SIGKILL. */
 const patienceMs = 5000;
 
 export type MachineCommand = {
   readonly text: string;
   readonly variables: Readonly<Record<string, string>>;
   readonly timeoutMs: number;
-  /** Ends it. */
+  /** Aborting this signal terminates the command. */
   readonly signal: AbortSignal;
 };
 
-/** Resolves with how it failed; undefined: it did not. What it prints goes to standard error. */
+/** Resolves with a description of the failure, or undefined on success. The command's output goes to stderr. */
 export async function runMachineCommand(
   { io, clock }: Pick<Context, 'io' | 'clock'>,
   { text, variables, timeoutMs, signal }: MachineCommand,
 ): Promise<string | undefined> {
-  // In a process group of its own, so that all of it can be ended, and Ctrl-C spares a node that it has left running.
+  // A separate process group lets kvctl terminate all of the command's processes, and keeps Ctrl-C from reaching a node
+  // that the command has started.
   const child = spawn(text, { shell: true, detached: true, stdio: ['ignore', 2, 2], env: { ...io.env, ...variables } });
   const kill = (how: NodeJS.Signals): void => {
     try {
       if (child.pid !== undefined) process.kill(-child.pid, how);
     } catch {
-      // It has ended by itself meanwhile.
+      // The command has already exited.
     }
   };
   let isLate = false;

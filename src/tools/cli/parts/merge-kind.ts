@@ -1,11 +1,14 @@
-/** How values of the bucket that a command is about merge. */
+/** Looks up the command's bucket and its merge kind. */
 
 import { isPassing } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
 import { liveBucket, type MapBucket, type MergeKind } from '../../../protocol/wire/index.js';
 import type { Context } from '../frame/context.js';
 
-/** undefined: there is no such bucket, or the cluster does not respond. The first operation on a key then reports that. */
+/**
+ * Returns undefined if the bucket does not exist or the cluster does not respond. The first operation on a key then
+ * reports the error.
+ */
 export async function bucketOf(
   { args, timeoutMs }: Context,
   client: Pick<RingraftClient, 'map'>,
@@ -19,7 +22,7 @@ export async function bucketOf(
   }
 }
 
-/** undefined: they do not merge. */
+/** Returns undefined unless the bucket is leaderless. */
 export const mergeKindOf = async (
   context: Context,
   client: Pick<RingraftClient, 'map'>,

@@ -1,4 +1,4 @@
-/** What commands on keys take and tell beside the rest where the bucket is leaderless. */
+/** The additional options and output of key commands for leaderless buckets. */
 import { type ShownBytes, shownBytes } from '../../../base/index.js';
 import { counted, parseCount } from '../../../base/text/index.js';
 import type { Merged, ReadOptions, WriteOptions } from '../../../client/direct/index.js';
@@ -6,7 +6,7 @@ import { type Arguments, optionalFlag, optionalText } from '../frame/command.js'
 import type { Context } from '../frame/context.js';
 import type { Argv } from '../frame/yargs.js';
 
-/** They mean nothing to other buckets: no variable gives them. */
+/** These options are never read from the environment, because they do not apply to other buckets. */
 export const typedMerging = ['field', 'context', 'write-quorum', 'strict'];
 
 const withCommon = (parser: Argv): Argv =>
@@ -49,7 +49,10 @@ export function mergingWrites(context: Context, args: Arguments): WriteOptions {
   };
 }
 
-/** What JSON has of a write: its revision, or what a leaderless bucket says in its place. */
+/**
+ * The result of a write in JSON output: its revision or, for a leaderless bucket, its causal context, replica count and
+ * quorum.
+ */
 export const writtenFields = ({
   revision,
   context,
@@ -58,11 +61,13 @@ export const writtenFields = ({
 }: Partial<Merged> & { readonly revision?: number }): object =>
   context === undefined ? { revision } : { context, copies, quorum };
 
-/** The same for people. */
+/** The result of a write in text output. */
 export const writtenWords = ({ revision, copies }: Partial<Merged> & { readonly revision: number }): string =>
   copies === undefined ? `revision ${revision}` : `on ${counted(copies, 'node')}`;
 
-/** Who is not told would take it for as safe as any other write, or as sure as any other read. */
+/**
+ * Warns about a missed quorum. Otherwise the user would assume the usual durability of a write or freshness of a read.
+ */
 export function warnIfMissed(
   context: Context,
   { quorum, copies }: Partial<Merged>,
@@ -77,5 +82,5 @@ export function warnIfMissed(
 export const siblingFields = (siblings: readonly Buffer[] | undefined): object =>
   siblings === undefined ? {} : { siblings: listed(siblings) };
 
-/** Each as text, or as `{base64}` where it is none, as nodes write lists. */
+/** Encodes a list of values as nodes do: each as text, or as `{base64}` if it is not valid UTF-8. */
 export const listed = (values: readonly Buffer[]): readonly ShownBytes[] => values.map(shownBytes);

@@ -1,4 +1,4 @@
-/** Mirrors as kvctl shows them. */
+/** Fetches mirrors and their status for the `kvctl mirror` commands. */
 import { RingraftError } from '../../../base/index.js';
 import { askBucket, askBuckets } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
@@ -18,7 +18,10 @@ import type { Context } from '../frame/context.js';
 export type ShownMirror = {
   readonly bucket: MirroredBucket;
   readonly status: MirrorStatus | undefined;
-  /** Of a leaderless bucket: what the other site has. undefined: it has not asked. */
+  /**
+   * For a leaderless bucket, the replication progress of the other site. Undefined if that site has never requested
+   * changes.
+   */
   readonly other: OtherSite | undefined;
 };
 
@@ -49,7 +52,7 @@ async function askOther(client: RingraftClient, bucket: MapBucket, timeoutMs: nu
   return found && decodeOtherSite(found.value);
 }
 
-/** In a word. */
+/** Summarizes a mirror's status in one word. */
 export function stateOf(status: MirrorStatus | undefined): 'begins' | 'copies' | 'follows' | 'fails' {
   if (status === undefined) return 'begins';
   if (status.problem !== undefined) return 'fails';

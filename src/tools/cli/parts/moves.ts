@@ -1,4 +1,4 @@
-/** Moves of replicas as people see them. Pure. */
+/** Formats replica moves. Pure. */
 
 import { counted, formatAge, formatCount } from '../../../base/text/index.js';
 import type { ClusterView, MoveView } from '../../../protocol/wire/index.js';

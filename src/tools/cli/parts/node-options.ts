@@ -1,4 +1,4 @@
-/** The node that a command is about, as it is typed, and what is said once the command is done. */
+/** The node argument and the result output that the `kvctl node` commands share. */
 
 import { parseNodeId } from '../../../base/text/index.js';
 import { json, write } from '../../terminal/index.js';

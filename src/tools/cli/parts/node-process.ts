@@ -1,4 +1,4 @@
-/** What the commands on single processes of the cluster on this machine share. */
+/** Shared code of the commands that start and stop single local nodes. */
 import { parseDuration } from '../../../base/text/index.js';
 import { type Arguments, text } from '../frame/command.js';
 import type { Argv } from '../frame/yargs.js';

@@ -1,4 +1,4 @@
-/** What all nodes tell of keys and operations. */
+/** Collects the traffic statistics (hot keys and slow operations) of all nodes. */
 import { isRingraftError } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
 import type { ClusterMap, NodeTraffic } from '../../../protocol/wire/index.js';
@@ -6,7 +6,7 @@ import type { ClusterMap, NodeTraffic } from '../../../protocol/wire/index.js';
 export type AskedTraffic = {
   readonly map: ClusterMap;
   readonly nodes: readonly (NodeTraffic & { readonly node: string })[];
-  /** Those that do not answer, and older ones, which do not know. */
+  /** The nodes that did not respond, or that run an older release without these statistics. */
   readonly silent: readonly string[];
 };
 

@@ -1,4 +1,7 @@
-/** Arguments of other tools that kvctl would read as a prefix, and find nothing: patterns, a SCAN cursor, a bucket's name. */
+/**
+ * Hints for arguments that other tools accept but kvctl reads as a literal prefix: glob patterns, a SCAN cursor, a
+ * bucket name.
+ */
 import { isRingraftError } from '../../../base/index.js';
 import { shellWord } from '../../../base/text/index.js';
 import { liveBucket } from '../../../protocol/wire/index.js';
@@ -6,7 +9,7 @@ import type { Arguments } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { prefixArgument } from './prefix.js';
 
-/** The text before the first wildcard of Redis or NATS; undefined: the argument has none. */
+/** Returns the text before the first Redis or NATS wildcard, or undefined if the argument has none. */
 function stemOf(context: Context, args: Arguments): string | undefined {
   const argument = prefixArgument(args) ?? '';
   const at = argument.search(/\*|(?<=^|\.)>$/);
@@ -17,13 +20,16 @@ const patternWords = (args: Arguments, stem: string): string =>
   `${shellWord(prefixArgument(args) ?? '')} is read as a prefix, not as a pattern: ` +
   `${stem === '' ? 'leave it out for all keys' : `give ${shellWord(stem)}`}, or --prefix for keys that begin with these very characters`;
 
-/** Only a warning: keys may begin with these very characters, and a script may pass any text as a prefix. */
+/**
+ * This is only a warning, because keys may really start with these characters, and a script may pass any text as a
+ * prefix.
+ */
 export function warnOfPattern(context: Context, args: Arguments): void {
   const stem = stemOf(context, args);
   if (stem !== undefined) context.io.err.write(`kvctl: ${patternWords(args, stem)}\n`);
 }
 
-/** False also where the map cannot be had: the list itself has succeeded. */
+/** Also returns false if the map is unavailable, because the listing itself has succeeded. */
 async function isBucket(context: Context, name: string): Promise<boolean> {
   try {
     const { map } = await (await context.connect()).map();
@@ -34,7 +40,7 @@ async function isBucket(context: Context, name: string): Promise<boolean> {
   }
 }
 
-/** Says on standard error what the argument of a list that was empty may have meant. */
+/** After an empty listing, explains on stderr how the prefix argument may have been misunderstood. */
 export async function explainEmptyList(context: Context, args: Arguments): Promise<void> {
   const argument = prefixArgument(args);
   warnOfPattern(context, args);

@@ -1,10 +1,10 @@
-/** The prefix of the keys that a command is about: behind the command, or as an option. */
+/** The key prefix of a command, given as a positional argument or as `--prefix`. */
 import { RingraftError } from '../../../base/index.js';
 import { type Arguments, optionalText } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import type { Argv } from '../frame/yargs.js';
 
-/** In capitals: yargs takes a positional argument and an option of the same name for one. */
+/** The name is in capitals because yargs merges a positional argument with an option of the same name. */
 const positionalName = 'PREFIX';
 
 export const prefixOption = {
@@ -14,7 +14,7 @@ export const prefixOption = {
   describe: 'Only keys that begin with this',
 } as const;
 
-/** For commands that take `[PREFIX]`. */
+/** Adds the prefix argument and option to a command that declares `[PREFIX]`. */
 export const withPrefix = (parser: Argv): Argv =>
   parser
     .positional(positionalName, { type: 'string', describe: 'What the keys begin with [default: all keys]' })
@@ -24,7 +24,7 @@ export const prefixArgument = (args: Arguments): string | undefined => optionalT
 
 export function prefixOf(context: Context, args: Arguments): { readonly prefix?: Buffer } {
   const [behind, option] = [prefixArgument(args), optionalText(args, 'prefix')];
-  // What is typed goes before a variable, as everywhere.
+  // As with every option, the command line takes precedence over the environment variable.
   const isTyped = option !== undefined && option !== context.io.env.KVCTL_PREFIX;
   if (behind !== undefined && isTyped && behind !== option) {
     const both = `${JSON.stringify(behind)} and --prefix ${JSON.stringify(option)}`;

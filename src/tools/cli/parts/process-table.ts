@@ -24,7 +24,7 @@ function lines(): readonly string[] {
   return pids.map((pid) => procFile(pid, 'stat').replace(/\(.*\)/s, ''));
 }
 
-/** Without zombies. */
+/** Lists the running processes, excluding zombies. */
 export const runningProcesses = (): readonly ProcessRow[] =>
   lines().flatMap((line) => {
     const [pid, state = 'Z', parent, group] = line.trim().split(/\s+/);

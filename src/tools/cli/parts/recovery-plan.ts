@@ -1,4 +1,4 @@
-/** The plan of a forced recovery, for people and as JSON. */
+/** Formats the plan of a forced recovery, as text and as JSON. */
 import { formatDuration, systemShardId } from '../../../base/index.js';
 import { counted } from '../../../base/text/index.js';
 import { positionText } from '../../../protocol/wire/index.js';

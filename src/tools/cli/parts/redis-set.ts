@@ -1,4 +1,6 @@
-/** The options of Redis' SET behind `kvctl set KEY VALUE`: each is honoured, or refused with what to type instead. */
+/**
+ * The Redis SET options after `kvctl set KEY VALUE`. Each is either supported, or rejected with the kvctl alternative.
+ */
 import { RingraftError } from '../../../base/index.js';
 import type { WriteOptions } from '../../../client/direct/index.js';
 import type { Context } from '../frame/context.js';
@@ -22,7 +24,7 @@ const alternatives: ReadonlyMap<string, string> = new Map([
   ...['IFNE', 'IFDEQ', 'IFDNE'].map((name) => [name, readThenSwap] as const),
 ]);
 
-/** Plausible keys as well: `set ny 1 nx 2` is no line of Redis, and stores two keys. */
+/** Option names that are also plausible keys. `set ny 1 nx 2` is not valid in Redis, so it stores two keys. */
 const alsoKeys = ['nx', 'xx', 'get'];
 
 const refusal = (reason: string): RingraftError =>
@@ -33,7 +35,7 @@ function isOption(word: string | undefined): boolean {
   return name === 'NX' || expiries.has(name) || alternatives.has(name);
 }
 
-/** Of the words behind the first value: the index of the first option that stands where a key would, or -1. */
+/** Given the words after the first value, returns the index of the first Redis option in a key position, or -1. */
 const firstOptionIn = (words: readonly string[]): number =>
   words.findIndex((word, at) => {
     const isKeyWithValue = alsoKeys.includes(word) && at + 1 < words.length && !isOption(words[at + 1]);
@@ -49,7 +51,10 @@ function ttlMsOf(name: string, { unitMs, isAbsolute, what }: Expiry, given: stri
   return isAbsolute ? ms - nowMs : ms;
 }
 
-/** `words`: those behind the first value. undefined: they are further keys and values. Throws BAD_REQUEST. */
+/**
+ * Parses the words after the first value as Redis options. Returns undefined if they are more keys and values. Throws
+ * BAD_REQUEST for an invalid option.
+ */
 export function redisSetOptions(context: Context, words: readonly string[]): WriteOptions | undefined {
   const first = firstOptionIn(words);
   if (first < 0) return undefined;

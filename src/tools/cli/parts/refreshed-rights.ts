@@ -1,4 +1,4 @@
-/** What kvctl init --refresh tells: the rights that each user of a secured directory got and lost. */
+/** The output of `kvctl init --refresh`: the permissions that each user gained and lost. */
 import { join } from 'node:path';
 import { shellWord } from '../../../base/text/index.js';
 import { fileNames, type Refreshed, type RefreshedUser } from '../../security/index.js';

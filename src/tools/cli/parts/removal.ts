@@ -1,4 +1,4 @@
-/** All keys that begin with a prefix are removed. */
+/** `kvctl del --prefix`: deletes all keys with a prefix. */
 import { afterEffect } from '../../../base/index.js';
 import { counted } from '../../../base/text/index.js';
 import type { RingraftClient, Settled, WriteOptions } from '../../../client/direct/index.js';
@@ -7,18 +7,18 @@ import { confirmed } from '../frame/confirm.js';
 import type { Context } from '../frame/context.js';
 import { keyFields } from './key-options.js';
 
-/** Keys in a request. */
+/** The number of keys per delete request. */
 const keysPerBatch = 1000;
 
 type Removal = { readonly isAgreed: boolean; readonly isDryRun: boolean; readonly options: WriteOptions };
 
-/** The error that says most of why it did not go on; undefined: all were removed. */
+/** Returns the error with the highest exit code, or undefined if every delete succeeded. */
 function worstOf(settled: readonly Settled<unknown>[]): Error | undefined {
   const errors = settled.flatMap((one) => (one.ok ? [] : [one.error]));
   return errors.sort((a, b) => exitCodeOf(b) - exitCodeOf(a))[0];
 }
 
-/** Told the number of keys that were there, batch by batch. Ends early at Ctrl-C. */
+/** Deletes the keys in batches, and calls `onRemoved` with the number deleted by each. Stops early at Ctrl-C. */
 async function removeAll(
   context: Context,
   client: RingraftClient,
@@ -44,7 +44,7 @@ async function removeAll(
   if (batch.length > 0 && !io.signal.aborted) await flush();
 }
 
-/** `name`: the prefix as it was typed; not empty. */
+/** `name` is the prefix as the user typed it. It must not be empty. */
 export async function removeBelow(
   context: Context,
   name: string,

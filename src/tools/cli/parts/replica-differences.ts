@@ -1,4 +1,4 @@
-/** Whether replicas hold the same, in words. */
+/** Formats the results of replica consistency checks. */
 import type { NodeId } from '../../../base/index.js';
 import { counted, formatAge, listed } from '../../../base/text/index.js';
 import type { ReplicaDifference } from '../../../protocol/wire/index.js';
@@ -6,7 +6,10 @@ import type { BucketReplicas, ComparisonKind } from '../../health/index.js';
 
 type Sides = Pick<ReplicaDifference, 'sides' | 'isDecided'>;
 
-/** Of one shard: a replica is replaced, a leaderless copy keeps what it has, and is given what the others hold. */
+/**
+ * Describes the divergence in one shard. A diverged Raft replica is replaced. A diverged leaderless replica keeps its
+ * data and is refilled from the other replicas.
+ */
 export function differenceText({ sides, isDecided }: Sides, kind: ComparisonKind = 'led'): string {
   const [first = [], ...others] = sides;
   if (isDecided) {
@@ -18,7 +21,7 @@ export function differenceText({ sides, isDecided }: Sides, kind: ComparisonKind
   return `${listed(sides.map(together))} differ, and no majority holds the same: nothing is ${kind === 'led' ? 'replaced' : 'changed'}`;
 }
 
-/** A line each: what is so as a rule first. */
+/** Returns a summary line, followed by one line per shard that differs or could not be compared. */
 export function bucketReplicasLines(
   { shards, compared, checkedAgoMs, differing, missing }: BucketReplicas,
   kind: ComparisonKind,

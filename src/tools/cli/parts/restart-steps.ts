@@ -1,4 +1,4 @@
-/** What the restart of a node does and waits for, in words. */
+/** Describes the steps of a node restart and what each step waits for. */
 import { assertNever, systemShardId } from '../../../base/index.js';
 import { formatCount } from '../../../base/text/index.js';
 import type { Needed, NotBack, ReplicaLack } from '../../health/index.js';

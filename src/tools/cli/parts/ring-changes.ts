@@ -1,16 +1,16 @@
-/** What --add and --remove ask for. */
+/** Parses `--add` and `--remove` of `kvctl ring plan`. */
 import { closest, isNodeId, type NodeId, RingraftError } from '../../../base/index.js';
 import { parseNodeId, parseWeight, parseZone } from '../../../base/text/index.js';
 import { type PlacementNode, regionsOf } from '../../../protocol/ring/index.js';
 
 const wrong = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);
 
-/** Several are separated by commas; `run` makes one such list of an option that is given several times. */
+/** Values are separated by commas. `run` joins a repeated option into such a list. */
 const listOf = (given: string | undefined): readonly string[] => given?.split(',') ?? [];
 
 const numberPattern = /^\d+(\.\d+)?$/;
 
-/** `host=m1` and `region=eu` among the parts of a node. */
+/** Parses the `host=m1` and `region=eu` parts of a node specification. */
 function parseWhereabouts(parts: readonly string[], given: string): Pick<PlacementNode, 'host' | 'region'> {
   const named: { host?: string; region?: string } = {};
   for (const part of parts) {
@@ -23,7 +23,10 @@ function parseWhereabouts(parts: readonly string[], given: string): Pick<Placeme
   return named;
 }
 
-/** `n4:z4`, `n4:z4:2` or `n4:2:z4`. With three parts a number in the middle is the weight, unless the last is one too. */
+/**
+ * Parses `n4:z4`, `n4:z4:2` or `n4:2:z4`. With three parts, a number in the middle is the weight unless the last part
+ * is a number too.
+ */
 function parseNode(given: string): PlacementNode {
   const parts = given.split(':');
   const [id = '', second = '', third, ...rest] = parts.filter((part) => !part.includes('='));
@@ -59,7 +62,7 @@ export function parseChanges(add: string | undefined, remove: string | undefined
   return { added, removed };
 }
 
-/** The nodes after the changes. */
+/** Validates the changes and returns the resulting list of nodes. */
 export function changedNodes(nodes: readonly PlacementNode[], { added, removed }: Changes): readonly PlacementNode[] {
   const known = nodes.map(({ id }): string => id);
   for (const { id } of added) if (known.includes(id)) throw wrong(`--add: ${id} is in the cluster already`);

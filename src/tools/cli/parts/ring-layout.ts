@@ -1,4 +1,7 @@
-/** The placement that `kvctl ring` looks at: the running cluster's, or the one a configuration gives a fresh cluster. */
+/**
+ * The placement that `kvctl ring` shows: that of the running cluster, or the one that a configuration gives a new
+ * cluster.
+ */
 
 import { counted } from '../../../base/text/index.js';
 import { hostOf, initHash, regionsOf } from '../../../protocol/ring/index.js';
@@ -13,7 +16,7 @@ export async function readLayout(context: Context, isOffline: boolean): Promise<
   return layoutOfMap(map);
 }
 
-/** `cluster demo: 16 shards of 3 replicas on 3 nodes in 3 zones`. */
+/** Returns a line such as `cluster demo: 16 shards of 3 replicas on 3 nodes in 3 zones`. */
 export function describe({ cluster, source, replication, nodes, shards }: Layout): string {
   const regions = regionsOf(nodes).length;
   const zones = new Set(nodes.map(({ zone, region }) => (regions === 0 ? zone : `${region} ${zone}`))).size;

@@ -1,4 +1,7 @@
-/** What `export` and `backup create` share at level one: the option `--partial`, and the report of what was not saved. */
+/**
+ * Shared code of `export` and `backup create` with `--consistency one`: the `--partial` option and the report of what
+ * was not saved.
+ */
 
 import { RingraftError } from '../../../base/index.js';
 import { formatCount } from '../../../base/text/index.js';
@@ -15,7 +18,7 @@ export const partialOption = {
   describe: 'With --consistency one: if some shards have no replica left, save the others and exit with 8',
 } as const;
 
-/** A variable that is set for reads must not weaken an export or a backup. */
+/** An environment variable meant for reads must not weaken an export or a backup. */
 export const typedSalvage = ['consistency', 'partial'];
 
 export const levelOneWords = 'the newest acknowledged writes may be missing, and a transaction may be there in part';
@@ -34,7 +37,10 @@ export async function findSurvivors(context: Context, args: Arguments): Promise<
   return Survivors.find(parts, await nodesMap(context, client));
 }
 
-/** Keys are spread evenly over the ring, so its share is about that of the keys. */
+/**
+ * Describes the missing ranges. Keys are spread evenly over the ring, so the missing share of the ring approximates
+ * that of the keys.
+ */
 export function lackWords(missing: readonly MissingRange[]): string {
   let [positions, end] = [0, 0];
   for (const { arcStart, arcEnd } of missing) {
@@ -44,7 +50,7 @@ export function lackWords(missing: readonly MissingRange[]): string {
   return `it lacks ${Math.ceil((100 * positions) / ringSize)}% of the ring: ${missingWords(missing)}`;
 }
 
-/** Returns the exit code. */
+/** Reports log entries that were not saved, and returns the exit code. */
 export function endSalvage({ io }: Context, { unappliedEntries, missing }: Survivors): number {
   if (unappliedEntries > 0) {
     const entries = `${formatCount(unappliedEntries)} log ${unappliedEntries === 1 ? 'entry' : 'entries'}`;

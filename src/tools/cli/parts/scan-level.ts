@@ -1,4 +1,4 @@
-/** How fresh the keys of a scan must be. */
+/** The consistency options of scans. */
 import { RingraftError } from '../../../base/index.js';
 import type { ScanOptions } from '../../../client/direct/index.js';
 import { type Arguments, availableOf } from '../frame/command.js';
@@ -9,7 +9,7 @@ export const availableOption = {
   describe: 'Without a leader: from any replicas, possibly stale',
 } as const;
 
-/** What is asked of reads in the order of keys; who sees only the keys is told when they may be old. */
+/** Builds the consistency and timeout options of a scan. They print a warning when the results may be stale. */
 export function scanLevel(context: Context, args: Arguments): ScanOptions {
   const { consistency } = context.args;
   if (consistency !== undefined && consistency !== 'linearizable' && consistency !== 'one') {

@@ -1,4 +1,4 @@
-/** The items of a scan in each form, printed as they come. Values that stand side by side have a line each. */
+/** Streaming printers for scan results, one per output format. Except in JSON, each sibling gets its own line. */
 import type { ScanItem } from '../../../client/direct/index.js';
 import { colorsFor, GrowingList, GrowingTable } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
@@ -8,11 +8,11 @@ import { siblingFields } from './merging-options.js';
 import { shownKey, shownRevision, shownValue } from './shown.js';
 
 export type ItemPrinter = {
-  /** What can be printed now. */
+  /** Adds an item and returns the text that can be printed now. */
   add(item: ScanItem): string;
-  /** What is left to print when all items were added. */
+  /** Returns the remaining text after the last item. */
   end(): string;
-  /** The same, when there would have been more. */
+  /** Returns the remaining text when the scan was interrupted or failed. */
   breakOff(): string;
 };
 
@@ -24,7 +24,7 @@ function rawPrinter(context: Context, keysOnly: boolean): ItemPrinter {
   return { add, end: () => '', breakOff: () => '' };
 }
 
-/** A list that was broken off has no end, so that no program takes it for a whole one. */
+/** An interrupted list gets no closing bracket, so that no program mistakes it for a complete one. */
 function jsonPrinter(keysOnly: boolean): ItemPrinter {
   const list = new GrowingList();
   return {

@@ -1,4 +1,4 @@
-/** Which keys are read, as people type it, and how they go on behind the last one. */
+/** The key range and pagination options of scans. */
 
 import { isUtf8 } from 'node:buffer';
 import { keyBehind } from '../../../base/index.js';
@@ -28,7 +28,10 @@ export const withPages = (parser: Argv): Argv =>
       describe: 'How --after is written [default: as other keys]',
     });
 
-/** `[start, end)`. An empty one is none: so it is with a variable that holds the last key, before the first page. */
+/**
+ * Returns the range `[start, end)`. An empty option counts as absent, so that a script can pass an empty `--after` for
+ * the first page.
+ */
 export function boundsOf(context: Context, args: Arguments): Bounds {
   const [start, end, after] = ['start', 'end', 'after'].map((name) => optionalText(args, name) || undefined);
   const gte = start === undefined ? undefined : context.key(start);
@@ -45,10 +48,12 @@ const bounds = (gte: Buffer | undefined, lt: Buffer | undefined): Bounds => ({
   ...(lt === undefined ? {} : { lt }),
 });
 
-/** Letters, digits, signs and single blanks: what a person can copy from a terminal without a loss. */
+/**
+ * Returns whether the text can be copied from a terminal without loss: only visible characters and single inner spaces.
+ */
 const isPlain = (text: string): boolean => /^[^\p{C}\p{Z}]+( [^\p{C}\p{Z}]+)*$/u.test(text);
 
-/** The options that go on behind `key`, to be added to the same command in a shell: exact, whatever its bytes are. */
+/** Returns the shell-quoted options that make the same command continue after `key`. They are exact for any bytes. */
 export function optionsAfter({ args: { keyEncoding } }: Context, key: Buffer): string {
   const option = (text: string): string => `--after${text.startsWith('-') ? '=' : ' '}${shellWord(text)}`;
   const text = key.toString(keyEncoding);

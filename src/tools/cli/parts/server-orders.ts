@@ -1,13 +1,14 @@
 /**
- * What to run so that a nats-server that runs takes a change. By a reload it takes users, permissions and certificates. Another
- * address it takes only when it starts, and until then it refuses every reload, whole, and says so in its log alone.
+ * The commands that make a running nats-server apply a configuration change. A reload applies users, permissions and
+ * certificates. A new address needs a restart; until then the server rejects every reload entirely, and reports that
+ * only in its log.
  */
 import { join } from 'node:path';
 import { formatTime, shellWord } from '../../../base/text/index.js';
 import { fileNames, type Secured } from '../../security/index.js';
 
 export type ServerOrders = {
-  /** Stands before the commands. */
+  /** The line printed before the commands. */
   readonly hint: string;
   readonly next: readonly string[];
   readonly notes: readonly string[];

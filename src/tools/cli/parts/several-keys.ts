@@ -1,4 +1,4 @@
-/** One request about several keys: what came of each, as rows or errors, and the exit code of the worst. */
+/** Requests with several keys: reports the result or error of each key, and returns the highest exit code. */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { shellWord } from '../../../base/text/index.js';
 import type { Settled } from '../../../client/direct/index.js';
@@ -8,14 +8,17 @@ import type { Context } from '../frame/context.js';
 import { type Argv, parserRules } from '../frame/yargs.js';
 import { keyFields } from './key-options.js';
 
-/** Without it only the last of several arguments would count. */
+/** Enables variadic positional arguments. Without this, yargs keeps only the last one. */
 export const takingSeveral = (parser: Argv): Argv =>
   parser.parserConfiguration({ ...parserRules, 'duplicate-arguments-array': true });
 
-/** `[keys..]`. Without the default that yargs has for them: the help would show an empty list. */
+/**
+ * The declaration of a variadic argument such as `[keys..]`. It clears yargs' default, which the help would show as an
+ * empty list.
+ */
 export const severalArguments = { type: 'string', array: true, default: undefined } as const;
 
-/** Throws BAD_REQUEST for options that are about one key. */
+/** Throws BAD_REQUEST for options that apply to a single key only. */
 export function refuseForSeveral(args: Arguments, reasons: Readonly<Record<string, string>>): void {
   for (const [name, reason] of Object.entries(reasons)) {
     if (optionalText(args, name) !== undefined) throw new RingraftError('BAD_REQUEST', reason);
@@ -29,8 +32,8 @@ export type Outcomes<T> = {
 };
 
 /**
- * Tells of each key: `itemOf` what JSON has of one that was done, `missing` whether that was in vain. Errors go to standard error, or
- * into the JSON. The exit code of the worst.
+ * Reports the outcome of each key and returns the highest exit code. For a successful operation, `itemOf` returns the
+ * JSON fields and whether the key was missing. Errors go to stderr, or into the JSON output.
  */
 export async function reportEach<T>(
   context: Context,

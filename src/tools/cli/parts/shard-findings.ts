@@ -1,10 +1,10 @@
-/** What is off with one shard, in words. */
+/** The messages for health findings about one shard. */
 import { assertNever } from '../../../base/index.js';
 import { formatCount, listed } from '../../../base/text/index.js';
 import type { Member, ShardFinding } from '../../health/index.js';
 import { differenceText } from './replica-differences.js';
 
-/** Its node, where that is known. */
+/** Names a replica by its node if that is known, otherwise by its id. */
 export const memberText = ({ replicaId, node }: Member): string => node ?? `replica ${replicaId}`;
 
 const numbered = (member: Member): string => `${member.replicaId} on ${memberText(member)}`;

@@ -1,10 +1,10 @@
-/** Keys and values in a table: one line, whatever they hold. */
+/** Formats any key or value as a single-line table cell. */
 import { isUtf8 } from 'node:buffer';
 import type { Context } from '../frame/context.js';
 
 const shownValueLength = 60;
 
-/** The beginning, where it is long; never half a character. */
+/** Truncates long text without splitting a surrogate pair. */
 export function shortened(text: string, length = shownValueLength): string {
   if (text.length <= length) return text;
   return `${text.slice(0, length - 1).replace(/[\ud800-\udbff]$/, '')}…`;
@@ -15,7 +15,7 @@ export function shownValue(value: Buffer): string {
   return shortened(shown.replace(/\s+/g, ' '));
 }
 
-/** Leaderless buckets have none. */
+/** Leaderless buckets have no revisions and report 0. */
 export const shownRevision = ({ revision }: { readonly revision: number }): string | number =>
   revision === 0 ? '-' : revision;
 

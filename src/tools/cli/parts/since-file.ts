@@ -1,4 +1,4 @@
-/** Where a watch stood when it ended, in a file: a later one goes on there. */
+/** `kvctl watch --since-file`: keeps the resume token in a file, so that a later watch continues from it. */
 import { readFile } from 'node:fs/promises';
 import { messageOf, RingraftError } from '../../../base/index.js';
 import { openWholeFile } from '../../import-export/index.js';
@@ -8,7 +8,7 @@ export class SinceFile {
 
   constructor(private readonly path: string) {}
 
-  /** undefined: there is no file yet, or nothing in it. */
+  /** Returns undefined if the file is missing or empty. */
   async read(): Promise<string | undefined> {
     const text = await readFile(this.path, 'utf8').catch((cause: NodeJS.ErrnoException) => {
       if (cause.code === 'ENOENT') return '';
@@ -18,7 +18,10 @@ export class SinceFile {
     return this.written;
   }
 
-  /** On disk in whole when it resolves: a torn token would have everything come anew, without the keys that went. */
+  /**
+   * Writes the token atomically and durably. A torn token would reset the watch, which would then miss the deletions
+   * since.
+   */
   async write(since: string): Promise<void> {
     if (since === this.written) return;
     const file = await openWholeFile(this.path);

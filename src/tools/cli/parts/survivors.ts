@@ -1,9 +1,10 @@
 /**
- * Reads buckets from the replicas that still run, for an export or a backup without a majority.
+ * Reads buckets from the surviving replicas, for an export or a backup without a majority.
  *
  * Invariants:
- * 1. Each range is read from the replica that has applied the most. If that one fails, the next one goes on after the last key.
- * 2. An empty replica is never read: it would make a lost range look like one without keys.
+ * 1. Each range is read from the replica with the highest applied index. If that one fails, the next one continues
+ *    after the last key.
+ * 2. An empty replica is never read, because it would make a lost range look like a range without keys.
  * 3. A range that no replica serves is an error. With `isPartial` it is recorded in `missing` instead.
  */
 
@@ -41,7 +42,7 @@ const replicaFailures = ['NO_LEADER', 'NO_QUORUM', 'TIMEOUT', 'BUSY', 'CORRUPT']
 
 const homesOf = ({ replicas, leaving }: MapShard): string[] => [...replicas.map(({ nodeId }) => nodeId), ...leaving];
 
-/** A node that has just started applies its log again. */
+/** A node that has just started is still replaying its log. */
 const isReplaying = ({ leaderNode, damage, appliedIndex, commitIndex }: ShardStatus): boolean =>
   leaderNode === null && damage === null && appliedIndex < commitIndex;
 
@@ -53,7 +54,7 @@ export const missingWords = (missing: readonly MissingRange[]): string =>
     })
     .join(', ');
 
-/** Each stream is in key order, and no two have the same key. */
+/** Merges the streams. Each must be in key order, and no two may have the same key. */
 async function* inKeyOrder(streams: readonly AsyncGenerator<ScanItem>[]): AsyncGenerator<ScanItem> {
   const firsts = await Promise.all(streams.map(async (stream) => ({ stream, next: await stream.next() })));
   const heads = firsts.flatMap(({ stream, next }) => (next.done ? [] : [{ stream, item: next.value }]));
@@ -93,12 +94,14 @@ export class Survivors {
     return this.surveyed.filter(({ status }) => status !== undefined).map(({ id }) => id);
   }
 
-  /** What `check` and `scan` have found so far. */
+  /** The ranges without a replica that `check` and `scan` have found so far. */
   get missing(): readonly MissingRange[] {
     return [...this.lost.values()].sort((one, other) => one.arcStart - other.arcStart);
   }
 
-  /** Entries in the logs of shards without a leader that no replica has applied. They may have been acknowledged. */
+  /**
+   * The number of log entries that no replica has applied, in shards without a leader. They may have been acknowledged.
+   */
   get unappliedEntries(): number {
     let entries = 0;
     for (const { id } of this.map.shards) {
@@ -124,7 +127,7 @@ export class Survivors {
     this.refuseMissing();
   }
 
-  /** In key order. */
+  /** Yields the bucket's items in key order. */
   scan(bucket: Bucket, options: ScanOptions = {}): AsyncGenerator<ScanItem> {
     const reading = { bucket, options };
     return this.read(reading, this.shardsOf(reading), 0);
@@ -139,7 +142,7 @@ export class Survivors {
     return shards.filter(({ arcStart, arcEnd }) => position >= arcStart && position < arcEnd);
   }
 
-  /** The most advanced first, and damaged ones last. */
+  /** Returns the shard's non-empty replicas: the most advanced first, and damaged ones last. */
   private replicasOf(shardId: number): readonly Replica[] {
     const replicas = this.surveyed.flatMap((node) => {
       const replica = replicaOf(node, shardId);
@@ -173,7 +176,7 @@ export class Survivors {
     throw new RingraftError('NO_LEADER', `${what}; start one of those nodes, or add --partial to save the rest`);
   }
 
-  /** `rank`: how many sources of these shards have failed. */
+  /** `rank` is the number of sources that have already failed for these shards. */
   private async *read(reading: Reading, shards: readonly MapShard[], rank: number): AsyncGenerator<ScanItem> {
     const byNode = new Map<string, MapShard[]>();
     for (const shard of shards) {
@@ -203,7 +206,7 @@ export class Survivors {
       if (!isRingraftError(error) || !replicaFailures.some((code) => code === error.code)) throw error;
       const rest = { bucket, options: last === undefined ? options : { ...options, gte: keyBehind(last) } };
       if (shards.length > 1) {
-        // One bad replica must not cost the other replicas of its node.
+        // Retry each shard separately, so that one bad replica does not rule out the node's other replicas.
         yield* inKeyOrder(shards.map((shard) => this.readNode(rest, node, [shard], rank)));
         return;
       }

@@ -1,4 +1,7 @@
-/** A transaction for `kvctl txn` as JSON, with the field names of the body of `kv.txn`. Throws BAD_REQUEST with the field that is wrong. */
+/**
+ * Parses a JSON transaction for `kvctl txn`, with the field names of a `kv.txn` request. Throws BAD_REQUEST naming the
+ * invalid field.
+ */
 import {
   checkedOptions,
   described,
@@ -29,14 +32,17 @@ type Fields = Readonly<Record<string, unknown>>;
 const badRequest = (message: string, field: string): RingraftError =>
   new RingraftError('BAD_REQUEST', message, { fields: { field } });
 
-/** Half a surrogate pair has no bytes of its own: it would be stored as another character. */
+/** A lone surrogate has no UTF-8 encoding and would be stored as U+FFFD. */
 export const isUnicode = (text: string): boolean => !/\p{Surrogate}/u.test(text);
 
 const unicode = optionKind<string>('Unicode text', (value) => typeof value === 'string' && isUnicode(value));
 
 const jsonNames: Readonly<Record<string, string>> = { ifRevision: 'expectedRevision', ifValue: 'expectedValue' };
 
-/** The fields of a part in the client's request, and the same under their names in JSON, where bytes are text or base64. */
+/**
+ * The fields of a comparison or operation. `description` uses the client's names. `known` uses the JSON names, where
+ * bytes are text or base64.
+ */
 type PartFields = { readonly description: OptionDescription; readonly known: KnownOptions };
 
 function partFields(description: OptionDescription): PartFields {
@@ -61,7 +67,7 @@ function bytesIn(fields: Fields, name: string): Buffer | undefined {
   const { [name]: text, [`${name}B64`]: base64 } = fields as Readonly<Record<string, string | undefined>>;
   if (base64 === undefined) return text === undefined ? undefined : Buffer.from(text);
   if (text !== undefined) throw badRequest(`${name} and ${name}B64 exclude each other`, name);
-  // Long base64 comes in lines, and some programs write its URL-safe alphabet.
+  // Accept line-wrapped base64 and the URL-safe alphabet.
   const standard = base64.replaceAll(/\s/g, '').replaceAll('-', '+').replaceAll('_', '/');
   return decodeText(standard, 'base64', `field ${name}B64`);
 }

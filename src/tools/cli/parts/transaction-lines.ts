@@ -1,4 +1,7 @@
-/** One line of the text of a transaction: a comparison or an operation. Throws BAD_REQUEST for a line that could mean two things, or none. */
+/**
+ * Parses one line of a text transaction: a comparison or an operation. Throws BAD_REQUEST for an invalid or ambiguous
+ * line.
+ */
 import { RingraftError, unknownName } from '../../../base/index.js';
 import { parseDuration } from '../../../base/text/index.js';
 import {
@@ -15,7 +18,7 @@ export type TextReader = {
   readonly value: (text: string) => Buffer;
 };
 
-/** The sign is the whole run of such characters, so that no part of it is taken for the value. */
+/** The operator is the whole run of operator characters, so that no part of it is mistaken for the value. */
 const comparison = /^(\w+)\s*\(\s*("(?:[^"\\]|\\.)*"|'[^']*'|.+?)\s*\)\s*([=!<>][=!<>~]*)\s*(.*)$/s;
 const word = /(?:"(?:[^"\\]|\\.)*"|'[^']*')\S*|\S+/g;
 const wholeNumber = /^[+-]?\d{1,16}$/;
@@ -64,14 +67,14 @@ const signs: ReadonlyMap<string, ComparisonSign> = new Map([
   ['<>', '!='],
 ]);
 
-/** etcdctl's names of what is compared, and its ways to say that there is no such key. */
+/** etcdctl's names for comparison targets. Those in `absence` are supported only to test whether a key exists. */
 const ofEtcd: ReadonlyMap<string, string> = new Map(Object.entries({ mod: 'revision', m: 'revision', val: 'value' }));
 const absence: readonly string[] = ['create', 'c', 'version', 'ver'];
 
-/** A further comparison that follows an unquoted value without a blank, as in `1&&value(b)=2`. */
+/** Matches a second comparison that follows an unquoted value without a space, as in `1&&value(b)=2`. */
 const joinedComparison = /^[^"'].*?[&|,;](?:revision|value|number|mod|val|create|version)\(.+\)[=!<>]/;
 
-/** One word, quoted or not, or one JSON document. */
+/** Parses the compared value: one word, quoted or not, or one JSON document. */
 function operandIn(text: string): string {
   const words = text.match(word) ?? [];
   if (words.length === 0) throw wrong('nothing follows the sign; write "" for an empty value');
@@ -86,7 +89,7 @@ export function comparisonIn(line: string, read: TextReader): TransactionCompari
   if (!['revision', 'value', 'number', ...absence].includes(part)) {
     throw wrong('a comparison begins with revision(KEY), value(KEY) or number(KEY), and an empty line ends them');
   }
-  // In `value(a) and value(b) = 1` the key would be all between the outer parentheses.
+  // In `value(a) and value(b) = 1`, everything between the outer parentheses would be parsed as the key.
   if (/^(?!["'])[^(]*\).*\(/.test(key)) throw wrong('a comparison has one key; quote a key that has parentheses');
   const is = signs.get(sign);
   if (is === undefined) throw wrong(`${sign} is none of ${comparisonSigns.join(' ')}; quote a value that begins so`);
@@ -110,7 +113,7 @@ const flagsOf: Readonly<Record<TransactionWork['op'], readonly string[]>> = {
   touch: ['--ttl', '--forever', ...conditionFlags],
 };
 
-/** Takes the flags out of `words`. A quoted word is never a flag. */
+/** Removes the flags from `words` and returns them. A quoted word is never a flag. */
 function takeFlags(words: string[]): ReadonlyMap<string, string> {
   const flags = new Map<string, string>();
   const nextFlag = (): number => words.findIndex((text) => /^--[a-z]/i.test(text));

@@ -1,8 +1,8 @@
 /**
- * A transaction as text, in the way of `etcdctl txn`: the comparisons, the operations if all hold, and the operations otherwise, with an empty
- * line between these parts. Throws BAD_REQUEST with the number of the line that is wrong.
+ * Parses a transaction in the text format of `etcdctl txn`: the comparisons, the operations on success and the
+ * operations on failure, separated by empty lines. Throws BAD_REQUEST with the number of the invalid line.
  *
- * Invariant: an empty line too many never moves a write into the else part.
+ * Invariant: an extra empty line never moves a write into the else part.
  */
 import { isUtf8 } from 'node:buffer';
 import { isRingraftError, mapKey, markedEncoding, RingraftError } from '../../../base/index.js';
@@ -11,7 +11,7 @@ import { comparisonIn, isComparison, operationIn, type TextReader } from './tran
 
 type Line = { readonly number: number; readonly text: string };
 
-/** Lines that follow one another, without the comments. */
+/** A run of consecutive non-empty lines, without comments. */
 type Paragraph = { readonly emptyLinesBefore: number; readonly lines: [Line, ...Line[]] };
 
 const lineEnd = /\r\n|\n|\r/;
@@ -30,7 +30,9 @@ function onLine<T>(line: Line, read: (text: string) => T): T {
   }
 }
 
-/** The text of a file in UTF-8, or in the UTF-16 that a byte-order mark names. Other bytes would be stored as U+FFFD. */
+/**
+ * Decodes UTF-8, or UTF-16 with a byte-order mark. Invalid bytes are rejected, because they would be stored as U+FFFD.
+ */
 export function decodedText(bytes: Buffer): string {
   try {
     return new TextDecoder(markedEncoding(bytes), { fatal: true }).decode(bytes);
@@ -61,13 +63,14 @@ function paragraphsOf(lines: readonly Line[]): Paragraph[] {
 /** Files for etcdctl often name the third part in a comment, after the prompt of its interactive mode. */
 const elseComment = /^#\s*(else|otherwise|(on )?failure)\b/i;
 
-/** The operations of both parts, where only empty lines tell them apart. */
+/** Splits the operations into the then part and the else part when only empty lines separate them. */
 function branchesOf([first, second, third]: readonly Paragraph[], all: readonly Line[]): readonly Line[][] {
   if (first === undefined) return [];
   const [line] = first.lines;
   if (first.emptyLinesBefore > 1) {
     const isNamed = elseComment.test(all[line.number - 2]?.text ?? '');
-    // etcdctl writes an empty then part so. If it is an empty line too many instead, no write is lost where all are reads.
+    // Two empty lines are etcdctl's form of an empty then part. If the second one is a mistake, no write is lost as
+    // long as all operations are reads.
     const isReadOnly = first.emptyLinesBefore === 2 && first.lines.every(({ text }) => /^get\s/.test(text));
     if ((isNamed || isReadOnly) && second === undefined) return [[], first.lines];
     throw wrongLine(line, 'leave one empty line after the comparisons, or write a line `else` before the else part');
@@ -79,7 +82,7 @@ function branchesOf([first, second, third]: readonly Paragraph[], all: readonly 
 
 const linesOf = (paragraphs: readonly Paragraph[]): Line[] => paragraphs.flatMap(({ lines }) => lines);
 
-/** The lines of the comparisons, of the then part and of the else part. */
+/** Splits the lines into the comparisons, the then part and the else part. */
 function partsOf(lines: readonly Line[], read: TextReader): readonly (readonly Line[])[] {
   const elseLine = lines.find(({ text }) => text === 'else');
   const paragraphs = paragraphsOf(elseLine === undefined ? lines : lines.slice(0, elseLine.number - 1));
@@ -87,7 +90,7 @@ function partsOf(lines: readonly Line[], read: TextReader): readonly (readonly L
   if (head === undefined || !isComparison(head.lines[0].text)) {
     const unreached = others[0]?.lines[0] ?? elseLine;
     if (unreached === undefined) return [[], linesOf(paragraphs)];
-    // A first line that is misspelt is the mistake to report.
+    // If the first line looks like a misspelt comparison, report that mistake.
     if (head !== undefined && /^\w+\s*\(/.test(head.lines[0].text)) return [head.lines];
     operationsIn(head?.lines ?? [], read);
     throw wrongLine(unreached, 'this begins the else part, which is never done without a comparison');

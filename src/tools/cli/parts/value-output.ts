@@ -1,4 +1,4 @@
-/** A value as the whole output of a command. */
+/** Prints a value as the entire output of a command. */
 
 import { shellWord } from '../../../base/text/index.js';
 import type { GetResult } from '../../../client/direct/index.js';
@@ -7,7 +7,10 @@ import type { Context } from '../frame/context.js';
 import { factFields, keyFields, valueFields } from './key-options.js';
 import { siblingFields } from './merging-options.js';
 
-/** Byte for byte, unless somebody asks for another form. `facts`: what JSON has beside it. */
+/**
+ * Writes the exact bytes, unless the output is JSON, another encoding or a terminal. `facts` are additional JSON
+ * fields.
+ */
 export async function writeValue(context: Context, key: Buffer, value: Buffer, facts: object): Promise<void> {
   const { out } = context.io;
   if (context.args.output === 'json') {
@@ -15,14 +18,14 @@ export async function writeValue(context: Context, key: Buffer, value: Buffer, f
   } else if (context.args.valueEncoding !== 'utf8') {
     await write(out, `${context.valueText(value)}\n`);
   } else if (out.isTTY === true) {
-    // A prompt should not stand behind the value.
+    // End with a newline, so that the shell prompt starts on its own line.
     await write(out, valueInLines(value).replace(/(?<!\n)$/, '\n'));
   } else {
     await write(out, value);
   }
 }
 
-/** Several values that stand side by side, each on a line of its own; and how they become one. */
+/** Prints each sibling on its own line, and shows on stderr the command that resolves the conflict. */
 export async function writeSiblings(
   context: Context,
   key: Buffer,

@@ -1,4 +1,4 @@
-/** Whether to wait for what was ordered, and how long. */
+/** The `--wait` and `--wait-timeout` options of admin commands. */
 import { parseDuration } from '../../../base/text/index.js';
 import type { Arguments } from '../frame/command.js';
 import type { Argv } from '../frame/yargs.js';
@@ -10,7 +10,7 @@ export const waitOptions = (parser: Argv, describe: string): Argv =>
     describe: 'Wait, but at most so long [default: as long as it takes]',
   });
 
-/** undefined: not asked to wait. */
+/** Returns undefined if the user did not ask to wait. */
 export function waitAsked(args: Arguments): { readonly timeoutMs: number | undefined } | undefined {
   const given = args.waitTimeout;
   if (given !== undefined) return { timeoutMs: parseDuration(String(given)) };

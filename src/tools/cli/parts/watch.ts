@@ -1,4 +1,4 @@
-/** --watch: what a command shows, once or again and again. */
+/** The `--watch` option: prints a command's output once or repeatedly. */
 import { isPassing } from '../../../client/admin/index.js';
 import { json, refreshMs, repeat, write } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
@@ -9,20 +9,23 @@ export const watchOption = (parser: Argv): Argv =>
 
 export type Watched<T> = {
   readonly look: (timeoutMs: number) => Promise<T>;
-  /** What is shown of it, for people. */
+  /** Formats the result as text. */
   readonly draw: (found: T) => string;
-  /** What of it is printed for a program. */
+  /** Returns the data for JSON output. */
   readonly data: (found: T) => unknown;
 };
 
-/** Once. What was found. */
+/** Fetches and prints the result once, and returns it. */
 export async function show<T>({ io, args, timeoutMs }: Context, { look, draw, data }: Watched<T>): Promise<T> {
   const found = await look(timeoutMs);
   await write(io.out, args.output === 'json' ? json(data(found)) : draw(found));
   return found;
 }
 
-/** A cluster without a manager for a moment is shown as such: whoever watches wants to see it come back. */
+/**
+ * Prints the result until Ctrl-C. A transient error, such as a missing manager, is displayed instead of ending the
+ * command, so that the user sees the recovery.
+ */
 export function watch<T>(context: Context, { look, draw, data }: Watched<T>): Promise<void> {
   const isJson = context.args.output === 'json';
   const next = async (): Promise<string> => {

@@ -1,11 +1,13 @@
-/** The web console, with kvctl's words for problems and busy keys. */
+/** Starts the web console with kvctl's messages for findings and hot keys. */
 import type { RingraftClient } from '../../../client/direct/index.js';
 import { type BusyKeys, type ConsoleParts, startConsole } from '../../console/index.js';
 import { adviceOn, trafficOf } from './busy-keys.js';
 import { findingText } from './findings.js';
 import { askTraffic, bucketNameIn } from './node-traffic.js';
 
-/** The console goes on looking meanwhile: a node that does not answer should not keep it. */
+/**
+ * The timeout for traffic statistics. It is short so that an unresponsive node does not stall the console's polling.
+ */
 const maxTrafficMs = 1000;
 const maxBusyKeys = 8;
 
@@ -19,7 +21,7 @@ async function askBusyKeys(client: RingraftClient, timeoutMs: number): Promise<B
   };
 }
 
-/** Port 0: any free one. */
+/** Port 0 selects any free port. */
 export function openConsole(
   parts: Omit<ConsoleParts, 'words' | 'busyKeys'>,
   port: number,

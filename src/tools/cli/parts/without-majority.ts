@@ -1,4 +1,4 @@
-/** What read-only commands do and say when shards have no majority. */
+/** Fallbacks and advice of read-only commands when shards have lost their majority. */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { askMap } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
@@ -6,11 +6,11 @@ import { type ClusterMap, withWholeBuckets } from '../../../protocol/wire/index.
 import type { Command } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 
-/** The errors with which a read ends when no leader, or no replica, responds. */
+/** Returns whether a read failed because no leader, or no replica, responded. */
 export const isUnanswered = (error: unknown): error is RingraftError =>
   isRingraftError(error, 'NO_LEADER') || isRingraftError(error, 'NO_QUORUM') || isRingraftError(error, 'TIMEOUT');
 
-/** The same error with advice after its message, if it may come from a lost majority. */
+/** Appends advice to the error if a lost majority may have caused it. */
 export function withAdvice(error: unknown, advice: string): unknown {
   if (!isUnanswered(error)) return error;
   const { code, message, happened, fields } = error;
@@ -30,7 +30,7 @@ const readAdvice = ifLost('`--consistency one` reads from the remaining replicas
 const replicaAdvice =
   'if a shard has no replica left, `kvctl export --consistency one --partial` saves the others, and `kvctl cluster recover` goes on with them';
 
-/** A command that reads keys, and says what can be done when it finds no leader. */
+/** Wraps a read command so that its error suggests what to do when no leader responds. */
 export const advisedRead = (command: Command): Command => ({
   ...command,
   run: (context, args) =>
@@ -39,7 +39,7 @@ export const advisedRead = (command: Command): Command => ({
     }),
 });
 
-/** A node's copy of the map, which needs no manager. */
+/** Fetches a node's copy of the cluster map, which needs no manager. */
 export async function nodesMap({ timeoutMs, cluster }: Context, client: RingraftClient): Promise<ClusterMap> {
   const { map } = await client.map(timeoutMs);
   // A map of epoch 0 comes from the node's configuration and lacks the buckets that were created since.
@@ -47,7 +47,9 @@ export async function nodesMap({ timeoutMs, cluster }: Context, client: Ringraft
   throw new RingraftError('NO_LEADER', `the node that responded has no map from a manager of cluster ${cluster} yet`);
 }
 
-/** The manager's map. Without a manager, or at level one, a node's copy, with a warning on standard error. */
+/**
+ * Fetches the manager's map. Without a manager, or with `--consistency one`, returns a node's copy and warns on stderr.
+ */
 export async function readableMap(context: Context, client: RingraftClient): Promise<ClusterMap> {
   const { args, io, timeoutMs } = context;
   if (args.consistency !== 'one') {

@@ -1,6 +1,6 @@
 /**
- * What a leaderless bucket is for, shown and checked: a second cluster, with a nats-server for each node, is cut in two. The same key is
- * written on both sides, and nothing of it is lost. The cluster is gone afterwards.
+ * The network partition step of the tour, which demonstrates leaderless buckets. It partitions a temporary second
+ * cluster with one nats-server per node, writes the same key on both sides, and checks that neither write is lost.
  */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -25,10 +25,10 @@ export type Cut = {
   readonly io: Io;
   readonly connect: Connect;
   readonly configPath: string;
-  /** Of the tour's own cluster: the second one lives in a directory within it. */
+  /** The state directory of the tour's main cluster. The second cluster uses a subdirectory of it. */
   readonly stateDirectory: string;
   readonly say: (text: string) => void;
-  /** Rejects when the tour is to end. */
+  /** Rejects when the tour is interrupted. */
   readonly interrupted: Promise<never>;
 };
 
@@ -40,14 +40,17 @@ const pollMs = 20;
 
 const directoryOf = (stateDirectory: string): string => join(stateDirectory, 'cut');
 
-/** Ends it, also one that an earlier run had to leave behind. */
+/** Kills and deletes the second cluster, including one left behind by an earlier run. */
 export async function endCutCluster(stateDirectory: string): Promise<void> {
   const directory = directoryOf(stateDirectory);
   await killLocalCluster(directory);
   rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
 }
 
-/** What stands in the summary: nothing where this machine cannot have such a cluster, and says so. */
+/**
+ * Returns the rows for the tour's summary. If the second cluster cannot start on this machine, prints the reason and
+ * returns none.
+ */
 export async function showCut(cut: Cut): Promise<string[][]> {
   const { stateDirectory, interrupted } = cut;
   const clients: RingraftClient[] = [];
@@ -69,14 +72,14 @@ export async function showCut(cut: Cut): Promise<string[][]> {
   }
 }
 
-/** undefined: it did not come up, and the reason was said. */
+/** Starts the second cluster. If it does not come up, prints the reason and returns undefined. */
 async function begin(cut: Cut): Promise<LocalState | undefined> {
   const { io, connect, configPath, stateDirectory, say, interrupted } = cut;
   const directory = directoryOf(stateDirectory);
   const options = { configPath, stateDirectory: directory, port: 0, nodes: 3, shards: 1, fresh: true } as const;
   const startedMs = performance.now();
   try {
-    // Not to be left halfway: what it starts meanwhile would stay.
+    // This call is not raced against the interrupt, because processes started after the cleanup would leak.
     const state = await startLocalCluster({ ...options, backend: 'proxy' }, io.env);
     await Promise.race([untilReady(directory, state, connect), interrupted]);
     const took = formatAge(performance.now() - startedMs);
@@ -146,7 +149,10 @@ function havingSeen(found: GetResult | undefined): { readonly context: string } 
 const isSame = (some: readonly string[], others: readonly string[]): boolean =>
   some.length === others.length && some.every((value) => others.includes(value));
 
-/** A node that is cut off hears of no new bucket. Each is asked itself: what the manager knows of it may be ten seconds old. */
+/**
+ * Waits until every node knows the new bucket, because a partitioned node could not learn of it later. Each node is
+ * queried directly, since the manager's view may be ten seconds old.
+ */
 async function untilAllKnow(client: RingraftClient, { nodes }: LocalState, epoch: number): Promise<void> {
   const look = async (): Promise<boolean> => {
     const answers = await Promise.allSettled(nodes.map(({ id }) => client.mapEpoch(id)));

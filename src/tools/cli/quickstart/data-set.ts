@@ -1,15 +1,15 @@
-/** What the tour stores and reads back. */
+/** The data set that the tour stores and reads back. */
 
 export type DataRecord = { readonly key: string; readonly value: string };
 
 export type DataSet = {
-  /** One that the configuration has. */
+  /** The bucket, which the tour's configuration must declare. */
   readonly bucket: string;
-  /** What the records are, in the plural. */
+  /** The plural noun for the records, such as `cities`. */
   readonly what: string;
-  /** In words: `the cities of the world`. */
+  /** The description for headings, such as `the cities of the world`. */
   readonly title: string;
   readonly records: readonly DataRecord[];
-  /** Keys of some that are shown; those that are not there are left out. */
+  /** The keys of the records to display. Keys that are not in `records` are skipped. */
   readonly samples: readonly string[];
 };

@@ -1,6 +1,6 @@
 /**
- * `npm start`: the tour with the cities of the world, in this checkout. Leaves the cluster running until Ctrl-C, or stops it with `--exit`.
- * Exit codes: 0 all checks held, 1 one did not, 130 interrupted.
+ * `npm start`: runs the tour in this checkout, with the cities data set. The cluster keeps running until Ctrl-C, unless
+ * `--exit` is given. Exit codes: 0 if all checks passed, 1 if one failed, 130 if interrupted.
  */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -71,7 +71,7 @@ async function main(): Promise<number> {
   });
 }
 
-// `npx kvctl` of this checkout: npm links the binaries of dependencies, not the package's own.
+// Makes `npx kvctl` work in this checkout. npm links the binaries of dependencies, but not the package's own.
 function linkBinary(): void {
   const path = join(root, 'node_modules', '.bin', 'kvctl');
   const script = `#!/bin/sh\nexec "${process.execPath}" "${join(root, 'dist', 'bin', 'kvctl.js')}" "$@"\n`;

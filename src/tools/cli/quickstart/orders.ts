@@ -1,11 +1,11 @@
-/** The data set of `kvctl demo`, which needs none: orders of shops in some cities, made up, the same ones every time. */
+/** The data set of `kvctl demo`: deterministic synthetic shop orders, so that the demo needs no data file. */
 import { type Random, randomBetween, seededRandom } from '../../../base/index.js';
 import type { DataRecord, DataSet } from './data-set.js';
 
 const cities = ['amsterdam', 'bogota', 'kyoto', 'lisbon', 'nairobi', 'oslo', 'perth', 'toronto'] as const;
 const states = ['paid', 'packed', 'shipped', 'delivered', 'delivered', 'delivered', 'returned'] as const;
 
-/** With its price in cents. */
+/** Each article with its price in cents. */
 const articles = [
   ['bicycle bell', 1290],
   ['board game', 3490],
@@ -39,7 +39,7 @@ function anOrder(random: Random, number: number, placedMs: number): DataRecord {
   return { key: `${oneOf(random, cities)}/${String(number).padStart(6, '0')}`, value: JSON.stringify(order) };
 }
 
-/** Numbered as they came in, over a year. */
+/** Generates orders that are spread over one year and numbered in chronological order. */
 export function makeOrders(count: number): DataSet {
   const random = seededRandom(1);
   const records = Array.from({ length: count }, (_, at) =>

@@ -1,4 +1,4 @@
-/** The steps of the tour; each checks what it claims and throws when it does not hold. */
+/** The steps of the tour. Each step verifies its claim and throws if the check fails. */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
 import { initHash, ringHash } from '../../../protocol/ring/index.js';
@@ -83,7 +83,10 @@ export async function verify({ client, io }: Stage, { bucket, what, records }: D
 
 export type CasOutcome = { readonly revision: number; readonly refusedAt: number };
 
-/** A compare-and-swap that succeeds, and the same again, which must be refused. The record is put back. */
+/**
+ * Runs a compare-and-swap that succeeds, then one with the same revision, which must fail. Restores the record
+ * afterwards.
+ */
 export async function compareAndSwap({ client }: Stage, bucket: string, record: DataRecord): Promise<CasOutcome> {
   const before = await client.get(bucket, record.key);
   if (before === undefined) throw new CheckFailed(`${record.key} is missing`);
@@ -108,12 +111,12 @@ export type Failover = {
   readonly shard: number;
   readonly killed: string;
   readonly successor: string;
-  /** Between the last write answered before the kill and the first one after it. */
+  /** The write outage: the longest gap between two acknowledged writes around the kill. */
   readonly awayMs: number;
   readonly writes: number;
 };
 
-/** Kills the node that leads the shard of a key while writing to that key, one write after another. */
+/** Kills the leader of a shard while writing sequentially to a key in that shard. */
 export async function killLeader({ client, io, stateDirectory }: Stage, at: number): Promise<Failover> {
   const { map, leaders } = await client.map();
   const shard = map.shards[at];
@@ -164,7 +167,7 @@ async function newLeader(client: RingraftClient, at: number, killed: string): Pr
   throw new CheckFailed(`no other node took over from ${killed} in ${failoverTimeoutMs / 1000} s`);
 }
 
-/** Any key whose ring position lies on the arc. */
+/** Finds a key whose ring position is in `[start, end)`. */
 async function keyInShard(start: number, end: number): Promise<string> {
   await initHash();
   for (let number = 0; number < 1_000_000; number++) {
@@ -175,7 +178,7 @@ async function keyInShard(start: number, end: number): Promise<string> {
   throw new CheckFailed('no key lies on the arc');
 }
 
-/** Waits until the restarted node answers and has caught up with its leaders. */
+/** Waits until the restarted node responds and has caught up with its leaders. Returns the seconds waited. */
 export async function untilCaughtUp({ client, io }: Stage, node: string): Promise<number> {
   const started = performance.now();
   const deadline = started + 60_000;

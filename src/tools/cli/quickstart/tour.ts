@@ -1,6 +1,6 @@
 /**
- * The main job, shown and checked from beginning to end on a cluster of its own: records are stored and read, one is compared and swapped, a
- * leader is killed, and every record is read back. `npm start` and `kvctl demo` are this.
+ * The self-checking tour behind `npm start` and `kvctl demo`. On a dedicated cluster it stores and reads records, runs
+ * a compare-and-swap, kills a leader, and reads every record back.
  */
 import { isRingraftError, messageOf } from '../../../base/index.js';
 import { formatCount } from '../../../base/text/index.js';
@@ -22,23 +22,25 @@ import { CheckFailed, compareAndSwap, killLeader, load, type Stage, untilCaughtU
 type WebConsole = { readonly url: string; close(): Promise<void> };
 
 export type Tour = {
-  /** Its signal ends the tour. */
+  /** Aborting `io.signal` ends the tour. */
   readonly io: Io;
   readonly connect: Connect;
-  /** Of the cluster. It has the bucket of the data set. */
+  /** The cluster configuration, which must declare the data set's bucket. */
   readonly configPath: string;
-  /** The cluster is begun there. What an earlier one has left is deleted. */
+  /** The directory in which the cluster is bootstrapped. Data of an earlier cluster there is deleted. */
   readonly stateDirectory: string;
   readonly data: () => DataSet;
-  /** Whether the cluster ends with the tour, goes on until the signal, or goes on without us. */
+  /**
+   * What happens after the tour: `end` stops the cluster, `wait` keeps it until the signal, `stay` leaves it running.
+   */
   readonly afterwards: 'end' | 'wait' | 'stay';
-  /** Commands to go on with. */
+  /** The commands that the tour suggests trying next. */
   readonly next: readonly string[];
-  /** It is open while the tour waits. */
+  /** Opens the web console, which stays open while the tour waits. */
   readonly openConsole?: (client: RingraftClient, state: LocalState) => Promise<WebConsole>;
-  /** Whether a second cluster is shown that is cut in two. */
+  /** Whether to include the network partition step. */
   readonly hasCut?: boolean;
-  /** Its data are wanted no more: it need not stop in good order. */
+  /** Whether the data is discarded afterwards, so that the cluster may be killed instead of stopped gracefully. */
   readonly isThrownAway?: boolean;
 };
 
@@ -83,7 +85,7 @@ async function showFailover(stage: Stage, { say }: Voice): Promise<string> {
   return away;
 }
 
-/** Shows and checks everything; what it returns stands in the summary. */
+/** Runs and checks the steps on the main cluster. Returns the rows for the summary. */
 async function show(stage: Stage, data: DataSet, voice: Voice): Promise<string[][]> {
   const { say, heading } = voice;
   const { bucket, what, title, records } = data;
@@ -127,7 +129,7 @@ function reportFailure(error: unknown, { err }: Io): void {
   if (what === 'unexpected' && error instanceof Error) err.write(`${error.stack}\n`);
 }
 
-/** Resolves with the exit code: 0 all checks held, 1 one did not, 130 interrupted. */
+/** Resolves with the exit code: 0 if all checks passed, 1 if one failed, 130 if interrupted. */
 export async function runTour(tour: Tour): Promise<number> {
   const { io, connect, stateDirectory, afterwards, next, hasCut = false, isThrownAway = false } = tour;
   const voice = voiceOf(io);
@@ -148,7 +150,7 @@ export async function runTour(tour: Tour): Promise<number> {
     client = await connect(state, 10_000);
     const shown = await Promise.race([show({ client, io, stateDirectory }, tour.data(), voice), aborted]);
     if (hasCut) heading('7. Cut a cluster in two, and write on both sides');
-    // It ends its own cluster before it gives up.
+    // `showCut` is not raced against the interrupt, because it must stop its own cluster before it rejects.
     const cut = hasCut ? await showCut({ ...tour, say, interrupted: aborted }) : [];
     heading('Summary');
     io.out.write(table([{ name: 'WHAT' }, { name: 'FIGURE', right: true }], [...shown, ...cut], colors));

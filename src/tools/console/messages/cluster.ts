@@ -1,4 +1,4 @@
-/** What the console tells its pages of a cluster, as JSON. */
+/** The JSON messages with which the console describes the cluster to its pages. */
 import type { BucketNews } from './keys.js';
 
 export type Finding = { readonly severity: 'problem' | 'warning' | 'notice'; readonly text: string };
@@ -6,12 +6,12 @@ export type Finding = { readonly severity: 'problem' | 'warning' | 'notice'; rea
 export type NodeNews = {
   readonly id: string;
   readonly zone: string;
-  /** `silent`: it is there and does not answer. */
+  /** `silent` means that the node is connected but does not respond. */
   readonly state: 'up' | 'silent' | 'down';
   readonly condition: 'up' | 'draining' | 'drained' | 'down';
-  /** Replicas that it is still to hand over. */
+  /** The number of replicas that the node still has to hand over. */
   readonly leaving: number;
-  /** From here on null while it does not answer, or where it does not tell. */
+  /** This field and the following ones are null if the node does not respond or does not report them. */
   readonly replicas: number | null;
   readonly leaders: number | null;
   readonly operationsPerSecond: number | null;
@@ -23,47 +23,47 @@ export type NodeNews = {
 
 export type ShardNews = {
   readonly id: number;
-  /** Its part of the ring, which is 1 long. */
+  /** The shard's range, as fractions of the ring from 0 to 1. */
   readonly start: number;
   readonly end: number;
-  /** The first one should lead. */
+  /** The nodes with a replica. The first is the preferred leader. */
   readonly replicas: readonly string[];
-  /** Nodes that may hold a replica still, until all of those have theirs. */
+  /** Nodes that may still hold an old replica until every node in `replicas` has its own. */
   readonly leaving: readonly string[];
   readonly leader: string | null;
 };
 
 export type MoveNews = {
-  /** 0: the shard that keeps the cluster map. */
+  /** Shard 0 is the system shard, which stores the cluster map. */
   readonly shard: number;
   readonly from: readonly string[];
   readonly to: readonly string[];
   readonly phase: 'waiting' | 'copying' | 'swapping' | 'cleaning';
-  /** 0 to 1; null: not known yet. */
+  /** The progress from 0 to 1, or null if it is not known yet. */
   readonly part: number | null;
 };
 
-/** Keys that are asked for most, the busiest first. */
+/** The hot keys, busiest first. */
 export type BusyNews = {
   readonly keys: readonly {
-    /** As in a `KeyRow`. */
+    /** The key in base64url, like `KeyRow.id`. */
     readonly id: string;
     readonly name: string;
     readonly bucket: string;
-    /** A second. */
+    /** Reads and writes per second. */
     readonly reads: number;
     readonly writes: number;
   }[];
-  /** What helps, in sentences. */
+  /** Advice on the hot spots, as sentences. */
   readonly advice: readonly string[];
 };
 
 export type ClusterNews = {
   readonly cluster: string;
-  /** null: none answers. */
+  /** Null if no manager responds. */
   readonly manager: string | null;
   readonly isWell: boolean;
-  /** How it is, in a sentence. */
+  /** A one-sentence summary of the cluster's health. */
   readonly sentence: string;
   readonly findings: readonly Finding[];
   readonly nodes: readonly NodeNews[];
@@ -72,22 +72,25 @@ export type ClusterNews = {
   readonly moves: readonly MoveNews[];
   readonly waitingMoves: number;
   readonly busy: BusyNews;
-  /** What changed in the cluster map, the newest first. */
+  /** The recent changes of the cluster map, newest first. */
   readonly lately: readonly { readonly atMs: number; readonly text: string }[];
 };
 
-/** What the charts are drawn from. */
+/** One data point of the charts. */
 export type Sample = {
   readonly atMs: number;
-  /** A second, over all nodes; null: not known. */
+  /** Reads and writes per second, summed over all nodes. Null if unknown. */
   readonly reads: number | null;
   readonly writes: number | null;
-  /** 99 of 100 took no longer, in the nodes. Where these do not tell: how long one read took from here. null: there were none. */
+  /**
+   * The p99 latencies measured in the nodes, or null if there were no operations. If the nodes report none, `readMs` is
+   * the latency of the console's probe read.
+   */
   readonly readMs: number | null;
   readonly writeMs: number | null;
 };
 
-/** `failure`: why nothing was seen. */
+/** The result of one poll. `failure` is the reason why the poll failed. */
 export type Look = { readonly sample: Sample } & (
   | { readonly cluster: ClusterNews; readonly failure?: never }
   | { readonly cluster?: never; readonly failure: string }

@@ -1,68 +1,71 @@
-/** What the console tells its pages of keys and values, as JSON. */
+/** The JSON messages with which the console describes buckets, keys and values to its pages. */
 
 export type BucketNews = {
   readonly name: string;
   readonly mode: 'consistent' | 'available' | 'leaderless';
-  /** Of a leaderless bucket: what a key holds. */
+  /** The merge kind of a leaderless bucket. Null for other buckets. */
   readonly merge: 'siblings' | 'newest' | 'counter' | 'set' | 'flag' | 'map' | null;
-  /** Of values written without a time to live; 0: they stay. */
+  /** The default TTL for values written without one. 0 means no expiry. */
   readonly ttlMs: number;
-  /** Versions of a value that are kept. */
+  /** The number of versions retained per key. */
   readonly history: number;
   readonly indexes: readonly string[];
 };
 
 export type KeyRow = {
-  /** The key's bytes, in base64 for addresses. */
+  /** The key's bytes in base64url, for use in URLs. */
   readonly id: string;
-  /** For people; what is typed to delete it. */
+  /** The display name, which the user also types to confirm a deletion. */
   readonly name: string;
-  /** 0 in a leaderless bucket, which has none. */
+  /** 0 in a leaderless bucket, which has no revisions. */
   readonly revision: number;
-  /** null: it has no time to live. */
+  /** Null if the key has no TTL. */
   readonly expiresAtMs: number | null;
   readonly bytes: number;
-  /** The beginning of the value, in a line. */
+  /** The start of the value, on one line. */
   readonly preview: string;
-  /** Values that stand side by side. */
+  /** The number of siblings, or 1 for a single value. */
   readonly values: number;
 };
 
 export type KeyPage = {
   readonly rows: readonly KeyRow[];
-  /** There are others behind the last. */
+  /** Whether more keys follow the last row. */
   readonly more: boolean;
 };
 
 export type ShownValue = {
   readonly type: 'text' | 'json' | 'bytes';
-  /** Text as it is; of bytes base64. */
+  /** The text itself, or base64 if `type` is `bytes`. */
   readonly data: string;
   readonly bytes: number;
-  /** There is more of it than `data` has. */
+  /** Whether `data` is truncated. */
   readonly isCut: boolean;
 };
 
 export type KeyValue = KeyRow & {
   readonly shown: readonly ShownValue[];
-  /** Of a leaderless bucket: what was seen. The write that has it replaces that. */
+  /**
+   * The causal context of a read from a leaderless bucket. A write with this context replaces the values that were
+   * read.
+   */
   readonly context: string | null;
 };
 
-/** What was done to a key. */
+/** One entry in the history of a key. */
 export type KeyVersion = Pick<KeyRow, 'revision' | 'bytes' | 'preview'> & {
   readonly op: 'put' | 'del' | 'expire';
-  /** null: not known. */
+  /** Null if unknown. */
   readonly writtenAtMs: number | null;
 };
 
-/** `row`: of a key that was written. */
+/** `row` is the key's new state, or null if the key was deleted. */
 export type KeyChange = { readonly id: string; readonly row: KeyRow | null };
 
 export type KeyChanges = {
   readonly changes: readonly KeyChange[];
-  /** From here on they are changes; before that they are what there was. */
+  /** Whether all existing keys have been sent. Later messages carry live changes. */
   readonly isCaughtUp: boolean;
-  /** All comes again: forget what was told. */
+  /** Whether the watch has restarted and sends all keys again. The page must discard what it received before. */
   readonly isReset: boolean;
 };

@@ -13,14 +13,14 @@ import type { BucketNews } from './keys.js';
 export type RequestDescription = {
   readonly required?: OptionDescription;
   readonly optional?: OptionDescription;
-  /** Of each group exactly one field is given. */
+  /** Groups of mutually exclusive fields. Exactly one field of each group must be given. */
   readonly alternatives?: readonly OptionDescription[];
 };
 
 const textThat = (is: string, accepts: (text: string) => boolean): OptionKind<string> =>
   optionKind(is, (value) => typeof value === 'string' && accepts(value));
 
-/** Node's decoders skip what they cannot read, so the text must survive a round trip. */
+/** Node's decoders skip invalid characters, so validate by decoding and encoding again. */
 const isEncoded = (text: string, encoding: 'base64' | 'base64url'): boolean => {
   const canonical = Buffer.from(text, encoding).toString(encoding);
   return text === canonical || text === canonical.replace(/={1,2}$/, '');
@@ -30,7 +30,7 @@ const isEncoded = (text: string, encoding: 'base64' | 'base64url'): boolean => {
 const text = textThat('well-formed text', (value) => !/\p{Surrogate}/u.test(value));
 const name = textThat('text of one character or more', (value) => value !== '' && text.accepts(value));
 const base64 = textThat('base64', (value) => isEncoded(value, 'base64'));
-/** The bytes of a key, as `KeyRow.id` has them. */
+/** The bytes of a key, encoded like `KeyRow.id`. */
 const keyId = textThat('a key in base64url', (value) => value !== '' && isEncoded(value, 'base64url'));
 const digits = textThat('a whole number from 0 on', (value) => /^\d+$/.test(value) && Number.isSafeInteger(+value));
 const integer = optionKind<number>('a whole number', Number.isSafeInteger);
@@ -46,21 +46,24 @@ const storedKey = { ...bucket, key: keyId };
 export const queryDescriptions = {
   keys: { required: bucket, optional: { prefix: text, after: keyId } },
   value: { required: storedKey, optional: { revision: digits } },
-  /** `value`: the index of a sibling. */
+  /** `value` is the index of a sibling. */
   file: { required: storedKey, optional: { revision: digits, value: digits } },
   versions: { required: storedKey },
   looks: {},
-  /** `until`: the last key on the page, where others follow that it does not show. */
+  /** `until` is the last key that the page shows, if more keys follow it. */
   changes: { required: bucket, optional: { prefix: text, until: keyId } },
 } as const satisfies Record<string, RequestDescription>;
 
-/** A new key comes as `name`, as it was typed. */
+/** An existing key is sent as `key`. A new key is sent as `name`, as the user typed it. */
 const anyKey = { key: keyId, name };
-/** What the page showed. `revision` 0: there was no such key, or the bucket is leaderless and has a `context` instead. */
+/**
+ * The version that the page showed. `revision` is 0 if the key did not exist, or if the bucket is leaderless and uses
+ * `context` instead.
+ */
 const shown = { revision: count, context: nullable(text) };
-/** `ttl` is a duration as people write it; a blank one is none. */
+/** `ttl` is a duration such as `90s`. A blank one counts as absent. */
 const expiry = { ttl: text, expiresAtMs: nullable(count) };
-/** The name of what is removed, typed as confirmation. */
+/** The name of the thing to remove, typed by the user as confirmation. */
 const typed = { typed: text };
 const node = { node: name };
 const bucketMode = oneOf<BucketNews['mode']>(['consistent', 'available', 'leaderless']);
@@ -79,11 +82,14 @@ export const orderDescriptions = {
   'remove-bucket': { required: { ...bucket, ...typed } },
 } as const satisfies Record<string, RequestDescription>;
 
-/** Of a map. Without it `put` and `drop` would change the whole key, whose name was not typed. */
+/**
+ * A field of a map. `put` and `drop` require it, because they would otherwise change the whole key without a typed
+ * confirmation.
+ */
 const field = { field: name };
 const member = { member: text, memberBase64: base64 };
 
-/** The POST request `merge`, by its field `op`. It has the fields of `mergeTarget` besides. */
+/** The variants of the POST request `merge`, by its field `op`. Each also has the fields of `mergeTarget`. */
 export const mergeDescriptions = {
   incr: { optional: { ...field, by: integer } },
   add: { optional: field, alternatives: [member] },

@@ -1,4 +1,4 @@
-/** What is shown stands behind the `#` of the address: so the browser goes back and forth, and reloads what was there. */
+/** Hash routing. The current view is kept in the URL fragment, so that the browser's history and reload work. */
 import { useEffect, useState } from 'preact/hooks';
 
 export type Address = { readonly view: string; readonly query: URLSearchParams };

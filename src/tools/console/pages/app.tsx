@@ -1,4 +1,4 @@
-/** The frame around all views: what cluster it is, how it is, and the way to each view. */
+/** The frame around all views: the cluster's name, its health indicator and the navigation. */
 import { useEffect } from 'preact/hooks';
 import { type Address, addressOf, useAddress } from './address.js';
 import { BucketsView } from './buckets-view.js';

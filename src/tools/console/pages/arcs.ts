@@ -1,10 +1,13 @@
-/** Parts of a ring as paths of a drawing. Pure. */
+/** Builds SVG paths for segments of a ring. Pure. */
 const pointAt = (radius: number, turn: number): string => {
   const angle = 2 * Math.PI * (turn - 0.25);
   return `${(radius * Math.cos(angle)).toFixed(2)} ${(radius * Math.sin(angle)).toFixed(2)}`;
 };
 
-/** From `start` to `end`, in turns from the top, clockwise. Half of a whole ring at a time: a path that ends where it began is none. */
+/**
+ * `start` and `end` are in turns, clockwise from the top. A segment over half a turn is drawn in two parts, because SVG
+ * omits an arc that ends where it starts.
+ */
 export function arcPath(inner: number, outer: number, start: number, end: number): string {
   if (end - start > 0.5) {
     const middle = (start + end) / 2;

@@ -1,4 +1,4 @@
-/** Questions and orders to the console. */
+/** The HTTP client with which pages send queries and commands to the console server. */
 import type { KeyPage, KeyValue, KeyVersion } from '../messages/keys.js';
 import type { Orders, Queries } from '../messages/requests.js';
 
@@ -9,7 +9,7 @@ type ToldError = {
   readonly fields: Readonly<Record<string, unknown>>;
 };
 
-/** What the cluster, or the console, does not do. */
+/** An error response from the console, or from the cluster behind it. */
 export class Refused extends Error {
   constructor(readonly told: ToldError) {
     super(told.happened === 'unknown' ? `${told.message}. It may have happened, or may yet.` : told.message);
@@ -21,7 +21,7 @@ export class Refused extends Error {
 }
 
 type Responses = { readonly keys: KeyPage; readonly value: KeyValue; readonly versions: readonly KeyVersion[] };
-/** A write of a key tells the key's id. */
+/** The response to a write includes the key's id. */
 type Outcome<Path> = Path extends 'put' | 'put-back' | 'merge' ? { readonly id: string } : unknown;
 
 export function pathOf<Path extends keyof Queries>(path: Path, fields: Queries[Path] & object): string {

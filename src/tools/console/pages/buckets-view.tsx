@@ -1,4 +1,4 @@
-/** The buckets there are: what each is for, and the way to its keys. */
+/** The buckets view: lists the buckets with links to their keys, and creates and removes buckets. */
 import { useState } from 'preact/hooks';
 import type { BucketNews } from '../messages/keys.js';
 import { addressOf } from './address.js';
@@ -8,7 +8,7 @@ import { TypedConsent } from './typed-consent.js';
 
 type Kind = Exclude<BucketNews['mode'], 'leaderless'> | NonNullable<BucketNews['merge']>;
 
-/** `leaderless` with what a key holds. */
+/** The label of each bucket mode. Leaderless buckets have one label per merge kind. */
 const kinds: Readonly<Record<Kind, string>> = {
   consistent: 'consistent: never an old value',
   available: 'available: an old value before none',

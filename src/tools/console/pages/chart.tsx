@@ -1,4 +1,4 @@
-/** Lines over the last ten minutes. */
+/** A line chart of the last ten minutes. */
 import { useEffect, useRef, useState } from 'preact/hooks';
 import uPlot from 'uplot';
 
@@ -7,9 +7,9 @@ const pixelsHigh = 140;
 
 export type Line = {
   readonly name: string;
-  /** Of the style sheet. */
+  /** A colour class of the style sheet. */
   readonly color: `series-${number}`;
-  /** null: not known. */
+  /** Null marks an unknown value. */
   readonly values: readonly (number | null)[];
 };
 
@@ -18,7 +18,7 @@ type Props = {
   readonly atMs: readonly number[];
   readonly lines: readonly Line[];
   readonly text: (value: number) => string;
-  /** The chart goes as high at least: what hardly moves should look so. */
+  /** The minimum range of the y axis, so that small fluctuations look small. */
   readonly height: number;
 };
 
@@ -29,7 +29,7 @@ function optionsFor(
   { lines, text, height }: Pick<Props, 'text' | 'height'> & { readonly lines: number },
   onPlace: (at: number | null) => void,
 ): uPlot.Options {
-  // A canvas knows no variables: the legend and the frame have the colours.
+  // A canvas cannot use CSS variables, so read the computed colours from the legend and the frame.
   const colorOf = (element: Element | null | undefined): string => getComputedStyle(element ?? frame).color;
   const swatches = frame.parentElement?.querySelectorAll('.legend i') ?? [];
   const quiet = colorOf(frame);
@@ -59,7 +59,7 @@ function optionsFor(
   };
 }
 
-/** Counts up when the colours of the page change. */
+/** Returns a counter that increases when the colour scheme changes between light and dark. */
 function useScheme(): number {
   const [changes, setChanges] = useState(0);
   useEffect(() => {
@@ -77,7 +77,7 @@ export function Chart({ title, atMs, lines, text, height }: Props) {
   const [place, setPlace] = useState<number | null>(null);
   const scheme = useScheme();
   const count = lines.length;
-  // Other colours are another picture.
+  // Depends on `scheme`, because the plot must be recreated with the new colours.
   useEffect(() => {
     const element = frame.current as HTMLDivElement;
     const drawn = new uPlot(optionsFor(element, { lines: count, text, height }, setPlace), [[]], element);
@@ -89,7 +89,7 @@ export function Chart({ title, atMs, lines, text, height }: Props) {
       drawn.destroy();
     };
   }, [scheme, count, text, height]);
-  // A new picture needs them, too.
+  // Depends on `scheme`, because a recreated plot needs the data again.
   useEffect(() => {
     plot.current?.setData([atMs.map((ms) => ms / 1000), ...lines.map(({ values }) => [...values])]);
   }, [atMs, lines, scheme]);

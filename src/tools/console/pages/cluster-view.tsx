@@ -1,4 +1,4 @@
-/** How the cluster is. */
+/** The cluster view: health, ring, traffic, nodes, hot keys and recent changes. */
 import type { ClusterNews } from '../messages/cluster.js';
 import { addressOf } from './address.js';
 import type { Looks } from './looks.js';
@@ -10,7 +10,7 @@ import { Traffic } from './traffic.js';
 function Health({ cluster, failure }: { readonly cluster: ClusterNews; readonly failure: string | undefined }) {
   const isWell = cluster.isWell && failure === undefined;
   const [only, other] = cluster.findings.filter(({ severity }) => severity !== 'notice');
-  // One that is alone stands in the sentence.
+  // If the only finding apart from notices is a problem, the headline already shows it.
   const listed = cluster.findings.filter((one) => !(one === only && other === undefined && one.severity === 'problem'));
   return (
     <section class={`health ${isWell ? 'well' : 'unwell'}`}>
@@ -29,7 +29,7 @@ function Health({ cluster, failure }: { readonly cluster: ClusterNews; readonly 
   );
 }
 
-/** Where nothing is asked for there is nothing to show. */
+/** The table of hot keys. It is hidden when there is no traffic. */
 function BusyKeys({ keys, advice }: ClusterNews['busy']) {
   if (keys.length === 0) return null;
   return (

@@ -1,4 +1,7 @@
-/** A value to be written: upon the revision that was shown, so that nobody's write is lost. */
+/**
+ * The form for editing a value. The write is conditional on the displayed revision, so that no concurrent write is
+ * lost.
+ */
 import { useState } from 'preact/hooks';
 import type { BucketNews, KeyValue } from '../messages/keys.js';
 import { messageOf, order, Refused } from './ask.js';
@@ -9,9 +12,9 @@ import { toBase64 } from './value-forms.js';
 
 type Props = {
   readonly bucket: BucketNews;
-  /** undefined: of a new key. */
+  /** Undefined for a new key. */
   readonly value?: KeyValue;
-  /** Told which key it was. */
+  /** Called with the id of the key that was written. */
   readonly onDone: (id: string) => void;
   readonly onCancel: () => void;
 };

@@ -1,11 +1,10 @@
-/** Bytes as people read them: where they are, what they are, and the letters among them. Pure. */
+/** Formats bytes as a hex dump with offsets and ASCII characters. Pure. */
 import { fromBase64 } from './value-forms.js';
 
 const rowBytes = 16;
 
 const letterOf = (byte: number): string => (byte > 31 && byte < 127 ? String.fromCharCode(byte) : '·');
 
-/** `base64`: the bytes. */
 export function hexText(base64: string): string {
   const bytes = fromBase64(base64);
   const rows: string[] = [];

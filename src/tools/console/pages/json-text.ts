@@ -1,4 +1,7 @@
-/** JSON as people read it: indented, and told apart. It goes by the text, so numbers and the order of fields stay as they are. Pure. */
+/**
+ * Indents JSON and tokenizes it for syntax highlighting. It works on the text, so numbers and field order are
+ * preserved. Pure.
+ */
 export type JsonPiece = { readonly type: 'plain' | 'name' | 'string' | 'number' | 'word'; readonly text: string };
 
 const tokens = /"(?:[^"\\]|\\.)*"?|-?\d[\d.eE+-]*|[a-z]+|[{}[\],:]/g;

@@ -1,4 +1,4 @@
-/** One key: its value as what it is, what else is known of it, and what can be done with it. */
+/** The detail view of one key: its value, its metadata and the available actions. */
 import { useEffect, useState } from 'preact/hooks';
 import type { BucketNews, KeyRow, KeyValue } from '../messages/keys.js';
 import { ask, messageOf, order, pathOf, Refused } from './ask.js';
@@ -11,11 +11,11 @@ import { Versions } from './versions.js';
 
 type Found = { readonly value?: KeyValue; readonly failure?: string; readonly isGone?: boolean };
 
-/** `version`: when it is another one the value is read again. */
+/** Loads a value, and reloads it whenever `version` changes or the returned function is called. */
 function useValue(bucket: string, id: string, version: string): [Found, () => void] {
   const [found, setFound] = useState<Found>({});
   const [reads, setReads] = useState(0);
-  // It is read again whenever one of these is another.
+  // `version` and `reads` are dependencies only to trigger a reload.
   useEffect(() => {
     const control = new AbortController();
     ask('value', { bucket, key: id }, control.signal).then(
@@ -31,7 +31,7 @@ function useValue(bucket: string, id: string, version: string): [Found, () => vo
   return [found, () => setReads((count) => count + 1)];
 }
 
-/** Counts down. */
+/** A countdown of the remaining TTL. */
 function Life({ expiresAtMs }: { readonly expiresAtMs: number }) {
   const [nowMs, setNowMs] = useState(Date.now);
   useEffect(() => {
@@ -41,7 +41,7 @@ function Life({ expiresAtMs }: { readonly expiresAtMs: number }) {
   return <>{expiresAtMs > nowMs ? `expires in ${ageText(expiresAtMs - nowMs)}` : 'its time is over'}</>;
 }
 
-/** How much of what it is. */
+/** Describes the size and type of a value. */
 function sizeText({ values, bytes, shown }: KeyValue, merge: BucketNews['merge']): string {
   if (merge !== null && merge !== 'siblings' && merge !== 'newest') return `a ${merge}`;
   if (values > 1) return `${values} values side by side`;
@@ -60,7 +60,7 @@ function Facts({ value, merge }: { readonly value: KeyValue; readonly merge: Buc
   );
 }
 
-/** Of values that were written without knowing of one another; one takes the place of all. */
+/** Shows the siblings that concurrent writes have left, and lets the user keep one of them. */
 function SideBySide({ bucket, value, onDone }: { bucket: string; value: KeyValue; onDone: () => void }) {
   const [failure, setFailure] = useState<string>();
   const keep = async (at: number): Promise<void> => {
@@ -106,7 +106,7 @@ function Shown({ bucket, value, onDone }: { bucket: BucketNews; value: KeyValue;
 type Props = {
   readonly id: string;
   readonly bucket: BucketNews;
-  /** As the list has it; undefined: it does not show it. */
+  /** The key's row in the list, or undefined if the list does not show the key. */
   readonly row: KeyRow | undefined;
   readonly close: string;
 };

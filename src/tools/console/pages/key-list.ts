@@ -1,11 +1,11 @@
-/** The keys on the page: loaded page by page, then kept as they are in the cluster. */
+/** The state of the key list: loaded page by page, then kept up to date by a watch. */
 import { useCallback, useEffect, useState } from 'preact/hooks';
 import type { KeyChange, KeyChanges, KeyRow } from '../messages/keys.js';
 import { ask, messageOf, pathOf } from './ask.js';
 import { whileVisible } from './looks.js';
 
 export type ListedKey = KeyRow & {
-  /** It was written while somebody looked. */
+  /** Whether the key was written while the list was displayed. */
   readonly isNews?: boolean;
 };
 
@@ -16,7 +16,7 @@ type State = {
   readonly failure?: string | undefined;
 };
 
-/** `tooMany`: a watch begins with all there is, and that is too much. */
+/** Whether the list is watched. `tooMany` means that there are too many existing keys for a watch to send. */
 export type Following = 'no' | 'yes' | 'tooMany';
 
 export type KeyList = State & {
@@ -25,7 +25,7 @@ export type KeyList = State & {
   readonly follow: () => void;
 };
 
-/** By their bytes. */
+/** Compares two keys by their bytes. */
 export const inOrder = (one: KeyRow, other: KeyRow): number => {
   const [left, right] = [one, other].map(({ id }) => atob(id.replaceAll('-', '+').replaceAll('_', '/'))) as [
     string,
@@ -52,14 +52,14 @@ export function withChanges(
 
 const nothing: State = { rows: [], more: false, isLoading: true };
 
-/** What the cluster has, then each change, until the function that it gives back is called. */
+/** Applies the existing keys and then each change to the list, until the returned function is called. */
 function followKeys(
   fields: { readonly bucket: string; readonly prefix: string; readonly until: string | undefined },
   change: (next: (rows: readonly ListedKey[]) => readonly ListedKey[]) => void,
   onTooMany: () => void,
 ): () => void {
   const source = new EventSource(pathOf('changes', fields));
-  // Until all is told that there is; what is not among it went meanwhile.
+  // The ids received until the watch has caught up. Rows that are not among them were deleted meanwhile.
   let first: Set<string> | undefined = new Set();
   source.addEventListener('open', () => {
     first = new Set();
@@ -91,7 +91,7 @@ export function useKeyList(bucket: string, prefix: string): KeyList {
       try {
         const { rows, more } = await ask('keys', { bucket, prefix, after }, signal);
         setState((old) => ({ rows: after === undefined ? rows : [...old.rows, ...rows], more, isLoading: false }));
-        // What is whole is kept so.
+        // A list that fits on one page is watched automatically.
         if (after === undefined) setFollowing(more ? 'no' : 'yes');
       } catch (error) {
         if (signal?.aborted !== true) setState({ ...nothing, isLoading: false, failure: messageOf(error) });

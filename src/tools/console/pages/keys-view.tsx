@@ -1,4 +1,4 @@
-/** The keys of a bucket on one side, one of them on the other. */
+/** The key browser: the keys of a bucket on one side, the selected key on the other. */
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type { ClusterNews } from '../messages/cluster.js';
 import type { BucketNews } from '../messages/keys.js';
@@ -23,7 +23,7 @@ function Search({ place }: { readonly place: Place }) {
   useEffect(() => setTyped(prefix), [prefix]);
   useEffect(() => {
     if (typed === prefix) return;
-    // It replaces the address: nobody wants to go back letter by letter.
+    // Replace the URL, so that typing does not add a history entry per letter.
     const timer = setTimeout(() => location.replace(addressOf('keys', { bucket, prefix: typed })), typingMs);
     return () => clearTimeout(timer);
   }, [typed, prefix, bucket]);
@@ -73,7 +73,7 @@ function Row({ row, place }: { readonly row: ListedKey; readonly place: Place })
   );
 }
 
-/** Up and down go from key to key. */
+/** Moves the focus between keys with the up and down arrow keys. */
 function moveFocus(event: KeyboardEvent): void {
   const step = { ArrowDown: 'nextElementSibling', ArrowUp: 'previousElementSibling' }[event.key] as
     | 'nextElementSibling'

@@ -1,4 +1,4 @@
-/** What the console sees of the cluster, every other second for as long as somebody looks at the page. */
+/** Subscribes to the console's cluster polls, which arrive every two seconds while the page is visible. */
 import { useEffect, useState } from 'preact/hooks';
 import type { ClusterNews, Look, Sample } from '../messages/cluster.js';
 
@@ -6,13 +6,16 @@ const keptMs = 10 * 60_000;
 
 export type Looks = {
   readonly samples: readonly Sample[];
-  /** As it was seen last; undefined: not yet. */
+  /** The last known state, or undefined before the first successful poll. */
   readonly cluster: ClusterNews | undefined;
-  /** Why nothing is seen now. */
+  /** The reason why the current state is unavailable. */
   readonly failure: string | undefined;
 };
 
-/** Runs while the page is visible: a browser has few connections for all of its pages. */
+/**
+ * Keeps a subscription open only while the page is visible, because all tabs share the browser's few connections per
+ * host.
+ */
 export function whileVisible(begin: () => () => void): () => void {
   let end: (() => void) | undefined;
   const look = (): void => {

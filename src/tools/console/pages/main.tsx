@@ -1,4 +1,4 @@
-/** Where the pages of the console begin. */
+/** The browser entry point of the web console. */
 import { render } from 'preact';
 import { App } from './app.js';
 

@@ -1,4 +1,4 @@
-/** The fields of a map, each with what can be done to its kind. */
+/** The editor for a CRDT map: each field with the controls for its type. */
 import { useState } from 'preact/hooks';
 import { type Change, Counter, Flag, type Member, MemberSet, type PartChange } from './merging-parts.js';
 
@@ -40,7 +40,7 @@ const kinds = {
   flag: { label: undefined, fields: (): PartChange => ({ op: 'enable' }) },
 } as const;
 
-/** A field that is not there yet. */
+/** The form for adding a field. */
 export function NewField({ change }: { readonly change: Change }) {
   const [kind, setKind] = useState<keyof typeof kinds>('value');
   const [field, setField] = useState('');

@@ -1,4 +1,4 @@
-/** Values that merge, each with what can be done to its kind: counters, sets and flags. */
+/** The editors for CRDT counters, sets and flags. */
 import { useState } from 'preact/hooks';
 import type { MergeChange } from '../messages/requests.js';
 

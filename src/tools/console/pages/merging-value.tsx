@@ -1,4 +1,4 @@
-/** Values of leaderless buckets that merge: counters, sets, flags and maps, each with what can be done to it. */
+/** Displays, edits and creates the CRDT values of leaderless buckets: counters, sets, flags and maps. */
 import { useState } from 'preact/hooks';
 import type { BucketNews, KeyValue } from '../messages/keys.js';
 import type { MergeChange } from '../messages/requests.js';
@@ -36,7 +36,7 @@ export function MergingValue({ bucket, value, onDone }: Props) {
 }
 
 type Beginning = {
-  /** What a new key begins with; absent: there is nothing to say. */
+  /** The label of the input for the initial value. Absent if the type needs no input. */
   readonly label?: string;
   readonly fields: (value: string) => MergeChange;
 };
@@ -47,7 +47,7 @@ const beginnings: Readonly<Record<string, Beginning>> = {
   flag: { fields: () => ({ op: 'enable' }) },
 };
 
-/** Whether a key of such a bucket begins with something else than a value. */
+/** Returns whether a new key in this bucket is created by a CRDT operation instead of a put. */
 export const canBegin = ({ merge }: BucketNews): boolean => merge !== null && (merge === 'map' || merge in beginnings);
 
 type NewProps = {
@@ -56,7 +56,7 @@ type NewProps = {
   readonly onCancel: () => void;
 };
 
-/** A map begins with a field. */
+/** The form for a new map, which is created with its first field. */
 function NewMap({ bucket, onDone, onCancel }: NewProps) {
   const [name, setName] = useState('');
   const [failure, setFailure] = useState<string>();

@@ -1,17 +1,17 @@
-/** By what a node is known in pictures: a colour, and beyond eight of them a pattern on it. */
+/** Identifies each node in graphics by a colour, plus a pattern from the ninth node on. */
 const colors = 8;
 const patterns = 4;
 
 export const colorOf = (place: number): string => `var(--node-${place % colors})`;
 
-/** 0: none. */
+/** Pattern 0 is a solid fill. */
 const patternOf = (place: number): number => Math.floor(place / colors) % patterns;
 
 export const Swatch = ({ place }: { readonly place: number }) => (
   <span class={`swatch pattern-${patternOf(place)}`} style={{ backgroundColor: colorOf(place) }} />
 );
 
-/** For the parts of a drawing that `MarkedPath` draws. */
+/** The SVG pattern definitions that `MarkedPath` refers to. */
 export const Patterns = () => (
   <defs>
     <pattern id="pattern-1" width="5" height="5" patternUnits="userSpaceOnUse" patternTransform="rotate(45)">

@@ -1,4 +1,4 @@
-/** The nodes, one a row; on a narrow screen one a card. */
+/** The table of nodes. On a narrow screen each row becomes a card. */
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
 import type { NodeNews } from '../messages/cluster.js';
@@ -27,7 +27,7 @@ const columns: readonly Column[] = [
   { title: 'Version', show: ({ version }) => version ?? '–' },
 ];
 
-/** What of a node is not as usual, else that it is up. */
+/** Returns the label and the style class of a node's state. */
 function stateOf({ state, condition, leaving }: NodeNews): { readonly text: string; readonly kind: string } {
   if (condition === 'draining') return { text: `draining, ${leaving} to go`, kind: 'busy' };
   if (condition === 'drained') return { text: state === 'up' ? 'drained' : 'drained, stopped', kind: 'busy' };

@@ -1,4 +1,4 @@
-/** Figures as people read them. */
+/** Formats sizes, counts and times for display. */
 const unitOf = (unit: string, maximumFractionDigits: number): Intl.NumberFormat =>
   new Intl.NumberFormat('en', { style: 'unit', unit, unitDisplay: 'short', maximumFractionDigits });
 
@@ -13,7 +13,7 @@ export function bytesText(bytes: number): string {
 
 export const countText = (count: number): string => count.toLocaleString('en');
 
-/** `1 replica`, `3 replicas`. */
+/** Formats a count with its noun: `1 replica`, `3 replicas`. */
 export const counted = (count: number, one: string): string => `${countText(count)} ${one}${count === 1 ? '' : 's'}`;
 
 export const msText = (ms: number): string => `${ms > 0 && ms < 10 ? ms.toFixed(1) : Math.round(ms)} ms`;
@@ -25,7 +25,7 @@ const ageUnits = [
   ['second', 0, 1000],
 ] as const;
 
-/** `5 hr`: how long something lasts, or lasted. */
+/** Formats a duration, such as `5 hr`. */
 export function ageText(ms: number): string {
   const [unit, , size] = ageUnits.find(([, least]) => ms >= least) ?? ageUnits[3];
   return unitOf(unit, 0).format(Math.floor(Math.max(0, ms) / size));

@@ -1,4 +1,4 @@
-/** The ring: each shard a slice, its leader outside, its other replicas within. */
+/** The ring diagram. Each shard is a slice, with its leader on the outer track and its other replicas inside. */
 import { useState } from 'preact/hooks';
 import type { ClusterNews, MoveNews, ShardNews } from '../messages/cluster.js';
 import { arcPath } from './arcs.js';
@@ -13,7 +13,7 @@ const gap = 2;
 
 type Track = { readonly inner: number; readonly outer: number };
 
-/** The leader's first. */
+/** Track 0 is the outermost one, for the leader. */
 const trackAt = (place: number): Track => {
   if (place === 0) return { inner: outerRadius - leaderWidth, outer: outerRadius };
   const outer = outerRadius - leaderWidth - gap - (place - 1) * (replicaWidth + gap);
@@ -22,7 +22,7 @@ const trackAt = (place: number): Track => {
 
 type Held = { readonly node: string | null; readonly kind: 'stays' | 'comes' | 'goes' };
 
-/** Who holds the shard, the leader first; then who is to give it up. */
+/** Returns the nodes that hold the shard: the leader, the other replicas, then those that are leaving. */
 function holdersOf({ leader, replicas, leaving }: ShardNews, move: MoveNews | undefined): readonly Held[] {
   const others = replicas.filter((node) => node !== leader);
   const kindOf = (node: string): Held['kind'] => (move?.to.includes(node) ? 'comes' : 'stays');
@@ -177,7 +177,7 @@ function Moves({ moves, waitingMoves }: Pick<ClusterNews, 'moves' | 'waitingMove
   );
 }
 
-/** Whose colour is which. */
+/** The legend of node colours. */
 function Keepers({ nodes }: Pick<ClusterNews, 'nodes'>) {
   return (
     <div>

@@ -1,4 +1,4 @@
-/** A value as what it is: text, JSON or bytes. Whatever it holds, it is text to the browser. */
+/** Displays a value as text, JSON or a hex dump. Its content is never interpreted as HTML. */
 import type { ShownValue } from '../messages/keys.js';
 import { hexText } from './hex-text.js';
 import { jsonPieces } from './json-text.js';

@@ -1,4 +1,4 @@
-/** What the cluster does a second, and how long it takes. */
+/** The throughput and latency charts. */
 import { useMemo } from 'preact/hooks';
 import type { Sample } from '../messages/cluster.js';
 import { Chart } from './chart.js';

@@ -1,11 +1,11 @@
-/** A question before what cannot be undone, or touches many: whoever means it types the name. */
+/** The confirmation dialog for irreversible or far-reaching actions. The user confirms by typing a name. */
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { messageOf } from './ask.js';
 
 type Props = {
   readonly title: string;
   readonly text: string;
-  /** To be typed. */
+  /** The name that the user must type. */
   readonly name: string;
   readonly button: string;
   readonly onConsent: (typed: string) => Promise<unknown>;

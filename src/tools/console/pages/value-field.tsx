@@ -1,4 +1,4 @@
-/** Where a value is typed: as text, as hex or base64, or taken from a file. */
+/** The input for a value: text, hex, base64 or a file upload. */
 import { useState } from 'preact/hooks';
 import type { KeyValue } from '../messages/keys.js';
 import { messageOf } from './ask.js';
@@ -7,10 +7,10 @@ import { bytesIn, type Form, fromBase64, written } from './value-forms.js';
 
 export type Content =
   | { readonly form: Form; readonly typed: string; readonly lineEnd: string }
-  /** undefined: none is chosen yet. */
+  /** `file` is undefined until the user chooses one. */
   | { readonly form: 'file'; readonly file: Uint8Array | undefined };
 
-/** What no value may have by far, and no order of a page either. */
+/** The maximum upload size. It is far above the maximum value size, and still fits in a request body. */
 const maxFileBytes = 4_000_000;
 
 const contentIn = (form: Form, bytes: Uint8Array): Content | undefined => {
@@ -18,7 +18,7 @@ const contentIn = (form: Form, bytes: Uint8Array): Content | undefined => {
   return typed === undefined ? undefined : { form, typed, lineEnd: typed.includes('\r\n') ? '\r\n' : '\n' };
 };
 
-/** What a value is edited as to begin with. Values side by side are put together, to be made one. */
+/** Returns the initial content of the editor. Siblings are concatenated, so that the user can merge them. */
 export function contentOf(value: KeyValue | undefined): Content {
   const shown = value?.shown ?? [];
   if (shown.some(({ isCut }) => isCut)) return { form: 'file', file: undefined };
@@ -31,7 +31,7 @@ export function contentOf(value: KeyValue | undefined): Content {
   return asText ?? (contentIn('hex', bytes) as Content);
 }
 
-/** Throws what is wrong with it. */
+/** Throws an error with a message for the user if the content is invalid. */
 export function bytesOf(content: Content): Uint8Array {
   if (content.form !== 'file') return bytesIn(content.form, content.typed, content.lineEnd);
   if (content.file === undefined) throw new Error('Choose a file.');
@@ -76,7 +76,7 @@ export function ValueField({ content, onContent, hasFocus }: Props) {
         value={content.form}
         onChange={({ currentTarget }) => {
           const form = currentTarget.value as Content['form'];
-          // It shows what is, until that is another.
+          // Keep showing the current format, because the conversion may fail.
           currentTarget.value = content.form;
           choose(form);
         }}

@@ -1,4 +1,4 @@
-/** Bytes as people type them, and back. Pure. */
+/** Converts between bytes and their editable forms: text, hex and base64. Pure. */
 
 export type Form = 'text' | 'hex' | 'base64';
 
@@ -12,7 +12,7 @@ export function toBase64(bytes: Uint8Array): string {
   return btoa(letters);
 }
 
-/** A field of text has one kind of line ends, whatever it was given: with several of them a value would come back another one. */
+/** A textarea normalizes line endings, so a value with mixed line endings would not survive editing as text. */
 const hasOneLineEnd = (text: string): boolean => !text.includes('\r') || !/\r(?!\n)|(?<!\r)\n/.test(text);
 
 const asText = (bytes: Uint8Array): string | undefined => {
@@ -31,13 +31,13 @@ function asHex(bytes: Uint8Array): string {
   return rows.join('\n');
 }
 
-/** undefined: as text they would come back as others. */
+/** Returns undefined if the bytes would not survive a round trip as text. */
 export function written(form: Form, bytes: Uint8Array): string | undefined {
   if (form === 'text') return asText(bytes);
   return form === 'hex' ? asHex(bytes) : toBase64(bytes);
 }
 
-/** Throws what is wrong with it. `lineEnd`: of text, which a field of text forgets. */
+/** Throws if the input is invalid. `lineEnd` is the text's original line ending, which a textarea does not preserve. */
 export function bytesIn(form: Form, typed: string, lineEnd = '\n'): Uint8Array {
   if (form === 'text') return new TextEncoder().encode(typed.replace(/\r?\n/g, lineEnd));
   const dense = typed.replace(/\s+/g, '');

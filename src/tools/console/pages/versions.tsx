@@ -1,4 +1,4 @@
-/** What was written under a key before, where its bucket keeps that. Any of it can be put back. */
+/** The version history of a key, if its bucket retains one. The user can restore any retained value. */
 import { useEffect, useState } from 'preact/hooks';
 import type { KeyValue, KeyVersion } from '../messages/keys.js';
 import { ask, messageOf, order, pathOf } from './ask.js';
@@ -21,7 +21,7 @@ export function Versions({ bucket, value, isGone, onDone }: Props) {
   const [old, setOld] = useState<KeyValue>();
   const [failure, setFailure] = useState<string>();
   const fail = (error: unknown): void => setFailure(messageOf(error));
-  // Each write adds one.
+  // Reload when `revision` or `isGone` changes, because each write adds a version.
   useEffect(() => {
     ask('versions', { bucket, key }).then(setVersions, fail);
   }, [bucket, key, revision, isGone]);

@@ -1,4 +1,4 @@
-/** kvctl backup archive: points in time, one after the other, until it is stopped. */
+/** kvctl backup archive: continuous archiving for point-in-time recovery. Stores restore points until it is stopped. */
 
 import { RingraftError, systemRandom } from '../../../../base/index.js';
 import { counted, formatAge, formatBytes, formatTime, parseDuration } from '../../../../base/text/index.js';
@@ -9,10 +9,10 @@ import { allowsPlaintext, plaintextOption, storageIn, withDirectory } from '../.
 import { backupReporter } from '../../parts/backup-reporter.js';
 
 const leastMs = 1000;
-/** For people: of more points one line. */
+/** The minimum interval between lines of text output. One line summarizes all points since the previous one. */
 const lineEveryMs = 60_000;
 
-/** What was archived since the last line. */
+/** The totals of what was archived since the last line of output. */
 class Sum {
   private points = 0;
   private records = 0;
@@ -20,7 +20,7 @@ class Sum {
   private lagMs = 0;
   private shownMs = Number.NEGATIVE_INFINITY;
 
-  /** undefined: it is too early for another line. */
+  /** Adds a point. Returns a summary line if one is due. */
   add({ takenAtMs, records, bytes, lagMs }: ArchivedPoint, nowMs: number): string | undefined {
     this.points++;
     this.records += records;

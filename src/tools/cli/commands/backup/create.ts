@@ -1,4 +1,7 @@
-/** kvctl backup create: all buckets as they are at one moment, as files; or what has changed in them since the last one. */
+/**
+ * kvctl backup create: a full backup of all buckets at one moment, or an incremental backup of the changes since the
+ * last one.
+ */
 
 import { RingraftError, systemRandom } from '../../../../base/index.js';
 import { counted, formatBytes, formatSize, parseByteRate } from '../../../../base/text/index.js';
@@ -17,9 +20,9 @@ import { createAtLevelOne, placeBeside } from '../../parts/level-one-backup.js';
 import { isSalvage, partialOption, typedSalvage } from '../../parts/salvage.js';
 import { backupAdvice, withAdvice } from '../../parts/without-majority.js';
 
-/** What is done by then needs no progress. */
+/** Progress is shown only after this delay. */
 const shortMs = 2000;
-/** Nodes let go of copies that nobody asks for. */
+/** The minimum for `--rate`. Nodes release the data that they hold for a backup if it is not fetched for too long. */
 const minBytesPerSecond = 64 * 1024;
 
 function rateIn(given: string | undefined): number | undefined {

@@ -1,4 +1,4 @@
-/** kvctl backup ls: the backups in a directory, those that cannot be restored included. */
+/** kvctl backup ls: lists the backups in a directory, including those that cannot be restored. */
 
 import { counted, formatBytes, formatCount, formatTime } from '../../../../base/text/index.js';
 import {
@@ -30,13 +30,13 @@ const columns = [
   { name: 'UNTIL' },
 ];
 
-/** The newest ones, for people. */
+/** The number of most recent gaps in the archive that the text output reports. */
 const shownGaps = 10;
 
 type Shown = KnownBackup & {
-  /** Those that lead back to the backup. */
+  /** The restore points that have an unbroken chain back to the backup. */
   readonly points: readonly Point[];
-  /** Points that are empty, or follow one that is empty or missing. */
+  /** The number of points that are empty, or follow a point that is empty or missing. */
   readonly brokenPoints: number;
 };
 

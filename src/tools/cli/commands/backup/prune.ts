@@ -1,4 +1,4 @@
-/** kvctl backup prune: old backups go. */
+/** kvctl backup prune: deletes old backups according to a retention policy. */
 
 import { afterEffect, RingraftError } from '../../../../base/index.js';
 import { counted, parseCount, parseDuration } from '../../../../base/text/index.js';
@@ -21,7 +21,7 @@ function keepingIn(args: Arguments, pointsMs: number | undefined): Keeping {
     return [name, given === undefined ? 0 : parseCount(given, `--${option}`)] as const;
   });
   if (counts.some(([, count]) => count > 0)) return Object.fromEntries(counts) as Keeping;
-  // Of an archive alone.
+  // `--points` alone prunes only the archive's restore points and keeps every backup.
   if (pointsMs !== undefined) return { newest: Number.POSITIVE_INFINITY, daily: 0, weekly: 0, monthly: 0 };
   throw new RingraftError('BAD_REQUEST', 'all backups would go: say what stays, as --keep 7');
 }

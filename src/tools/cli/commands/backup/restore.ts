@@ -1,4 +1,7 @@
-/** kvctl backup restore: buckets of a backup, or keys of one, in a cluster of any shape. */
+/**
+ * kvctl backup restore: restores buckets, or some keys of one bucket, into a cluster with any number of nodes and
+ * shards.
+ */
 
 import { isRingraftError, RingraftError, systemRandom } from '../../../../base/index.js';
 import { counted, parseLatestTime } from '../../../../base/text/index.js';
@@ -41,7 +44,7 @@ function lineOf(restored: Restored): string {
   return `${bucket}: ${counted(keys, 'key')}${leftOutWords(leasedLeftOut)}${mirrorWords(followed)}${indexWords(restored)}\n`;
 }
 
-/** The buckets are there by now, whatever becomes of this. */
+/** Restores the cluster settings. The buckets are already restored at this point, even if this step fails. */
 async function settingsBack(context: Context, kept: Manifest['settings']): Promise<Partial<ClusterSettings>> {
   try {
     return kept === undefined ? {} : await restoreSettings(await context.connect(), kept);
@@ -67,7 +70,7 @@ const plannedWords: Readonly<Record<PlannedBucket['action'], string>> = {
   write: 'keys with the prefix would be written',
 };
 
-/** Names the backup and the moment, before anything changes. */
+/** Prints which backup and which point in time will be restored, before anything changes. */
 function announce({ io, cluster }: Context, chain: FoundChain, isDryRun: boolean): void {
   const { manifest } = chain.newest;
   warnOfPassedOver(io, chain);

@@ -1,4 +1,4 @@
-/** kvctl backup verify: whether all files are there, and as they were written. */
+/** kvctl backup verify: checks that all files of a backup exist and match their checksums. */
 
 import { append } from '../../../../base/index.js';
 import { counted } from '../../../../base/text/index.js';

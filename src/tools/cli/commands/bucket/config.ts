@@ -1,4 +1,4 @@
-/** kvctl bucket config: other settings for a bucket. */
+/** kvctl bucket config: changes or shows the settings of a bucket. */
 import { orderBucket } from '../../../../client/admin/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { type Command, text } from '../../frame/command.js';

@@ -1,4 +1,4 @@
-/** kvctl bucket create: a new key space. */
+/** kvctl bucket create: creates a bucket, which is a separate key space. */
 import { orderBucket, shownBucket } from '../../../../client/admin/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type Command, text } from '../../frame/command.js';

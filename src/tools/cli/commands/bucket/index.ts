@@ -1,4 +1,4 @@
-/** kvctl bucket index: what find can ask a bucket for. */
+/** kvctl bucket index: creates or drops a secondary index, which `kvctl find` queries. */
 import { RingraftError } from '../../../../base/index.js';
 import { createUniqueIndex, orderBucket, shownBucket, type UniqueIndexOrder } from '../../../../client/admin/index.js';
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';

@@ -1,4 +1,4 @@
-/** kvctl bucket info: the settings of one bucket, how far its indexes are built, and whether its replicas hold the same. */
+/** kvctl bucket info: shows a bucket's settings, the build progress of its indexes, and whether its replicas match. */
 import { RingraftError } from '../../../../base/index.js';
 import { type ClusterMap, liveBucket, type MapBucket } from '../../../../protocol/wire/index.js';
 import {

@@ -1,4 +1,4 @@
-/** kvctl bucket ls: the buckets there are. */
+/** kvctl bucket ls: lists the buckets. */
 import { shownBucket } from '../../../../client/admin/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import type { Command } from '../../frame/command.js';

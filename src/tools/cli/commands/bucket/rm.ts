@@ -1,4 +1,4 @@
-/** kvctl bucket rm: a bucket goes, with all it holds. */
+/** kvctl bucket rm: deletes a bucket and all its data. */
 import { askBucket, orderBucket } from '../../../../client/admin/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type Command, flag, text } from '../../frame/command.js';

@@ -1,4 +1,4 @@
-/** kvctl cluster advice: how many nodes the load wants, and why. */
+/** kvctl cluster advice: recommends a number of nodes for the current load, with reasons. */
 
 import { counted, formatCount } from '../../../../base/text/index.js';
 import type { LoadView } from '../../../../protocol/wire/index.js';

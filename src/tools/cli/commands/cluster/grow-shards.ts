@@ -1,4 +1,4 @@
-/** kvctl cluster grow-shards: the widest shards are split until there are so many. */
+/** kvctl cluster grow-shards: splits the widest shards until the cluster has the requested number. */
 import { RingraftError } from '../../../../base/index.js';
 import { counted, parseCount, parseDuration } from '../../../../base/text/index.js';
 import { askMap, order, waitUntil } from '../../../../client/admin/index.js';

@@ -1,4 +1,4 @@
-/** kvctl cluster history: how the map became what it is. */
+/** kvctl cluster history: lists the changes of the cluster map. */
 
 import { formatTime, parseCount } from '../../../../base/text/index.js';
 import { askHistory } from '../../../../client/admin/index.js';

@@ -1,4 +1,4 @@
-/** kvctl cluster recover: go on with the surviving replicas after a majority is lost for good. */
+/** kvctl cluster recover: forced recovery from the surviving replicas after a majority is permanently lost. */
 import { isNodeId, type NodeId, RingraftError, systemRandom } from '../../../../base/index.js';
 import { equalValuesWords, order } from '../../../../client/admin/index.js';
 import { type ClusterMap, generationOf } from '../../../../protocol/wire/index.js';
@@ -12,7 +12,7 @@ import { findingText } from '../../parts/findings.js';
 import { report } from '../../parts/node-options.js';
 import { planAsJson, planAsText } from '../../parts/recovery-plan.js';
 
-/** The survivors restart, and apply their logs. */
+/** The timeout for the cluster to serve again. The survivors must restart and apply their logs first. */
 const servingTimeoutMs = 120_000;
 const minRequestMs = 10_000;
 
@@ -76,10 +76,10 @@ async function run(context: Context, args: Arguments): Promise<number> {
     return exitCodes.ok;
   }
   const generation = generationOf(plan.survey.map) + Number(plan.isNeeded);
-  // On stderr, so that the operator has it even if the command is interrupted.
+  // The final plan goes to stderr at once, so that the operator has it even if the command is interrupted.
   if (plan.isNeeded)
     plan = await recovery.carryOut(plan, (final) => io.err.write(planAsText(final, clock.wallMs(), keyText)));
-  // So that `kvctl up` does not start them.
+  // Record the lost nodes as removed, so that `kvctl up` does not start them.
   if (context.local !== undefined) for (const node of plan.lost) recordRemoved(context.stateDirectory, node);
   const map = await recovery.untilServing(generation, servingTimeoutMs);
   if (map === undefined) {

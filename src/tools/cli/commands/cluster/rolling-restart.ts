@@ -1,4 +1,7 @@
-/** kvctl cluster rolling-restart: every node once, one after the other, none before the last one is back. */
+/**
+ * kvctl cluster rolling-restart: restarts the local nodes one at a time, each only after the previous one has caught
+ * up.
+ */
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { counted, parseDuration } from '../../../../base/text/index.js';
 import type { RingraftClient } from '../../../../client/direct/index.js';
@@ -26,7 +29,7 @@ function planOf(context: Context, args: Arguments): Plan {
   };
 }
 
-/** Members that run: one that was stopped on purpose stays so, one that left for good is nobody's business. */
+/** Returns the members that are running. Nodes that were stopped or decommissioned are not restarted. */
 function runningIds({ stateDirectory, processes }: Context, state: LocalState): readonly string[] {
   const members = memberIds(stateDirectory, state.configPath);
   return state.nodes.filter((node) => members.includes(node.id) && processes.isRunning(node)).map(({ id }) => id);
@@ -36,7 +39,7 @@ type Restarted = { readonly node: string; readonly tookMs: number };
 
 const listed = (ids: readonly string[]): string => (ids.length === 0 ? 'none' : ids.join(', '));
 
-/** Where it stopped, and why. */
+/** Adds to the error the node at which the restart stopped, and which nodes were and were not restarted. */
 function stoppedAt(error: unknown, ids: readonly string[], at: number): unknown {
   if (!isRingraftError(error)) return error;
   const { code, happened, fields } = error;
@@ -45,7 +48,7 @@ function stoppedAt(error: unknown, ids: readonly string[], at: number): unknown 
   return new RingraftError(code, message, { happened, fields, cause: error });
 }
 
-/** Those that are back; fewer than planned after Ctrl-C. */
+/** Returns the nodes that were restarted and have caught up. After Ctrl-C they may be fewer than planned. */
 async function restartAll(context: Context, client: RingraftClient, { ids, pauseMs, timeoutMs }: Plan) {
   const { io, clock } = context;
   const gauge = startGauge(io, 'restarting', 'nodes');

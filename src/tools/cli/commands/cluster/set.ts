@@ -1,4 +1,4 @@
-/** kvctl cluster set: the cluster manages itself otherwise. */
+/** kvctl cluster set: changes cluster settings at runtime. */
 import { isRingraftError } from '../../../../base/index.js';
 import { order, viewIfManaged } from '../../../../client/admin/index.js';
 import type { ClusterSettings } from '../../../../protocol/wire/index.js';
@@ -28,7 +28,7 @@ export const set: Command = {
   describe: 'Change how the cluster manages itself, while it runs',
   builder: (parser) =>
     parser
-      // Without it only the last of them would count.
+      // Without this, yargs keeps only the last positional argument.
       .parserConfiguration({ ...parserRules, 'duplicate-arguments-array': true })
       .positional('settings', { type: 'string', array: true, describe: 'name=value, several if you like' })
       .example('$0 cluster set maxMoves=8 downAfter=30s', 'names as in `cluster settings`, or max-moves')
@@ -48,7 +48,7 @@ export const set: Command = {
     const warnings = replication === undefined ? [] : lostOverlaps((await client.map(timeoutMs)).map, replication);
     const epoch = await setAll(context, set);
     if (warnings.length > 0) await write(io.err, warningLines(warnings, colorsFor(io.err, io.env)));
-    // It stands, whoever is the manager meanwhile.
+    // The change is committed, so the command succeeds even if no manager responds now.
     const settings = (await viewIfManaged(client, timeoutMs))?.settings ?? null;
     if (context.args.output === 'json') await write(io.out, json({ cluster: context.cluster, epoch, set, settings }));
     else await write(io.out, `epoch ${epoch}${settings === null ? '' : `: ${settingsLine(settings)}`}\n`);

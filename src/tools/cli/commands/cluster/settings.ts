@@ -1,4 +1,4 @@
-/** kvctl cluster settings: how the cluster manages itself. */
+/** kvctl cluster settings: shows the cluster settings. */
 import { askView } from '../../../../client/admin/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import type { Command } from '../../frame/command.js';

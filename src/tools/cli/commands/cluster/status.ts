@@ -1,4 +1,4 @@
-/** kvctl cluster status: what the manager sees and does. */
+/** kvctl cluster status: shows the manager's view of the cluster: nodes, replica moves, problems and settings. */
 import type { ShardId } from '../../../../base/index.js';
 import { counted, formatAge, formatCount } from '../../../../base/text/index.js';
 import { askView } from '../../../../client/admin/index.js';
@@ -26,9 +26,9 @@ type Found = {
   readonly view: ClusterView;
   readonly shards: number;
   readonly leaderless: readonly ShardId[];
-  /** In words. Empty: it is well. */
+  /** One message for each problem. Empty if the cluster is healthy. */
   readonly problems: readonly string[];
-  /** What may become a problem. */
+  /** Conditions that may become problems. */
   readonly warnings: readonly string[];
 };
 

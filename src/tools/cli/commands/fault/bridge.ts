@@ -1,4 +1,4 @@
-/** kvctl fault bridge: two halves, and one node that hears both. */
+/** kvctl fault bridge: partitions the cluster into two halves, with one node that reaches both. */
 import type { Command } from '../../frame/command.js';
 import { ofNode } from '../../parts/fault-injection.js';
 

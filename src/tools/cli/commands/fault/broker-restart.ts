@@ -1,4 +1,4 @@
-/** kvctl fault broker-restart: the nats-server of a node dies. */
+/** kvctl fault broker-restart: stops the nats-server of a node, and restarts it when the fault is healed. */
 import type { Command } from '../../frame/command.js';
 import { ofNode } from '../../parts/fault-injection.js';
 

@@ -1,4 +1,4 @@
-/** kvctl fault clock-jump: a clock that is wrong. */
+/** kvctl fault clock-jump: shifts the clock of a node. */
 import { type Command, flag, text } from '../../frame/command.js';
 import { inject, lastOptions, nodeMeant, nodeWords } from '../../parts/fault-injection.js';
 import { parseOffset } from '../../parts/fault-words.js';

@@ -1,4 +1,4 @@
-/** kvctl fault disk-full: a disk without room. */
+/** kvctl fault disk-full: simulates a full disk on a node. */
 import type { Command } from '../../frame/command.js';
 import { ofNode } from '../../parts/fault-injection.js';
 

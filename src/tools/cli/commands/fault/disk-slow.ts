@@ -1,4 +1,4 @@
-/** kvctl fault disk-slow: a disk that is about to fail. */
+/** kvctl fault disk-slow: delays every disk write of a node. */
 import { parseDuration } from '../../../../base/text/index.js';
 import { type Command, text } from '../../frame/command.js';
 import { inject, lastOptions, nodeMeant, nodeWords } from '../../parts/fault-injection.js';

@@ -1,4 +1,4 @@
-/** kvctl fault flaky: a link that loses and delays. */
+/** kvctl fault flaky: adds packet loss and latency to the link between two nodes. */
 import { RingraftError } from '../../../../base/index.js';
 import { type Command, text } from '../../frame/command.js';
 import { inject, pairArguments, pairOf } from '../../parts/fault-injection.js';

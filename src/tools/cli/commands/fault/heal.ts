@@ -1,4 +1,4 @@
-/** kvctl fault heal: the end of one fault, or of all. */
+/** kvctl fault heal: removes one fault, or all faults. */
 import { RingraftError } from '../../../../base/index.js';
 import { healAll, removeFault } from '../../../faults/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';

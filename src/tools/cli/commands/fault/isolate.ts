@@ -1,4 +1,4 @@
-/** kvctl fault isolate: one node, cut off from all others. */
+/** kvctl fault isolate: partitions one node from all other nodes. */
 import type { Command } from '../../frame/command.js';
 import { ofNode } from '../../parts/fault-injection.js';
 

@@ -1,4 +1,4 @@
-/** kvctl fault kill: a node dies. */
+/** kvctl fault kill: kills a node with SIGKILL, and restarts it when the fault is healed. */
 import type { Command } from '../../frame/command.js';
 import { ofNode } from '../../parts/fault-injection.js';
 

@@ -1,4 +1,4 @@
-/** kvctl fault ls: what is in force. */
+/** kvctl fault ls: lists the active faults. */
 import { formatDuration } from '../../../../base/index.js';
 import { describeFault } from '../../../faults/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';

@@ -1,4 +1,4 @@
-/** kvctl fault majorities-ring: every node hears a majority, each another one. */
+/** kvctl fault majorities-ring: a partition in which each node reaches a different majority. */
 import type { Command } from '../../frame/command.js';
 import { inject, lastOptions } from '../../parts/fault-injection.js';
 

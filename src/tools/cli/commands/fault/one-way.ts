@@ -1,4 +1,4 @@
-/** kvctl fault one-way: a link that works in one direction only. */
+/** kvctl fault one-way: an asymmetric partition, which blocks a link in one direction only. */
 import { type Command, texts } from '../../frame/command.js';
 import { inject, lastOptions, nodeMeant } from '../../parts/fault-injection.js';
 import { parseDirection } from '../../parts/fault-words.js';

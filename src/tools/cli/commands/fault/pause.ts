@@ -1,4 +1,4 @@
-/** kvctl fault pause: a node stands still. */
+/** kvctl fault pause: suspends a node with SIGSTOP. */
 import type { Command } from '../../frame/command.js';
 import { ofNode } from '../../parts/fault-injection.js';
 

@@ -1,4 +1,4 @@
-/** kvctl fault probe: who hears whom. */
+/** kvctl fault probe: tests connectivity between every pair of nats-servers. */
 import { RingraftError } from '../../../../base/index.js';
 import { counted } from '../../../../base/text/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';

@@ -1,4 +1,4 @@
-/** kvctl fault reset: connections between two nodes end, once. */
+/** kvctl fault reset: resets the connections between two nodes once. */
 import type { Command } from '../../frame/command.js';
 import { inject, pairArguments, pairOf } from '../../parts/fault-injection.js';
 

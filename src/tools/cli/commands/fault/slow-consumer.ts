@@ -1,4 +1,4 @@
-/** kvctl fault slow-consumer: a node that does not take what it is sent. */
+/** kvctl fault slow-consumer: stalls delivery to a node until NATS disconnects it as a slow consumer. */
 import type { Command } from '../../frame/command.js';
 import { ofNode } from '../../parts/fault-injection.js';
 

@@ -1,4 +1,4 @@
-/** kvctl fault split: groups of nodes that do not hear each other. */
+/** kvctl fault split: partitions the nodes into groups that cannot reach each other. */
 import { type Command, texts } from '../../frame/command.js';
 import { faultGroundOf, inject, lastOptions } from '../../parts/fault-injection.js';
 import { parseGroups } from '../../parts/fault-words.js';

@@ -1,4 +1,4 @@
-/** kvctl fault throttle: a thin link. */
+/** kvctl fault throttle: limits the bandwidth between two nodes. */
 import { type Command, text } from '../../frame/command.js';
 import { inject, pairArguments, pairOf } from '../../parts/fault-injection.js';
 import { parseRate } from '../../parts/fault-words.js';

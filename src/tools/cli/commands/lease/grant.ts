@@ -1,4 +1,4 @@
-/** kvctl lease grant: a lease begins. */
+/** kvctl lease grant: creates a lease. */
 
 import { parseDuration } from '../../../../base/text/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';

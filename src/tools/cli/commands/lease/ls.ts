@@ -1,4 +1,4 @@
-/** kvctl lease ls: the leases of a bucket. */
+/** kvctl lease ls: lists the leases of a bucket. */
 
 import { formatAge } from '../../../../base/text/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';

@@ -1,4 +1,4 @@
-/** kvctl lease renew: a lease has its whole time again. */
+/** kvctl lease renew: resets a lease to its full TTL. */
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type Command, text } from '../../frame/command.js';
 import { keyFields } from '../../parts/key-options.js';

@@ -1,4 +1,4 @@
-/** kvctl lease revoke: a lease ends, and the keys that hang on it go. */
+/** kvctl lease revoke: revokes a lease and deletes the keys attached to it. */
 import { exitCodes, inOneLine, json, write } from '../../../terminal/index.js';
 import { type Command, text } from '../../frame/command.js';
 import { keyFields } from '../../parts/key-options.js';

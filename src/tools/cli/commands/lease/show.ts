@@ -1,4 +1,4 @@
-/** kvctl lease show: how long a lease has left, and what hangs on it. */
+/** kvctl lease show: shows the remaining TTL of a lease and the keys attached to it. */
 import { shownBytes } from '../../../../base/index.js';
 import { counted, formatAge } from '../../../../base/text/index.js';
 import { exitCodes, inOneLine, json, write } from '../../../terminal/index.js';

@@ -1,4 +1,4 @@
-/** kvctl mirror create: a new bucket that follows one of another cluster. */
+/** kvctl mirror create: creates a mirror, a bucket that replicates a bucket of another cluster. */
 import { shownBucket } from '../../../../client/admin/index.js';
 import { createMirror } from '../../../../client/mirror/index.js';
 import { type MergeKind, mergeKinds } from '../../../../protocol/wire/index.js';

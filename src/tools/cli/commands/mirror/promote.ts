@@ -1,4 +1,4 @@
-/** kvctl mirror promote: a mirror becomes a bucket of its own, and reports what it lacks. */
+/** kvctl mirror promote: turns a mirror into an independent bucket (failover), and reports what data it lacks. */
 import { formatDuration } from '../../../../base/index.js';
 import { formatBytes, formatTime } from '../../../../base/text/index.js';
 import { equalValuesWords } from '../../../../client/admin/index.js';

@@ -1,4 +1,4 @@
-/** kvctl mirror resync: a mirror copies its source again, whatever history that has now. */
+/** kvctl mirror resync: makes a mirror copy its source again, even if the source's history has diverged. */
 import { checkResync, resyncMirror } from '../../../../client/mirror/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type Command, flag, text } from '../../frame/command.js';

@@ -1,4 +1,4 @@
-/** kvctl mirror status: how far mirrors are behind. */
+/** kvctl mirror status: shows the replication lag of each mirror. */
 
 import { formatAge, formatCount } from '../../../../base/text/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
@@ -10,13 +10,13 @@ const columns = [
   ...[{ name: 'CHANGES', right: true }, { name: 'NODE' }],
 ];
 
-/** undefined: it never had all of its source. */
+/** The replication lag, or undefined if the mirror has never caught up with its source. */
 const behindMs = ({ status }: ShownMirror, nowMs: number): number | undefined =>
   status === undefined || status.wholeMs === 0 ? undefined : Math.max(0, nowMs - status.wholeMs);
 
 const isShared = ({ bucket }: ShownMirror): boolean => bucket.merging !== undefined;
 
-/** How old the last moment is of which the other site has everything. */
+/** The replication lag of the other site: the time since it last had all the data of this site. */
 const otherBehindMs = ({ other }: ShownMirror, nowMs: number): number | undefined =>
   other && Math.max(0, nowMs - other.wholeMs);
 

@@ -1,4 +1,4 @@
-/** kvctl node add: a further node on this machine joins the cluster. */
+/** kvctl node add: starts a new local node, which joins the cluster. */
 import { RingraftError } from '../../../../base/index.js';
 import { counted, parseWeight, parseZone } from '../../../../base/text/index.js';
 import { askView, movesLeft, nodeIn, waitUntil } from '../../../../client/admin/index.js';
@@ -20,13 +20,16 @@ import { nodeArgument, nodeOf, report } from '../../parts/node-options.js';
 import { startElsewhere } from '../../parts/node-process.js';
 import { waitAsked, waitOptions } from '../../parts/waiting.js';
 
-/** A node that joins is taken in within seconds, or something is wrong. */
+/** A join normally takes seconds, so reaching this timeout means that something is wrong. */
 const joinTimeoutMs = 60_000;
 
-/** A manager that has just taken a node in needs a moment to plan: so often nothing must be left to move. */
+/**
+ * The number of consecutive polls that must find no pending moves. The manager needs a moment to plan moves after a
+ * join.
+ */
 const settledLooks = 8;
 
-/** Its process; starts it unless it runs already, from an earlier attempt. */
+/** Returns the node's process, starting it unless an earlier attempt left it running. */
 function startJoining(context: Context, id: string, zone: string, weight: number): LocalNode {
   const { local, processes, stateDirectory } = context;
   const running = local?.nodes.find((node) => node.id === id);
@@ -35,7 +38,10 @@ function startJoining(context: Context, id: string, zone: string, weight: number
   return startLocalNode(controlOf(context), id);
 }
 
-/** undefined after Ctrl-C. A node that dies instead is forgotten. */
+/**
+ * Waits until the node is a live member. Returns undefined after Ctrl-C. If the process dies, removes the node from the
+ * local state and throws.
+ */
 async function untilMember(
   context: Context,
   client: RingraftClient,
@@ -61,7 +67,7 @@ async function untilMember(
   throw stoppedByItself(context.stateDirectory, id);
 }
 
-/** Until nothing is left to move. False after Ctrl-C. */
+/** Waits until rebalancing has finished. Returns false after Ctrl-C. */
 async function untilSettled(context: Context, client: RingraftClient, id: string, timeoutMs: number | undefined) {
   const gauge = startGauge(context.io, `moving replicas to ${id}`, 'replicas');
   let total = 0;
@@ -95,7 +101,7 @@ export const add: Command = {
     const { io, timeoutMs } = context;
     requireLocal(context, `${startElsewhere} with --join --cluster NAME --nats URL --node ${node} --zone ${zone}`);
     const client = await context.connect();
-    // Before anything is started: there must be somebody to take it in.
+    // This request comes before the process starts, because a join needs a reachable manager.
     if (nodeIn(await askView(client, timeoutMs), node) !== undefined) {
       throw new RingraftError('CONFLICT', `${node} is in the cluster already; \`kvctl node start ${node}\` starts it`);
     }

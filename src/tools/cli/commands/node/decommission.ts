@@ -1,4 +1,4 @@
-/** kvctl node decommission: a node leaves the cluster for good. */
+/** kvctl node decommission: permanently removes a node from the cluster. */
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { askView, nodeIn, order, waitUntil } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/direct/index.js';
@@ -13,7 +13,7 @@ import { waitAsked, waitOptions } from '../../parts/waiting.js';
 
 type Decommission = Extract<ManagerRequest, { readonly op: 'decommission' }>;
 
-/** The epoch without the node; undefined while it still holds something. */
+/** Returns the epoch of the map without the node, or undefined while the node still holds replicas. */
 async function tryDecommission(client: RingraftClient, request: Decommission, timeoutMs: number) {
   try {
     return await order(client, request, timeoutMs);
@@ -23,7 +23,10 @@ async function tryDecommission(client: RingraftClient, request: Decommission, ti
   }
 }
 
-/** The epoch without the node; undefined after Ctrl-C. */
+/**
+ * Waits until the node is drained, then removes it. Returns the epoch of the map without the node, or undefined after
+ * Ctrl-C.
+ */
 async function untilRemoved(
   context: Context,
   client: RingraftClient,
@@ -88,7 +91,9 @@ export const decommission: Command = {
   },
 };
 
-/** So that `kvctl up` does not bring it back. True: its process still runs. */
+/**
+ * Records the node as removed, so that `kvctl up` does not restart it. Returns whether its process is still running.
+ */
 function forgetLocally({ local, stateDirectory, processes }: Context, id: string): boolean {
   const found = local?.nodes.find((each) => each.id === id);
   if (local === undefined) return false;

@@ -1,4 +1,4 @@
-/** kvctl node drain: a node hands over all it holds, so that it can be stopped. */
+/** kvctl node drain: moves all replicas off a node, so that it can be stopped. */
 import { RingraftError } from '../../../../base/index.js';
 import { askView, nodeIn, order, waitUntil } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/direct/index.js';
@@ -9,14 +9,14 @@ import { leavingGauge, problemTeller } from '../../parts/leaving.js';
 import { nodeArgument, nodeOf, report } from '../../parts/node-options.js';
 import { waitAsked, waitOptions } from '../../parts/waiting.js';
 
-/** False after Ctrl-C. */
+/** Returns false after Ctrl-C. */
 async function untilDrained(context: Context, client: RingraftClient, id: string, timeoutMs: number | undefined) {
   const gauge = leavingGauge(context, `draining ${id}`);
   const tell = problemTeller(context);
   const look = async (): Promise<boolean> => {
     const view = await askView(client, context.timeoutMs);
     const node = nodeIn(view, id);
-    // Removed: it holds nothing any more.
+    // A node that was removed meanwhile holds no replicas.
     if (node === undefined) return true;
     if (node.condition === 'up') throw new RingraftError('CONFLICT', `${id} is up again: somebody recommissioned it`);
     tell(view.problems);

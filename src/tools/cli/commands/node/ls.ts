@@ -1,4 +1,4 @@
-/** kvctl node ls: every node on one line: what it tells itself, and what the manager, when there is one, says of it. */
+/** kvctl node ls: one line per node, combining the node's own status with the manager's view, if there is a manager. */
 import { isRingraftError, lowest } from '../../../../base/index.js';
 import { formatAge, formatBytes } from '../../../../base/text/index.js';
 import { nodeIn, viewIfManaged } from '../../../../client/admin/index.js';
@@ -17,27 +17,30 @@ import { type Command, flag } from '../../frame/command.js';
 import { findingText, warningLines } from '../../parts/findings.js';
 import { show, watch, watchOption } from '../../parts/watch.js';
 
-/** A cluster without a manager should not make a listing slow. */
+/** The timeout for the manager's view. It is short so that the listing stays fast when there is no manager. */
 const maxManagerMs = 1000;
 
 type Row = {
   readonly id: string;
   readonly state: NodeState;
   readonly zone: string;
-  /** Absent: it names none. */
+  /** Absent if the node declares no host. */
   readonly host?: string;
   readonly region?: string;
   readonly weight: number;
   readonly condition: NodeCondition;
-  /** By the manager's failure detector; null: no manager answers. So are the next five, or where it has not heard of it. */
+  /**
+   * The verdict of the manager's failure detector. This field and the next five are null if no manager responds or the
+   * manager has not heard from the node.
+   */
   readonly liveness: Liveness | null;
   readonly lastHeardAgoMs: number | null;
-  /** Replicas that the map places there, and those it is still to hand over. */
+  /** `placed` counts the replicas that the map assigns to the node, `leaving` those that it still has to hand over. */
   readonly placed: number | null;
   readonly leaving: number | null;
   readonly diskUsedBytes: number | null;
   readonly diskFreeBytes: number | null;
-  /** From here on null while the node does not answer. */
+  /** This field and the following ones come from the node itself. They are null while it does not respond. */
   readonly replicas: number | null;
   readonly leaders: number | null;
   readonly quiet: number | null;
@@ -45,7 +48,7 @@ type Row = {
   readonly memoryBytes: number | null;
   readonly logBytes: number | null;
   readonly logFull: boolean | null;
-  /** Also null of an older node, which does not tell. */
+  /** Also null for a node of an older release, which does not report it. */
   readonly diskSpeed: ComparedDiskSpeed | null;
   readonly version: string | null;
   readonly uptimeMs: number | null;
@@ -54,7 +57,7 @@ type Row = {
 
 type Listing = {
   readonly cluster: string;
-  /** null: none answers. */
+  /** Null if no manager responds. */
   readonly manager: string | null;
   readonly nodes: readonly Row[];
   readonly warnings: readonly string[];
@@ -135,7 +138,7 @@ function listing(
   return { cluster, manager: view?.manager ?? null, nodes: rows, warnings };
 }
 
-/** By whoever heard it last. */
+/** Formats the time since any other node last heard from this one. */
 function heardText(heard: readonly Heard[]): string {
   if (heard.length === 0) return '-';
   const ages = heard.flatMap(({ heardAgoMs }) => (heardAgoMs === null ? [] : [heardAgoMs]));
@@ -195,7 +198,7 @@ const columns = {
   },
 } satisfies Record<string, Column>;
 
-/** At most a hundred characters wide, as long as names are short; `wide` shows all there is. */
+/** Selects the columns. The default set fits in 100 characters if names are short; `--wide` shows all columns. */
 function columnsFor({ manager, nodes }: Listing, isWide: boolean): readonly Column[] {
   const c = columns;
   const hasDamage = nodes.some(({ damaged }) => (damaged ?? 0) > 0);
@@ -225,7 +228,10 @@ function drawn(found: Listing, isWide: boolean, colors: Colors): string {
   return `cluster ${cluster}, ${up} of ${nodes.length} nodes up${managed}\n${body}${warningLines(warnings, colors)}`;
 }
 
-/** The map, asked anew each time: nodes come and go. While nobody answers: as it was. */
+/**
+ * Returns a function that fetches the map on every call, because nodes may join or leave. If no node responds, it
+ * returns the last map.
+ */
 function mapReader(client: RingraftClient): (timeoutMs: number) => Promise<ClusterMap> {
   let last: ClusterMap | undefined;
   return async (timeoutMs) => {

@@ -1,4 +1,7 @@
-/** kvctl node ready: whether nodes take part in all their shards. What a rolling update waits for between two nodes. */
+/**
+ * kvctl node ready: checks that nodes have caught up and vote in all their shards. A rolling upgrade waits for this
+ * between two nodes.
+ */
 
 import { parseNodeId } from '../../../../base/text/index.js';
 import { waitUntil } from '../../../../client/admin/index.js';
@@ -11,10 +14,10 @@ import { parserRules } from '../../frame/yargs.js';
 import { notBackText } from '../../parts/restart-steps.js';
 import { waitAsked, waitOptions } from '../../parts/waiting.js';
 
-/** `reason` null: it is ready. */
+/** `reason` is null if the node is ready. */
 type Readiness = { readonly node: string; readonly reason: string | null };
 
-/** Of the nodes named; of every node of the map where none is. */
+/** Checks the named nodes, or every node of the map if none is named. */
 async function look(context: Context, asked: readonly string[]): Promise<readonly Readiness[]> {
   const situation = await situationOf(await context.connect(), context.timeoutMs);
   const members = situation.map.nodes.map(({ id }): string => id);
@@ -34,7 +37,7 @@ async function report({ io, args }: Context, nodes: readonly Readiness[]): Promi
   await write(io.out, args.output === 'json' ? json(data) : nodes.map((node) => `${lineOf(node)}\n`).join(''));
 }
 
-/** Also while there is no cluster yet. undefined after Ctrl-C. */
+/** Waits until the nodes are ready, even if the cluster is not up yet. Returns undefined after Ctrl-C. */
 async function untilReady(
   context: Context,
   asked: readonly string[],
@@ -68,7 +71,7 @@ export const ready: Command = {
   builder: (parser) =>
     waitOptions(
       parser
-        // Without it only the last of them would count.
+        // Without this, yargs keeps only the last positional argument.
         .parserConfiguration({ ...parserRules, 'duplicate-arguments-array': true })
         .positional('nodes', { type: 'string', array: true, describe: 'Which; all unless some are named' }),
       'Stay until they are',

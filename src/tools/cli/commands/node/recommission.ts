@@ -1,4 +1,4 @@
-/** kvctl node recommission: a drained node is used again. */
+/** kvctl node recommission: returns a drained or draining node to service. */
 import { order } from '../../../../client/admin/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import type { Command } from '../../frame/command.js';

@@ -1,4 +1,4 @@
-/** kvctl node restart: one node of the cluster on this machine, once no shard needs it. */
+/** kvctl node restart: restarts one local node, as soon as no shard needs it for a quorum. */
 import { type RestartStep, requireLocalNode, restartLocalNode } from '../../../local-cluster/index.js';
 import { exitCodes, startGauge } from '../../../terminal/index.js';
 import type { Command } from '../../frame/command.js';

@@ -1,4 +1,4 @@
-/** kvctl node set: another weight, zone, host or region for a node. */
+/** kvctl node set: changes the weight, zone, host or region of a node. */
 import { RingraftError } from '../../../../base/index.js';
 import { parseWeight, parseZone } from '../../../../base/text/index.js';
 import { order } from '../../../../client/admin/index.js';

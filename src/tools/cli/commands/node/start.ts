@@ -1,4 +1,4 @@
-/** kvctl node start: one node of the cluster on this machine runs again. */
+/** kvctl node start: starts a stopped node of the local cluster. */
 
 import { waitUntil } from '../../../../client/admin/index.js';
 import { requireLocalNode, startLocalNode, stoppedByItself } from '../../../local-cluster/index.js';
@@ -24,7 +24,7 @@ export const start: Command = {
     const look = async (): Promise<boolean> => {
       hasDied = !processes.isRunning(node);
       if (hasDied) return true;
-      // Only now: where it was the last one, nobody answers before it does.
+      // Connect only after starting the node. If all nodes were stopped, none could respond before.
       const client = await context.connect();
       return (await client.nodeStatus(id, context.timeoutMs)).pid === node.pid;
     };

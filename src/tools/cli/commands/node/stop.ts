@@ -1,4 +1,4 @@
-/** kvctl node stop: one node of the cluster on this machine ends. */
+/** kvctl node stop: stops one node of the local cluster. */
 import { forgetNode, readMembership, requireLocalNode, untilEnded } from '../../../local-cluster/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { type Command, flag } from '../../frame/command.js';

@@ -1,4 +1,4 @@
-/** kvctl ring plan: what a change of nodes would move. Moves nothing. */
+/** kvctl ring plan: shows which replicas would move if nodes were added or removed. It changes nothing. */
 import { RingraftError } from '../../../../base/index.js';
 import { parseCount, percent } from '../../../../base/text/index.js';
 import { type PlacementNode, type PlacementPlan, planPlacement } from '../../../../protocol/ring/index.js';

@@ -1,4 +1,4 @@
-/** kvctl shard check: the replicas of shards are compared now, whatever that finds. */
+/** kvctl shard check: starts a consistency check of the replicas of shards, and waits for the result. */
 import { RingraftError, type ShardId } from '../../../../base/index.js';
 import { listed, parseDuration, parseId } from '../../../../base/text/index.js';
 import type { ClusterMap, MapShard, ShardComparison } from '../../../../protocol/wire/index.js';
@@ -9,7 +9,7 @@ import { parserRules } from '../../frame/yargs.js';
 import { compareShards } from '../../parts/compared-shards.js';
 import { differenceText } from '../../parts/replica-differences.js';
 
-/** All shards, unless some are named. */
+/** Returns the named shards, or all shards if none is named. */
 function shardsAsked(map: ClusterMap, asked: readonly number[]): readonly MapShard[] {
   const shards = [map.system, ...map.shards];
   const unknown = asked.find((id) => !shards.some((shard) => shard.id === id));
@@ -17,7 +17,7 @@ function shardsAsked(map: ClusterMap, asked: readonly number[]): readonly MapSha
   return asked.length === 0 ? shards : shards.filter(({ id }) => asked.includes(id));
 }
 
-/** Leaderless buckets have no part in the system shard, nor in those that came of splits. */
+/** Returns the shards that hold leaderless data. The system shard and shards created by splits hold none. */
 const leaderlessAmong = ({ buckets, system }: ClusterMap, shards: readonly MapShard[]): readonly MapShard[] =>
   buckets.some(({ merging, isRemoved }) => merging !== undefined && !isRemoved)
     ? shards.filter(({ id, split }) => id !== system.id && split === undefined)
@@ -62,7 +62,7 @@ export const check: Command = {
   describe: 'Compare the replicas of shards now, and wait for it (exit code 1 when not all hold the same)',
   builder: (parser) =>
     parser
-      // Without it only the last of them would count.
+      // Without this, yargs keeps only the last positional argument.
       .parserConfiguration({ ...parserRules, 'duplicate-arguments-array': true })
       .positional('ids', { type: 'string', array: true, describe: 'Numbers of shards; all unless some are named' })
       .option('wait-timeout', {

@@ -1,4 +1,4 @@
-/** kvctl shard info: what all its nodes tell of one shard, side by side. */
+/** kvctl shard info: shows the Raft state of every replica of one shard, side by side. */
 import { type ReplicaId, RingraftError } from '../../../../base/index.js';
 import { parseId } from '../../../../base/text/index.js';
 import type { ShardDetail, ShardStatus } from '../../../../protocol/wire/index.js';
@@ -9,12 +9,12 @@ import { arcText } from '../../parts/arcs.js';
 import { warningLines } from '../../parts/findings.js';
 import { memberText, shardFindingText } from '../../parts/shard-findings.js';
 
-/** Where a replica lives. */
+/** Names the node that hosts a replica. */
 const homeOf = (id: ReplicaId, detail: ShardDetail): string => memberText(memberOf(id, detail));
 
 type Line = readonly [name: string, value: (replica: ShardStatus) => string | number | undefined];
 
-/** 0 stands for nobody. */
+/** `votedFor` is 0 if the replica has not voted. */
 const voteText = (detail: ShardDetail): string => (detail.votedFor === 0 ? 'nobody' : homeOf(detail.votedFor, detail));
 
 const lines: readonly Line[] = [
@@ -37,7 +37,7 @@ function sideBySide(seen: readonly SeenReplica[], colors: Colors): string {
     return replica.role === 'damaged' ? colors.red(replica.role) : replica.role;
   };
   const stateText = ({ state }: SeenReplica): string => (state === 'up' ? colors.green(state) : colors.red(state));
-  // A damaged replica knows nothing: its zeros would look like facts.
+  // A damaged replica reports zeros, which must not be shown as real values.
   const sound = ({ replica }: SeenReplica): ShardStatus | undefined =>
     replica?.role === 'damaged' ? undefined : replica;
   const rows = lines.map(([name, value]) => [
@@ -66,7 +66,7 @@ function configurationText(detail: ShardDetail): string {
   return parts.join('; ');
 }
 
-/** One line where all agree, else one for each opinion. */
+/** Formats the Raft configuration: one line if all replicas agree, otherwise one line per distinct configuration. */
 function configurations(seen: readonly SeenReplica[]): string {
   const opinions = new Map<string, string[]>();
   for (const { nodeId, replica } of seen) {

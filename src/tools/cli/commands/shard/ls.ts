@@ -1,4 +1,4 @@
-/** kvctl shard ls: every shard on one line. */
+/** kvctl shard ls: one line per shard. */
 import { RingraftError } from '../../../../base/index.js';
 import type { MapShard, ShardStatus } from '../../../../protocol/wire/index.js';
 import { leaderAmong, replicaOf, type SurveyedNode, survey } from '../../../health/index.js';
@@ -8,10 +8,10 @@ import { arcText } from '../../parts/arcs.js';
 
 type Replica = {
   readonly nodeId: string;
-  /** null: its node does not answer, or has none (yet). */
+  /** Null if the node does not respond or has no replica yet. */
   readonly role: ShardStatus['role'] | null;
   readonly nodeState: SurveyedNode['state'];
-  /** The map has others in its place. */
+  /** True if the map has replaced this replica with one on another node. */
   readonly leaving: boolean;
 };
 
@@ -23,12 +23,12 @@ type Row = {
   readonly commitIndex: number | null;
   readonly appliedIndex: number | null;
   readonly lagEntries: number | null;
-  /** null: its node does not tell. */
+  /** Null if there is no leader, or its node does not report this. */
   readonly quiet: boolean | null;
   readonly replicas: readonly Replica[];
 };
 
-/** What a node that does not answer may still hold. */
+/** A node that the map lists as leaving and that does not respond may still hold its replica. */
 const isPerhapsLeaving = ({ id, status }: SurveyedNode, leaving: ReadonlySet<string>): boolean =>
   leaving.has(id) && status === undefined;
 
@@ -41,7 +41,7 @@ function rowOf(shard: MapShard, nodes: readonly SurveyedNode[]): Row {
   const known = found.flatMap(({ replica }) => (replica === undefined ? [] : [replica]));
   const leader = leaderAmong(known);
   const sound = known.filter(({ role }) => role !== 'damaged');
-  // Without a leader: whoever is furthest.
+  // Without a leader, show the most advanced replica.
   const first = leader ?? [...sound].sort((a, b) => b.term - a.term || b.commitIndex - a.commitIndex)[0];
   return {
     shard: shard.id,
@@ -132,7 +132,7 @@ export const ls: Command = {
     const isShown = ({ replicas }: Row): boolean =>
       only === undefined || replicas.some(({ nodeId }) => nodeId === only);
     const rows = map.shards.map((shard) => rowOf(shard, nodes)).filter(isShown);
-    // Only where nodes tell of it: they keep it from this version on.
+    // Show the system shard only if a node reports it. Nodes of older releases do not.
     const isTold = nodes.some((node) => replicaOf(node, map.system.id) !== undefined);
     const system = isTold ? [rowOf(map.system, nodes)].filter(isShown) : [];
     const { cluster, epoch } = map;

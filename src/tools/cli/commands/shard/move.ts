@@ -1,4 +1,4 @@
-/** kvctl shard move: a replica goes from one node to another. */
+/** kvctl shard move: moves a replica from one node to another. */
 import { RingraftError } from '../../../../base/index.js';
 import { parseId, parseNodeId } from '../../../../base/text/index.js';
 import { askMap, askView, order, waitUntil } from '../../../../client/admin/index.js';
@@ -20,7 +20,10 @@ function moveOf(args: Arguments, shard: number): Move {
   return { shard, from: parseNodeId(from, '--from'), to: parseNodeId(to, '--to') };
 }
 
-/** Where the map has the replica: with both nodes until it is done, with neither order any more when it was cancelled. */
+/**
+ * Returns whether the map shows the move as complete. Until then it lists both nodes. Throws CONFLICT if the target
+ * node is no longer listed, which means that the move was cancelled or changed.
+ */
 async function isInPlace(client: RingraftClient, { shard, from, to }: Move, timeoutMs: number): Promise<boolean> {
   const map = await askMap(client, timeoutMs);
   const entry = [map.system, ...map.shards].find(({ id }) => id === shard);
@@ -34,7 +37,7 @@ async function isInPlace(client: RingraftClient, { shard, from, to }: Move, time
   return !placed.includes(from) && entry?.leaving.length === 0;
 }
 
-/** False after Ctrl-C. */
+/** Returns false after Ctrl-C. */
 async function untilMoved(context: Context, client: RingraftClient, move: Move, limitMs: number | undefined) {
   const { shard, from, to } = move;
   const gauge = startGauge(context.io, `shard ${shard} from ${from} to ${to}`, 'entries');

@@ -1,4 +1,4 @@
-/** kvctl shard moves: replicas on their way from node to node. */
+/** kvctl shard moves: shows the replica moves in progress. */
 import { askView } from '../../../../client/admin/index.js';
 import type { ClusterView } from '../../../../protocol/wire/index.js';
 import { colorsFor, exitCodes } from '../../../terminal/index.js';

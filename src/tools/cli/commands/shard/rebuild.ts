@@ -1,4 +1,4 @@
-/** kvctl shard rebuild: a replica is given up and brought up anew from its shard's leader. */
+/** kvctl shard rebuild: discards a replica and rebuilds it from the shard's leader. */
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
 import { formatCount, parseId } from '../../../../base/text/index.js';
 import type { RingraftClient } from '../../../../client/direct/index.js';
@@ -72,7 +72,7 @@ async function untilVoting(
     try {
       replica = await replicaOn(client, node, shard, leftMs);
     } catch (error) {
-      // The node may be starting again; what it has begun it goes on with.
+      // The node may be restarting. It resumes the rebuild afterwards.
       if (!isRingraftError(error, 'UNREACHABLE') && !isRingraftError(error, 'TIMEOUT')) throw error;
     }
     const isDone = replica !== undefined && replica.replicaId !== oldId && isVoting(replica);
@@ -94,7 +94,7 @@ const phaseOf = (replica: ShardStatus | undefined): string =>
 const progressOf = (replica: ShardStatus | undefined): string =>
   replica?.role === 'learner' ? `, at entry ${formatCount(replica.appliedIndex)}` : '';
 
-/** One line that is rewritten on a terminal; elsewhere a line for every phase. */
+/** Shows progress as one line that is rewritten on a terminal, and as one line per phase elsewhere. */
 function stateLine(io: Pick<Io, 'err'>, what: string): { line(phase: string, progress: string): void; end(): void } {
   const isTerminal = io.err.isTTY === true;
   let shown = '';

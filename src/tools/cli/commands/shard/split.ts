@@ -1,4 +1,4 @@
-/** kvctl shard split: the upper part of a shard's arc becomes a shard of its own. */
+/** kvctl shard split: turns the upper part of a shard's range into a new shard. */
 import { RingraftError } from '../../../../base/index.js';
 import { parseId } from '../../../../base/text/index.js';
 import { askMap, order, waitUntil } from '../../../../client/admin/index.js';

@@ -1,4 +1,4 @@
-/** kvctl shard transfer-leader: another replica of a shard leads it from now on. */
+/** kvctl shard transfer-leader: transfers the Raft leadership of a shard to another replica. */
 import { RingraftError, systemShardId } from '../../../../base/index.js';
 import { parseId } from '../../../../base/text/index.js';
 import type { RingraftClient } from '../../../../client/direct/index.js';
@@ -15,7 +15,7 @@ function targetOf(args: Arguments): string {
   return (to ?? node) as string;
 }
 
-/** Who leads the system shard: the answer with the map does not tell. */
+/** Finds the leader of the system shard, which the map response does not include. */
 async function managerOf(
   client: RingraftClient,
   { id, replicas }: MapShard,

@@ -1,23 +1,23 @@
 /**
- * Tells the manager of finished backups and of the points of an archive.
+ * Reports finished backups, and the recovery points of an archive, to the manager.
  *
  * Invariants:
- * 1. No method rejects: a backup is good whether or not the cluster records it.
- * 2. One report is under way at a time, and only the newest one waits.
+ * 1. No method rejects: a backup is valid whether or not the cluster records it.
+ * 2. One report is in flight at a time, and only the newest one waits.
  */
 import { type Clock, isRingraftError, messageOf } from '../../base/index.js';
 import { type FinishedBackup, maxBackupLocationLength } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../direct/index.js';
 
 const timeoutMs = 5000;
-/** Between two reports of points. */
+/** The minimum interval between two reports of recovery points. */
 const minPauseMs = 5000;
 
 export type BackupReporterParts = {
   readonly client: Pick<RingraftClient, 'manage' | 'map'>;
   readonly clock: Clock;
   readonly location: string;
-  /** Called for the first of a series of reports that fail. */
+  /** Called for the first of a series of failed reports. */
   readonly onFailure: (reason: string) => void;
 };
 
@@ -37,7 +37,7 @@ export class BackupReporter {
 
   constructor(private readonly parts: BackupReporterParts) {}
 
-  /** The manifest of a backup of one moment is stored. */
+  /** Called once the manifest of a backup is stored. */
   onBackup(takenAtMs: number): void {
     this.backup = { kind: 'backup', takenAtMs };
     void this.send();
@@ -48,7 +48,7 @@ export class BackupReporter {
     if (this.parts.clock.nowMs() - this.sentMs >= minPauseMs) void this.send();
   }
 
-  /** Sends what waits, unless the last report failed. */
+  /** Sends the waiting reports, unless the last report failed. */
   async finish(): Promise<void> {
     await this.sending;
     if (!this.isFailing) await this.send();
@@ -68,7 +68,7 @@ export class BackupReporter {
       if (this.backup === backup) this.backup = undefined;
       if (point !== undefined) {
         this.sentMs = this.parts.clock.nowMs();
-        if (await this.havePointsAllBuckets()) await this.report(point);
+        if (await this.doPointsCoverAllBuckets()) await this.report(point);
       }
       if (this.point === point) this.point = undefined;
       this.isFailing = false;
@@ -78,8 +78,8 @@ export class BackupReporter {
     }
   }
 
-  /** A point leaves out leaderless buckets: they are as old as the backup that it stands on. */
-  private async havePointsAllBuckets(): Promise<boolean> {
+  /** A recovery point omits leaderless buckets, whose data is as old as the base backup. */
+  private async doPointsCoverAllBuckets(): Promise<boolean> {
     const { map } = await this.parts.client.map(timeoutMs);
     return map.buckets.every(({ merging, isRemoved }) => merging === undefined || isRemoved);
   }

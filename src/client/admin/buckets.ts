@@ -1,4 +1,4 @@
-/** Questions and orders about buckets. */
+/** Queries and admin commands for buckets. */
 import { RingraftError } from '../../base/index.js';
 import {
   type BucketIndex,
@@ -11,7 +11,10 @@ import {
 import type { RingraftClient } from '../direct/index.js';
 import { askMap } from './questions.js';
 
-/** The bucket as it is after the order, or was before it was removed, and the epoch of the map in which that stands. */
+/**
+ * Runs an admin command. Returns the bucket after the command (or before its removal), and the epoch of the map that
+ * contains the change.
+ */
 export async function orderBucket(
   client: RingraftClient,
   request: BucketOrder,
@@ -35,7 +38,7 @@ export async function askBucket(client: RingraftClient, cluster: string, name: s
 }
 
 type ShownIndex = Pick<BucketIndex, 'name' | 'on'> & {
-  /** False: it is to be. Absent: several keys may have a value. */
+  /** False: uniqueness is requested but not yet verified. Absent: the index is not unique. */
   readonly unique?: boolean;
 };
 
@@ -47,7 +50,10 @@ export type ShownBucket = Omit<MapBucket, 'announce' | 'indexes' | 'isRemoved' |
   readonly indexes?: readonly ShownIndex[];
 } & Pick<BucketWish, 'merge' | 'writeQuorum' | 'readQuorum' | 'strict'>;
 
-/** By the names that orders and configurations have. Without the mark: whatever is shown is there. */
+/**
+ * A bucket with the setting names of admin commands and configuration files. It omits `isRemoved`, since only existing
+ * buckets are shown.
+ */
 export function shownBucket({
   isRemoved: _,
   replaces: __,

@@ -1,16 +1,17 @@
 /**
- * Finds the keys whose lists have more elements than an index holds, from the places of that index. The places of one key are spread over
- * the whole index, so they are counted by a hash of the key, in a fixed amount of memory. Only keys with a high count are read.
+ * Finds the keys whose lists have more elements than an index holds per key, from a scan of that index. A key's entries
+ * are spread over the whole index, so they are counted by a hash of the key, in fixed memory. Only keys with a high
+ * count are read.
  */
 import { mapKey } from '../../base/index.js';
 import { maxElements, parseSource, uniqueValuesOf } from '../../protocol/indexes/index.js';
 import type { RingraftClient } from '../direct/index.js';
 
 const counterCount = 2 ** 22;
-/** Below `maxElements`, because elements that differ may have one entry. */
+/** The count from which a key is read. It is below `maxElements`, because different elements may share one entry. */
 const suspectPlaces = maxElements / 2;
 
-/** FNV-1a. The hash of the ring will not do: it is the same for all keys with one tag. */
+/** FNV-1a. The ring hash is unsuitable because it is the same for all keys with one tag. */
 function hashOf(key: Buffer): number {
   let hash = 0x811c9dc5;
   for (const byte of key) hash = Math.imul(hash ^ byte, 0x01000193);
@@ -21,7 +22,7 @@ export class LongLists {
   private readonly counters = new Uint8ClampedArray(counterCount);
   private readonly suspects = new Set<string>();
 
-  /** The index has one more place of this key. */
+  /** Counts one index entry of this key. */
   notePlace(key: Buffer): void {
     const at = hashOf(key) % counterCount;
     const places = (this.counters[at] as number) + 1;
@@ -29,7 +30,7 @@ export class LongLists {
     if (places >= suspectPlaces) this.suspects.add(mapKey(key));
   }
 
-  /** At most `maxNamed` of the keys. */
+  /** Returns at most `maxNamed` such keys. */
   async find(client: RingraftClient, name: string, index: string, maxNamed: number): Promise<readonly string[]> {
     const found: string[] = [];
     if (this.suspects.size === 0) return found;

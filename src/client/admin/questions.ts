@@ -1,4 +1,4 @@
-/** Questions and orders to the allocation manager. */
+/** Queries and admin commands for the allocation manager. */
 import { type ErrorCode, isRingraftError, RingraftError } from '../../base/index.js';
 import type { ClusterMap, ClusterView, ManagerRequest, MapChange, NodeView } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../direct/index.js';
@@ -30,7 +30,7 @@ export async function askHistory(
   throw unexpected();
 }
 
-/** The epoch of the map in which the order stands. */
+/** Runs an admin command, and returns the epoch of the map that contains the change. */
 export async function order(client: RingraftClient, request: ManagerRequest, timeoutMs: number): Promise<number> {
   const answer = await client.manage(request, timeoutMs);
   if ('done' in answer) return answer.epoch;
@@ -39,11 +39,13 @@ export async function order(client: RingraftClient, request: ManagerRequest, tim
 
 const passing: readonly ErrorCode[] = ['NO_LEADER', 'NOT_LEADER', 'NO_QUORUM', 'TIMEOUT', 'UNREACHABLE', 'BUSY'];
 
-/** The manager is changing, or the network: whoever waits asks again. */
+/**
+ * Whether the error is transient, as during a change of manager or a network fault, so that polling should continue.
+ */
 export const isPassing = (error: unknown): error is RingraftError =>
   isRingraftError(error) && passing.includes(error.code);
 
-/** The view, or why there is none at the moment. */
+/** The cluster view, or undefined if no manager responds at the moment. */
 export async function viewIfManaged(client: RingraftClient, timeoutMs: number): Promise<ClusterView | undefined> {
   try {
     return await askView(client, timeoutMs);
@@ -57,5 +59,5 @@ export function nodeIn(view: ClusterView, id: string): NodeView | undefined {
   return view.nodes.find((node) => node.id === id);
 }
 
-/** Replicas that are being moved or wait for it. */
+/** The number of replicas that are being moved or wait to be. */
 export const movesLeft = ({ moves, waitingMoves }: ClusterView): number => moves.length + waitingMoves;

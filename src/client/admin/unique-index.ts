@@ -1,4 +1,4 @@
-/** Has a value of an index be that of one key: once the index is there, and no two keys have the same. */
+/** Creates a unique index: builds it, makes all shards enforce it, and then verifies that no two keys share a value. */
 import { afterEffect, isRingraftError, lowest, RingraftError } from '../../base/index.js';
 import { isCompared, keyOfPlace, maxElements } from '../../protocol/indexes/index.js';
 import type { BucketIndex, ClusterMap, MapBucket, NodeStatus } from '../../protocol/wire/index.js';
@@ -12,40 +12,43 @@ export type UniqueIndexOrder = { readonly name: string; readonly index: string; 
 
 export type UniqueIndexOptions = Waiter & {
   readonly timeoutMs: number;
-  /** From 0 to 1, and of what. */
+  /** Called with the progress from 0 to 1, and the name of the phase. */
   readonly onProgress?: (part: number, doing: string) => void;
 };
 
-/** Equal values that are named. */
-const usualNamed = 10;
-/** Longer than any node that is well takes. */
-const maxAnswerMs = 2000;
+/** The default number of duplicate values to list. */
+const defaultMaxNamed = 10;
+/** The timeout of a status request. A healthy node responds sooner. */
+const statusTimeoutMs = 2000;
 
 type Ordered = { readonly bucket: MapBucket; readonly epoch: number };
 
-type Held = NonNullable<NodeStatus['indexes']>[number] | undefined;
+type IndexState = NonNullable<NodeStatus['indexes']>[number] | undefined;
 
-/** What the nodes that hold replicas say of the index; undefined: one of them does not answer. */
-async function askHolders(
+/** The index's state on each node that holds replicas; undefined if one of them does not respond. */
+async function fetchIndexStates(
   client: RingraftClient,
   { shards }: ClusterMap,
   id: number,
   timeoutMs: number,
-): Promise<readonly Held[] | undefined> {
+): Promise<readonly IndexState[] | undefined> {
   const homes = new Set(shards.flatMap(({ replicas }) => replicas.map(({ nodeId }) => nodeId)));
-  const told = Array.from(homes, (node) => client.nodeStatus(node, Math.min(maxAnswerMs, timeoutMs)));
+  const told = Array.from(homes, (node) => client.nodeStatus(node, Math.min(statusTimeoutMs, timeoutMs)));
   const statuses = await Promise.all(told.map((one) => one.catch(() => undefined)));
   return statuses.includes(undefined)
     ? undefined
     : statuses.map((status) => status?.indexes?.find((index) => index.id === id));
 }
 
-/** What keeps an index from being unique. */
+/** The duplicates that prevent an index from being unique. */
 export type EqualValues = {
-  /** How many values several keys have, and the first groups of such keys. */
+  /** The number of values that several keys share. `named` lists the keys for the first of them. */
   readonly count: number;
   readonly named: readonly (readonly string[])[];
-  /** The first keys that have more elements than the index holds, so that not all can be compared. Absent: none. */
+  /**
+   * The first keys that have more elements than the index holds, so that not all can be compared. Absent if there are
+   * none.
+   */
   readonly longLists?: readonly string[];
 };
 
@@ -65,7 +68,7 @@ export function equalValuesWords({ count, named, longLists }: EqualValues): stri
 export async function findEqual(
   client: RingraftClient,
   { name, index }: Omit<UniqueIndexOrder, 'on'>,
-  { maxNamed = usualNamed, onLooked }: { readonly maxNamed?: number; readonly onLooked?: () => void },
+  { maxNamed = defaultMaxNamed, onLooked }: { readonly maxNamed?: number; readonly onLooked?: () => void },
 ): Promise<EqualValues> {
   const named: string[][] = [];
   const lists = new LongLists();
@@ -92,7 +95,10 @@ export async function findEqual(
   return { count, named, ...(longLists.length > 0 && { longLists }) };
 }
 
-/** The bucket with the index; undefined when the waiting was ended. NOT_UNIQUE names keys with equal values: then the index is a plain one. */
+/**
+ * Returns the bucket with the index, or undefined if the signal was aborted. Rejects with NOT_UNIQUE, naming the keys,
+ * if there are duplicates. The index then remains as a non-unique one.
+ */
 export async function createUniqueIndex(
   client: RingraftClient,
   order: UniqueIndexOrder,
@@ -105,7 +111,7 @@ export async function createUniqueIndex(
   try {
     return await makeUnique(client, order, id, options);
   } catch (error) {
-    // That one says itself what is left.
+    // This error already describes the state that is left.
     if (isRingraftError(error, 'NOT_UNIQUE')) throw error;
     throw afterEffect(error, `index ${index} of bucket ${name} was created, and is not unique yet`);
   }
@@ -118,12 +124,12 @@ async function makeUnique(
   { timeoutMs, onProgress = () => {}, ...waiter }: UniqueIndexOptions,
 ): Promise<Ordered | undefined> {
   const { name, index } = order;
-  const until = (doing: string, partOf: (held: Held) => number): Promise<boolean> =>
+  const until = (doing: string, partOf: (held: IndexState) => number): Promise<boolean> =>
     waitUntil(waiter, {
       unmet: () => `${doing} goes on`,
       timeoutMs: undefined,
       look: async () => {
-        const held = await askHolders(client, await askMap(client, timeoutMs), id, timeoutMs);
+        const held = await fetchIndexStates(client, await askMap(client, timeoutMs), id, timeoutMs);
         const part = held === undefined || held.length === 0 ? 0 : lowest(held.map(partOf), 1);
         onProgress(part, held === undefined ? 'waits for a node that does not answer' : doing);
         return part === 1;

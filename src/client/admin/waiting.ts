@@ -1,4 +1,4 @@
-/** Waiting for what was ordered, though the manager may change meanwhile. */
+/** Polls until an admin command has taken effect, tolerating changes of manager. */
 import {
   afterEffect,
   type Clock,
@@ -13,26 +13,28 @@ import { isPassing } from './questions.js';
 const pollMs = 250;
 
 export type Waiting = {
-  /** What is not so when the time is up, for people: `node n2 is not drained`. */
+  /** Describes the unmet condition for the timeout message, such as `node n2 is not drained`. */
   readonly unmet: () => string;
   /** undefined: no limit. */
   readonly timeoutMs: number | undefined;
-  /** True: that was it. What passes with a change of the manager may be thrown. */
+  /** Returns true once the condition holds. It may throw transient errors. */
   readonly look: () => Promise<boolean>;
-  /** Nothing to be learned at the moment, and why. */
+  /** Called with the reason when a poll fails with a transient error. */
   readonly onSilence: (reason: string) => void;
   readonly everyMs?: number;
-  /** Whether what was ordered can still come to pass when the time is up; `unknown` unless told. */
+  /** The `happened` of the timeout error. Default: `unknown`, because the command may still take effect. */
   readonly happened?: Happened;
 };
 
 export type Waiter = {
   readonly clock: Clock;
-  /** Ends the waiting. */
+  /** Aborts the wait. */
   readonly signal: AbortSignal;
 };
 
-/** Looks again and again until it is done; false when the signal was aborted. TIMEOUT when the time is up. */
+/**
+ * Polls until the condition holds. Returns false if the signal was aborted, and rejects with TIMEOUT after the timeout.
+ */
 export async function waitUntil({ clock, signal }: Waiter, waiting: Waiting): Promise<boolean> {
   const { unmet, timeoutMs, look, onSilence, everyMs = pollMs, happened = 'unknown' } = waiting;
   const startedMs = clock.nowMs();
@@ -41,7 +43,7 @@ export async function waitUntil({ clock, signal }: Waiter, waiting: Waiting): Pr
       if ((await unlessAborted(signal, look())) === true) return true;
     } catch (error) {
       if (!isPassing(error)) {
-        // With CONFLICT `look` itself says what has become of the order.
+        // A CONFLICT from `look` already says what became of the command.
         throw happened === 'no' || isRingraftError(error, 'CONFLICT')
           ? error
           : afterEffect(error, 'the work has begun');
@@ -57,7 +59,7 @@ export async function waitUntil({ clock, signal }: Waiter, waiting: Waiting): Pr
   return false;
 }
 
-/** undefined as soon as the signal is aborted, whatever becomes of the work. */
+/** Resolves with undefined as soon as the signal is aborted. The outcome of `work` is then ignored. */
 function unlessAborted<T>(signal: AbortSignal, work: Promise<T>): Promise<T | undefined> {
   return new Promise((resolve, reject) => {
     const stop = (): void => resolve(undefined);

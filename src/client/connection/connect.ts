@@ -1,4 +1,4 @@
-/** How a program reaches a cluster: from its servers, its name and what a configuration says of both to a client. */
+/** Connects to a cluster over NATS, given its servers, its name and the NATS settings of a configuration. */
 import { type Clock, type NodeId, type RingraftError, systemClock, systemRandom } from '../../base/index.js';
 import type { ClusterConfig } from '../../protocol/config/index.js';
 import { initHash } from '../../protocol/ring/index.js';
@@ -22,12 +22,12 @@ import {
 import { connectClient, type RingraftClient } from '../direct/index.js';
 
 export type ConnectRequest = {
-  /** How to log in, and other settings of NATS; undefined: the usual ones. */
+  /** The login and other NATS settings; undefined for the defaults. */
   readonly config: Pick<ClusterConfig, 'nats'> | undefined;
   readonly servers: readonly string[];
   readonly cluster: string;
   readonly timeoutMs: number;
-  /** Leaderless buckets: this node alone is asked. */
+  /** If set, all operations on leaderless buckets go to this node. */
   readonly node?: NodeId | undefined;
 };
 
@@ -38,13 +38,13 @@ const natsOptions = ({ config, servers, timeoutMs }: Omit<ConnectRequest, 'clust
   connectTimeoutMs: timeoutMs,
 });
 
-/** When the certificates and the login that this connection depends on expire. */
+/** Checks when the certificates and the login that this connection depends on expire. */
 export function checkCredentials({ config, servers }: Pick<ConnectRequest, 'config' | 'servers'>, clock: Clock) {
   const login = { ...config?.nats, servers };
   return new CredentialCheck(login, clock).run(tlsServersOf(login));
 }
 
-/** Every key of a key-value bucket of JetStream. */
+/** Reads every key of a JetStream key-value bucket. */
 export const readJetStream = (
   request: Omit<ConnectRequest, 'cluster'>,
   bucket: string,
@@ -63,13 +63,13 @@ export async function connect(request: ConnectRequest): Promise<RingraftClient> 
 }
 
 export type ReadingOptions = {
-  /** Ends it. */
+  /** Stops the reading. */
   readonly signal: AbortSignal;
-  /** Called when the cluster has not answered several times in a row. It is asked again, for ever. */
+  /** Called when the cluster has not responded several times in a row. Retries continue indefinitely. */
   readonly onFailing: (error: RingraftError) => void;
 };
 
-/** The answers to one watcher, one after the other. */
+/** The pages of one watch, in order. */
 export type Changes = Pick<ChangeReader, 'next' | 'confirm' | 'since' | 'close'>;
 
 export type ChangesConnection = {
@@ -79,10 +79,10 @@ export type ChangesConnection = {
   close(): Promise<void>;
 };
 
-/** `cluster` undefined: the one that is there. */
+/** If `cluster` is undefined, service discovery finds the only cluster. */
 export type ChangesRequest = Omit<ConnectRequest, 'cluster'> & { readonly cluster: string | undefined };
 
-/** A connection for watchers. It speaks on the public subjects alone, as applications may. */
+/** Opens a connection for watches. It uses only the public subjects, so an application's permissions suffice. */
 export async function connectForChanges(
   request: ChangesRequest,
   onFailing?: ReadingOptions['onFailing'],
@@ -111,7 +111,7 @@ export async function connectForChanges(
   }
 }
 
-/** What there is, or has changed since a token, then each change, until the signal is aborted. */
+/** Yields the existing keys, or the changes since a token, and then each new change until the signal is aborted. */
 export async function* readChanges(
   request: ConnectRequest,
   watched: Watched,

@@ -3,7 +3,10 @@ import type { ChangesRequest } from './connect.js';
 
 const timeoutMs = 5000;
 
-/** Another cluster: by its name in the configuration, or by its servers. */
+/**
+ * The connection settings of another cluster. `from` is a name under `remotes` in the configuration, or a list of
+ * servers.
+ */
 export function remoteOf({ remotes }: ClusterConfig, from: string): ChangesRequest {
   const nats = remotes[from];
   const servers = nats?.servers ?? from.split(',');

@@ -1,4 +1,4 @@
-/** Locks, semaphores and elections. Each is held through a lease and a place in a line. */
+/** Distributed locks, semaphores and leader elections. Each is held through a lease and a place in a queue (`Line`). */
 import { checkArgument, isRingraftError, optionKind, RingraftError, refuseOptions } from '../../base/index.js';
 import type { Key } from '../direct/index.js';
 import { KeptLease } from './kept-lease.js';
@@ -9,9 +9,9 @@ import { Wait } from './wait.js';
 export type HoldOptions = {
   /** A holder that does not renew for this long loses the lock. */
   readonly ttlMs: number;
-  /** How long to wait for other clients. 0: a try-lock; undefined: as long as it takes. */
+  /** How long to wait for other clients. 0 makes a try-lock; undefined waits indefinitely. */
   readonly waitMs?: number | undefined;
-  /** Ends the waiting. */
+  /** Aborts the wait. */
   readonly signal?: AbortSignal | undefined;
 };
 
@@ -28,12 +28,12 @@ export class Held {
     return this.lease.signal;
   }
 
-  /** Whether it certainly is held at this moment. */
+  /** Whether the lock is certainly held at this moment. */
   get isHeld(): boolean {
     return this.lease.isHeld;
   }
 
-  /** Passes it to the next waiter. */
+  /** Releases the lock, which passes to the next waiter. */
   release(): Promise<void> {
     return this.lease.release();
   }
@@ -43,7 +43,7 @@ export class Held {
   }
 }
 
-/** The leader's value is stored under one key, which is attached to the lease. */
+/** A won election. The leader's value is stored under one key, which is attached to the lease. */
 export class Elected<Value = Key> extends Held {
   constructor(
     private readonly parts: LockParts,
@@ -55,7 +55,7 @@ export class Elected<Value = Key> extends Held {
     super(name, fencing, lease);
   }
 
-  /** Replaces the leader's value. LEASE_OVER: this client no longer leads. */
+  /** Replaces the leader's value. Rejects with LEASE_OVER if this client no longer leads. */
   async proclaim(value: Value, ...surplus: []): Promise<void> {
     refuseOptions('proclaim', surplus);
     const { keys, bucket } = this.parts;
@@ -72,7 +72,7 @@ const lockName = optionKind<string>(
   (value) => typeof value === 'string' || typeof value === 'bigint' || Number.isFinite(value),
 );
 
-/** All keys of a name share a shard: by the `{tag}` that it has, or as a whole. */
+/** Puts all keys of a lock into one shard: by the `{tag}` in its name, or else with the whole name as the tag. */
 export function taggedName(name: string): string {
   checkArgument('the name', name, lockName);
   if (name === '') throw new RingraftError('BAD_REQUEST', 'the name is empty');
@@ -86,7 +86,7 @@ type Holding = { readonly lease: KeptLease; readonly fencing: number };
 /** The last step of an acquisition. Like the others, it is repeated with a new place if the lease is lost meanwhile. */
 type Finish = (place: Place) => Promise<void>;
 
-/** Takes one place in line. undefined: the place was lost, and is cleared away. */
+/** Takes one place in the queue. Returns undefined if the place was lost and has been cleaned up. */
 async function attempt(
   parts: LockParts,
   line: Line,
@@ -149,7 +149,7 @@ export async function semaphore(parts: LockParts, name: string, limit: number, o
   return new Held(name, fencing, lease);
 }
 
-/** Resolves once it leads, and its value can be read. */
+/** Resolves once this client is the leader and its value can be read. */
 export async function elect<Value>(
   parts: LockParts,
   name: string,

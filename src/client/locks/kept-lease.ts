@@ -11,10 +11,10 @@ import { type LeaseParts, linearizable } from './parts.js';
 import type { Wait } from './wait.js';
 
 /** The fraction of the TTL between two renewals. */
-const renewPart = 1 / 3;
+const renewalFraction = 1 / 3;
 /** The fraction of the TTL before a failed renewal is retried. */
-const againPart = 1 / 20;
-/** Before each watch of `checkOnChange`. A lock that is held only briefly costs no watch. */
+const retryFraction = 1 / 20;
+/** The delay before each watch of `checkOnChange`, so that a briefly held lock costs no watch. */
 const watchDelayMs = 250;
 
 /** With `revision`, the key must not have been overwritten either. */
@@ -75,7 +75,7 @@ export class KeptLease {
     return new KeptLease(parts, name, ttlMs, revision, sentMs);
   }
 
-  /** Aborted when the lease may be over; not when it is released. The reason is an error that says why. */
+  /** Aborted when the lease may have expired, but not by `release`. The reason is an error that says why. */
   get signal(): AbortSignal {
     return this.control.signal;
   }
@@ -117,7 +117,7 @@ export class KeptLease {
     this.untilMs = sentMs + this.ttlMs;
     this.end?.cancel();
     this.end = clock.after(Math.max(0, this.untilMs - nowMs), () => void this.isHeld);
-    this.renewIn(Math.max(0, sentMs + this.ttlMs * renewPart - nowMs));
+    this.renewIn(Math.max(0, sentMs + this.ttlMs * renewalFraction - nowMs));
   }
 
   private renewIn(delayMs: number): void {
@@ -128,14 +128,14 @@ export class KeptLease {
     if (!this.isRunning) return;
     const { clock, keys, bucket } = this.parts;
     const sentMs = clock.nowMs();
-    const timeoutMs = Math.max(1, Math.ceil(Math.min(this.ttlMs * renewPart, this.untilMs - sentMs)));
+    const timeoutMs = Math.max(1, Math.ceil(Math.min(this.ttlMs * renewalFraction, this.untilMs - sentMs)));
     try {
       const renewed = keys.renew(bucket, this.name, { ifRevision: this.revision, timeoutMs });
       await Promise.all([renewed, this.confirmKeys(timeoutMs)]);
       if (this.isRunning) this.count(sentMs);
     } catch (error) {
       this.onFailure(error);
-      if (this.isRunning) this.renewIn(this.ttlMs * againPart);
+      if (this.isRunning) this.renewIn(this.ttlMs * retryFraction);
     }
   }
 
@@ -156,7 +156,7 @@ export class KeptLease {
     this.control.abort(new RingraftError('LEASE_OVER', `lease ${this.name} may be over: ${why}`, { cause }));
   }
 
-  /** Final: a renewal that is in flight does not start the timers again. */
+  /** Stops the background work permanently. A renewal in flight does not restart the timers. */
   private stop(): void {
     this.running.abort();
     this.renewal?.cancel();

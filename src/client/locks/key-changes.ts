@@ -1,17 +1,23 @@
-/** Watches that tell a lock's client when to read again. They decide nothing, because a watch may report an older state first. */
+/**
+ * Watches that tell a lock's client when to read again. They decide nothing, because a watch may report an older state
+ * first.
+ */
 import { isRingraftError, pauseUnlessAborted } from '../../base/index.js';
 import type { ChangePage } from '../api/index.js';
 import type { LockParts } from './parts.js';
 import { isTransient } from './wait.js';
 
-/** Keys with the revisions at which they were read. They begin with `prefix`, or `prefix` is the only one. */
+/**
+ * Keys with the revisions at which they were read. All begin with `prefix`, or with `isExact`, `prefix` is the only
+ * key.
+ */
 export type KnownKeys = {
   readonly prefix: string;
   readonly isExact: boolean;
   readonly revisions: ReadonlyMap<string, number>;
 };
 
-/** Before the next read, when a watch has failed. */
+/** The pause before the next read after a watch has failed. */
 const failurePauseMs = 250;
 
 export const oneKey = (key: string, revision: number): KnownKeys => ({

@@ -112,8 +112,9 @@ export class Place {
   }
 
   /**
-   * A place that was removed by force frees the lock, but waiters go by the index. After any other loss the keys stay until the holder releases
-   * them or the lease expires, which gives the holder time to stop its work.
+   * Removing a place by force frees the lock, but waiters read the index, so its entry must go too. After any other
+   * loss the keys stay until the holder releases them or the lease expires, which gives the holder time to stop its
+   * work.
    */
   private async leaveIfRemoved(revision: number): Promise<void> {
     const { keys, bucket } = this.parts;
@@ -167,8 +168,8 @@ export class Place {
   }
 
   /**
-   * Whether the places alone show that this client holds. A client with time to wait reads one short page. A client without needs an exact
-   * result, or two try-locks could refuse each other, so it reads on until it has one.
+   * Whether the places alone show that this client holds. A client with time to wait reads one short page. A try-lock
+   * needs an exact result, or two of them could refuse each other, so it reads on until it has one.
    */
   private async isFree(): Promise<boolean> {
     const { line, ticket } = this;
@@ -209,7 +210,10 @@ export class Place {
     await this.retry(() => keys.renew(bucket, name, { ifRevision }));
   }
 
-  /** A scan is no snapshot, and can miss an entry that is being moved. An entry moves once, so one of two scans has it. */
+  /**
+   * A scan is not a snapshot and can miss an entry that is being moved. An entry moves only once, so one of two scans
+   * finds it.
+   */
   private async recount(ahead: readonly Contender[]): Promise<number> {
     return new Set([...ahead, ...(await this.indexedAhead())].map(({ id }) => id)).size;
   }

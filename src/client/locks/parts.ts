@@ -8,7 +8,7 @@ export type LockParts = {
   readonly random: Random;
   readonly keys: Pick<KeyClient, 'grant' | 'renew' | 'revoke' | 'put' | 'delete' | 'exists' | 'scan'>;
   readonly bucket: string;
-  /** The current keys, then each change, until the signal is aborted. */
+  /** Yields the current keys, then each change, until the signal is aborted. */
   readonly changes: (watched: Watched, signal: AbortSignal) => AsyncIterable<ChangePage>;
 };
 

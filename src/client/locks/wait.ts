@@ -35,7 +35,7 @@ export class Wait {
   private readonly control = new AbortController();
   private readonly deadlineMs: number;
   private timer: Timer | undefined;
-  /** The latest obstacle, unless that was another client. */
+  /** The error of the latest obstacle; undefined if that obstacle was another client. */
   private failure: unknown;
 
   constructor(
@@ -83,7 +83,7 @@ export class Wait {
     this.control.abort(error);
   }
 
-  /** Repeats an idempotent call until it succeeds or fails for good. `signal` must include this wait's own. */
+  /** Retries an idempotent call until it succeeds or fails permanently. `signal` must include this wait's own. */
   async retry<T>(call: () => Promise<T>, signal = this.signal): Promise<T> {
     for (let pauseMs = minRetryMs; ; pauseMs = Math.min(2 * pauseMs, maxRetryMs)) {
       try {

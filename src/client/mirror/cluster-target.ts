@@ -1,4 +1,7 @@
-/** The mirror in this cluster. Its progress is stored shard by shard, in keys of `mirrorsBucket` that share a shard with the data. */
+/**
+ * The mirror bucket in this cluster. Its progress is stored per shard, in keys of `mirrorsBucket` that share a shard
+ * with the data.
+ */
 import { type Clock, RingraftError } from '../../base/index.js';
 import { arcAt, ringHash } from '../../protocol/ring/index.js';
 import { type ClusterMap, type MapBucket, mirrorsBucket, notesPrefixOf } from '../../protocol/wire/index.js';
@@ -13,9 +16,9 @@ export type ClusterTargetParts = {
   readonly bucket: Pick<MapBucket, 'id' | 'name'>;
 };
 
-const keysTogether = 1000;
+const keysPerPage = 1000;
 
-/** Keys that a tag puts into each of the shards, in the order of the ring. */
+/** Finds one key for each shard by trying tags. The keys are in ring order. */
 function keysIn(starts: readonly number[], prefix: string): readonly string[] {
   const keys: string[] = [];
   for (let tag = 0, found = 0; found < starts.length; tag++) {
@@ -34,7 +37,7 @@ export class ClusterTarget implements MirrorTarget {
 
   constructor(private readonly parts: ClusterTargetParts) {
     const { map, bucket } = parts;
-    // They stay: no shard is split while there is a mirror.
+    // These never change, because no shard is split while a mirror exists.
     this.starts = map.shards.map(({ arcStart }) => arcStart).sort((one, other) => one - other);
     this.progressKeys = keysIn(this.starts, notesPrefixOf(bucket));
   }
@@ -75,7 +78,7 @@ export class ClusterTarget implements MirrorTarget {
     throw new RingraftError('BAD_REQUEST', `bucket ${bucket.name} and its mirror's progress do not share a shard`);
   }
 
-  /** Every revision that a shard gives from now on is greater than `floor`. */
+  /** Makes every shard assign only revisions greater than `floor` from now on. */
   async raiseRevisions(floor: number): Promise<void> {
     const keys = this.progressKeys.map((key) => ({ key: Buffer.from(key), versions: [], floor, expiresAtMs: 0 }));
     for (const outcome of await this.parts.client.restoreMany(mirrorsBucket, keys))
@@ -87,7 +90,7 @@ export class ClusterTarget implements MirrorTarget {
     let together: OldKey[] = [];
     for await (const { key, revision } of client.scan(bucket.name, { keysOnly: true, available: false })) {
       together.push({ key, revision });
-      if (together.length < keysTogether) continue;
+      if (together.length < keysPerPage) continue;
       yield together;
       together = [];
     }
@@ -95,7 +98,7 @@ export class ClusterTarget implements MirrorTarget {
   }
 }
 
-/** What is over by the clock here is gone; the source says so, too, a moment later. */
+/** A key that has expired by this cluster's clock is deleted. The source reports its expiry a moment later. */
 const workOf = ({ key, value, expiresAtMs }: MirroredChange, nowMs: number) => {
   if (value === undefined || (expiresAtMs > 0 && expiresAtMs <= nowMs)) return { op: 'delete', key } as const;
   return { op: 'put', key, value, ...(expiresAtMs > 0 && { ttlMs: expiresAtMs - nowMs }) } as const;

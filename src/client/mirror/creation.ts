@@ -1,4 +1,7 @@
-/** Makes a bucket a mirror. A source that cannot be followed is refused first, as far as a node can reach it; the keeper checks again. */
+/**
+ * Creates a mirror. It first refuses a source that cannot be followed, if a node can reach that source. `MirrorKeeper`
+ * checks again later.
+ */
 import { afterEffect, isRingraftError, parseNatsAddress, RingraftError } from '../../base/index.js';
 import {
   type BucketAddress,
@@ -19,19 +22,19 @@ import { cycleOf, isLeaderlessSource, linkTo, thirdSiteOf } from './topology.js'
 export type MirrorWish = {
   readonly name: string;
   readonly mirror: Mirroring;
-  /** For a leaderless bucket that is new here. */
+  /** The CRDT type, for a leaderless bucket that is new in this cluster. */
   readonly merge?: MergeKind | undefined;
 };
 
-/** What creation, promotion and resync work with. `timeoutMs` is that of one request. */
+/** The dependencies of creation, promotion and resync. `timeoutMs` is the timeout of one request. */
 export type MirrorOrderParts = Waiter & { readonly client: RingraftClient; readonly timeoutMs: number };
 
-/** A source that takes longer is treated as out of reach. */
+/** A source that takes longer to respond is treated as unreachable. */
 const inspectTimeoutMs = 5000;
 
 const refusal = (message: string): RingraftError => new RingraftError('CONFLICT', message, { happened: 'no' });
 
-/** The cluster map stores `from`, and every client can read the map. */
+/** Refuses credentials in `from`, because the cluster map stores it and every client can read the map. */
 function checkNoSecret(from: string): void {
   const hasSecret = from.split(',').some((address) => {
     const { password, token, user } = parseNatsAddress(address);
@@ -52,7 +55,7 @@ async function createNotesBucket({ client, timeoutMs }: MirrorOrderParts): Promi
   }
 }
 
-/** undefined: the source is out of reach, or one of the two clusters is of release 0.2. */
+/** Returns undefined if the source is unreachable, or one of the two clusters runs release 0.2. */
 async function inspect(
   client: RingraftClient,
   { nodes }: ClusterMap,
@@ -70,8 +73,8 @@ async function inspect(
 }
 
 /**
- * A site that replaces a lost one also finds the source linked to another cluster. So this refuses only once the source has seen its other site
- * again, with the bucket.
+ * Refuses a third site. A site that replaces a lost one also finds the source linked to another cluster. So this
+ * refuses only after the source has reached its other site again and found the bucket there.
  */
 async function checkNoThirdSite(
   parts: MirrorOrderParts,
@@ -98,7 +101,10 @@ async function checkNoThirdSite(
   if (parts.signal.aborted) throw new RingraftError('CLOSED', 'interrupted: no mirror was created', { happened: 'no' });
 }
 
-/** A joined bucket may be given another address of its other site, or a site that replaces a lost one. */
+/**
+ * A joined bucket may get a new address for its other site, or a site that replaces a lost one. Anything else is
+ * refused.
+ */
 async function checkOtherSiteIsGone(
   { client }: MirrorOrderParts,
   map: ClusterMap,
@@ -111,7 +117,7 @@ async function checkOtherSiteIsGone(
   const partner = await inspect(client, map, former);
   if (partner?.cluster === undefined || partner.follows === undefined || source.cluster === undefined) return;
   if (partner.cluster === source.cluster && former.bucket === mirror.bucket) return;
-  // The former site has joined another one since.
+  // The former partner has since joined another site.
   if (thirdSiteOf(own, former, partner) !== undefined) return;
   const joined = `bucket ${name} is joined with ${former.bucket} of ${former.from}`;
   throw refusal(`${joined}, and a leaderless bucket has no third site; end that first: kvctl mirror promote ${name}`);
@@ -134,7 +140,10 @@ async function checkSource(
   return source;
 }
 
-/** Rejects with CONFLICT for the bucket itself, a cycle or a third site. A leaderless bucket that exists keeps what it has. */
+/**
+ * Rejects with CONFLICT if the source is the bucket itself, or would form a cycle or a third site. An existing
+ * leaderless bucket keeps its data.
+ */
 export async function createMirror(
   parts: MirrorOrderParts,
   wish: MirrorWish,
@@ -160,7 +169,7 @@ export async function createMirror(
     : ({ op: 'createBucket', name, mirror, ...merging } as const);
   const made = await orderBucket(client, order, timeoutMs);
   try {
-    // The next `mirror create` of a cycle or a third site may come before the keeper has begun.
+    // Record the link now: a `mirror create` that forms a cycle or a third site may run before the keeper has started.
     const link = source && linkTo(mirror, source, 0);
     if (link) await client.put(mirrorsBucket, linkKeyOf(made.bucket), JSON.stringify(link));
     if (made.bucket.merging !== undefined) await noteJoined(client, made.bucket, mirror);

@@ -1,13 +1,17 @@
 /**
- * Follows a bucket of another cluster: writes its changes into the mirror.
+ * Asynchronous replication from a bucket of another cluster: writes the source's changes into the mirror.
  *
  * Invariants:
- * 1. A page's changes to a shard are written in entries that also record the page: the next follower knows what may be here already.
- * 2. A page is begun when all of the one before is written. So the newest page that any shard knows of is the only one that may be here in
- *    part, and all before is here.
- * 3. Each write names the last one to the shard, and fails if another follower wrote meanwhile: of two followers, one gives up.
- * 4. No key goes back to an older value. The next follower tells the source how far the last one got, and is sent nothing older.
- * 5. Nothing of another history is written until an operator asks for it. The progress always has a token of the history that is here.
+ * 1. A page's changes to a shard are written in log entries that also record the page, so the next follower knows what
+ *    may already be here.
+ * 2. A page is started only after the previous one is completely written. So only the newest page that any shard
+ *    records can be partial.
+ * 3. Each write is conditional on the previous write to the shard. If another follower wrote in between, it fails, so
+ *    one of two concurrent followers gives up.
+ * 4. No key goes back to an older value. The next follower tells the source how far the last one got, and receives
+ *    nothing older.
+ * 5. Nothing from another history of the source is written until an operator asks for it. The progress always has a
+ *    token of the history that the mirror holds.
  */
 import { highest, isRingraftError, mapKey, type Random, randomId } from '../../base/index.js';
 import type { BucketRules, ResetReason } from '../../protocol/wire/index.js';
@@ -15,9 +19,9 @@ import type { Progress } from './progress.js';
 
 export type MirroredChange = {
   readonly key: Buffer;
-  /** undefined: the key is gone. */
+  /** undefined if the key was deleted or has expired. */
   readonly value: Buffer | undefined;
-  /** Milliseconds since 1970; 0: never. */
+  /** The expiry time in milliseconds since 1970; 0 if the key has no TTL. */
   readonly expiresAtMs: number;
   /** The key is attached to a lease at the source. */
   readonly isLeased?: true | undefined;
@@ -27,20 +31,23 @@ export type MirroredPage = {
   readonly changes: readonly MirroredChange[];
   readonly since: string;
   readonly isCaughtUp: boolean;
-  /** Every key is sent again; a key that is not sent is gone. */
+  /** The source sends every key again. A key that it does not send has been deleted. */
   readonly isReset: boolean;
-  /** With `isReset`. A source of release 0.2 gives none. */
+  /** The reason for `isReset`. A source of release 0.2 gives none. */
   readonly resetReason?: ResetReason | undefined;
-  /** Every node of the source sets `isLeased`. */
+  /** Whether every node of the source sets `isLeased`. */
   readonly flagsLeases?: boolean;
   /** The source's rules, as it reported them before this page was requested. */
   readonly rules?: BucketRules | undefined;
-  /** By the wall clock: everything that the source had then is in this page or an earlier one. undefined: that is not known. */
+  /**
+   * A wall-clock time up to which all the source's changes are in this page or an earlier one; undefined if none is
+   * known.
+   */
   readonly asOfMs: number | undefined;
 };
 
 export type MirrorSource = {
-  /** Waits until there is something, and a while where there is nothing. */
+  /** Waits for the next changes. If there are none, it resolves with an empty page after a while. */
   next(): Promise<MirroredPage>;
   close(): void;
 };
@@ -51,12 +58,12 @@ export type OldKey = { readonly key: Buffer; readonly revision: number };
 
 export type MirrorTarget = {
   readonly shards: number;
-  /** Below `shards`. */
+  /** The index of the key's shard, below `shards`. */
   shardOf(key: Buffer): number;
   progressOf(shard: number): Promise<HeldProgress>;
   /**
-   * Progress and changes together, if the shard's progress still has the revision. Gives its new revision; undefined: it had another one.
-   * What it rejects with may have happened.
+   * Atomically writes the progress and the changes if the shard's progress still has `revision`. Returns the new
+   * revision, or undefined if the revision differed. If it rejects, the write may have happened.
    */
   write(
     shard: number,
@@ -71,31 +78,36 @@ export type MirrorTarget = {
 export type FollowerParts = {
   readonly random: Random;
   readonly target: MirrorTarget;
-  /** Begins to hear of changes. undefined: of all there is, first. */
+  /** Starts to read the changes after `since`. Without a token, it starts with all existing keys. */
   readonly open: (since: string | undefined) => MirrorSource;
-  /** A token from which on everything behind `since` is told, and nothing that is older than `told`. */
+  /**
+   * Combines two tokens into one that yields every change after `since`, but no version older than those up to `told`.
+   */
   readonly joined: (since: string, told: string) => string;
-  /** Of the source. The changes do not show it: the keys with the greatest revisions, such as those of locks, may be gone. */
+  /**
+   * The source's highest revision according to a token. The changes do not show it, because the keys with the highest
+   * revisions, such as lock keys, may have been deleted.
+   */
   readonly greatestRevision?: (token: string) => number;
-  /** The token in a form that every node of this cluster can take over. */
+  /** Converts a token into a form that every node of this cluster can resume from. */
   readonly readable?: (token: string) => string;
-  /** After a write that may have happened. */
+  /** Pauses before a failed write is retried. */
   readonly rest: () => Promise<void>;
-  /** The source's rules, once a page has shown that the source has the history that is here. */
+  /** Called with the source's rules, once a page has shown that the source has the mirror's history. */
   readonly onRules?: (rules: BucketRules) => Promise<void>;
-  /** A page is written. */
+  /** Called after each page is written. */
   readonly onPage: (state: FollowerState) => void;
 };
 
 export type FollowerState = {
-  /** By the wall clock: all that the source had then is here. 0: that is not known. */
+  /** The wall-clock time up to which the mirror has all the source's changes; 0 if none is known. */
   readonly wholeMs: number;
   readonly isCopying: boolean;
-  /** How many were written. */
+  /** The number of changes written. */
   readonly changes: number;
 };
 
-/** Another follower is at work, or none is to be any more. */
+/** This follower must stop, because another one has taken over or the mirror has ended. */
 export class Superseded extends Error {}
 
 /** A promotion has stopped the mirror. */
@@ -108,21 +120,27 @@ export class Ended extends Superseded {
 /** The source has another history than the mirror, which has stopped and keeps its data. */
 export class Diverged extends Error {}
 
-/** Whether the mirror has stopped at a divergence, and no operator has let it go on. */
+/** Whether the mirror has stopped at a divergence that no operator has resolved. */
 export async function hasDiverged(target: Pick<MirrorTarget, 'progressOf'>): Promise<boolean> {
   const { progress } = await target.progressOf(0);
   return progress?.isDiverged === true && progress.isEnded !== true;
 }
 
-/** Of one entry: a transaction takes 128 operations, the progress among them. */
-const maxTogether = 100;
-const maxBytesTogether = 256 * 1024;
-/** Where nothing changes the place is noted now and then: a source remembers for an hour which keys went. */
-const noteEveryMs = 60_000;
+/** The limits of one write. A transaction has at most 128 operations, one of which is the progress. */
+const maxChangesPerWrite = 100;
+const maxBytesPerWrite = 256 * 1024;
+/**
+ * The interval at which an idle follower stores its token. It must stay recent, because a source remembers deleted keys
+ * for an hour.
+ */
+const idleCheckpointMs = 60_000;
 
 const noPlace: Partial<Progress> = {};
 
-/** Reads until the leader of every shard has accepted the token, or one has not. Changes alone may come from a node that lags in other shards. */
+/**
+ * Reads until the leader of every shard has accepted the token, or one has rejected it. Changes alone prove nothing,
+ * since they may come from a node that lags in other shards.
+ */
 async function verdictPage(source: MirrorSource): Promise<MirroredPage> {
   for (;;) {
     const page = await source.next();
@@ -150,7 +168,10 @@ export class Follower {
     this.writer = randomId(parts.random).toString('hex');
   }
 
-  /** Until the signal is aborted. Rejects with `Superseded`, `Diverged`, or a lasting error of the source or the target. */
+  /**
+   * Runs until the signal is aborted. Rejects with `Superseded`, `Diverged`, or a permanent error of the source or the
+   * target.
+   */
   async run(signal: AbortSignal): Promise<void> {
     for (let token = await this.takeOver(); !signal.aborted; token = undefined) {
       const since = token;
@@ -175,11 +196,12 @@ export class Follower {
     }
   }
 
-  /** Resolves when the signal is aborted, or a new copy is needed to get rid of leased keys. */
+  /** Resolves when the signal is aborted, or when a new full copy is needed to remove leased keys. */
   private async follow(source: MirrorSource, isFromScratch: boolean, signal: AbortSignal): Promise<void> {
     for (let isFirst = isFromScratch; !signal.aborted; isFirst = false) {
       const page = await source.next();
-      // A request without a token says nothing about the history. The anchor is tried after it, so that no other source can come between.
+      // A request without a token proves nothing about the history. The anchor is checked after it, so that the source
+      // cannot be replaced between the check and the copy.
       const anchor = this.anchor;
       if (isFirst && anchor !== undefined) await this.checkHistory(await this.reading(anchor, signal, verdictPage));
       await this.checkHistory(page);
@@ -196,7 +218,10 @@ export class Follower {
     return resetReason === 'diverged';
   }
 
-  /** What a change leaves in the mirror. A lease stays at the source, and without it its keys would never end. */
+  /**
+   * What a change writes into the mirror. A leased key is deleted, because its lease stays at the source and the key
+   * would never expire.
+   */
   mirrored(change: MirroredChange): MirroredChange {
     return change.isLeased === true ? { ...change, value: undefined } : change;
   }
@@ -208,7 +233,7 @@ export class Follower {
     throw new Diverged();
   }
 
-  /** From here on no other follower writes. Gives the token to go on with; undefined: a copy begins. */
+  /** Fences off any other follower. Returns the token to resume from, or undefined if a full copy must start. */
   private async takeOver(): Promise<string | undefined> {
     const { target, joined } = this.parts;
     const places = Array.from({ length: target.shards }, (_, shard) => shard);
@@ -239,7 +264,10 @@ export class Follower {
     return since === undefined || told === undefined ? since : joined(since, told);
   }
 
-  /** The next follower begins the copy again unless its first page is complete: a copy that lacks a key would delete that key. */
+  /**
+   * Starts a full copy. The next follower restarts it unless its first page is complete, because a key that a copy
+   * misses would be deleted.
+   */
   private async beginCopy(first: MirroredPage): Promise<void> {
     this.isCopying = true;
     this.since = undefined;
@@ -258,7 +286,7 @@ export class Follower {
     const { onPage, onRules } = this.parts;
     if (page.rules !== undefined) await onRules?.(page.rules);
     this.noteRevision(page.since);
-    // An entry writes a key once.
+    // A transaction can write a key only once, so keep only its newest change.
     const newest = new Map(page.changes.map((change) => [mapKey(change.key), this.mirrored(change)]));
     const byShard = this.byShard(newest.values());
     if (byShard.size > 0) this.page++;
@@ -267,7 +295,7 @@ export class Follower {
     this.anchor = undefined;
     this.changes += newest.size;
     if (page.isCaughtUp && this.isCopying) await this.endCopy();
-    if (page.isCaughtUp && page.asOfMs !== undefined) await this.noteWhole(page.asOfMs, byShard.size > 0);
+    if (page.isCaughtUp && page.asOfMs !== undefined) await this.noteCaughtUp(page.asOfMs, byShard.size > 0);
     onPage({ wholeMs: this.wholeMs, isCopying: this.isCopying, changes: this.changes });
   }
 
@@ -286,19 +314,19 @@ export class Follower {
     return found;
   }
 
-  private async noteWhole(asOfMs: number, isNoted: boolean): Promise<void> {
-    // An idle follower writes seldom, and would not notice a request to resync.
+  private async noteCaughtUp(asOfMs: number, isNoted: boolean): Promise<void> {
+    // Read the progress, because an idle follower seldom writes and would not notice a request to resync.
     const { revision } = await this.parts.target.progressOf(0);
     if (revision !== this.revisions[0]) throw new Superseded('the progress of the first shard was changed');
     this.wholeMs = asOfMs;
-    if (!isNoted && asOfMs - this.notedMs < noteEveryMs) return;
+    if (!isNoted && asOfMs - this.notedMs < idleCheckpointMs) return;
     this.notedMs = asOfMs;
     if (isNoted) return;
     this.page++;
     await this.write(0, [], undefined);
   }
 
-  /** What was here before and was not told again is gone there. */
+  /** Deletes the keys from before the copy that the source did not send again. */
   private async endCopy(): Promise<void> {
     const { target } = this.parts;
     for await (const keys of target.keys()) {
@@ -311,13 +339,13 @@ export class Follower {
     await Promise.all(this.revisions.map((_, shard) => this.write(shard, [], undefined)));
   }
 
-  /** In the order they were told. */
+  /** Writes the changes in their order, in as many transactions as needed. */
   private async writeAll(shard: number, changes: readonly MirroredChange[], told: string | undefined): Promise<void> {
     let together: MirroredChange[] = [];
     let bytes = 0;
     for (const change of changes) {
       const more = change.key.length + (change.value?.length ?? 0);
-      if (together.length === maxTogether || (together.length > 0 && bytes + more > maxBytesTogether)) {
+      if (together.length === maxChangesPerWrite || (together.length > 0 && bytes + more > maxBytesPerWrite)) {
         await this.write(shard, together, told);
         together = [];
         bytes = 0;
@@ -352,7 +380,9 @@ export class Follower {
     }
   }
 
-  /** The progress is another one than before: an earlier try of the same write may have been it. */
+  /**
+   * The progress has another revision than expected. Checks whether an earlier attempt of the same write caused that.
+   */
   private async findOwn(shard: number, writer: string): Promise<void> {
     const { progress, revision } = await this.parts.target.progressOf(shard);
     if (progress?.writer !== writer) throw new Superseded(`another follower has written to shard ${shard}`);

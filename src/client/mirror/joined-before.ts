@@ -1,8 +1,10 @@
 /**
- * Which buckets here were joined with a leaderless bucket of another site. That one has writes of these nodes from then on, and their clocks,
- * which are of all buckets, say for ever that they have seen them.
+ * Records which local buckets have been joined with a leaderless bucket of another site. From then on that bucket has
+ * writes from this cluster's nodes. The nodes' clocks are shared by all buckets, so they claim forever to have seen
+ * those writes.
  *
- * Invariant: no other bucket here that was written on its own is joined with it. It would take those writes for deleted, and tell the other site so.
+ * Invariant: no other local bucket with writes of its own is joined with that bucket. It would treat those writes as
+ * deleted, and replicate the deletions to the other site.
  */
 import { RingraftError } from '../../base/index.js';
 import { type MapBucket, type Mirroring, mirrorsBucket } from '../../protocol/wire/index.js';
@@ -14,7 +16,10 @@ export async function noteJoined(client: RingraftClient, { id }: MapBucket, mirr
   await client.put(mirrorsBucket, `${prefixOf(mirror)}${id}`, mirror.from);
 }
 
-/** Throws CONFLICT. `live`: all buckets here. A site may be named in several ways, so a bucket that is gone counts whichever site it named. */
+/**
+ * Throws CONFLICT if the join would break the invariant. `live` is all local buckets. A site can have several
+ * addresses, so a removed bucket counts whichever site it named.
+ */
 export async function checkJoin(
   client: RingraftClient,
   { id, name, merging }: MapBucket,

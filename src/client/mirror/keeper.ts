@@ -1,6 +1,6 @@
 /**
- * The mirrors of a cluster. The node that leads the shard of a mirror's status follows its source. If two nodes think that they lead it,
- * one gives up (`follower.ts`).
+ * Runs the followers of a cluster's mirrors. The node that leads the shard of a mirror's status key follows its source.
+ * If two nodes both believe that they lead, one gives up (`follower.ts`).
  */
 import {
   type BucketId,
@@ -55,15 +55,15 @@ export type MirrorKeeperParts = {
   readonly nodeId: string;
   readonly client: RingraftClient;
   readonly map: () => ClusterMap;
-  /** Whether this node leads the shard that has this place on the ring. */
+  /** Whether this node leads the shard at this ring position. */
   readonly leadsAt: (ringPosition: number) => boolean;
-  /** To the cluster that a mirror names. `onFailing`: told why, where it has not answered several times in a row. */
+  /** Connects to a source cluster. `onFailing` is called when it has not responded several times in a row. */
   readonly connect: (from: string, onFailing: (error: Error) => void) => Promise<Remote>;
-  /** What a follower needs to know of watch tokens. */
+  /** The operations on watch tokens that a follower needs. */
   readonly tokens: Pick<Required<FollowerParts>, 'joined' | 'greatestRevision'> & {
     readonly withoutLineage: (token: string) => string;
   };
-  /** Of leaderless buckets that two sites write: see `SiteTombstoneCollectorParts`. undefined: this node serves none. */
+  /** Tombstone collection for leaderless buckets that two sites write. See `SiteTombstoneCollectorParts`. */
   readonly sites: {
     settled(signal: AbortSignal): Promise<SiteEvents | undefined>;
     hasSeen(token: string, bucket: MapBucket, events: SiteEvents): boolean;
@@ -71,30 +71,30 @@ export type MirrorKeeperParts = {
   };
 };
 
-const lookEveryMs = 500;
-/** Of keys of another site, some at a time. */
+const reconcileIntervalMs = 500;
+/** The timeout for merging one group of keys from another site. */
 const takeOverTimeoutMs = 10_000;
-/** After something went wrong. */
-const restMs = 1000;
+/** The pause after an error. */
+const retryPauseMs = 1000;
 
-/** Events that copies of leaderless buckets have, as whoever finds them out knows them. */
+/** The dots that the replicas of leaderless buckets have, by shard. They are opaque to this module. */
 type SiteEvents = ReadonlyMap<ShardId, object>;
 
-/** Every node here has had what the other site told up to this token. */
+/** Returns the token up to which every local node has received the other site's changes. */
 type Settled = () => string | undefined;
 
 /** One connection to a source. The signal is aborted when it ends. */
 type Connection = {
   readonly remote: Remote;
   readonly monitor: SourceMonitor;
-  readonly said: StatusReporter;
+  readonly reporter: StatusReporter;
   readonly signal: AbortSignal;
 };
 
-/** Two sites write it, or did: what they deleted is to be forgotten. */
+/** Whether two sites write the bucket, or once did. Its tombstones then need `SiteTombstoneCollector`. */
 const isShared = ({ merging }: MapBucket): boolean => merging?.sharedSince !== undefined;
 
-/** Where this changes, whoever keeps the bucket begins anew. */
+/** Identifies the work for a bucket. When it changes, the work is restarted. */
 const taskOf = ({ name, mirror }: MapBucket): string => JSON.stringify([name, mirror?.from, mirror?.bucket]);
 
 export class MirrorKeeper {
@@ -107,7 +107,7 @@ export class MirrorKeeper {
   private timer: { cancel(): void } | undefined;
 
   constructor(private readonly parts: MirrorKeeperParts) {
-    this.look();
+    this.reconcile();
   }
 
   /** The mirrors whose sources this node follows. */
@@ -115,7 +115,10 @@ export class MirrorKeeper {
     return Array.from(this.statuses, ({ summary }) => summary);
   }
 
-  /** What is at an address now. Only nodes know the names of remotes and have their logins, so kvctl asks a node. */
+  /**
+   * Describes the bucket at an address. kvctl asks a node for this, because only nodes know the names and logins of
+   * remotes.
+   */
   async inspect({ from, bucket }: Mirroring): Promise<InspectedSource> {
     try {
       const remote = await this.parts.connect(from, () => {});
@@ -126,7 +129,7 @@ export class MirrorKeeper {
     }
   }
 
-  private readonly look = (): void => {
+  private readonly reconcile = (): void => {
     const { clock, map, leadsAt } = this.parts;
     const mine = new Map(
       map()
@@ -144,19 +147,19 @@ export class MirrorKeeper {
       const end = this.keep(bucket, control.signal).finally(() => this.followed.delete(id));
       this.followed.set(id, { control, end, task: taskOf(bucket) });
     }
-    this.timer = clock.after(lookEveryMs, this.look);
+    this.timer = clock.after(reconcileIntervalMs, this.reconcile);
   };
 
   private async keep(bucket: MapBucket, signal: AbortSignal): Promise<void> {
-    const forgetting = isShared(bucket) ? this.forgettingOf(bucket) : undefined;
+    const collector = isShared(bucket) ? this.tombstoneCollectorOf(bucket) : undefined;
     const isMirrored = isMirror(bucket);
     await Promise.all([
-      forgetting?.run(signal),
-      isMirrored ? this.follow(bucket, () => forgetting?.settled, signal) : undefined,
+      collector?.run(signal),
+      isMirrored ? this.follow(bucket, () => collector?.settled, signal) : undefined,
     ]);
   }
 
-  private forgettingOf(bucket: MapBucket): SiteTombstoneCollector<SiteEvents> {
+  private tombstoneCollectorOf(bucket: MapBucket): SiteTombstoneCollector<SiteEvents> {
     const { clock, client, sites } = this.parts;
     const other = async (): Promise<OtherSite | undefined> => {
       const found = await client.get(mirrorsBucket, otherKeyOf(bucket));
@@ -172,7 +175,7 @@ export class MirrorKeeper {
     });
   }
 
-  /** Up to where all of the other site is here. */
+  /** The token up to which all the other site's changes have been merged. */
   private async placeOf(bucket: MapBucket): Promise<string | undefined> {
     const options = { consistency: 'linearizable', available: false } as const;
     return (await this.parts.client.get(mirrorsBucket, placeKeyOf(bucket), options))?.value.toString();
@@ -180,30 +183,30 @@ export class MirrorKeeper {
 
   private async follow(bucket: MirroredBucket, settled: Settled, signal: AbortSignal): Promise<void> {
     const { clock, logger } = this.parts;
-    logger.info({ bucket: bucket.name, from: bucket.mirror.from }, 'follows a bucket of another cluster');
-    const said = new StatusReporter({ ...this.parts, clock: this.parts.clusterClock }, bucket);
-    this.statuses.add(said);
+    logger.info({ bucket: bucket.name, from: bucket.mirror.from }, 'following a bucket of another cluster');
+    const reporter = new StatusReporter({ ...this.parts, clock: this.parts.clusterClock }, bucket);
+    this.statuses.add(reporter);
     while (!signal.aborted) {
       try {
-        await this.followOnce(bucket, said, settled, signal);
+        await this.followOnce(bucket, reporter, settled, signal);
       } catch (error) {
         if (signal.aborted) break;
-        if (!(error instanceof Superseded) || error instanceof Ended) await this.report(bucket, said, error);
-        await pauseUnlessAborted(clock, restMs, signal);
+        if (!(error instanceof Superseded) || error instanceof Ended) await this.report(bucket, reporter, error);
+        await pauseUnlessAborted(clock, retryPauseMs, signal);
       }
     }
-    said.stop();
-    this.statuses.delete(said);
+    reporter.stop();
+    this.statuses.delete(reporter);
   }
 
-  private report(bucket: MirroredBucket, said: StatusReporter, error: unknown): Promise<void> {
+  private report(bucket: MirroredBucket, reporter: StatusReporter, error: unknown): Promise<void> {
     const isDiverged = error instanceof Diverged;
     const problem = isDiverged ? divergedWords(bucket) : messageOf(error);
-    if (problem !== said.summary.problem) {
+    if (problem !== reporter.summary.problem) {
       const fields = { bucket: bucket.name, from: bucket.mirror.from, error: problem };
       this.parts.logger.warn(fields, 'could not follow a bucket of another cluster');
     }
-    return isDiverged ? said.fail(problem, true) : said.fail(problem);
+    return isDiverged ? reporter.fail(problem, true) : reporter.fail(problem);
   }
 
   private targetOf(bucket: MapBucket): ClusterTarget {
@@ -213,16 +216,16 @@ export class MirrorKeeper {
 
   private async followOnce(
     bucket: MirroredBucket,
-    said: StatusReporter,
+    reporter: StatusReporter,
     settled: Settled,
     ended: AbortSignal,
   ): Promise<void> {
     const { clusterClock: clock, client, map } = this.parts;
-    said.resume((await askStatus(client, bucket))?.wholeMs ?? 0);
-    // Before the connection is made: the divergence is what the operator must see, also while the source is away.
+    reporter.resume((await askStatus(client, bucket))?.wholeMs ?? 0);
+    // Check this before connecting, so that the operator sees a divergence even while the source is unreachable.
     if (bucket.merging === undefined && (await hasDiverged(this.targetOf(bucket)))) throw new Diverged();
-    said.endDivergence();
-    const remote = await this.parts.connect(bucket.mirror.from, (error) => void said.fail(error.message));
+    reporter.endDivergence();
+    const remote = await this.parts.connect(bucket.mirror.from, (error) => void reporter.fail(error.message));
     const control = new AbortController();
     const { signal } = control;
     const end = (): void => control.abort();
@@ -238,7 +241,7 @@ export class MirrorKeeper {
         cluster: () => map().lineage?.cluster,
       });
       await monitor.refresh();
-      const connection = { remote, monitor, said, signal };
+      const connection = { remote, monitor, reporter, signal };
       const { merging } = bucket;
       if (merging === undefined) await this.followLeaders(bucket, connection);
       else await Promise.race([this.followSite({ ...bucket, merging }, connection, settled), monitor.run()]);
@@ -249,10 +252,13 @@ export class MirrorKeeper {
     }
   }
 
-  /** A leaderless bucket, which may be written here as well. Pages are merged and delete nothing, so every reset is followed. */
+  /**
+   * Follows a leaderless bucket, which may be written locally too. Pages are merged and a missing key deletes nothing,
+   * so every reset is safe to follow.
+   */
   private async followSite(
     bucket: MirroredBucket & { readonly merging: Merging },
-    { remote, said, signal }: Connection,
+    { remote, reporter, signal }: Connection,
     settled: Settled,
   ): Promise<void> {
     const { clock, clusterClock, client, logger } = this.parts;
@@ -274,26 +280,29 @@ export class MirrorKeeper {
           const token = settled();
           return token && settledWord(token, clusterClock.wallMs());
         });
-        // The reader dates its pages by the local clock.
+        // The reader timestamps pages by the local clock. Convert to the cluster clock.
         const dated = (page: SitePage) => ({ ...page, askedMs: page.askedMs + clusterClock.wallMs() - clock.wallMs() });
         return { next: () => reader.next().then(dated), close: () => reader.close() };
       },
-      rest: () => pauseUnlessAborted(clock, restMs / 10, signal),
-      onPage: ({ wholeMs, isCopying, changes }) => said.note({ wholeMs, isCopying, changes }),
+      rest: () => pauseUnlessAborted(clock, retryPauseMs / 10, signal),
+      onPage: ({ wholeMs, isCopying, changes }) => reporter.note({ wholeMs, isCopying, changes }),
       onTooLarge: (key) =>
         logger.warn(
           { bucket: name, key: key.toString() },
-          'a key of another site does not fit into a message: write it anew',
+          'a key from another site exceeds the message size limit: write the key again',
         ),
     });
     await follower.run(signal);
   }
 
-  private async followLeaders(bucket: MirroredBucket, { remote, monitor, said, signal }: Connection): Promise<void> {
+  private async followLeaders(
+    bucket: MirroredBucket,
+    { remote, monitor, reporter, signal }: Connection,
+  ): Promise<void> {
     const { clusterClock: clock, random, client, logger, tokens, map } = this.parts;
     const { from, bucket: source } = bucket.mirror;
     const onSilence = (silentMs: number): void =>
-      void said.fail(`${from} has not answered for ${formatDuration(silentMs)}`);
+      void reporter.fail(`${from} has not answered for ${formatDuration(silentMs)}`);
     const watched = { bucket: source, prefix: emptyBytes, isExact: false, isStrict: true };
     const rules = new RuleKeeper({ client, logger, bucket });
     const follower: Follower = new Follower({
@@ -303,9 +312,9 @@ export class MirrorKeeper {
       readable: (token) => (supports(levelOf(map()), 'lineage') ? token : tokens.withoutLineage(token)),
       target: this.targetOf(bucket),
       open: (since) => new RemoteBucket({ clock, changes: remote.read(watched, since), monitor, onSilence }),
-      rest: () => pauseUnlessAborted(clock, restMs / 10, signal),
+      rest: () => pauseUnlessAborted(clock, retryPauseMs / 10, signal),
       onRules: (reported) => rules.take(reported),
-      onPage: ({ wholeMs, isCopying, changes }) => said.note({ wholeMs, isCopying, changes }),
+      onPage: ({ wholeMs, isCopying, changes }) => reporter.note({ wholeMs, isCopying, changes }),
     });
     await follower.run(signal);
   }

@@ -1,6 +1,7 @@
 /**
- * Finds the keys of locks, semaphores and elections by their names (src/client/locks/line.ts). A source of release 0.2 does not flag leased keys, and
- * a mirror of that release kept them. In a promoted bucket they would hold their locks for ever.
+ * Finds the keys of locks, semaphores and elections by their names (src/client/locks/line.ts). A source of release 0.2
+ * does not flag leased keys, and a mirror of that release kept them. In a promoted bucket they would hold their locks
+ * forever.
  */
 import type { MirrorTarget } from './follower.js';
 
@@ -8,7 +9,9 @@ import type { MirrorTarget } from './follower.js';
 const place = /^(.*\{[^}]+\}.*)\/(lock|semaphore|election)\/q?[0-9a-f]{16}$/s;
 const ticket = /\{[^}]+\}.*\/tickets\/(lock|semaphore|election)(-holders\/|-order\/\d{16}-)q[0-9a-f]{16}$/s;
 
-/** The value of an elected leader is among them if its election has a candidate. That key may not exist. */
+/**
+ * The result includes the leader's value key of every election that has a candidate, although that key may not exist.
+ */
 export async function findLockKeys(target: Pick<MirrorTarget, 'keys'>): Promise<readonly Buffer[]> {
   const found = new Set<string>();
   for await (const keys of target.keys()) {
@@ -19,7 +22,7 @@ export async function findLockKeys(target: Pick<MirrorTarget, 'keys'>): Promise<
       if (kind === 'election') found.add(`${name}/leader`);
     }
   }
-  // The leaders' values first: if the removal is interrupted, their candidates are still there to be found.
+  // Leaders' value keys come first, so that after an interrupted removal the candidates still lead to them.
   const isLeader = (text: string): number => Number(text.endsWith('/leader'));
   return [...found].sort((one, other) => isLeader(other) - isLeader(one)).map((text) => Buffer.from(text, 'latin1'));
 }

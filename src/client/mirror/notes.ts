@@ -1,4 +1,4 @@
-/** What is recorded about each mirror in `mirrorsBucket`, beside its progress. */
+/** The keys in `mirrorsBucket` that hold each mirror's metadata, apart from its progress. */
 
 import { type MapBucket, type Mirroring, mirrorsBucket, notesPrefixOf } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../direct/index.js';
@@ -12,13 +12,13 @@ type BucketName = Pick<MapBucket, 'id' | 'name'>;
 
 export const statusKeyOf = (bucket: BucketName): string => `${notesPrefixOf(bucket)}/status`;
 
-/** For a leaderless bucket: the token up to which it has the other site's changes. */
+/** For a leaderless bucket: the key of the token up to which it has the other site's changes. */
 export const placeKeyOf = (bucket: BucketName): string => `${notesPrefixOf(bucket)}/place`;
 
-/** For a leaderless bucket: what the other site has of it. */
+/** For a leaderless bucket: the key that records how much of it the other site has (`OtherSite`). */
 export const otherKeyOf = (bucket: BucketName): string => `${notesPrefixOf(bucket)}/other`;
 
-/** undefined: no node has begun to follow. */
+/** Returns undefined if no node has started to follow. */
 export async function askStatus(
   client: Pick<RingraftClient, 'get'>,
   bucket: BucketName,
@@ -28,7 +28,7 @@ export async function askStatus(
   return found && decodeStatus(found.value);
 }
 
-/** The cause, and the two ways on. */
+/** The message for a divergence: its cause, and the two ways to resolve it. */
 export const divergedWords = ({ name, mirror }: MirroredBucket): string =>
   `bucket ${mirror.bucket} of ${mirror.from} has diverged: it has another history than the one that was followed, as after a rollback or in a new cluster. ` +
   `The mirror has stopped and keeps its data. "kvctl mirror promote ${name} --force" makes these data a bucket of their own; ` +

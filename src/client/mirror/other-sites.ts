@@ -1,6 +1,7 @@
 /**
- * What other sites have of the buckets here, as they say themselves: the token that a site asks with was the answer to its last question, and by then
- * it has written what that told. Any node may be asked, and each notes what it knows.
+ * Tracks how much of the local buckets other sites have, from their watch requests. A site's token is from the response
+ * to its last request, and it has written that page before it asks again. Any node may get a request, and each records
+ * what it learns.
  */
 import type { Clock } from '../../base/index.js';
 import { isObject, type MapBucket, mirrorsBucket } from '../../protocol/wire/index.js';
@@ -8,9 +9,9 @@ import type { RingraftClient } from '../direct/index.js';
 import { otherKeyOf } from './notes.js';
 
 export type OtherSite = {
-  /** By the wall clock: all that was here then is there. */
+  /** The wall-clock time up to which the other site has all local changes. */
   readonly wholeMs: number;
-  /** A token: all up to there every node of that site has had. */
+  /** The token up to which every node of the other site has received the changes. */
   readonly settled: string | undefined;
 };
 
@@ -18,10 +19,10 @@ type Answered = { readonly since: string; readonly isCaughtUp: boolean };
 
 const maxTokens = 32;
 const noteEveryMs = 2000;
-/** Where clocks of two sites differ by more, what rests on time is not forgotten. */
+/** If the clocks of two sites differ by more, the settled token is ignored, so no tombstones are collected. */
 const maxSkewMs = 30_000;
 
-/** With the time, so that the other site can compare clocks. */
+/** Prefixes a settled token with the time, so that the other site can compare clocks. */
 export const settledWord = (token: string, wallMs: number): string => `${wallMs}:${token}`;
 
 function settledIn(word: string | undefined, wallMs: number): string | undefined {
@@ -30,7 +31,7 @@ function settledIn(word: string | undefined, wallMs: number): string | undefined
 }
 
 export class OtherSites {
-  /** By bucket: when what a token has seen was all there was. */
+  /** For each bucket, the recent caught-up tokens with the wall-clock time at which each was issued. */
   private readonly tokens = new Map<number, Map<string, number>>();
   private readonly notedMs = new Map<number, number>();
 
@@ -55,7 +56,7 @@ export class OtherSites {
     this.notedMs.set(bucket.id, nowMs);
     const settled = settledIn(word, clock.wallMs());
     const other: OtherSite = { wholeMs, settled };
-    // Where that fails the next question brings it.
+    // If this fails, a later request writes it again.
     client.put(mirrorsBucket, otherKeyOf(bucket), JSON.stringify(other)).catch(() => {});
   }
 }

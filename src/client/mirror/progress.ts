@@ -1,24 +1,33 @@
-/** How far a mirror is in one shard: a record that is written in one log entry with the data that it describes. */
+/** A mirror's progress in one shard. The record is written in the same log entry as the data that it describes. */
 import { isObject } from '../../protocol/wire/index.js';
 
 export type Progress = {
   /** Identifies the write, so that a follower that got no response can find out whether it happened. */
   readonly writer: string;
-  /** Pages of changes are numbered; this is the newest of which something was written here. */
+  /** The number of the newest page of changes that was at least partly written. */
   readonly page: number;
-  /** Every change up to this token is in every shard. undefined: a copy has not got past its first page. */
+  /**
+   * Every change up to this token is in every shard. It is undefined until a full copy has completed its first page.
+   */
   readonly since: string | undefined;
-  /** Some changes up to this token are here. */
+  /** Some of the changes up to this token have been written. */
   readonly told: string | undefined;
-  /** Below feature level 15, `since` and `told` have the form of release 0.2, whose nodes may take over. These are the tokens as they came. */
+  /**
+   * The original tokens. Below feature level 15, `since` and `told` have the form of release 0.2, whose nodes may take
+   * over.
+   */
   readonly withLineage?: { readonly since: string | undefined; readonly told: string | undefined } | undefined;
   /** While there is no `since`: a token of the history that the mirror's data belong to. */
   readonly anchor?: string | undefined;
-  /** A full copy is under way. Keys whose revision is at most `floor` are from before it, and are deleted at its end. */
+  /**
+   * Whether a full copy is in progress. Keys with a revision of at most `floor` predate it and are deleted at its end.
+   */
   readonly isCopying: boolean;
-  /** undefined: nothing of this copy is here. */
+  /** The shard's revision at the start of the copy; undefined if no copy has started in it. */
   readonly floor: number | undefined;
-  /** The source has flagged leased keys since the last copy began, so that copy leaves none here. */
+  /**
+   * Whether the source has flagged leased keys since the last copy began, so that this copy leaves none in the mirror.
+   */
   readonly omitsLeased?: boolean;
   /** The greatest revision that the source has reported. */
   readonly sourceRevision?: number;
@@ -26,7 +35,7 @@ export type Progress = {
   readonly isDiverged?: true | undefined;
   /** In the first shard only: the next follower copies the source, whatever its history. */
   readonly isResyncAsked?: true;
-  /** The bucket is being promoted, or was. */
+  /** The bucket is being promoted, or has been. */
   readonly isEnded?: true;
 };
 
@@ -39,7 +48,10 @@ export const noProgress: Progress = {
   floor: undefined,
 };
 
-/** A node of release 0.2 knows no divergence, and would go on and delete the data. It leaves a mirror alone that looks ended. */
+/**
+ * A node of release 0.2 does not know about divergence and would continue and delete the data. So a diverged mirror is
+ * also stored as ended, which such a node leaves alone.
+ */
 export function encodeProgress(progress: Progress): Buffer {
   const isResumable = progress.isDiverged === true && progress.isEnded !== true;
   return Buffer.from(JSON.stringify(isResumable ? { ...progress, isEnded: true, isResumable } : progress));
@@ -47,7 +59,7 @@ export function encodeProgress(progress: Progress): Buffer {
 
 const tokenIn = (value: unknown): string | undefined => (typeof value === 'string' ? value : undefined);
 
-/** undefined: the bytes are no progress record. */
+/** Returns undefined if the bytes are not a progress record. */
 export function decodeProgress(bytes: Buffer): Progress | undefined {
   let found: unknown;
   try {

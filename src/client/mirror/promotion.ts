@@ -1,9 +1,11 @@
 /**
- * Makes a mirror a bucket of its own, with the rules of its source.
+ * Promotion (failover): turns a mirror into an independent, writable bucket with the rules of its source.
  *
  * Invariants:
- * 1. A shard that is marked as ended keeps the mark. A follower reads all shards before it writes to any, and each write names what it read.
- * 2. The bucket takes writes only after the last step, so no client finds it without its rules. Every step is safe to repeat.
+ * 1. A shard that is marked as ended stays so. A follower reads all shards before it writes to any, and each write is
+ *    conditional on what it read.
+ * 2. The bucket accepts writes only after the last step, so no client sees it without its rules. Every step is safe to
+ *    repeat.
  */
 import { afterEffect, highest, isRingraftError, levelFor, RingraftError, supports } from '../../base/index.js';
 import { type BucketIndex, type BucketRules, type BucketWish, levelOf } from '../../protocol/wire/index.js';
@@ -20,40 +22,48 @@ import { builtUniqueIndexes, type Duplicates, enforceUnique, findDuplicates } fr
 
 export type Promoted = {
   readonly epoch: number;
-  /** The source confirmed, after the promotion began, that the mirror has everything. */
+  /** Whether the source confirmed, after the promotion began, that the mirror has everything. */
   readonly isWhole: boolean;
-  /** By the wall clock: everything that the source had then is here. 0: that was never so. */
+  /** The wall-clock time up to which the mirror has all the source's changes; 0 if it never caught up. */
   readonly wholeMs: number;
-  /** What the bucket took over. Absent: the source never reported its rules, or the bucket is leaderless. */
+  /** The rules that the bucket adopted. Absent if the source never reported them, or the bucket is leaderless. */
   readonly rules?: BucketRules;
   /** Keys that have the same value in a unique index. */
   readonly duplicates: readonly Duplicates[];
-  /** What does not hold as it did at the source. */
+  /** The guarantees of the source that the promoted bucket lacks. */
   readonly warnings: readonly string[];
 };
 
 export type PromotionOptions = {
-  /** Goes on although the source is gone or has diverged, keys have equal values, or a rule cannot be taken over. */
+  /**
+   * Proceeds even if the source is unreachable or has diverged, a unique index has duplicates, or a rule cannot be
+   * adopted.
+   */
   readonly isForced: boolean;
-  /** How a moment is written in a message. */
+  /** Formats a time for messages. */
   readonly formatTime?: (wallMs: number) => string;
 };
 
-/** A request that was under way when the promotion began proves nothing, so the second confirmation counts. */
-const confirmsLater = 2;
+/** A request that was in flight when the promotion began proves nothing, so the second confirmation counts. */
+const requiredConfirmations = 2;
 const minSilenceMs = 10_000;
-/** Revisions that the source may give without the mirror hearing of them: twelve hours of 100,000 writes a second to one shard. */
-const spareRevisions = 2 ** 32;
+/**
+ * Headroom for revisions that the source assigned without the mirror seeing them: twelve hours of 100,000 writes a
+ * second to one shard.
+ */
+const revisionHeadroom = 2 ** 32;
 /** A revision has six bytes. */
 const maxRevisionFloor = 2 ** 47;
-const maxDeletedTogether = 100;
+const maxDeletionsPerWrite = 100;
 
-/** What the mirror has for certain, in words. */
+/** Describes how current the mirror is known to be. */
 export const wholeWords = (wholeMs: number, formatTime = (ms: number) => new Date(ms).toISOString()): string =>
   wholeMs === 0 ? 'it never had all that its source had' : `it has all that its source had at ${formatTime(wholeMs)}`;
 
-/** Waits for two confirmations, for as long as the mirror gets nearer to them. Gives its last status. */
-async function untilWhole(
+/**
+ * Waits for two confirmations that the mirror is caught up, for as long as it makes progress. Returns its last status.
+ */
+async function untilCaughtUp(
   parts: MirrorOrderParts,
   bucket: MirroredBucket,
 ): Promise<{ readonly isWhole: boolean; readonly status: MirrorStatus | undefined }> {
@@ -70,7 +80,8 @@ async function untilWhole(
     // Each node counts its own confirmations, from 0 when it begins to follow.
     if (status.node !== first?.node || status.confirmed < first.confirmed) first = status;
     if (hasAdvanced(last, status)) advancedMs = clock.nowMs();
-    isWhole = !status.isCopying && status.problem === undefined && status.confirmed >= first.confirmed + confirmsLater;
+    isWhole =
+      !status.isCopying && status.problem === undefined && status.confirmed >= first.confirmed + requiredConfirmations;
     return isWhole || status.isDiverged === true;
   };
   for (let leftMs = silenceMs; leftMs > 0; leftMs = advancedMs + silenceMs - clock.nowMs()) {
@@ -85,7 +96,10 @@ async function untilWhole(
   return { isWhole, status };
 }
 
-/** Changes after the copy do not count: a source that is written without a pause must not keep the promotion waiting for ever. */
+/**
+ * Changes after the full copy do not count as progress. Otherwise a busy source could keep the promotion waiting
+ * forever.
+ */
 function hasAdvanced(last: MirrorStatus | undefined, next: MirrorStatus): boolean {
   if (next.problem !== undefined) return false;
   if (last === undefined || next.confirmed > last.confirmed) return true;
@@ -94,20 +108,20 @@ function hasAdvanced(last: MirrorStatus | undefined, next: MirrorStatus): boolea
 
 type Whole = Pick<Promoted, 'isWhole' | 'wholeMs'>;
 
-/** Rejects where the mirror may lack something, unless the promotion is forced. */
-async function checkWhole(
+/** Rejects if the mirror may lack changes, unless the promotion is forced. */
+async function checkCaughtUp(
   parts: MirrorOrderParts,
   bucket: MirroredBucket,
   target: MirrorTarget | undefined,
   { isForced, formatTime }: PromotionOptions,
 ): Promise<Whole> {
   const isDiverged = async (): Promise<boolean> => target !== undefined && hasDiverged(target);
-  // An earlier promotion got past this point and was interrupted: nothing more can come.
+  // An earlier promotion passed this point and was interrupted, so no more changes can arrive.
   const isEnded = target !== undefined && (await readProgress(target)).some((progress) => progress.isEnded);
   const { isWhole, status } =
     isEnded || (await isDiverged())
       ? { isWhole: false, status: await askStatus(parts.client, bucket, parts.timeoutMs) }
-      : await untilWhole(parts, bucket);
+      : await untilCaughtUp(parts, bucket);
   const wholeMs = status?.wholeMs ?? 0;
   if (isWhole || isForced || isEnded) return { isWhole, wholeMs };
   if (await isDiverged()) throw new RingraftError('CONFLICT', divergedWords(bucket), { happened: 'no' });
@@ -121,7 +135,7 @@ const shardsOf = ({ shards }: MirrorTarget): readonly number[] => Array.from({ l
 export const readProgress = (target: MirrorTarget): Promise<readonly Progress[]> =>
   Promise.all(shardsOf(target).map(async (shard) => (await target.progressOf(shard)).progress ?? noProgress));
 
-/** Marks the shard as ended, and deletes the keys with it. */
+/** Marks the shard as ended, and deletes `keys` in the same transaction. */
 async function endShard(target: MirrorTarget, shard: number, keys: readonly Buffer[] = []): Promise<void> {
   const deletions = keys.map((key) => ({ key, value: undefined, expiresAtMs: 0 }));
   for (;;) {
@@ -132,7 +146,7 @@ async function endShard(target: MirrorTarget, shard: number, keys: readonly Buff
   }
 }
 
-/** From here on no follower writes to the mirror, whatever it has received. */
+/** Afterwards no follower can write to the mirror, even changes that it has already received. */
 export async function endMirror(target: MirrorTarget): Promise<void> {
   await Promise.all(shardsOf(target).map((shard) => endShard(target, shard)));
 }
@@ -141,18 +155,18 @@ async function deleteLockKeys(target: MirrorTarget): Promise<void> {
   const keys = await findLockKeys(target);
   for (const shard of shardsOf(target)) {
     const own = keys.filter((key) => target.shardOf(key) === shard);
-    for (let at = 0; at < own.length; at += maxDeletedTogether) {
-      await endShard(target, shard, own.slice(at, at + maxDeletedTogether));
+    for (let at = 0; at < own.length; at += maxDeletionsPerWrite) {
+      await endShard(target, shard, own.slice(at, at + maxDeletionsPerWrite));
     }
   }
 }
 
-/** Frees the source's locks, and has fencing numbers go on above the source's. Gives warnings. */
+/** Frees the source's locks, and makes fencing tokens continue above the source's. Returns warnings. */
 async function freeLocks(target: ClusterTarget, level: number): Promise<readonly string[]> {
   const progress = await readProgress(target);
   const warnings: string[] = [];
   const revisions = progress.map(({ sourceRevision = 0 }) => sourceRevision);
-  const floor = highest(revisions, 0) + spareRevisions;
+  const floor = highest(revisions, 0) + revisionHeadroom;
   if (supports(level, 'backups') && floor < maxRevisionFloor) await target.raiseRevisions(floor);
   else warnings.push('fencing numbers may be smaller here than they were at the source');
   if (progress.every(({ omitsLeased, isCopying }) => omitsLeased && !isCopying)) return warnings;
@@ -169,13 +183,16 @@ const undescribedWords =
 
 type Takeover = {
   readonly rules: BucketRules | undefined;
-  /** What the last step sets. */
+  /** The settings that the last step applies. */
   readonly settings: BucketWish;
   readonly uniqueIndexes: readonly BucketIndex[];
   readonly warnings: readonly string[];
 };
 
-/** Everything that can refuse the promotion. The mirror follows meanwhile, and goes on if this rejects. */
+/**
+ * Runs every check of the rules that can refuse the promotion. The mirror keeps following, and continues if this
+ * rejects.
+ */
 async function prepareRules(
   parts: MirrorOrderParts,
   bucket: MirroredBucket,
@@ -214,13 +231,13 @@ export async function promoteMirror(
   const open = (settings: BucketWish) =>
     orderBucket(client, { op: 'configureBucket', name: bucket.name, ...settings, mirror: null }, timeoutMs);
   if (bucket.merging !== undefined) {
-    // Its follower can do no harm: nodes take nothing over once they know the new map.
-    const whole = await checkWhole(parts, bucket, undefined, options);
+    // The follower need not be stopped first: nodes refuse its merges once they have the new map.
+    const whole = await checkCaughtUp(parts, bucket, undefined, options);
     return { epoch: (await open({})).epoch, ...whole, duplicates: [], warnings: [] };
   }
   const map = await askMap(client, timeoutMs);
   const target = new ClusterTarget({ clock, client, bucket, map });
-  const whole = await checkWhole(parts, bucket, target, options);
+  const whole = await checkCaughtUp(parts, bucket, target, options);
   const { rules, settings, uniqueIndexes, warnings } = await prepareRules(
     parts,
     bucket,

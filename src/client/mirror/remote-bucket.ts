@@ -1,4 +1,4 @@
-/** The source of a mirror with leaders. It is read over the public subjects, with the rights of an application. */
+/** The source of a mirror with leaders. It is read over the public subjects, with an application's permissions. */
 import { type Clock, emptyBytes } from '../../base/index.js';
 import type { SourceDescription } from '../../protocol/wire/index.js';
 import type { ChangeReader, Watched } from '../api/index.js';
@@ -17,36 +17,39 @@ export type Remote = {
     since: string | undefined,
     settled: () => string | undefined,
   ): ReturnType<SiteFollowerParts['open']>;
-  /** undefined: the node that answered is of release 0.2. */
+  /** Returns undefined if the responding node runs release 0.2. */
   describe(bucket: string, signal: AbortSignal): Promise<SourceDescription | undefined>;
   close(): Promise<void>;
 };
 
 /** How often the source is asked whether the mirror has everything. */
 export const confirmEveryMs = 2000;
-const patienceMs = 8000;
+const maxSilenceMs = 8000;
 
 export type RemoteBucketParts = {
   readonly clock: Clock;
   readonly changes: Changes;
   readonly monitor: Pick<SourceMonitor, 'latest' | 'refresh' | 'checkReset'>;
-  /** The source has not answered for so long. */
+  /** Called with the time for which the source has not responded. */
   readonly onSilence: (silentMs: number) => void;
 };
 
 type Confirmation = {
   readonly number: number;
-  /** By the wall clock. */
+  /** The wall-clock time of the request. */
   readonly askedMs: number;
-  /** Received before the request was sent: so a response without a divergence shows that it describes the mirror's own source. */
+  /**
+   * Received before the request was sent, so a response without a divergence shows that it describes the mirror's own
+   * source.
+   */
   readonly description: SourceDescription | undefined;
 };
 
 export class RemoteBucket implements MirrorSource {
   private confirmation: Confirmation | undefined;
-  /** When the confirmation under way began, with the request for a description. */
+  /** When the confirmation in flight began, which is with the request for a description. */
   private beganMs: number | undefined;
-  /** Goes with the first page, so that the rules are known during the first copy too. */
+  /** Attached to the first page, so that the rules are known during the first copy too. */
   private firstDescription: SourceDescription | undefined;
   private failure: unknown;
   private timer: { cancel(): void };
@@ -68,7 +71,7 @@ export class RemoteBucket implements MirrorSource {
         (description) => this.ask(description),
         (error: unknown) => this.fail(error),
       );
-    } else if (nowMs - this.beganMs > patienceMs) onSilence(nowMs - this.beganMs);
+    } else if (nowMs - this.beganMs > maxSilenceMs) onSilence(nowMs - this.beganMs);
     this.timer = clock.after(confirmEveryMs, this.tick);
   };
 

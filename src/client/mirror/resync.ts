@@ -1,4 +1,7 @@
-/** Has a mirror copy its source again, whatever history that has now. Keys that the source lacks are deleted when the copy is complete. */
+/**
+ * Resync: makes a mirror copy its source again, whatever history the source has now. Keys that the source lacks are
+ * deleted when the copy is complete.
+ */
 import { highest, isRingraftError, RingraftError } from '../../base/index.js';
 import { askMap, waitUntil } from '../admin/index.js';
 import { ClusterTarget } from './cluster-target.js';
@@ -36,7 +39,8 @@ export async function resyncMirror(parts: MirrorOrderParts, bucket: MirroredBuck
   const { client, clock, timeoutMs } = parts;
   checkResync(bucket);
   await askForResync(new ClusterTarget({ clock, client, bucket, map: await askMap(client, timeoutMs) }));
-  // The request stands whatever becomes of this wait, which keeps the next `mirror status` from showing the old divergence.
+  // The request holds even if this wait times out. The wait only keeps the next `mirror status` from showing the old
+  // divergence.
   const look = async (): Promise<boolean> => (await askStatus(client, bucket, timeoutMs))?.isDiverged !== true;
   await waitUntil(parts, { unmet: () => '', timeoutMs, look, onSilence: () => {} }).catch((error: unknown) => {
     if (!isRingraftError(error, 'TIMEOUT')) throw error;

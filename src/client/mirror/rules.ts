@@ -1,8 +1,10 @@
 /**
- * The settings and indexes of a mirror's source. History and indexes are adopted while the mirror follows, because they change no key and take
- * time to fill. The other settings are only recorded, and take effect at the promotion.
+ * The rules (settings and indexes) of a mirror's source. History and indexes are adopted while the mirror follows,
+ * because they change no key and take time to fill. The other settings are only recorded, and take effect at the
+ * promotion.
  *
- * Invariant: what an operator has given the mirror stays, unless the source has something else under the same name.
+ * Invariant: what an operator has configured on the mirror stays, unless the source has something else under the same
+ * name.
  */
 import { isRingraftError, type Logger, messageOf, type RingraftError } from '../../base/index.js';
 import {
@@ -19,7 +21,7 @@ import {
 import { askBuckets, isPassing, orderBucket } from '../admin/index.js';
 import type { RingraftClient } from '../direct/index.js';
 
-const orderTimeoutMs = 10_000;
+const commandTimeoutMs = 10_000;
 
 export async function askRules(client: RingraftClient, bucket: MapBucket): Promise<NotedRules> {
   return decodeNotedRules(jsonOfNote(await client.get(mirrorsBucket, rulesKeyOf(bucket))));
@@ -35,7 +37,10 @@ function indexOrders({ name, indexes = [] }: MapBucket, rule: IndexRule, before:
   return before?.isUnique === true && !isUnique ? [{ op: 'setUnique', name, index, unique: 'none' }] : [];
 }
 
-/** The orders that give a mirror the history and indexes of `source`. `adopted`: the rules that it was given last. Pure. */
+/**
+ * The admin commands that give a mirror the history and indexes of `source`. `adopted` is the rules that it adopted
+ * last. Pure.
+ */
 export function adoptionOrders(
   bucket: MapBucket,
   source: BucketRules,
@@ -63,23 +68,26 @@ export function adoptionOrders(
 
 const isRefusal = (error: unknown): error is RingraftError => !isPassing(error) && isRingraftError(error);
 
-/** Safe to repeat. Gives the refusals of the manager, such as a feature level that is too low; the other orders are carried out. */
+/**
+ * Safe to repeat. Returns the manager's refusals, such as for a feature level that is too low. The other commands still
+ * run.
+ */
 export async function adoptRules(
   client: RingraftClient,
   { id }: MapBucket,
   source: BucketRules,
   adopted: BucketRules | undefined,
 ): Promise<readonly string[]> {
-  const { buckets } = await askBuckets(client, orderTimeoutMs);
+  const { buckets } = await askBuckets(client, commandTimeoutMs);
   const bucket = buckets.find((each) => each.id === id);
   if (bucket?.mirror === undefined) return [];
   const refusals: string[] = [];
   for (const order of adoptionOrders(bucket, source, adopted)) {
     try {
-      await orderBucket(client, order, orderTimeoutMs);
+      await orderBucket(client, order, commandTimeoutMs);
     } catch (error) {
       if (!isRefusal(error)) throw error;
-      // The index was dropped meanwhile, by the node that follows or by a promotion.
+      // The following node or a promotion has dropped the index in the meantime.
       if (order.op === 'dropIndex' && error.code === 'NOT_FOUND') continue;
       refusals.push(`${'index' in order ? `index ${order.index}` : 'history'}: ${error.message}`);
     }
@@ -89,7 +97,7 @@ export async function adoptRules(
 
 const isEqual = <Rules>(one: Rules, other: Rules): boolean => JSON.stringify(one) === JSON.stringify(other);
 
-/** Recorded rules may have been adopted, in whole or in part, by a follower that ended before it recorded that. */
+/** The recorded rules may have been adopted, fully or partly, by a follower that stopped before it recorded that. */
 function mayHaveAdopted({ source, adopted }: NotedRules): BucketRules | undefined {
   if (source === undefined || adopted === undefined) return source ?? adopted;
   const others = adopted.indexes.filter((old) => !source.indexes.some((rule) => isEqual(rule, old)));
@@ -103,10 +111,13 @@ export type RuleKeeperParts = {
   readonly bucket: MapBucket;
 };
 
-/** Records the rules that the source reports, and adopts them in the background: the changes must not wait for the manager. */
+/**
+ * Records the rules that the source reports, and adopts them in the background, so that replication does not wait for
+ * the manager.
+ */
 export class RuleKeeper {
   private noted: NotedRules | undefined;
-  /** The rules that are being adopted, or were last. */
+  /** The rules that are being adopted, or were adopted last. */
   private adoption: { readonly rules: BucketRules; isRunning: boolean } | undefined;
 
   constructor(private readonly parts: RuleKeeperParts) {}
@@ -132,10 +143,10 @@ export class RuleKeeper {
     try {
       const refusals = await adoptRules(client, bucket, rules, adopted);
       adoption.isRunning = false;
-      // The promotion tries again, and reports them.
+      // The promotion tries them again and reports those that fail.
       for (const error of refusals) logger.warn({ bucket: bucket.name, error }, 'a mirror lacks a rule of its source');
     } catch (error) {
-      // The next report of the source begins it again.
+      // The source's next report of its rules starts another attempt.
       this.adoption = undefined;
       logger.warn({ bucket: bucket.name, error: messageOf(error) }, 'a mirror could not adopt the rules of its source');
     }

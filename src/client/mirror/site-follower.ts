@@ -1,11 +1,13 @@
 /**
- * Follows a leaderless bucket that both sites write: what the other site has merges with what is here, as a copy from another node would.
+ * Follows a leaderless bucket that both sites write (active-active). The other site's values are merged like those from
+ * another replica.
  *
  * Invariants:
- * 1. The place is noted once all before it is here. Whoever goes on from there is told some of it again, and that changes nothing: so the place
- *    need not be in one entry with the data, and two who follow at the same time do no harm.
- * 2. Nothing is taken over that was read longer ago than `pagePatienceMs`. Both sites forget what they deleted once every node has had it; an
- *    old value that came after that would stay.
+ * 1. A token is stored only after all changes before it are merged. A follower that resumes from it receives some
+ *    changes again, and merging is idempotent. So the token need not be written atomically with the data, and two
+ *    concurrent followers do no harm.
+ * 2. Nothing is merged that was read more than `pagePatienceMs` ago. Both sites drop a tombstone once every node has
+ *    had it, and an old value that arrived after that would be resurrected.
  */
 import { type Clock, isRingraftError, RingraftError } from '../../base/index.js';
 import type { MergeKind, TakenKey } from '../../protocol/wire/index.js';
@@ -16,32 +18,32 @@ export type SitePage = {
   readonly since: string;
   readonly isCaughtUp: boolean;
   readonly isReset: boolean;
-  /** undefined: the other site does not know buckets that two sites write. */
+  /** The bucket's CRDT type; undefined if the other site does not support buckets that two sites write. */
   readonly merge?: string;
-  /** By the wall clock: all that was there then is in this page, or in those before. */
+  /** A wall-clock time up to which all the other site's changes are in this page or an earlier one. */
   readonly askedMs: number;
 };
 
 export type SiteFollowerParts = {
   readonly clock: Clock;
   readonly merge: MergeKind;
-  /** Where the last one who followed was; undefined: nothing is here yet. */
+  /** Reads the token that the last follower stored; undefined if there is none yet. */
   readonly place: () => Promise<string | undefined>;
   readonly notePlace: (since: string) => Promise<void>;
-  /** Gives those that did not get here, with why. */
+  /** Merges the keys. Returns those that failed, with their errors. */
   readonly takeOver: (
     keys: readonly TakenKey[],
   ) => Promise<readonly { readonly key: TakenKey; readonly error: Error }[]>;
   readonly open: (since: string | undefined) => { next(): Promise<SitePage>; close(): void };
   readonly rest: () => Promise<void>;
   readonly onPage: (state: FollowerState) => void;
-  /** Several sides have merged into more than a message carries: a write of the key has to settle it. */
+  /** Called for a key whose merged value exceeds the message size limit. Only a new write of the key resolves that. */
   readonly onTooLarge: (key: Buffer) => void;
 };
 
 export const pagePatienceMs = 60_000;
-/** Where much changes the place is noted now and then. */
-const noteEveryMs = 1000;
+/** The minimum interval at which the token is stored while the follower is not caught up. */
+const checkpointIntervalMs = 1000;
 
 export class SiteFollower {
   private wholeMs = 0;
@@ -52,7 +54,7 @@ export class SiteFollower {
 
   constructor(private readonly parts: SiteFollowerParts) {}
 
-  /** Until it is stopped. Rejects with what the other site, or this one, says for good. */
+  /** Runs until the signal is aborted. Rejects with a permanent error of either site. */
   async run(signal: AbortSignal): Promise<void> {
     this.noted = await this.parts.place();
     this.isCopying = this.noted === undefined;
@@ -79,7 +81,7 @@ export class SiteFollower {
       this.wholeMs = page.askedMs;
     }
     const nowMs = clock.nowMs();
-    if (page.since !== this.noted && (page.isCaughtUp || nowMs - this.notedMs >= noteEveryMs)) {
+    if (page.since !== this.noted && (page.isCaughtUp || nowMs - this.notedMs >= checkpointIntervalMs)) {
       await this.parts.notePlace(page.since);
       this.noted = page.since;
       this.notedMs = nowMs;
@@ -98,7 +100,7 @@ export class SiteFollower {
 
   private async takeAll({ changes }: SitePage, signal: AbortSignal): Promise<void> {
     const { clock, takeOver, rest, onTooLarge } = this.parts;
-    // By both clocks: a machine that slept may have stopped one of them.
+    // Use both clocks, because one of them may stop while the machine is suspended.
     const [latestMs, latestWallMs] = [clock.nowMs() + pagePatienceMs, clock.wallMs() + pagePatienceMs];
     let left = changes.flatMap(({ key, value }) => {
       if (value === undefined) onTooLarge(key);

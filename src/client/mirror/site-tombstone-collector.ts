@@ -1,33 +1,36 @@
 /**
- * Has both sites forget what they deleted, once every node of both has had it. The node that follows does it for all of its site.
+ * Garbage collection of tombstones in a bucket that two sites write. A tombstone is dropped once every node of both
+ * sites has had it. The following node does this for its whole site.
  *
  * Invariants:
- * 1. Every node here has had what is said to be settled: it was noted as written before that was found out.
- * 2. Nothing is forgotten before the other site has said the same of it, and nothing from before can be on its way from there any more.
+ * 1. Every local node has had the changes up to the `settled` token: they were recorded as written before the replicas
+ *    were checked.
+ * 2. No tombstone is dropped until the other site has reported it as settled too, and no older value can still be in
+ *    flight from there.
  */
 import { type Clock, pauseUnlessAborted } from '../../base/index.js';
 import type { OtherSite } from './other-sites.js';
 import { pagePatienceMs } from './site-follower.js';
 
-/** What was there at some moment. */
+/** The dots that existed at `atMs`. `sinceMs` is when the other site was found to have them all. */
 type Events<T> = { readonly events: T; readonly atMs: number; sinceMs: number | undefined };
 
 export type SiteTombstoneCollectorParts<T> = {
   readonly clock: Clock;
-  /** Up to where all of the other site is here. */
+  /** Reads the token up to which all the other site's changes have been merged. */
   readonly place: () => Promise<string | undefined>;
-  /** undefined: there is none any more. */
+  /** Reads the other site's progress; undefined if there is no other site any more. */
   readonly other: (() => Promise<OtherSite | undefined>) | undefined;
   readonly settled: (signal: AbortSignal) => Promise<T | undefined>;
   readonly hasSeen: (token: string, events: T) => boolean;
-  /** Takes a time of the monotonic clock. */
+  /** Drops the tombstones from before this time of the monotonic clock. */
   readonly forget: (beforeMs: number) => void;
 };
 
 const everyMs = 30_000;
 
 export class SiteTombstoneCollector<T> {
-  /** Every node here has had what the other site told up to this token. */
+  /** The token up to which every local node has received the other site's changes. */
   settled: string | undefined;
   private waiting: Events<T> | undefined;
 
@@ -38,7 +41,7 @@ export class SiteTombstoneCollector<T> {
     for (; !signal.aborted; await pauseUnlessAborted(clock, everyMs, signal)) await this.round(signal).catch(() => {});
   }
 
-  /** Where something does not answer the next round finds out. */
+  /** If a request fails, the next round tries again. */
   private async round(signal: AbortSignal): Promise<void> {
     const { clock, place, other, settled, hasSeen, forget } = this.parts;
     const written = await place();

@@ -1,7 +1,8 @@
 /**
- * Asks a mirror's source for its description, records what the mirror is linked to, and ends the following of a source that must not be followed.
+ * Polls a mirror's source for its description, records what the mirror is linked to, and stops it if the source must
+ * not be followed.
  *
- * Invariant: the link is recorded before it is judged. Otherwise the other mirrors of a cycle would not learn of it.
+ * Invariant: the link is recorded before it is checked. Otherwise the other mirrors of a cycle would not learn of it.
  */
 import { type Clock, isRingraftError, pauseUnlessAborted, RingraftError } from '../../base/index.js';
 import { linkKeyOf, mirrorsBucket, type SourceDescription } from '../../protocol/wire/index.js';
@@ -16,7 +17,7 @@ export type SourceMonitorParts = {
   readonly client: Pick<RingraftClient, 'put'>;
   readonly remote: Pick<Remote, 'describe'>;
   readonly bucket: MirroredBucket;
-  /** The identity of this cluster. undefined: it has none yet. */
+  /** Returns the identity of this cluster, or undefined if it has none yet. */
   readonly cluster: () => string | undefined;
   readonly signal: AbortSignal;
 };
@@ -24,12 +25,15 @@ export type SourceMonitorParts = {
 const maxLinkTries = 3;
 
 export class SourceMonitor {
-  /** undefined: the source has not described itself on this connection. */
+  /** The latest description; undefined if the source has sent none on this connection. */
   latest: SourceDescription | undefined;
 
   constructor(private readonly parts: SourceMonitorParts) {}
 
-  /** undefined: no description came, which must not hold up the changes. Rejects with CONFLICT for a source that must not be followed. */
+  /**
+   * Returns undefined if no description arrived, which must not delay replication. Rejects with CONFLICT for a source
+   * that must not be followed.
+   */
   async refresh(): Promise<SourceDescription | undefined> {
     try {
       return await this.describe();
@@ -39,7 +43,7 @@ export class SourceMonitor {
     }
   }
 
-  /** Until the signal is aborted. Rejects like `refresh`. */
+  /** Refreshes periodically until the signal is aborted. Rejects like `refresh`. */
   async run(): Promise<void> {
     const { clock, signal } = this.parts;
     for (;;) {
@@ -50,8 +54,9 @@ export class SourceMonitor {
   }
 
   /**
-   * Rejects where a reset must not be followed. A source that was made again as a mirror of this bucket is empty, and would empty it. A source that
-   * is a mirror gets a moment to find out what it follows; it never does if its own source is of release 0.2.
+   * Rejects if a reset must not be followed. A source that was recreated as a mirror of this bucket is empty, and would
+   * empty this bucket too. A source that is itself a mirror gets a moment to find out what it follows. It never does if
+   * its own source runs release 0.2.
    */
   async checkReset(): Promise<void> {
     const { clock, signal } = this.parts;
@@ -78,7 +83,7 @@ export class SourceMonitor {
   }
 }
 
-/** The next description writes the link again. */
+/** Ignores a failed write of the link, because the next description writes it again. */
 function unlessBug(error: unknown): void {
   if (!isRingraftError(error)) throw error;
 }

@@ -1,11 +1,11 @@
-/** Writes the status of a mirror: once a second, and at once when something is wrong. */
+/** Writes the status of a mirror: at most once a second, and at once when there is a problem. */
 import type { Clock } from '../../base/index.js';
 import { type FollowedMirror, type MapBucket, mirrorsBucket } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../direct/index.js';
 import { statusKeyOf } from './notes.js';
 import { encodeStatus } from './status.js';
 
-const sayEveryMs = 1000;
+const reportIntervalMs = 1000;
 
 export type StatusReporterParts = {
   readonly clock: Clock;
@@ -13,7 +13,7 @@ export type StatusReporterParts = {
   readonly nodeId: string;
 };
 
-type Saying = {
+type Report = {
   readonly wholeMs: number;
   readonly isCopying: boolean;
   readonly changes: number;
@@ -22,7 +22,7 @@ type Saying = {
 };
 
 export class StatusReporter {
-  private saying: Saying = { wholeMs: 0, isCopying: false, changes: 0 };
+  private report: Report = { wholeMs: 0, isCopying: false, changes: 0 };
   private confirmed = 0;
   private timer: { cancel(): void } | undefined;
 
@@ -32,51 +32,54 @@ export class StatusReporter {
   ) {}
 
   get summary(): FollowedMirror {
-    const { wholeMs, problem, isDiverged = false } = this.saying;
+    const { wholeMs, problem, isDiverged = false } = this.report;
     const behindMs = wholeMs === 0 ? null : Math.max(0, Math.round(this.parts.clock.wallMs() - wholeMs));
     return { bucket: this.bucket.name, isDiverged, behindMs, ...(problem !== undefined && { problem }) };
   }
 
-  /** `wholeMs` of the status that was stored last, by this node or another one. */
+  /** Continues from the `wholeMs` of the last stored status, which this or another node wrote. */
   resume(wholeMs: number): void {
-    if (this.saying.wholeMs === 0) this.saying = { ...this.saying, wholeMs };
+    if (this.report.wholeMs === 0) this.report = { ...this.report, wholeMs };
   }
 
-  note(saying: Saying): void {
-    // A follower that has just begun knows nothing of the moment that the last one reached.
-    const wholeMs = saying.wholeMs || this.saying.wholeMs;
-    if (wholeMs !== this.saying.wholeMs) this.confirmed++;
-    this.saying = { ...saying, wholeMs };
-    this.timer ??= this.parts.clock.after(sayEveryMs, () => {
+  note(report: Report): void {
+    // A follower that has just started does not know the time that the previous one reached.
+    const wholeMs = report.wholeMs || this.report.wholeMs;
+    if (wholeMs !== this.report.wholeMs) this.confirmed++;
+    this.report = { ...report, wholeMs };
+    this.timer ??= this.parts.clock.after(reportIntervalMs, () => {
       this.timer = undefined;
-      void this.say();
+      void this.write();
     });
   }
 
-  /** The problem stands until a page has come again. */
-  fail(problem: string, isDiverged = this.saying.isDiverged === true): Promise<void> {
-    const { wholeMs, isCopying, changes, problem: before } = this.saying;
-    // A passing error, such as an election here, does not replace the report of a divergence.
-    const isKept = this.saying.isDiverged === true && isDiverged;
-    this.saying = {
+  /** Reports a problem, which stays in the status until the next page arrives. */
+  fail(problem: string, isDiverged = this.report.isDiverged === true): Promise<void> {
+    const { wholeMs, isCopying, changes, problem: before } = this.report;
+    // A transient error, such as a local election, does not replace the report of a divergence.
+    const isKept = this.report.isDiverged === true && isDiverged;
+    this.report = {
       wholeMs,
       isCopying,
       changes,
       problem: isKept ? (before ?? problem) : problem,
       ...(isDiverged && { isDiverged }),
     };
-    return this.say();
+    return this.write();
   }
 
-  /** The progress shows no divergence. If there was one, the mirror was told to go on, and copies its source. */
+  /**
+   * Called when the progress shows no divergence. If there was one, an operator has requested a resync, and a full copy
+   * starts.
+   */
   endDivergence(): void {
-    if (this.saying.isDiverged) this.note({ wholeMs: 0, isCopying: true, changes: this.saying.changes });
+    if (this.report.isDiverged) this.note({ wholeMs: 0, isCopying: true, changes: this.report.changes });
   }
 
-  /** A write that fails is made up for by the next one. */
-  private async say(): Promise<void> {
+  /** A failed write is ignored, because the next one replaces it. */
+  private async write(): Promise<void> {
     const { clock, client, nodeId: node } = this.parts;
-    const status = { node, saidMs: clock.wallMs(), confirmed: this.confirmed, ...this.saying };
+    const status = { node, saidMs: clock.wallMs(), confirmed: this.confirmed, ...this.report };
     await client.put(mirrorsBucket, statusKeyOf(this.bucket), encodeStatus(status)).catch(() => {});
   }
 

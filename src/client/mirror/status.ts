@@ -1,19 +1,19 @@
-/** How a mirror does, as the node that follows says it. */
+/** The status of a mirror, as reported by the node that follows the source. */
 import { isObject } from '../../protocol/wire/index.js';
 
 export type MirrorStatus = {
   readonly node: string;
-  /** By that node's clock, milliseconds since 1970. */
+  /** The time of the report by that node's clock, in milliseconds since 1970. */
   readonly saidMs: number;
-  /** All that the source had then is here; 0: that was never so. */
+  /** The wall-clock time up to which the mirror has all the source's changes; 0 if it never caught up. */
   readonly wholeMs: number;
-  /** Rises each time that is found to be so. */
+  /** Incremented each time the mirror is confirmed to be caught up. */
   readonly confirmed: number;
-  /** What there was when it began, or after the source had forgotten something, is still on its way. */
+  /** Whether a full copy is in progress, at the start or after a reset by the source. */
   readonly isCopying: boolean;
-  /** Since the node began to follow. */
+  /** The number of changes written since the node began to follow. */
   readonly changes: number;
-  /** Why nothing comes. */
+  /** Why no changes arrive. */
   readonly problem?: string;
   /** The source has another history, and the mirror has stopped. */
   readonly isDiverged?: true;

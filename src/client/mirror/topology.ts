@@ -1,4 +1,7 @@
-/** Which buckets cannot follow which: itself, a cycle, and a third site. Decided by the identities of clusters, never by their addresses. Pure. */
+/**
+ * Detects forbidden mirror topologies: a bucket that follows itself, a cycle, and a third site. It compares the
+ * identities of clusters, never their addresses. Pure.
+ */
 import {
   type BucketAddress,
   type Mirroring,
@@ -12,18 +15,18 @@ const isSame = (one: BucketAddress, other: BucketAddress): boolean =>
 
 export const isLeaderlessSource = ({ rules }: SourceDescription): boolean => rules?.mode === 'leaderless';
 
-/** undefined: the source's cluster has no identity yet. */
+/** Returns undefined if the source's cluster has no identity yet. */
 export function linkTo({ bucket }: Mirroring, source: SourceDescription, seenMs: number): SourceLink | undefined {
   const { cluster, rules, follows } = source;
   if (cluster === undefined) return undefined;
   const first = { cluster, bucket };
-  // Two leaderless sites follow each other, which is no chain.
+  // Two leaderless sites follow each other, which does not count as a chain.
   const further = isLeaderlessSource(source) ? [] : (follows?.link?.upstream ?? []);
   const upstream = [first, ...further.filter((address) => !isSame(address, first))].slice(0, maxUpstream);
   return { upstream, exists: rules !== undefined, seenMs };
 }
 
-/** Why the bucket would get its own data back; undefined: as far as is known it would not. */
+/** Describes the cycle that following the source would form; undefined if none is known. */
 export function cycleOf(own: BucketAddress, mirror: Mirroring, source: SourceDescription): string | undefined {
   const at = linkTo(mirror, source, 0)?.upstream.findIndex((address) => isSame(address, own)) ?? -1;
   if (at < 0) return undefined;
@@ -32,7 +35,9 @@ export function cycleOf(own: BucketAddress, mirror: Mirroring, source: SourceDes
   return `bucket ${own.bucket} cannot mirror ${mirror.bucket} of ${mirror.from}, which ${how}: that is a cycle; promote that one first`;
 }
 
-/** Why the bucket would be a third site; undefined: the source follows this bucket, or nothing that is known. */
+/**
+ * Describes why the bucket would be a third site; undefined if the source follows this bucket or has no known partner.
+ */
 export function thirdSiteOf(own: BucketAddress, mirror: Mirroring, source: SourceDescription): string | undefined {
   const partner = source.follows?.link?.upstream[0];
   if (!isLeaderlessSource(source) || partner === undefined || isSame(partner, own)) return undefined;

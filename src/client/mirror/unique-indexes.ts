@@ -1,6 +1,7 @@
 /**
- * The unique indexes of a mirror that is being promoted. While it follows, its source answers for uniqueness. Unlike `kvctl bucket index --unique`,
- * these steps wait for no node that is down: a promotion is needed when things fail.
+ * Enforces the unique indexes of a mirror that is being promoted. While it follows, the source is responsible for
+ * uniqueness. Unlike `kvctl bucket index --unique`, these steps do not wait for nodes that are down, because a
+ * promotion is needed during failures.
  */
 import { type NodeId, RingraftError } from '../../base/index.js';
 import type { BucketIndex, MapBucket, NodeStatus } from '../../protocol/wire/index.js';
@@ -11,11 +12,14 @@ export type Duplicates = EqualValues & { readonly index: string };
 
 type IndexState = NonNullable<NodeStatus['indexes']>[number];
 
-/** Groups that are listed, and keys of each. */
+/** The maximum number of duplicate values to list, and of keys for each. */
 const maxNamed = 100;
 const maxStatusMs = 2000;
 
-/** Until a majority of each shard's replicas answer, and the index is as wanted on every node that answers. */
+/**
+ * Waits until a majority of each shard's replicas respond, and the index is in the wanted state on every node that
+ * responds.
+ */
 async function untilIndex(
   parts: MirrorOrderParts,
   { id, name }: BucketIndex,
@@ -42,7 +46,7 @@ async function untilIndex(
   if (!(await waitUntil(parts, waiting))) throw new RingraftError('CLOSED', `interrupted at index ${name}`);
 }
 
-/** The indexes that are unique or are to be, once they are built. */
+/** Waits until the indexes that are unique, or requested to be, are built, and returns them. */
 export async function builtUniqueIndexes(
   parts: MirrorOrderParts,
   { name }: MapBucket,
@@ -64,8 +68,9 @@ export async function findDuplicates(
 }
 
 /**
- * Requires that the mirror has ended and takes no writes yet. Afterwards no key gets the value of another one. An index with duplicates stays in the
- * state `checking`, which refuses new duplicates and does not claim that there are none.
+ * Requires that the mirror has ended and accepts no writes yet. Afterwards no write can create a duplicate. An index
+ * with existing duplicates stays in the state `checking`, which refuses new duplicates without claiming that there are
+ * none.
  */
 export async function enforceUnique(
   parts: MirrorOrderParts,
@@ -79,7 +84,7 @@ export async function enforceUnique(
   const duplicates = await findDuplicates(parts, bucket, index);
   const { indexes = [] } = (await set('checking')).bucket;
   if (duplicates !== undefined && indexes.some(({ id, unique }) => id === index.id && unique === 'kept')) {
-    // A manager of release 0.2 does not go from `kept` straight back to `checking`.
+    // A manager of release 0.2 cannot go from `kept` directly back to `checking`.
     await set('none');
     await orderBucket(client, { op: 'createIndex', ...names, on: index.on, unique: true }, timeoutMs);
     await set('checking');

@@ -1,10 +1,10 @@
-/** Calls that end when their caller wants no more. */
+/** Cancels calls with an `AbortSignal`. */
 import { type Happened, RingraftError } from '../../base/index.js';
 
 const abortedError = (signal: AbortSignal, happened: Happened): RingraftError =>
   new RingraftError('CLOSED', 'the caller gave up: the signal was aborted', { happened, cause: signal.reason });
 
-/** `happened`: what is known of a call that was begun and has not been answered. */
+/** `happened` is what the error reports if the call has started and is not yet answered. */
 export function unlessAborted<T>(
   signal: AbortSignal | undefined,
   happened: Happened,
@@ -33,7 +33,7 @@ export async function* listUnlessAborted<T>(
       yield next.value;
     }
   } finally {
-    // What it still waits for is nobody's any more.
+    // Do not wait for the iterator's pending request, and ignore its errors.
     items.return?.().catch(() => {});
   }
 }

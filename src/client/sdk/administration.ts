@@ -1,4 +1,4 @@
-/** What only administrators do. */
+/** The SDK's admin API (`store.admin`): buckets, indexes and the cluster. */
 import {
   checkedOptions,
   type ExactOptionsOf,
@@ -17,39 +17,42 @@ import { duration, millisecondsOf } from './options.js';
 
 const { flag, number, text, signal, unused } = optionKinds;
 
-/** `auto` is `s3fifo`. */
+/** The eviction policies. `auto` means `s3fifo`. */
 const policy = oneOf(['lru', 'lfu', 'fifo', 's3fifo', 'tinylfu', 'auto', 'none']);
 
 const bucketSettings = {
   /**
-   * What goes before when they cannot go together: `consistent` or `available`. A `leaderless` bucket is always writable, and its values
-   * merge; it is created so, and stays so.
+   * Whether the bucket prefers consistency or availability when a shard has no leader. A `leaderless` bucket is always
+   * writable and merges concurrent writes. A bucket cannot change to or from `leaderless`.
    */
   mode: oneOf(['consistent', 'available', 'leaderless']),
-  /** Of reads that ask for no level; not of a leaderless bucket. */
+  /** The consistency level of reads that specify none. Not for leaderless buckets. */
   defaultLevel: oneOf(['linearizable', 'lease', 'quorum', 'one']),
-  /** Of values written without one; 0: they stay. */
+  /** The TTL of keys that are written without one. With 0 they do not expire. */
   ttl: duration,
   maxValueBytes: number,
-  /** Fraction of the cache of values that is its own. */
+  /** The fraction of the value cache that is reserved for this bucket. */
   cacheShare: number,
-  /** By which values leave that part of the cache; `none`: as they leave the common one. */
+  /** The eviction policy of the bucket's share of the cache. `none` uses the policy of the shared cache. */
   cacheEvict: policy,
-  /** What its keys, values and versions may take together; 0: there is no bound. Not of a leaderless bucket. */
+  /** The quota for keys, values and versions together; 0 means no quota. Not for leaderless buckets. */
   maxBytes: number,
-  /** By which keys go where it is full; `none`: writes that add are refused with BUCKET_FULL. */
+  /** The eviction policy when the bucket reaches its quota. With `none`, writes that add data fail with BUCKET_FULL. */
   evict: policy,
-  /** How many versions of a value are kept, the newest included: 1 to 64. Not of a leaderless bucket. */
+  /** The number of versions kept per key, including the newest: 1 to 64. Not for leaderless buckets. */
   history: number,
-  /** Whether each change is published, for whoever listens on NATS; not of a leaderless bucket. */
+  /** Whether each change is published on a NATS subject. Not for leaderless buckets. */
   announce: flag,
-  /** Of a leaderless bucket: what becomes of values that were written without knowing of one another. It stays as it was created. */
+  /**
+   * Leaderless buckets: how concurrent writes merge (the CRDT type). `newest` is last write wins. It cannot be changed
+   * later.
+   */
   merge: oneOf(['siblings', 'newest', 'counter', 'set', 'flag', 'map']),
-  /** Of a leaderless bucket: nodes that have a write before it is answered. */
+  /** Leaderless buckets: the number of nodes that must have a write before it is acknowledged. */
   writeQuorum: number,
-  /** Of a leaderless bucket: nodes that answer a read. */
+  /** Leaderless buckets: the number of nodes that must respond to a read. */
   readQuorum: number,
-  /** Of a leaderless bucket: with fewer of a key's own replicas there is an error. */
+  /** Leaderless buckets: use a strict quorum, so an operation fails if too few of the key's own replicas take part. */
   strict: flag,
 };
 
@@ -58,26 +61,29 @@ export type BucketSettings = ExactOptionsOf<typeof bucketSettings>;
 type OfCaches = 'cacheEvict' | 'maxBytes' | 'evict';
 type OfLeaderless = 'merge' | 'writeQuorum' | 'readQuorum' | 'strict';
 
-/** What a bucket can be asked for beside keys. */
+/** A secondary index of a bucket. */
 export type IndexInfo = {
   readonly name: string;
-  /** Such as `$.email`. */
+  /** The indexed part of the value or key, such as `$.email`. */
   readonly on: string;
-  /** A value is that of one key; false: it is to be, and not all are compared yet. Absent: several keys may have it. */
+  /**
+   * True: no two keys share a value. False: uniqueness is requested but not yet verified. Absent: the index is not
+   * unique.
+   */
   readonly unique?: boolean;
 };
 
 const indexOptions = {
   /** No two keys may have the same value. Resolves once that holds; NOT_UNIQUE names keys that share a value. */
   unique: flag,
-  /** Ends the waiting: the call rejects with the signal's reason. The index stays, and a second call continues. */
+  /** Aborts the wait, and the call rejects with the signal's reason. The index stays, and a second call continues. */
   signal,
 };
 
 export type IndexOptions = OptionsOf<typeof indexOptions>;
 
 export const knownAdministration = {
-  /** The `BucketInfo` of a bucket can be given back with changes, so its `name`, `ttlMs` and `mirror` are taken too. */
+  /** A modified `BucketInfo` can be passed back as settings, so its `name`, `ttlMs` and `mirror` are accepted too. */
   settings: knownOptions(
     { ...bucketSettings, name: { ...text, isUnused: true }, ttlMs: { ...number, isUnused: true }, mirror: unused },
     'setting',
@@ -89,13 +95,13 @@ export type BucketInfo = Required<Omit<BucketSettings, 'ttl' | 'history' | OfCac
   Pick<BucketSettings, 'history' | OfCaches | OfLeaderless> & {
     readonly name: string;
     readonly ttlMs: number;
-    /** Absent where there are none. */
+    /** Absent if the bucket has no indexes. */
     readonly indexes?: readonly IndexInfo[];
   };
 
 type Passed = 'map' | 'nodeStatus' | 'transferLeader' | 'rebuildReplica' | 'metrics' | 'manage';
 
-/** The cluster map, questions to nodes and orders to the manager are those of the direct client. */
+/** The admin API. The methods for the cluster map, nodes and the manager are those of the direct client. */
 export class StoreAdministration implements Pick<RingraftClient, Passed> {
   readonly map: RingraftClient['map'];
   readonly nodeStatus: RingraftClient['nodeStatus'];
@@ -122,27 +128,28 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
     return buckets.map(shownBucket).map(infoOf);
   }
 
-  /** CONFLICT when there is one of that name. */
+  /** Creates a bucket. Rejects with CONFLICT if one of that name exists. */
   async createBucket(name: string, settings: BucketSettings = {}, ...surplus: []): Promise<BucketInfo> {
     refuseOptions('createBucket', surplus);
     return this.order('createBucket', name, settings);
   }
 
-  /** Settings that are not named stay. */
+  /** Changes the given settings and keeps the rest. */
   async changeBucket(name: string, settings: BucketSettings, ...surplus: []): Promise<BucketInfo> {
     refuseOptions('changeBucket', surplus);
     return this.order('configureBucket', name, settings);
   }
 
-  /** With all it holds, for good. */
+  /** Removes the bucket and all its data permanently. */
   async removeBucket(name: string, ...surplus: []): Promise<void> {
     refuseOptions('removeBucket', surplus);
     await orderBucket(this.client, { op: 'removeBucket', name }, this.timeoutMs);
   }
 
   /**
-   * From now on `find` knows the bucket's entries by what `on` leads to: `$.email` in values that are JSON, or `key:2`, the second part of keys
-   * between `/` or `.`. It is built in the background; until then `find` rejects with BUSY.
+   * Creates a secondary index for `find`. `on` selects what is indexed: `$.email` is a field of JSON values, and
+   * `key:2` is the second part of the key, split at `/` or `.`. The index is built in the background, and until then
+   * `find` rejects with BUSY.
    */
   async createIndex(bucket: string, name: string, on: string, options: IndexOptions = {}): Promise<void> {
     const { client, timeoutMs } = this;

@@ -1,18 +1,5 @@
-/** A bucket as programs use it: keys and values of their own types. */
-import {
-  afterEffect,
-  checkArgument,
-  checkedOptions,
-  isRingraftError,
-  type KnownOptions,
-  optionKinds,
-  pause,
-  RingraftError,
-  randomBetween,
-  refuseOptions,
-  systemClock,
-  systemRandom,
-} from '../../base/index.js';
+/** The SDK's `Bucket`: all key operations, with keys and values in the program's own types. */
+import { afterEffect, checkedOptions, type KnownOptions, refuseOptions } from '../../base/index.js';
 import type { Where } from '../../protocol/indexes/index.js';
 import type { Watcher } from '../api/index.js';
 import type {
@@ -25,7 +12,6 @@ import type {
   KeptVersion,
   KeyClient,
   KeyFacts,
-  LookUpResult,
   PutResult,
   ReadOptions,
   TouchResult,
@@ -49,7 +35,6 @@ import {
   type FoundRangeOptions,
   type GetOptions,
   known,
-  type LeaderlessCallOptions,
   type LeaseOptions,
   type ListOptions,
   type LockOptions,
@@ -70,6 +55,7 @@ import {
 import { Replica, type ReplicaOptions } from './replica.js';
 import { allOf, listOf } from './several.js';
 import { type Coding, Transaction } from './transaction.js';
+import { type UpdateParts, update } from './update.js';
 import { Watch, watchedOf } from './watch.js';
 
 export type BucketParts<Read, Write, Key> = {
@@ -79,10 +65,6 @@ export type BucketParts<Read, Write, Key> = {
   readonly valueCodec: Codec<Read, Write>;
   readonly keyCodec: Codec<Key>;
 };
-
-/** Between attempts of an update that others came before: random up to this, growing with each. */
-const updatePauseMs = 5;
-const maxUpdatePauseMs = 200;
 
 export class Bucket<Read, Write = Read, Key = string> {
   private readonly codecs: Codecs<Read, Key>;
@@ -103,7 +85,7 @@ export class Bucket<Read, Write = Read, Key = string> {
     return unlessAborted(options?.signal, 'no', () => ask(asked));
   }
 
-  /** `kinds`: the options that this write takes. */
+  /** `kinds` is the options that this write accepts. */
   private async write<T>(
     options: (PutOptions<Write> & PurgeOptions) | undefined,
     kinds: KnownOptions,
@@ -113,7 +95,9 @@ export class Bucket<Read, Write = Read, Key = string> {
     return unlessAborted(options?.signal, 'unknown', () => ask(asked));
   }
 
-  /** undefined: there is no such key. Rejects with NOT_FOUND when a `revision` is asked for that is not kept. */
+  /**
+   * Reads a key; undefined if it does not exist. Rejects with NOT_FOUND if the requested `revision` is not retained.
+   */
   async get(key: Key, options?: VersionOptions): Promise<Entry<Read, Key> | undefined> {
     const ask = (asked: ReadOptions) => this.parts.keys.get(this.name, this.keyBytes(key), asked);
     const found = await this.read(options, ask, known.versions);
@@ -121,8 +105,8 @@ export class Bucket<Read, Write = Read, Key = string> {
   }
 
   /**
-   * What was written under a key and is kept (the bucket's `history` says how much), the newest last, with deletions and the ends of
-   * its times to live. undefined: nothing is left of it.
+   * The retained versions of a key, oldest first, including deletions and expiries; undefined if there are none. The
+   * bucket's `history` setting determines how many are kept.
    */
   async history(key: Key, options?: VersionOptions): Promise<History<Read> | undefined> {
     const ask = (asked: ReadOptions) => this.parts.keys.history(this.name, this.keyBytes(key), asked);
@@ -139,7 +123,10 @@ export class Bucket<Read, Write = Read, Key = string> {
     return { ...entry, siblings: siblings.map((value) => this.valueOf(key, value)) };
   }
 
-  /** In the order of the keys; undefined where there is none. Rejects when one of them cannot be read. */
+  /**
+   * Reads several keys. The entries are in the order of the keys, with undefined for a missing key. Rejects if any read
+   * fails.
+   */
   async getMany(wanted: readonly Key[], options?: GetOptions): Promise<(Entry<Read, Key> | undefined)[]> {
     checkList(wanted);
     const keys = wanted.map((key) => this.keyBytes(key));
@@ -151,17 +138,20 @@ export class Bucket<Read, Write = Read, Key = string> {
     });
   }
 
-  /** What is known of a key without its value; undefined: there is no such key. */
+  /** Reads a key's metadata without its value; undefined if the key does not exist. */
   async exists(key: Key, options?: GetOptions): Promise<KeyFacts | undefined> {
     return this.read(options, (asked) => this.parts.keys.exists(this.name, this.keyBytes(key), asked));
   }
 
-  /** Takes the time to live away unless `ttl` says one, as any write of a whole value does. */
+  /** Writes a value. Like any write of a whole value, it does not keep the key's earlier TTL: see the option `ttl`. */
   async put(key: Key, value: Write, options?: PutOptions<Write>): Promise<PutResult> {
     return this.write(options, known.store, (asked) => this.storeValue(key, value, asked));
   }
 
-  /** Stores a value where there is none. Rejects with a ConflictError that has the revision there is. */
+  /**
+   * Writes a value only if the key does not exist. Otherwise it rejects with a `ConflictError` that has the current
+   * revision.
+   */
   async create(key: Key, value: Write, options?: CreateOptions): Promise<PutResult> {
     return this.write(options, known.create, (asked) => this.storeValue(key, value, { ...asked, ifAbsent: true }));
   }
@@ -172,66 +162,36 @@ export class Bucket<Read, Write = Read, Key = string> {
   }
 
   /**
-   * Reads the value, has `change` make another of it, and stores that if nobody was quicker; else all of it again, until the
-   * time is out. So `change` may run several times. As with `put` the time to live is what `ttl` says.
+   * Read-modify-write with optimistic concurrency: reads the value, calls `change`, and writes the result if the key is
+   * unchanged. On a conflict it retries until the timeout, so `change` may run several times. As with `put`, the
+   * earlier TTL is not kept.
    *
-   * In a leaderless bucket nobody is quicker: it replaces what was read, and what others write at the same time stands beside it. `siblings`
-   * are all values that did so before; in any other bucket there is one.
+   * In a leaderless bucket, the write replaces the values that were read, and concurrent writes become siblings instead
+   * of conflicts. `siblings` is all values that were read; in any other bucket there is exactly one.
    */
   async update(
     key: Key,
     change: (value: Read, siblings: readonly Read[]) => Write | Promise<Write>,
     options: UpdateOptions<Read> = {},
   ): Promise<Changed<Write, Key>> {
-    checkArgument('the change of update', change, optionKinds.action);
-    const { initial, timeout, ...others } = checkedOptions(options, known.update);
-    const deadlineMs = systemClock.nowMs() + (timeout === undefined ? this.parts.timeoutMs : millisecondsOf(timeout));
-    for (let longestPauseMs = updatePauseMs; ; longestPauseMs = Math.min(2 * longestPauseMs, maxUpdatePauseMs)) {
-      const { signal, field, strict } = options;
-      const call = { timeout: Math.max(1, deadlineMs - systemClock.nowMs()), signal, field, strict };
-      const { entry: before, context } = await this.newest(key, call);
-      const old = before === undefined ? this.initialOf(key, initial) : before.value;
-      const value = await change(old, before?.siblings ?? [old]);
-      const condition = before === undefined ? { ifAbsent: true } : { ifRevision: before.revision };
-      const left = Math.max(1, deadlineMs - systemClock.nowMs());
-      try {
-        const seen = context === undefined ? condition : { context };
-        const written = await this.put(key, value, { ...others, timeout: left, ...seen });
-        return { key, value, ...written };
-      } catch (error) {
-        const isRefused = isRingraftError(error, 'CONFLICT') && error.happened === 'no';
-        if (!isRefused || systemClock.nowMs() + longestPauseMs >= deadlineMs) throw error;
-      }
-      await pause(systemClock, randomBetween(systemRandom, 0, longestPauseMs));
-    }
+    const parts: UpdateParts<Read, Write, Key> = {
+      timeoutMs: this.parts.timeoutMs,
+      lookUp: (read) => this.read(read, (asked) => this.parts.keys.lookUp(this.name, this.keyBytes(key), asked)),
+      decode: (item) => this.entryOf(key, item),
+      put: (value, write) => this.put(key, value, write),
+    };
+    return update(parts, key, change, options);
   }
 
-  /** What a change is made of, and its context in a leaderless bucket. What the bucket is the first answer says. */
-  private async newest(
-    key: Key,
-    call: CallOptions & LeaderlessCallOptions,
-  ): Promise<{ readonly entry: Entry<Read, Key> | undefined; readonly context: string | undefined }> {
-    const ask = (options: GetOptions): Promise<LookUpResult> =>
-      this.read({ ...call, available: false, ...options }, (asked) =>
-        this.parts.keys.lookUp(this.name, this.keyBytes(key), asked),
-      );
-    let found = await ask({});
-    if (found.context === undefined && found.maybeStale) found = await ask({ consistency: 'linearizable' });
-    const { item, context } = found;
-    return { entry: item === undefined ? undefined : this.entryOf(key, item), context };
-  }
-
-  private initialOf(key: Key, initial: Read | undefined): Read {
-    if (initial !== undefined) return initial;
-    throw new RingraftError('NOT_FOUND', `no such key: ${String(key)}; give \`initial\` to begin with something`);
-  }
-
-  /** `found`: whether it was there. */
+  /** Deletes a key. `found` in the result is whether it existed. */
   async delete(key: Key, options?: DeleteOptions<Write>): Promise<DeleteResult> {
     return this.write(options, known.delete, (asked) => this.parts.keys.delete(this.name, this.keyBytes(key), asked));
   }
 
-  /** Reads a value and removes its key in one step: of several who ask one gets it. `revision` is that of the removal. */
+  /**
+   * Atomically deletes a key and returns its value, so only one of several concurrent callers gets it. `revision` is
+   * that of the deletion.
+   */
   async getdel(key: Key, options?: RemoveOptions<Write>): Promise<Changed<Read, Key> | undefined> {
     const found = await this.write(options, known.remove, (asked) =>
       this.parts.keys.getdel(this.name, this.keyBytes(key), asked),
@@ -243,19 +203,19 @@ export class Bucket<Read, Write = Read, Key = string> {
     }
   }
 
-  /** Adds to a value that is a whole number as decimal text; a key that is not there counts from 0. */
+  /** Adds to an integer stored as decimal text. A missing key counts as 0. */
   async incr(key: Key, by = 1, options?: ModifyOptions<Write>): Promise<IncrementResult> {
     return this.write(options, known.put, (asked) => this.parts.keys.incr(this.name, this.keyBytes(key), by, asked));
   }
 
-  /** Adds bytes to the end of a value, whatever the codec of the bucket. */
+  /** Appends raw bytes to a value, bypassing the bucket's codec. */
   async append(key: Key, more: string | Uint8Array, options?: ModifyOptions<Write>): Promise<AppendResult> {
     return this.write(options, known.put, (asked) =>
       this.parts.keys.append(this.name, this.keyBytes(key), more, asked),
     );
   }
 
-  /** Gives the key another time to live, from now; `'forever'`: none. */
+  /** Sets the key's TTL, counted from now. `'forever'` removes the TTL. */
   async touch(key: Key, ttl: Duration | 'forever', options?: RemoveOptions<Write>): Promise<TouchResult> {
     const ttlMs = ttl === 'forever' ? undefined : millisecondsOf(ttl);
     return this.write(options, known.remove, (asked) =>
@@ -263,7 +223,7 @@ export class Bucket<Read, Write = Read, Key = string> {
     );
   }
 
-  /** Puts a member into a set. Sets and flags are in leaderless buckets alone. */
+  /** Adds a member to a set. Only leaderless buckets have sets and flags. */
   async add(key: Key, member: Write, options?: MergeOptions): Promise<DoneResult> {
     const { keys, valueCodec } = this.parts;
     return this.write(options, known.merge, (asked) =>
@@ -271,7 +231,10 @@ export class Bucket<Read, Write = Read, Key = string> {
     );
   }
 
-  /** Takes a member out of a set. With the `context` of `members`: as it was seen there, whoever is asked. */
+  /**
+   * Removes a member from a set. With the `context` from `members`, it cancels the additions seen by that read, on
+   * whichever node it runs.
+   */
   async remove(key: Key, member: Write, options?: ChangeOptions): Promise<DoneResult> {
     const { keys, valueCodec } = this.parts;
     return this.write(options, known.change, (asked) =>
@@ -288,13 +251,13 @@ export class Bucket<Read, Write = Read, Key = string> {
     return found;
   }
 
-  /** All members of a set; none where there is no such key. */
+  /** All members of a set; empty if the key does not exist. */
   async members(key: Key, options?: GetOptions): Promise<Members<Read>> {
     const found = await this.read(options, (asked) => this.parts.keys.members(this.name, this.keyBytes(key), asked));
     return { ...found, members: found.members.map((member) => this.valueOf(key, member)) };
   }
 
-  /** Many changes to one set or map in one write: all of them take effect, or none. Needs feature level 15. */
+  /** Applies many changes to one set or map atomically, in one write. Needs feature level 15. */
   async edit(key: Key, changes: readonly Change<Write>[], options?: MergeOptions): Promise<DoneResult> {
     const { keys, valueCodec } = this.parts;
     return this.write(options, known.merge, (asked) =>
@@ -302,7 +265,7 @@ export class Bucket<Read, Write = Read, Key = string> {
     );
   }
 
-  /** Turns a flag on. Where others turn it off at the same time it is on. */
+  /** Turns a flag on. It wins over a concurrent `disable`. */
   async enable(key: Key, options?: MergeOptions): Promise<DoneResult> {
     return this.write(options, known.merge, (asked) => this.parts.keys.enable(this.name, this.keyBytes(key), asked));
   }
@@ -311,7 +274,10 @@ export class Bucket<Read, Write = Read, Key = string> {
     return this.write(options, known.change, (asked) => this.parts.keys.disable(this.name, this.keyBytes(key), asked));
   }
 
-  /** Each key is a write of its own, not one transaction. Rejects with a PartlyFailedError unless all succeed. */
+  /**
+   * Writes several keys. Each is a separate write, so the call is not atomic. Rejects with a `PartlyFailedError` unless
+   * all succeed.
+   */
   async putMany(pairs: Iterable<readonly [Key, Write]>, options?: PutOptions<Write>): Promise<PutResult[]> {
     const { keys, valueCodec } = this.parts;
     const outcomes = await this.write(options, known.store, (asked) => {
@@ -323,7 +289,10 @@ export class Bucket<Read, Write = Read, Key = string> {
     return allOf(outcomes);
   }
 
-  /** As `putMany`. */
+  /**
+   * Deletes several keys. Each is a separate write, so the call is not atomic. Rejects with a `PartlyFailedError`
+   * unless all succeed.
+   */
   async deleteMany(wanted: Iterable<Key>, options?: DeleteOptions<Write>): Promise<DeleteResult[]> {
     const outcomes = await this.write(options, known.delete, (asked) => {
       const raw = listOf(wanted, 'keys').map((key) => this.keyBytes(key));
@@ -332,13 +301,17 @@ export class Bucket<Read, Write = Read, Key = string> {
     return allOf(outcomes);
   }
 
-  /** Compares, then does, as one step: `bucket.transaction().when(key, { revision }).put(key, value).run()`. */
+  /**
+   * Builds an atomic, conditional transaction: `bucket.transaction().when(key, { revision }).put(key, value).run()`.
+   */
   transaction(...surplus: []): Transaction<Read, Write, Key> {
     refuseOptions('transaction, whose options go to run,', surplus);
     return new Transaction(this.coding, this.parts.keys);
   }
 
-  /** What several keys held at one moment, in their order; undefined where there is none. */
+  /**
+   * Reads several keys as of one moment. The entries are in the order of the keys, with undefined for a missing key.
+   */
   async getTogether(wanted: readonly Key[], options: CallOptions = {}): Promise<(Entry<Read, Key> | undefined)[]> {
     checkedOptions(options, known.together);
     checkList(wanted);
@@ -348,7 +321,7 @@ export class Bucket<Read, Write = Read, Key = string> {
     return found.map((entry, at) => (entry === undefined ? undefined : this.entryOf(wanted[at] as Key, entry)));
   }
 
-  /** For transactions over several buckets (`store.transact`). */
+  /** The bucket's name and codecs, for `store.transact`. */
   get coding(): Coding<Read, Write, Key> {
     const { valueCodec } = this.parts;
     return {
@@ -359,7 +332,10 @@ export class Bucket<Read, Write = Read, Key = string> {
     };
   }
 
-  /** Entries by the bytes of their keys. Each page of them is read at its own moment. */
+  /**
+   * Iterates over entries in the byte order of their keys. The scan is not a snapshot: each page is read at its own
+   * moment.
+   */
   async *scan(options: EntryListOptions<Key> = {}): AsyncGenerator<ListedEntry<Read, Key>> {
     const asked = scanOptionsOf(options, known.scan, this.parts.keyCodec.encode);
     for await (const { siblings, lease: _, memberExpiries: _expiries, ...item } of listUnlessAborted(
@@ -370,7 +346,7 @@ export class Bucket<Read, Write = Read, Key = string> {
     }
   }
 
-  /** Keys alone, as `scan` gives them. */
+  /** Like `scan`, but yields only the keys. */
   async *keys(options: ListOptions<Key> = {}): AsyncGenerator<Key> {
     const asked = { ...scanOptionsOf(options, known.keys, this.parts.keyCodec.encode), keysOnly: true };
     for await (const { key } of listUnlessAborted(this.parts.keys.scan(this.name, asked), options.signal)) {
@@ -384,8 +360,9 @@ export class Bucket<Read, Write = Read, Key = string> {
   }
 
   /**
-   * Entries that an index of the bucket finds, in its order: `find({ age: { gte: 18 } })`. Each page of them is read at its own moment. Rejects
-   * with NOT_FOUND where the bucket has no such index, and with BUSY while it is being built.
+   * Queries a secondary index and yields the entries in index order: `find({ age: { gte: 18 } })`. Each page is read at
+   * its own moment. Rejects with NOT_FOUND if the bucket has no such index, and with BUSY while the index is being
+   * built.
    */
   async *find(where: Where, options: FoundListOptions<Key> = {}): AsyncGenerator<ListedEntry<Read, Key>> {
     const asked = scanOptionsOf(options, known.find, this.parts.keyCodec.encode);
@@ -395,13 +372,16 @@ export class Bucket<Read, Write = Read, Key = string> {
     }
   }
 
-  /** How many entries `find` gives. */
+  /** Counts the entries that `find` would yield. */
   async findCount(where: Where, options: FoundRangeOptions<Key> = {}): Promise<number> {
     const asked = scanOptionsOf(options, known.findRange, this.parts.keyCodec.encode);
     return unlessAborted(options.signal, 'no', () => this.parts.keys.findCount(this.name, where, asked));
   }
 
-  /** How many entries `find` gives before that of the key: the place on a leaderboard, from 0 on. undefined: the key is not among them. */
+  /**
+   * Counts the entries that `find` would yield before the key, which is its zero-based rank, as on a leaderboard.
+   * Resolves with undefined if the key is not among them.
+   */
   async findRank(where: Where, key: Key, options: FoundRangeOptions<Key> = {}): Promise<number | undefined> {
     const asked = scanOptionsOf(options, known.findRange, this.parts.keyCodec.encode);
     const bytes = this.keyBytes(key);
@@ -409,9 +389,11 @@ export class Bucket<Read, Write = Read, Key = string> {
   }
 
   /**
-   * What there is, then each change, for as long as the loop goes on: whatever becomes of nodes and connections, the last state of every key is
-   * told. Values that were replaced before anybody asked may be left out. It ends with an error only where the bucket is removed, NATS does
-   * not let this user read it, or a codec cannot decode a change and there is no `onDecodeError`.
+   * Yields the existing entries, then each change, for as long as the loop runs. It survives failures of nodes and
+   * connections, and always reports the latest state of every key. Intermediate values may be skipped.
+   *
+   * It ends with an error only if the bucket is removed, NATS denies this user access, or a codec cannot decode a
+   * change and there is no `onDecodeError`.
    */
   watch(options: WatchOptions<Key> = {}): Watch<Read, Key> {
     checkedOptions(options, known.watch);
@@ -419,7 +401,7 @@ export class Bucket<Read, Write = Read, Key = string> {
     return new Watch(this.codecs.wrapping, (since) => this.parts.watcher.read(watched, since), options);
   }
 
-  /** A copy in memory that is kept up to date. Close it when it is not needed any more. */
+  /** Creates an in-memory copy of the bucket that a watch keeps up to date. Close it when it is no longer needed. */
   replica(options: ReplicaOptions<Read, Key> = {}): Replica<Read, Key> {
     checkedOptions(options, known.replica);
     const reader = this.parts.watcher.read(watchedOf(this.name, options, this.codecs), undefined);
@@ -431,30 +413,32 @@ export class Bucket<Read, Write = Read, Key = string> {
   }
 
   /**
-   * Begins a lease and renews it until `release`. What is put with it goes when this program is gone. The name has a `{tag}`, which the keys
-   * that hang on it share.
+   * Creates a lease and renews it until `release`. Keys that are put with it are deleted if this program dies. The name
+   * must have a `{tag}`, which all attached keys share.
    */
   async lease(name: string, options: LeaseOptions = {}): Promise<KeptLease> {
     return KeptLease.grant(this.lockParts, name, ttlOf(options));
   }
 
-  /** One at a time holds it, in the order in which they came. */
+  /** Acquires a distributed lock. One client holds it at a time, and waiters get it in order of arrival. */
   async lock(name: string, options: LockOptions = {}): Promise<Held> {
     return lock(this.lockParts, name, holdOptionsOf(options));
   }
 
-  /** The same with so many at a time; everybody names the same number. */
+  /** Acquires one of `limit` permits, in order of arrival. All clients must give the same limit. */
   async semaphore(name: string, limit: number, options: LockOptions = {}): Promise<Held> {
     return semaphore(this.lockParts, name, limit, holdOptionsOf(options));
   }
 
-  /** Resolves once this one leads; from then on `leaderOf` and its watchers read the value. */
+  /**
+   * Joins a leader election, and resolves once this client leads. From then on, `leaderOf` and watchers see `value`.
+   */
   async elect(name: string, value: Write, options: LockOptions = {}): Promise<Elected<Write>> {
     const { encode } = this.parts.valueCodec;
     return elect(this.lockParts, name, value, encode, holdOptionsOf(options));
   }
 
-  /** What the one who leads says of itself; undefined: nobody leads. */
+  /** The value of the election's current leader; undefined if there is no leader. */
   async leaderOf(name: string, options?: GetOptions): Promise<Read | undefined> {
     const key = leaderKey(name);
     const found = await this.read(options, (asked) => this.parts.keys.get(this.name, key, asked));

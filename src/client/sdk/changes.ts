@@ -1,7 +1,7 @@
-/** The changes of an `edit`, with their members and values in the bucket's codec. */
+/** Encodes the members and values in the changes of an `edit` with the bucket's codec. */
 import { type Change, checkList, type Key } from '../direct/index.js';
 
-/** The client refuses what is no change. */
+/** Malformed changes pass through unchanged, and the client refuses them later. */
 export function encodedChanges<Value>(changes: readonly Change<Value>[], encode: (value: Value) => Key): Change[] {
   checkList(changes, 'changes');
   return changes.map((change) => {

@@ -1,14 +1,17 @@
-/** How values of a program become bytes, and bytes values again. Keys have one, too. */
+/** Codecs convert a program's values, and keys, to and from bytes. */
 import { isUtf8 } from 'node:buffer';
 import { asBuffer, described, isRingraftError, messageOf, RingraftError, shownBytes } from '../../base/index.js';
 
 export type Codec<Read, Write = Read> = {
   readonly encode: (value: Write) => string | Uint8Array;
-  /** Throws where the bytes are none of its values. */
+  /** Throws if the bytes are not a valid value. */
   readonly decode: (bytes: Buffer) => Read;
 };
 
-/** As they are. What is read is a view of the message it came in: copy a small value that is kept for long. */
+/**
+ * The identity codec. A value that is read is a view into the response message: copy a small value if you keep it for
+ * long.
+ */
 export const bytes: Codec<Buffer, string | Uint8Array> = {
   encode: (value) => value,
   decode: (value) => value,
@@ -25,7 +28,10 @@ export const text: Codec<string> = {
   },
 };
 
-/** Nobody checks that what is stored is a `T`: give a codec of your own that does, where others write as well. */
+/**
+ * The JSON codec. It does not check that a stored value is a `T`. If other programs write to the bucket, use your own
+ * validating codec.
+ */
 export function json<T>(): Codec<T> {
   return jsonCodec as Codec<T>;
 }
@@ -57,8 +63,8 @@ type StoredEntry = {
 type DecodedEntry<Value, Key> = { readonly key: Key; readonly value: Value; readonly siblings?: readonly Value[] };
 
 /**
- * Both codecs of a bucket. Their errors name the key. An error class of the caller's own codec passes unchanged, since programs catch it by
- * its class, unless `wrapsErrors`.
+ * The key and value codecs of a bucket. Decoding errors name the key. Unless `wrapsErrors` is set, an error from the
+ * caller's own codec passes unchanged, because programs catch it by its class.
  */
 export class Codecs<Value, Key> {
   constructor(
@@ -68,7 +74,7 @@ export class Codecs<Value, Key> {
     private readonly wrapsErrors = false,
   ) {}
 
-  /** For watches, whose errors must say which change was passed. */
+  /** The same codecs with `wrapsErrors`, for watches, whose errors must say which change was skipped. */
   get wrapping(): Codecs<Value, Key> {
     return new Codecs(this.bucket, this.keyCodec, this.valueCodec, true);
   }
@@ -114,7 +120,7 @@ export class Codecs<Value, Key> {
   }
 }
 
-/** A key in a message: as the program has it where that is printable, else as it is stored. */
+/** Formats a key for a message: the program's key if it is a primitive, and otherwise the stored bytes. */
 function nameOf(bytes: Buffer, key: unknown): string {
   if (key !== undefined && typeof key !== 'object') return JSON.stringify(String(key));
   return isUtf8(bytes) ? JSON.stringify(bytes.toString()) : `0x${bytes.toString('hex')}`;

@@ -1,6 +1,6 @@
 /**
- * From servers, or a configuration, to a store. Administrators speak to the nodes that lead their keys; applications, whom NATS lets
- * on the public subjects alone, ask any node there.
+ * `connect`: creates a `Store` from servers or a configuration file. An administrator gets the direct client, which
+ * sends to the leader of each key. An application, which NATS limits to the public subjects, gets the NATS API client.
  */
 import {
   callback,
@@ -30,19 +30,25 @@ const addresses: OptionKind<string | readonly string[]> = {
 };
 
 const connecting = {
-  /** One address, or several, of servers that are connected with each other. Default: those of `config`, else NATS_URL. */
+  /**
+   * One or more addresses of NATS servers that are connected with each other. Default: those of `config`, or else
+   * NATS_URL.
+   */
   servers: addresses,
-  /** Path of a configuration that says how to log in: `app-shop.config.json`, as `kvctl init --secure` writes it. */
+  /**
+   * The path of a configuration file with the login, such as the `app-shop.config.json` that `kvctl init --secure`
+   * writes.
+   */
   config: path,
-  /** Needed only where several clusters share the servers. */
+  /** The cluster's name. It is needed only if several clusters share the NATS servers. */
   cluster: text,
-  /** Calls in flight beyond which new ones wait. */
+  /** The maximum number of calls in flight. Further calls wait in the client. */
   maxInFlight: positiveCount,
-  /** Shown by the server's connection list. */
+  /** The connection's name in the NATS server's connection list. */
   name: text,
   /** Called for each operation: the `traceparent` of the caller's trace, if there is one. Nodes report their spans to a collector. */
   traceparent: callback<() => string | undefined>(),
-  /** Of each call, with all its retries, unless it has its own. Default: 5 s. */
+  /** The default timeout of each call, including all retries. Default: 5 s. */
   timeout: duration,
   ...natsLogin,
 };
@@ -54,15 +60,15 @@ export const connectOptions = knownOptions(connecting);
 type Target = {
   readonly nats: NatsOptions;
   readonly cluster: string | undefined;
-  /** First token of the public subjects, where it is known. */
+  /** The first token of the public subjects, if it is known. */
   readonly prefix: string | undefined;
   readonly timeoutMs: number;
   readonly asked: Pick<RequestsOptions, 'maxInFlight' | 'traceparent'>;
 };
 
 /**
- * Rejects with UNREACHABLE when no server or no node answers within `timeout`, with DENIED when NATS lets this user do nothing, with
- * CONFIG for a configuration that has mistakes.
+ * Connects to a cluster. Rejects with UNREACHABLE if no server or no node responds within `timeout`, with DENIED if
+ * NATS gives this user no access, and with CONFIG for an invalid configuration.
  */
 export async function connect(options: StoreOptions = {}): Promise<Store> {
   const target = await targetOf(checkedOptions(options, connectOptions));
@@ -107,7 +113,7 @@ async function targetOf(options: StoreOptions): Promise<Target> {
   };
 }
 
-/** Only who has a file loads what checks it. */
+/** Loads the configuration module lazily, so that only programs with a configuration file pay for it. */
 async function readConfig(file: string): Promise<ClusterConfig> {
   const { loadConfig } = await import('../../protocol/config/index.js');
   return loadConfig(file);
@@ -118,15 +124,15 @@ async function storeAt(bus: Bus, target: Target): Promise<Store> {
   const found = target.cluster === undefined ? await findCluster(bus, systemClock, timeoutMs, undefined) : undefined;
   const cluster = target.cluster ?? (found?.cluster as string);
   const find = async (): Promise<string> => (found ?? (await findCluster(bus, systemClock, timeoutMs, cluster))).prefix;
-  const client = await administratorsClient(bus, { cluster, timeoutMs, ...asked });
+  const client = await directClientIfPermitted(bus, { cluster, timeoutMs, ...asked });
   if (client !== undefined) return storeOf(bus, { cluster, keys: client, client, timeoutMs }, find);
   const prefix = await find();
   const keys = await connectRequests(bus, { prefix, timeoutMs, ...asked });
   return storeOf(bus, { cluster, keys, client: undefined, timeoutMs }, async () => prefix);
 }
 
-/** undefined: NATS does not let this user speak to nodes. */
-async function administratorsClient(
+/** Returns undefined if NATS does not let this user reach nodes directly. */
+async function directClientIfPermitted(
   bus: Bus,
   options: Parameters<typeof connectClient>[1],
 ): Promise<RingraftClient | undefined> {
@@ -145,7 +151,7 @@ type Connected = {
   readonly timeoutMs: number;
 };
 
-/** `prefix`: first token of the public subjects, on which everybody watches. */
+/** `prefix` resolves with the first token of the public subjects, which both clients use for watches. */
 function storeOf(bus: Bus, connected: Connected, prefix: () => Promise<string>): Store {
   let closing: Promise<void> | undefined;
   const { keys } = connected;

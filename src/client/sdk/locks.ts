@@ -1,15 +1,15 @@
-/** Leases, locks, elections and semaphores as programs ask for them. */
+/** Adapts the SDK's options and clients to the leases, locks, elections and semaphores of src/client/locks. */
 import { checkedOptions, systemClock, systemRandom } from '../../base/index.js';
 import type { ChangePage, Watched, Watcher } from '../api/index.js';
 import type { KeyClient } from '../direct/index.js';
 import type { HoldOptions, LockParts } from '../locks/index.js';
 import { known, type LeaseOptions, type LockOptions, millisecondsOf } from './options.js';
 
-const usualTtlMs = 10_000;
+const defaultTtlMs = 10_000;
 
 export function ttlOf(options: LeaseOptions, kinds = known.lease): number {
   checkedOptions(options, kinds);
-  return options.ttl === undefined ? usualTtlMs : millisecondsOf(options.ttl);
+  return options.ttl === undefined ? defaultTtlMs : millisecondsOf(options.ttl);
 }
 
 export const holdOptionsOf = (options: LockOptions): HoldOptions => ({

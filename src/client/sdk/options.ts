@@ -1,4 +1,7 @@
-/** The options of a store's calls: their descriptions, the types that follow from them, and their translation for the clients below. */
+/**
+ * The options of the SDK's calls: their descriptions, the types derived from them, and their translation for the
+ * underlying clients.
+ */
 import {
   anObject,
   callback,
@@ -24,7 +27,7 @@ import {
   type WriteOptions,
 } from '../direct/index.js';
 
-/** Milliseconds, or as people write it: `'90s'`, `'1h30m'`, `'2 days'`. */
+/** A number of milliseconds, or text such as `'90s'`, `'1h30m'` or `'2 days'`. */
 export type Duration = number | string;
 
 const { flag, number, text, textOrBytes, signal, bucketKey, bucketValue } = optionKinds;
@@ -43,36 +46,42 @@ const lease = optionKind<Lease>('a lease, as bucket.lease gives it', (value) => 
 });
 
 export const calling = {
-  /** For the call with all its retries. Default: that of the store. */
+  /** Timeout of the call, including all retries. Default: the store's timeout. */
   timeout: duration,
-  /** Ends the waiting. A write that was sent may still take effect: the error says `happened: 'unknown'`. */
+  /** Aborts the call. A write that was sent may still take effect, and its error has `happened: 'unknown'`. */
   signal,
 };
 
-/** Of leaderless buckets alone. */
+/** Options for leaderless buckets only. */
 const leaderless = {
-  /** The field of a map. */
+  /** The field to read or write, if the value is a map. */
   field: textOrBytes,
-  /** Whether it is an error when fewer of the key's own replicas take part than were asked for. Default: as the bucket says. */
+  /** Strict quorum: fail if fewer of the key's own replicas take part than requested. Default: the bucket's setting. */
   strict: flag,
 };
 
 const reading = {
   ...calling,
   ...leaderless,
-  /** Default: that of the bucket. */
+  /** The consistency level of the read. Default: the bucket's level. */
   consistency: oneOf(consistencies),
-  /** Level `quorum`, and leaderless buckets: replicas that must answer. Default: a majority. */
+  /**
+   * The number of replicas that must respond. Default: a majority at level `quorum`, and the bucket's setting if it is
+   * leaderless.
+   */
   readQuorum: number,
   /** Level `one`: the maximum age of the value. */
   maxStaleness: duration,
-  /** Without a leader, fall back to the best level that can be read. Default: the bucket's mode. */
+  /** Without a leader, fall back to the strongest level that can be served. Default: the bucket's mode. */
   available: flag,
 };
 
 const versions = {
   ...reading,
-  /** Of `get`: the value that the write of this revision left; NOT_FOUND where it is not kept. Of `history`: no version is newer. */
+  /**
+   * For `get`: reads the version with this revision, or rejects with NOT_FOUND if it is not retained. For `history`:
+   * the newest revision to return.
+   */
   revision: number,
 };
 
@@ -83,24 +92,27 @@ const changing = {
   requestId: text,
   /** Leaderless buckets: the causal context of an earlier response. The write replaces exactly the values that it covers. */
   context: text,
-  /** Leaderless buckets: nodes that must have the write before it is acknowledged. */
+  /** Leaderless buckets: the number of nodes that must have the write before it is acknowledged. */
   writeQuorum: number,
 };
 
 export const conditions = { ifAbsent: flag, ifRevision: number, ifValue: bucketValue };
 
 export const expiring = {
-  /** How long the key lives from now. Default: the bucket's TTL, as a rule none. */
+  /** The key's TTL, counted from now. Default: the bucket's TTL, if it has one. */
   ttl: duration,
 };
 
 const attaching = {
-  /** What `bucket.lease` gave: the key ends with it. Rejects with LEASE_OVER, and writes nothing, if the lease has ended. */
+  /**
+   * A lease from `bucket.lease`. The key is deleted when the lease ends. If it has already ended, the write fails with
+   * LEASE_OVER.
+   */
   lease,
 };
 
 const purging = {
-  /** Removes all versions of the key too, also of a key that was deleted before. */
+  /** Also removes all versions of the key, even if the key is already deleted. */
   purge: flag,
 };
 
@@ -108,7 +120,7 @@ const updating = {
   ...calling,
   ...leaderless,
   ...expiring,
-  /** The value to change if there is no such key. Without one that is NOT_FOUND. */
+  /** The value to start from if the key does not exist. Without it, a missing key fails with NOT_FOUND. */
   initial: bucketValue,
 };
 
@@ -121,9 +133,9 @@ const selecting = {
 
 const ranging = {
   ...selecting,
-  /** From this key on. */
+  /** The lower bound of the keys, inclusive. */
   gte: bucketKey,
-  /** Before this key. */
+  /** The upper bound of the keys, exclusive. */
   lt: bucketKey,
 };
 
@@ -131,35 +143,35 @@ const listing = { ...ranging, reverse: flag, limit: number };
 
 const scanning = {
   ...listing,
-  /** Entries say when they expire. */
+  /** Reports each entry's expiry time. */
   withExpiry: flag,
 };
 
 const ranking = {
   ...selecting,
-  /** From the greatest value to the least. */
+  /** Orders from the greatest indexed value to the smallest. */
   reverse: flag,
 };
 
 const finding = {
   ...ranking,
   limit: number,
-  /** Continues where `onMore` said. */
+  /** The continuation token that `onMore` received. */
   after: text,
   /** Called with the value for `after` when there are more entries than `limit`. */
   onMore: callback<(after: string) => void>(),
 };
 
 const leasing = {
-  /** A holder that is gone for this long loses it. Default: 10 s. */
+  /** The lease expires if its holder does not renew it for this long. Default: 10 s. */
   ttl: duration,
 };
 
 const locking = {
   ...leasing,
-  /** How long to wait while another client holds it. Default: as long as it takes. */
+  /** How long to wait while another client holds the lock. Default: indefinitely. */
   wait: duration,
-  /** Ends the waiting. */
+  /** Aborts the wait. */
   signal,
 };
 
@@ -173,20 +185,23 @@ const deleting = { ...removing, ...purging };
 const onDecodeError = callback<(error: RingraftError) => unknown>();
 
 const watching = {
-  /** Keys with this prefix. Default: the whole bucket. */
+  /** Watches the keys with this prefix. Default: the whole bucket. */
   prefix: bucketKey,
-  /** This key alone. */
+  /** Watches only this key. */
   key: bucketKey,
   /** Resume at the `since` of an earlier watch of the same keys. Without it the existing entries come first. */
   since: text,
   /** Ends the watch. */
   signal,
-  /** Called for a key or value that its codec cannot decode, and the loop goes on. Without it the loop throws that error. */
+  /**
+   * Called for a key or value that its codec cannot decode, and the loop continues. Without it the loop throws that
+   * error.
+   */
   onDecodeError,
 };
 
 const replicating = <Change>() => ({
-  /** Keys with this prefix. Default: the whole bucket. */
+  /** Copies the keys with this prefix. Default: the whole bucket. */
   prefix: bucketKey,
   /** Called for each change once the copy has it, and first for the existing entries. */
   onChange: callback<(change: Change) => void>(),
@@ -195,7 +210,7 @@ const replicating = <Change>() => ({
 });
 
 export type CallOptions = OptionsOf<typeof calling>;
-/** Of leaderless buckets alone. */
+/** Options for leaderless buckets only. */
 export type LeaderlessCallOptions = OptionsOf<typeof leaderless>;
 export type GetOptions = OptionsOf<typeof reading>;
 export type VersionOptions = OptionsOf<typeof versions>;
@@ -203,7 +218,7 @@ export type PurgeOptions = OptionsOf<typeof purging>;
 export type ChangeOptions = OptionsOf<typeof changing>;
 export type TtlOptions = OptionsOf<typeof expiring>;
 export type HangingOptions = OptionsOf<typeof attaching>;
-/** One at most. They are decided when the write is applied. */
+/** The conditions of a write. At most one may be given, and it is evaluated when the write is applied. */
 export type Conditions<Value> = OptionsOf<typeof conditions, never, Value>;
 export type CreateOptions = OptionsOf<typeof creating>;
 export type MergeOptions = OptionsOf<typeof merging>;
@@ -253,7 +268,7 @@ export function millisecondsOf(given: Duration): number {
   throw new RingraftError('BAD_REQUEST', `not a duration: ${shown}; write 500, '90s' or '1h30m'`);
 }
 
-/** Options that are undefined count as absent, for the clients below as well. */
+/** An undefined option counts as absent, in the underlying clients too. */
 type Given = CallOptions &
   HangingOptions &
   VersionOptions &
@@ -262,7 +277,7 @@ type Given = CallOptions &
   TtlOptions &
   Omit<Conditions<unknown>, 'ifValue'>;
 
-/** Of calls that ask for nothing particular: one object for all of them. */
+/** The shared options object of all calls without options. */
 const none: ReadOptions & WriteOptions = Object.freeze({});
 
 export function readOptionsOf(options: VersionOptions | undefined, kinds = known.get): ReadOptions {

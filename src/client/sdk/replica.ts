@@ -1,9 +1,10 @@
 /**
- * A copy in memory of a bucket, or of the keys that begin with a prefix, kept up to date by a watch.
+ * An in-memory copy of a bucket, or of the keys with a prefix, kept up to date by a watch.
  *
  * Invariants:
- * 1. Of a key nothing older is read than was read before.
- * 2. The copy is never empty for a while: where everything is told anew, another one grows beside it and takes its place when it is whole.
+ * 1. Reads of a key are monotonic: they never return an older value than before.
+ * 2. The copy is never temporarily empty. After a reset, a new copy is built next to it and replaces it when it is
+ *    complete.
  */
 import { checkedOptions, mapKey, RingraftError, systemClock } from '../../base/index.js';
 import type { ChangeReader, ReadPage, WatchedChange } from '../api/index.js';
@@ -14,10 +15,10 @@ import { eventOf, type GoneEvent, type PutEvent } from './watch.js';
 
 export type ReplicaOptions<Value, Key = string> = ReplicatingOptions<PutEvent<Value, Key> | GoneEvent<Key>, Key>;
 
-/** What is stored under a key. */
+/** A key with its value and metadata in a `Replica`. */
 export type CopiedEntry<Value, Key = string> = Omit<PutEvent<Value, Key>, 'type'>;
 
-/** Read when somebody wants it: one that cannot be read spoils no other. */
+/** An entry that is decoded on first use, so that an undecodable one does not affect the others. */
 class Copied<Value, Key> {
   private entry: CopiedEntry<Value, Key> | undefined;
   private change: WatchedChange | undefined;
@@ -27,12 +28,12 @@ class Copied<Value, Key> {
   constructor(change: WatchedChange) {
     this.revision = change.revision;
     this.expiresAtMs = change.expiresAtMs;
-    // The bytes of a whole answer would stay for one value.
+    // Copy the bytes, so that one value does not retain the buffer of a whole response.
     this.change = { ...change, key: Buffer.from(change.key), value: Buffer.from(change.value ?? '') };
   }
 
-  /** Its time is over before the cluster has come to remove it: nobody reads it any more. */
-  get isOver(): boolean {
+  /** Whether the TTL has passed. The entry is then hidden, even before the cluster removes it. */
+  get isExpired(): boolean {
     return this.expiresAtMs > 0 && this.expiresAtMs <= systemClock.wallMs();
   }
 
@@ -51,17 +52,17 @@ type Copies<Value, Key> = Map<string, Copied<Value, Key>>;
 type Waiter = { readonly confirms: number; readonly settle: (failure?: unknown) => void };
 
 export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value, Key>> {
-  /** Resolves when the copy is whole. */
+  /** Resolves when the initial copy is complete. */
   readonly ready: Promise<void>;
   private copies: Copies<Value, Key> | undefined;
-  /** What is told anew. */
-  private growing: Copies<Value, Key> | undefined = new Map();
+  /** The copy that is being built, at the start or after a reset. */
+  private pendingCopy: Copies<Value, Key> | undefined = new Map();
   private readonly waiters = new Set<Waiter>();
   private isCaughtUp = false;
-  /** What is told anew is of another history, where a key may have another value under the same revision. */
+  /** Whether the new copy is from another history, in which the same revision of a key may have another value. */
   private hasOtherRevisions = false;
-  /** Some key had a time to live. */
-  private hasMortals = false;
+  /** Whether any key has had a TTL. */
+  private hasExpiringKeys = false;
   private failure: { readonly error: unknown } | undefined;
   private readonly onChange: ReplicaOptions<Value, Key>['onChange'];
   private readonly onDecodeError: ReplicaOptions<Value, Key>['onDecodeError'];
@@ -78,7 +79,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     this.ready = new Promise((resolve, reject) => {
       this.follow(resolve).catch((error: unknown) => reject(this.end(error)));
     });
-    // Whoever reads is told.
+    // Avoid an unhandled rejection. Reads throw the same error.
     this.ready.catch(() => {});
   }
 
@@ -93,26 +94,26 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
 
   private take({ changes, isCaughtUp, isReset, resetReason }: ReadPage): void {
     this.hasOtherRevisions ||= resetReason === 'diverged' || resetReason === 'replaced';
-    if (isReset) this.growing = new Map();
+    if (isReset) this.pendingCopy = new Map();
     for (const change of changes) this.apply(change);
     this.isCaughtUp = isCaughtUp;
-    const { growing } = this;
-    if (!isCaughtUp || growing === undefined) return;
+    const { pendingCopy } = this;
+    if (!isCaughtUp || pendingCopy === undefined) return;
     const before = this.copies ?? new Map<string, Copied<Value, Key>>();
-    this.copies = growing;
-    this.growing = undefined;
-    if (this.hasListener) this.tellDifference(before, growing);
+    this.copies = pendingCopy;
+    this.pendingCopy = undefined;
+    if (this.hasListener) this.emitDifference(before, pendingCopy);
     this.hasOtherRevisions = false;
   }
 
   private apply(change: WatchedChange): void {
     const { key, op } = change;
-    const copies = this.growing ?? (this.copies as Copies<Value, Key>);
+    const copies = this.pendingCopy ?? (this.copies as Copies<Value, Key>);
     const name = mapKey(key);
-    this.hasMortals ||= change.expiresAtMs > 0;
+    this.hasExpiringKeys ||= change.expiresAtMs > 0;
     if (op === 'put') copies.set(name, new Copied(change));
     else if (!copies.delete(name)) return;
-    if (this.growing === undefined) this.tell(() => eventOf(this.codecs.wrapping, change));
+    if (this.pendingCopy === undefined) this.emit(() => eventOf(this.codecs.wrapping, change));
   }
 
   /** Without a listener a value is decoded only when it is read. */
@@ -120,7 +121,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     return this.onChange !== undefined || this.onDecodeError !== undefined;
   }
 
-  private tell(read: () => PutEvent<Value, Key> | GoneEvent<Key>): void {
+  private emit(read: () => PutEvent<Value, Key> | GoneEvent<Key>): void {
     if (!this.hasListener) return;
     let event: ReturnType<typeof read>;
     try {
@@ -132,7 +133,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     this.onChange?.(event);
   }
 
-  /** A program that keeps what `onChange` gave it now holds a stale value, so it gets a warning at least. */
+  /** A program that keeps what `onChange` gave it now holds a stale value, so it gets at least a warning. */
   private reportUndecodable(error: RingraftError): void {
     if (this.onDecodeError !== undefined) {
       this.onDecodeError(error);
@@ -143,19 +144,19 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     }
   }
 
-  private tellDifference(before: Copies<Value, Key>, now: Copies<Value, Key>): void {
+  private emitDifference(before: Copies<Value, Key>, now: Copies<Value, Key>): void {
     for (const [name, { revision }] of before) {
       if (now.has(name)) continue;
-      this.tell(() => ({ type: 'delete', key: this.codecs.wrapping.key(Buffer.from(name, 'latin1')), revision }));
+      this.emit(() => ({ type: 'delete', key: this.codecs.wrapping.key(Buffer.from(name, 'latin1')), revision }));
     }
     for (const [name, copied] of now) {
-      // Leaderless buckets have no revisions: any value may be another one.
+      // Leaderless buckets have no revisions, so any of their values may have changed.
       if (copied.revision > 0 && !this.hasOtherRevisions && before.get(name)?.revision === copied.revision) continue;
-      this.tell(() => ({ type: 'put', ...copied.read(this.codecs.wrapping) }));
+      this.emit(() => ({ type: 'put', ...copied.read(this.codecs.wrapping) }));
     }
   }
 
-  /** Why it ended first. */
+  /** Ends the copy, and returns the error that ended it first. */
   private end(error: unknown): unknown {
     this.failure ??= { error };
     this.reader.close();
@@ -163,7 +164,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     return this.failure.error;
   }
 
-  private get whole(): Copies<Value, Key> {
+  private get completeCopy(): Copies<Value, Key> {
     if (this.failure !== undefined) throw this.failure.error;
     if (this.copies === undefined) {
       throw new RingraftError('BAD_REQUEST', 'the copy is not whole yet: await its `ready` first');
@@ -172,11 +173,14 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
   }
 
   private find(key: Key): Copied<Value, Key> | undefined {
-    const copied = this.whole.get(mapKey(this.codecs.keyBytes(key)));
-    return copied?.isOver === true ? undefined : copied;
+    const copied = this.completeCopy.get(mapKey(this.codecs.keyBytes(key)));
+    return copied?.isExpired === true ? undefined : copied;
   }
 
-  /** undefined: there is no such key. As all reads it throws once the copy is closed, or the bucket gone. */
+  /**
+   * Returns undefined if the key does not exist. Like all reads, it throws once the copy is closed or the bucket is
+   * removed.
+   */
   get(key: Key): CopiedEntry<Value, Key> | undefined {
     return this.find(key)?.read(this.codecs);
   }
@@ -186,17 +190,20 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
   }
 
   get size(): number {
-    const copies = this.whole;
-    if (!this.hasMortals) return copies.size;
+    const copies = this.completeCopy;
+    if (!this.hasExpiringKeys) return copies.size;
     let size = 0;
-    for (const { isOver } of copies.values()) if (!isOver) size++;
+    for (const { isExpired } of copies.values()) if (!isExpired) size++;
     return size;
   }
 
-  /** All entries, in no order. Throws for an undecodable one, unless `onDecodeError` has reported it. */
+  /**
+   * Iterates over all entries in no particular order. Throws for an undecodable one, unless there is an
+   * `onDecodeError`.
+   */
   *[Symbol.iterator](): Generator<CopiedEntry<Value, Key>> {
-    for (const copied of this.whole.values()) {
-      if (copied.isOver) continue;
+    for (const copied of this.completeCopy.values()) {
+      if (copied.isExpired) continue;
       let entry: CopiedEntry<Value, Key>;
       try {
         entry = copied.read(this.codecs);
@@ -208,12 +215,18 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     }
   }
 
-  /** As far as is known nothing is missing. False while the cluster cannot be reached, or tells everything anew. */
+  /**
+   * Whether the copy is believed to be up to date. False while the cluster is unreachable or the copy is being
+   * reloaded.
+   */
   get isCurrent(): boolean {
     return this.failure === undefined && this.isCaughtUp && this.reader.isHeard;
   }
 
-  /** Resolves when the copy has everything that was written before the call: reads behind it are linearizable. */
+  /**
+   * Resolves when the copy has everything that was written before the call, so that the reads after it are
+   * linearizable.
+   */
   async fresh(options: CallOptions = {}): Promise<void> {
     checkedOptions(options, known.fresh);
     const { timeout, signal } = options;
@@ -240,7 +253,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     });
   }
 
-  /** Reads throw CLOSED from here on. */
+  /** Stops the watch. Reads then throw CLOSED. */
   async close(): Promise<void> {
     this.end(new RingraftError('CLOSED', 'the copy was closed'));
   }

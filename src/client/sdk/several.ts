@@ -1,8 +1,11 @@
-/** Writes of several keys, of which some may fail. */
+/** Multi-key writes, of which some may fail. */
 import { described, RingraftError } from '../../base/index.js';
 import type { Settled } from '../direct/index.js';
 
-/** Some writes of a call failed. `outcomes` has one for each key, in the order asked; `code` is that of the first that failed. */
+/**
+ * Some writes of a call failed. `outcomes` has one entry per key, in request order. `code` is that of the first
+ * failure.
+ */
 export class PartlyFailedError<Result = unknown> extends RingraftError {
   constructor(
     first: RingraftError,
@@ -21,14 +24,17 @@ export class PartlyFailedError<Result = unknown> extends RingraftError {
 const happenedOf = (outcome: object): unknown =>
   'error' in outcome && outcome.error instanceof RingraftError ? outcome.error.happened : 'unknown';
 
-/** Text and bytes are iterable too, and `Array.from` makes an empty list of any other object: neither is a list of keys. */
+/**
+ * Converts an iterable to a list. It refuses text and bytes, which are iterable too, and other objects, which
+ * `Array.from` would turn into an empty list.
+ */
 export function listOf<Item>(items: Iterable<Item>, what: string): Item[] {
   const isIterable = typeof items === 'object' && items !== null && Symbol.iterator in items;
   if (isIterable && !ArrayBuffer.isView(items)) return Array.from(items);
   throw new RingraftError('BAD_REQUEST', `${what} are a list or another iterable, not ${described(items)}`);
 }
 
-/** What came of each; throws unless all succeeded. */
+/** Returns the results, or throws unless all operations succeeded. */
 export function allOf<Result>(outcomes: readonly Settled<Result>[]): Result[] {
   const results: Result[] = [];
   const errors: Error[] = [];

@@ -1,4 +1,4 @@
-/** One cluster, as programs hold it. */
+/** `Store`: a program's connection to one cluster. */
 import {
   checkArgument,
   checkedOptions,
@@ -20,7 +20,7 @@ import type { TransactionCallOptions } from './transaction-options.js';
 export type StoreParts = {
   readonly cluster: string;
   readonly keys: KeyClient;
-  /** The same client, where it has the rights of an administrator. */
+  /** The same client as `keys`, if this user has an administrator's permissions. */
   readonly client: RingraftClient | undefined;
   readonly watcher: Watcher;
   readonly timeoutMs: number;
@@ -30,13 +30,13 @@ export type StoreParts = {
 const hasFunction = (value: unknown, name: keyof Codec<unknown>): boolean =>
   typeof (value as Partial<Codec<unknown>> | null)?.[name] === 'function';
 
-/** A bucket that is only read, or only written, needs one half. */
+/** A bucket that is only read, or only written, needs only one of the two functions. */
 const codec = optionKind<Codec<never>>(
   'a codec with encode and decode, such as text or json()',
   (value) => hasFunction(value, 'encode') || hasFunction(value, 'decode'),
 );
 
-/** A bucket passes `encode` on as a function, and the methods of a user's class need their `this`. */
+/** Binds a codec's methods, because a bucket passes `encode` on as a function and a user's class needs its `this`. */
 const bound = (given: Codec<unknown>): Codec<unknown> => ({
   encode: (value) => given.encode(value),
   decode: (stored) => given.decode(stored),
@@ -51,7 +51,10 @@ export class Store {
     return this.parts.cluster;
   }
 
-  /** Asks nobody whether there is such a bucket: the first call does. Values are bytes unless a codec is given, keys are text. */
+  /**
+   * Opens a bucket without a request. If it does not exist, the first call fails. By default, values are bytes and keys
+   * are text.
+   */
   bucket(name: string): Bucket<Buffer, string | Uint8Array>;
   bucket<Key>(
     name: string,
@@ -75,23 +78,28 @@ export class Store {
   }
 
   /**
-   * Runs a function as one transaction over any buckets: what it reads must still be so when everything that it writes is done at once. Where
-   * others were quicker it runs again, until the time is out, so it does nothing but read and write through what it is given. With a
-   * `requestId` it is committed once, and a repeated call returns the first result, provided that the function begins with the same key.
+   * Runs a function as one optimistic transaction over any buckets. Its writes commit atomically if nothing that it
+   * read has changed. On a conflict the function runs again until the timeout, so it must have no side effects outside
+   * the transaction.
+   *
+   * With a `requestId` it commits once, and a repeated call returns the first result, provided that the function begins
+   * with the same key.
    */
   transact<T>(work: (transaction: Transacting) => Promise<T>, options: TransactionCallOptions = {}): Promise<T> {
     const { keys, timeoutMs } = this.parts;
     return transact({ clock: systemClock, random: systemRandom, keys, timeoutMs }, work, options);
   }
 
-  /** Buckets, nodes, the cluster. Throws DENIED for a user with the rights of an application. */
+  /**
+   * The admin API for buckets, nodes and the cluster. Throws DENIED for a user with only an application's permissions.
+   */
   get admin(): StoreAdministration {
     const { client, timeoutMs } = this.parts;
     if (client === undefined) throw noAdministrator();
     return new StoreAdministration(client, timeoutMs);
   }
 
-  /** Calls that are under way fail with CLOSED. */
+  /** Closes the connection. Calls in flight fail with CLOSED. */
   close(): Promise<void> {
     return this.parts.close();
   }

@@ -45,7 +45,7 @@ export async function transact<T>(parts: TransactParts, work: Work<T>, options: 
 
 class Call<T> {
   private readonly deadlineMs: number;
-  /** The first key of the first run that named one. */
+  /** The first key of the first run that used a key. */
   private firstKey: BucketAndKey | undefined;
 
   constructor(
@@ -87,7 +87,10 @@ class Call<T> {
     }
   }
 
-  /** The outcome of the call. undefined: a key that the run read has changed. */
+  /**
+   * Commits or validates a run, and returns the call's outcome. Returns undefined if a key that the run read has
+   * changed.
+   */
   private async settle(
     outcome: Outcome<T>,
     { comparisons, writes }: Footprint,
@@ -98,7 +101,7 @@ class Call<T> {
       const earlier = await this.earlierOutcome(firstKey);
       if (earlier !== undefined) return earlier;
       if (comparisons.length === 0 || isRingraftError(outcome.error)) return outcome;
-      // The function may have thrown only because its reads were of different moments.
+      // The function may have thrown only because its reads were from different moments, so validate them.
       return (await this.send({ if: comparisons })).succeeded ? outcome : undefined;
     }
     const request = { if: comparisons, do: writes };
@@ -127,7 +130,7 @@ class Call<T> {
     return receipt === undefined ? undefined : outcomeIn(receipt);
   }
 
-  /** The request names a key at least, and the bucket of each. */
+  /** Requires that the request has at least one key, and a bucket for each key. */
   private send(request: TransactionRequest): Promise<TransactionResult> {
     const { bucket } = (request.if?.[0] ?? request.do?.[0] ?? request.receipt) as BucketAndKey;
     const { clock, keys } = this.parts;

@@ -1,4 +1,7 @@
-/** What the function of `store.transact` works with: one run's reads are noted, and its writes are held back until the commit. */
+/**
+ * The object that the function of `store.transact` gets. It records a run's reads and buffers its writes until the
+ * commit.
+ */
 import { ConflictError, described, mapKey, RingraftError, refuseOptions } from '../../base/index.js';
 import type { KeyClient, TransactionComparison, TransactionRequest, TransactionWork } from '../direct/index.js';
 import type { Coding } from './transaction.js';
@@ -10,7 +13,7 @@ import {
   writeFieldsOf,
 } from './transaction-options.js';
 
-/** A bucket as far as transactions need it: whatever `store.bucket` gives. */
+/** What a transaction needs of a bucket. Every bucket from `store.bucket` has it. */
 export type TransactedBucket<Read, Write, Key> = { readonly coding: Coding<Read, Write, Key> };
 
 export type BucketAndKey = { readonly bucket: string; readonly key: Buffer };
@@ -19,13 +22,16 @@ type Write = BucketAndKey & WriteFields & ({ readonly op: 'put'; readonly value:
 
 const nameOf = ({ bucket, key }: BucketAndKey): string => `${bucket} ${mapKey(key)}`;
 
-/** The reads and writes of one run of the function. */
+/** The read set and write set of one run of the function. */
 export class Footprint {
   /** The revision of each key that was read. */
   readonly comparisons: TransactionComparison[] = [];
-  /** The first key that the function named. It depends on nothing that the function read, so every run begins with it. */
+  /**
+   * The first key that the function used. It cannot depend on anything that the function read, so every run begins with
+   * it.
+   */
   firstKey: BucketAndKey | undefined;
-  /** A condition did not hold of the function's own earlier write. */
+  /** Set if a write's condition fails against the function's own earlier write. */
   conflict: ConflictError | undefined;
   hasEnded = false;
   private readonly reads = new Map<string, Promise<Buffer | undefined>>();
@@ -61,7 +67,10 @@ export class Footprint {
     return found?.value;
   }
 
-  /** The last write of a key counts, under the condition of the first: only that one is about what is stored. */
+  /**
+   * The last write of a key wins, under the condition of the first, since only that condition refers to the stored
+   * value.
+   */
   write(write: Write): void {
     this.firstKey ??= { bucket: write.bucket, key: write.key };
     const name = nameOf(write);
@@ -87,11 +96,11 @@ function holdsAfter(earlier: Write, { ifAbsent, ifRevision, ifValue }: Write): b
   throw new RingraftError('BAD_REQUEST', message, { fields: { option: 'ifRevision' } });
 }
 
-/** Its calls throw BAD_REQUEST once the function has ended. */
+/** The reads and writes of one run of `store.transact`. Its methods throw BAD_REQUEST once the function has ended. */
 export class Transacting {
   constructor(private readonly footprint: Footprint) {}
 
-  /** undefined: there is no such key. What was written before in the same function is there. */
+  /** Reads a key; undefined if it does not exist. It sees the function's own earlier writes. */
   async get<Read, Write, Key>(
     bucket: TransactedBucket<Read, Write, Key>,
     key: Key,
@@ -129,7 +138,7 @@ export class Transacting {
     return this.footprint.firstKey === undefined;
   }
 
-  /** The commit, as far as the function has come. */
+  /** The commit request for the reads and writes so far. */
   get request(): TransactionRequest {
     return { if: [...this.footprint.comparisons], do: this.footprint.writes };
   }

@@ -1,4 +1,4 @@
-/** The options of transactions and of their operations: their descriptions, and the types that follow from them. */
+/** The options of transactions and of their operations: their descriptions, and the types derived from them. */
 import {
   checkedOptions,
   type KnownOptions,
@@ -21,11 +21,11 @@ const running = {
 };
 
 const requirement = {
-  /** 0: there is no such key. */
+  /** Compared with the key's revision. A missing key has revision 0. */
   revision: number,
   value: bucketValue,
   number,
-  /** Default: `=`. */
+  /** The comparison operator. Default: `=`. */
   is: oneOf(comparisonSigns),
 };
 
@@ -33,19 +33,24 @@ const writing = { ...conditions, ...expiring };
 
 export type TransactionCallOptions = OptionsOf<typeof running>;
 
-/** What must be so of a key. One of `revision`, `value` and `number` is given. */
+/** A comparison on one key, with exactly one of `revision`, `value` and `number`. */
 export type Requirement<Value> = OptionsOf<typeof requirement, never, Value>;
 
-/** One condition at most. If it does not hold, the transaction rejects with CONFLICT and changes nothing. */
+/**
+ * At most one condition may be given. If it does not hold, the transaction rejects with CONFLICT and changes nothing.
+ */
 export type TransactionWriteOptions<Value> = OptionsOf<typeof writing, never, Value>;
 
-/** Of `delete` and `touch`. */
+/** The options of `delete` and `touch` in a transaction. */
 export type TransactionConditions<Value> = OptionsOf<typeof conditions, never, Value>;
 
 const unsupported = refused('is not supported inside a transaction');
 const ofWhole = refused('is an option of the whole transaction');
 
-/** Options of a call on one key, which a program may keep when it moves that call into a transaction. */
+/**
+ * Refuses, with a specific message, the single-key options that a program may leave in when it moves a call into a
+ * transaction.
+ */
 const ofOperation = (description: OptionDescription): KnownOptions =>
   knownOptions({
     ...{ lease: unsupported, purge: unsupported, field: unsupported },
@@ -54,12 +59,12 @@ const ofOperation = (description: OptionDescription): KnownOptions =>
   });
 
 export const knownInTransactions = {
-  /** Of `run` and of `store.transact`. */
+  /** For `run` and `store.transact`. */
   run: knownOptions(running),
   when: knownOptions(requirement),
-  /** Of `put`, `incr` and `append`. */
+  /** For `put`, `incr` and `append`. */
   write: ofOperation(writing),
-  /** Of `delete` and `touch`. */
+  /** For `delete` and `touch`. */
   conditions: ofOperation(conditions),
 } satisfies Record<string, KnownOptions>;
 

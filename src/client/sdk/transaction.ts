@@ -1,4 +1,4 @@
-/** Transactions of one bucket, put together call by call. */
+/** A builder for transactions on one bucket. */
 import { afterEffect, checkedOptions, RingraftError, refuseOptions } from '../../base/index.js';
 import type { KeyClient, TransactionComparison, TransactionOutcome, TransactionWork } from '../direct/index.js';
 import { unlessAborted } from './aborting.js';
@@ -12,7 +12,7 @@ import {
   writeFieldsOf,
 } from './transaction-options.js';
 
-/** What a bucket makes of keys and values. */
+/** A bucket's name and its conversions of keys and values. */
 export type Coding<Read, Write, Key> = {
   readonly name: string;
   readonly keyBytes: (key: Key) => Buffer;
@@ -20,27 +20,27 @@ export type Coding<Read, Write, Key> = {
   readonly value: (key: Key, bytes: Buffer) => Read;
 };
 
-/** What one operation came to, in the order in which they were named. */
+/** The result of one operation. Results are in the order of the operations. */
 export type TransactionEntry<Value, Key = string> = Omit<TransactionOutcome, 'key' | 'value' | 'bucket'> & {
   readonly key: Key;
-  /** Of a `get` that found one. */
+  /** The value that a `get` found. */
   readonly value?: Value;
 };
 
 export type TransactionDone<Value, Key = string> = {
-  /** Whether all that was required was so. Otherwise what stands behind `otherwise()` was done. */
+  /** Whether all `when` requirements held. If not, the operations after `otherwise()` ran. */
   readonly succeeded: boolean;
   readonly results: readonly TransactionEntry<Value, Key>[];
 };
 
 type Step<Key> = { readonly key: Key; readonly work: TransactionWork };
 
-/** Nothing is sent before `run`. */
+/** Builds a transaction call by call. Nothing is sent before `run`. */
 export class Transaction<Read, Write = Read, Key = string> {
   private readonly comparisons: TransactionComparison[] = [];
   private readonly branches: [Step<Key>[], Step<Key>[]] = [[], []];
   private isElse = false;
-  /** A `when` came behind `otherwise`. */
+  /** Whether `when` was called after `otherwise`. */
   private isElseIf = false;
 
   constructor(
@@ -48,7 +48,7 @@ export class Transaction<Read, Write = Read, Key = string> {
     private readonly keys: Pick<KeyClient, 'transact'>,
   ) {}
 
-  /** The operations before `otherwise()` are done only if this holds, and every other requirement. */
+  /** Adds a requirement. The operations before `otherwise()` run only if all requirements hold. */
   when(key: Key, requirement: Requirement<Write>, ...surplus: []): this {
     const { revision, value, number, is } = checkedOptions(requirement, known.when);
     refuseOptions('when, beside its requirement,', surplus);
@@ -59,7 +59,7 @@ export class Transaction<Read, Write = Read, Key = string> {
     return this;
   }
 
-  /** What follows is done if something that is required is not so. */
+  /** The operations that follow run if any requirement does not hold. */
   otherwise(...surplus: []): this {
     if ((surplus as readonly unknown[]).some((argument) => argument !== undefined)) {
       throw new RingraftError('BAD_REQUEST', '`otherwise` takes no arguments: its operations are the calls behind it');
@@ -94,20 +94,20 @@ export class Transaction<Read, Write = Read, Key = string> {
     return this.add(key, { op: 'delete', key: keyBytes(key), ...writeFieldsOf(options, known.conditions, valueBytes) });
   }
 
-  /** Adds to a value that is a whole number as decimal text. */
+  /** Adds to an integer stored as decimal text. */
   incr(key: Key, by = 1, options: TransactionWriteOptions<Write> = {}): this {
     const { keyBytes, valueBytes } = this.coding;
     return this.add(key, { op: 'incr', key: keyBytes(key), by, ...writeFieldsOf(options, known.write, valueBytes) });
   }
 
-  /** Adds bytes to the end of a value, whatever the codec of the bucket. */
+  /** Appends raw bytes to a value, bypassing the bucket's codec. */
   append(key: Key, more: string | Uint8Array, options: TransactionWriteOptions<Write> = {}): this {
     const { keyBytes, valueBytes } = this.coding;
     const fields = writeFieldsOf(options, known.write, valueBytes);
     return this.add(key, { op: 'append', key: keyBytes(key), value: more, ...fields });
   }
 
-  /** Gives the key another time to live, from now; `'forever'`: none. */
+  /** Sets the key's TTL, counted from now. `'forever'` removes the TTL. */
   touch(key: Key, ttl: Duration | 'forever', options: TransactionConditions<Write> = {}): this {
     const { keyBytes, valueBytes } = this.coding;
     const fields = writeFieldsOf(options, known.conditions, valueBytes);
@@ -115,7 +115,10 @@ export class Transaction<Read, Write = Read, Key = string> {
     return this.add(key, { op: 'touch', key: keyBytes(key), ...time, ...fields });
   }
 
-  /** Either everything is done or nothing. Rejects with CONFLICT if the condition of a write that is to be done does not hold. */
+  /**
+   * Runs the transaction atomically. Rejects with CONFLICT if the condition of a write in the chosen branch does not
+   * hold.
+   */
   async run(options: TransactionCallOptions = {}): Promise<TransactionDone<Read, Key>> {
     const { timeout, signal, requestId } = checkedOptions(options, known.run);
     const asked = { requestId, timeoutMs: timeout === undefined ? undefined : millisecondsOf(timeout) };

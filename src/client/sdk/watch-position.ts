@@ -1,19 +1,22 @@
 /**
- * The `since` token of a watch. A node gives one token for each page of changes, so none of its tokens lies behind an undecodable change in the
- * middle of a page. The client therefore appends a mark for each change that it has reported. A resumed watch reads the page again and omits those.
+ * The resume token (`since`) of a watch. A node issues one token per page of changes, so none of its tokens points just
+ * after an undecodable change in the middle of a page. The client therefore appends a mark for each such change that it
+ * has reported. A resumed watch reads the page again and omits the marked changes.
  *
  *   since = node's token | [node's token] "." mark*
  *   mark  = digest of the key, digest of the version
  *
  * Invariants:
- * 1. A mark hides one version of one key. It is dropped once the node's token lies behind that version, or a full listing did not have it.
- * 2. After a caught-up page `since` is the node's token, which every client accepts. Marks that were not met stay in memory: the node may lag.
+ * 1. A mark hides one version of one key. It is dropped once the node's token is past that version, or a full listing
+ *    did not contain it.
+ * 2. After a caught-up page, `since` is the node's token, which every client accepts. Marks that have not been matched
+ *    stay in memory, because the node may lag.
  */
 import { createHash } from 'node:crypto';
 import { RingraftError } from '../../base/index.js';
 import type { ChangePage, WatchedChange } from '../api/index.js';
 
-/** In base64url characters: 72 bits. */
+/** The length of a digest in base64url characters, which is 72 bits. */
 const digestLength = 12;
 const markPattern = new RegExp(`([\\w-]{${digestLength}})([\\w-]{${digestLength}})`, 'g');
 
@@ -34,9 +37,12 @@ export class WatchPosition {
   /** Marks of changes in the current page. */
   private readonly marksInPage = new Set<string>();
   private isCaughtUp = false;
-  /** All keys are being listed anew. */
+  /** Whether all keys are being listed again. */
   private isListing: boolean;
-  /** The earlier watch stopped in its first page. Nodes know nothing of it, and will not report which of its keys were deleted since. */
+  /**
+   * Whether the earlier watch stopped in its first page. The nodes know nothing of it, and will not report which of its
+   * keys were deleted since.
+   */
   readonly isRestart: boolean;
 
   /** Throws BAD_REQUEST for malformed marks. The node checks its own token. */
@@ -77,14 +83,14 @@ export class WatchPosition {
     });
   }
 
-  /** Moves behind an undecodable change of the current page. */
+  /** Advances past an undecodable change of the current page. */
   pass(change: WatchedChange): void {
     const key = digestOf([change.key]);
     this.marks.set(key, versionOf(change));
     this.marksInPage.add(key);
   }
 
-  /** Moves behind the current page. */
+  /** Advances past the current page. */
   leave({ since, isCaughtUp }: ChangePage): void {
     this.token = since;
     this.isCaughtUp = isCaughtUp;

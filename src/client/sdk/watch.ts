@@ -1,4 +1,4 @@
-/** The changes of a bucket as programs hear them: events with keys and values of their own types. */
+/** The SDK's watch: a bucket's changes as events, with keys and values in the program's own types. */
 import { RingraftError } from '../../base/index.js';
 import type { ChangePage, ChangeReader, ResetReason, Watched, WatchedChange } from '../api/index.js';
 import type { Codecs } from './codecs.js';
@@ -9,15 +9,15 @@ export type PutEvent<Value, Key = string> = {
   readonly type: 'put';
   readonly key: Key;
   readonly value: Value;
-  /** 0 in leaderless buckets, which have none. */
+  /** 0 in leaderless buckets, which have no revisions. */
   readonly revision: number;
-  /** Milliseconds since 1970, where the key has a time to live. */
+  /** The expiry time in milliseconds since 1970, if the key has a TTL. */
   readonly expiresAtMs?: number;
-  /** Of a leaderless bucket: all values, where several stand side by side. */
+  /** Leaderless buckets: all concurrent values, if there are several. */
   readonly siblings?: readonly Value[];
 };
 
-/** `expire`: its time to live was over. */
+/** A key was deleted, or its TTL has expired. */
 export type GoneEvent<Key = string> = {
   readonly type: 'delete' | 'expire';
   readonly key: Key;
@@ -29,12 +29,15 @@ type ResetEvent = { readonly type: 'reset'; readonly reason?: ResetReason };
 export type WatchEvent<Value, Key = string> =
   | PutEvent<Value, Key>
   | GoneEvent<Key>
-  /** Everything there was is told. From here on events are changes. */
+  /** All existing entries have been reported. Later events are changes. */
   | { readonly type: 'caughtUp' }
-  /** Forget what was told before: everything comes again, up to another `caughtUp`. A node of release 0.2 gives no `reason`. */
+  /**
+   * Discard all earlier events: every entry is reported again, followed by another `caughtUp`. A node of release 0.2
+   * gives no `reason`.
+   */
   | ResetEvent;
 
-/** Throws BAD_REQUEST for options that are wrong. */
+/** Throws BAD_REQUEST for invalid options. */
 export function watchedOf<Key>(
   bucket: string,
   { prefix, key }: Pick<WatchOptions<Key>, 'prefix' | 'key'>,
@@ -50,15 +53,15 @@ export function watchedOf<Key>(
 type Step = WatchedChange | ResetEvent | { readonly type: 'caughtUp' };
 
 /**
- * What `for await` goes through. It never ends by itself, and holds nothing while nobody waits for the next event.
+ * An async iterator of watch events. It never ends by itself, and fetches nothing until the next event is requested.
  *
- * A key or value that its codec cannot decode ends the loop with an error that names the key, unless there is an `onDecodeError`. Another loop
- * over the same watch goes on behind it, and so does a new watch from `since`.
+ * A key or value that its codec cannot decode ends the loop with an error that names the key, unless there is an
+ * `onDecodeError`. Another loop over the same watch continues after that change, and so does a new watch from `since`.
  */
 export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEvent<Value, Key>> {
   private steps: readonly Step[] = [];
   private at = 0;
-  /** The page that the steps are made of. */
+  /** The page that `steps` came from. */
   private page: ChangePage | undefined;
   private readonly position: WatchPosition;
   private readonly reader: ChangeReader;
@@ -66,7 +69,7 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
   private readonly onDecodeError: WatchOptions['onDecodeError'];
   private isCaughtUp = false;
   private isOver = false;
-  /** Whoever asks for several events at once gets them in order. */
+  /** Serializes concurrent calls of `next`, so that they get the events in order. */
   private turn: Promise<unknown> = Promise.resolve();
 
   constructor(
@@ -83,8 +86,9 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
   }
 
   /**
-   * Everything up to here was given: store it when the last event is dealt with, and a later watch goes on there. Events that come
-   * together have one token, so after a stop in their midst some come again. A change that was reported as undecodable does not.
+   * The resume token for the events yielded so far. Store it after handling an event, and pass it to a later watch to
+   * continue there. The events of one page share a token, so some are repeated after a stop in the middle of a page. A
+   * change that was reported as undecodable is not repeated.
    */
   get since(): string | undefined {
     return this.position.since;
@@ -145,7 +149,7 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
     }
   }
 
-  /** Moves behind the step, also when it cannot be decoded. */
+  /** Advances past the step, even if it cannot be decoded. */
   private advance(step: Step): WatchEvent<Value, Key> {
     this.at++;
     try {
@@ -169,7 +173,7 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
   };
 }
 
-/** Throws a RingraftError that names the key where a codec cannot decode the change. */
+/** Throws a `RingraftError` that names the key if a codec cannot decode the change. */
 export function eventOf<Value, Key>(
   codecs: Codecs<Value, Key>,
   change: WatchedChange,

@@ -65,7 +65,7 @@ test(
     }
     await copiesRest(s);
     t.false(third.machine.engine.isDamaged);
-    t.true(s.logged('a value of a leaderless bucket does not read') > 0);
+    t.true(s.logged('a leaderless value is unreadable') > 0);
   }),
 );
 

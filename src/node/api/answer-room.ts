@@ -11,7 +11,7 @@ export const maxEscapedBytes = 6;
  * Limits a write that returns the old value to values that fit into the response. With a larger value the write does
  * nothing, because a removed value could not be fetched again.
  */
-export function tellingWithin(room: number, form: Form, asked: BatchOperation): BatchOperation {
-  const maxOldValueBytes = Math.max(1, Math.floor(form === 'json' ? room / maxEscapedBytes : room));
+export function tellingWithin(freeBytes: number, form: Form, asked: BatchOperation): BatchOperation {
+  const maxOldValueBytes = Math.max(1, Math.floor(form === 'json' ? freeBytes / maxEscapedBytes : freeBytes));
   return { ...asked, options: { ...asked.options, maxOldValueBytes } } as BatchOperation;
 }

@@ -39,12 +39,12 @@ const readsValues = ({ op }: BatchOperation): boolean => op === 'get' || op === 
 const valueBytesOf = ({ value, versions = [] }: AnswerFields): number =>
   versions.reduce((sum, version) => sum + version.value.length, value?.length ?? 0);
 
-const noRoom = new RingraftError('TOO_LARGE', 'no room is left in the answer; ask for it alone');
+const noSpace = new RingraftError('TOO_LARGE', 'no room is left in the answer; ask for it alone');
 /**
  * For a write with a long context, or for a retried write whose stored old value was limited for a request with more
  * space.
  */
-const doneWithoutRoom = new RingraftError(
+const doneWithoutSpace = new RingraftError(
   'TOO_LARGE',
   'the write was done, but no room is left in the answer for its result',
   { happened: 'unknown' },
@@ -88,11 +88,11 @@ export function prepareBatch(fields: Fields, bucket: string, form: Form): Work {
 
 class BatchRun {
   private readonly pieces: Buffer[] = [];
-  private room: number;
+  private freeBytes: number;
   /** The kinds of operation of which a result has not fitted. Later rounds skip reads of these kinds. */
   private readonly overflowed = new Set<BatchOperation['op']>();
   /** The space reserved for each write that returns an old value. */
-  private readonly keptRoom: number;
+  private readonly reservedBytes: number;
 
   constructor(
     private readonly serving: Serving,
@@ -100,14 +100,14 @@ class BatchRun {
     private readonly form: Form,
     private readonly items: readonly (Item | RingraftError)[],
   ) {
-    this.room = serving.maxPayloadBytes - surroundingBytes - items.length * shortFormBytes;
-    if (this.room < 0) {
+    this.freeBytes = serving.maxPayloadBytes - surroundingBytes - items.length * shortFormBytes;
+    if (this.freeBytes < 0) {
       const most = Math.floor((serving.maxPayloadBytes - surroundingBytes) / shortFormBytes);
       throw new RingraftError('TOO_LARGE', `an answer has room for ${most} operations, not ${items.length}`);
     }
     const telling = items.filter(tellsOldValue).length;
-    this.keptRoom = telling === 0 ? 0 : Math.floor(this.room / (2 * telling));
-    this.room -= telling * this.keptRoom;
+    this.reservedBytes = telling === 0 ? 0 : Math.floor(this.freeBytes / (2 * telling));
+    this.freeBytes -= telling * this.reservedBytes;
   }
 
   async run(): Promise<Answer> {
@@ -130,7 +130,7 @@ class BatchRun {
     const { client } = this.serving;
     const asked = places.map((at) => {
       const item = this.items[at] as Item;
-      return tellsOldValue(item) ? tellingWithin(this.keptRoom, this.form, item.asked) : item.asked;
+      return tellsOldValue(item) ? tellingWithin(this.reservedBytes, this.form, item.asked) : item.asked;
     });
     return client.batch(this.bucket, asked);
   }
@@ -142,7 +142,7 @@ class BatchRun {
   private async readOn(at: number): Promise<void> {
     const { asked } = this.items[at] as Item;
     try {
-      if (this.overflowed.has(asked.op)) throw noRoom;
+      if (this.overflowed.has(asked.op)) throw noSpace;
       this.settle(at, this.outcome(at, { ok: true, result: await this.serving.client.run(this.bucket, asked) }));
     } catch (error) {
       if (!isRingraftError(error)) throw error;
@@ -169,17 +169,17 @@ class BatchRun {
 
   private settle(at: number, outcome: Outcome): void {
     const item = this.items[at] as Item | RingraftError;
-    if (tellsOldValue(item)) this.room += this.keptRoom;
+    if (tellsOldValue(item)) this.freeBytes += this.reservedBytes;
     const valueBytes = isRingraftError(outcome) ? 0 : valueBytesOf(outcome);
-    const whole = valueBytes - shortFormBytes > this.room ? undefined : this.encode(outcome);
+    const whole = valueBytes - shortFormBytes > this.freeBytes ? undefined : this.encode(outcome);
     const more = Math.max(0, (whole?.length ?? valueBytes) - shortFormBytes);
-    if (whole !== undefined && more <= this.room) {
-      this.room -= more;
+    if (whole !== undefined && more <= this.freeBytes) {
+      this.freeBytes -= more;
       this.pieces[at] = whole;
     } else {
       if (valueBytes > 0 && !isRingraftError(item)) this.overflowed.add(item.asked.op);
       const piece = this.shortened(item, outcome);
-      this.room -= Math.max(0, piece.length - shortFormBytes);
+      this.freeBytes -= Math.max(0, piece.length - shortFormBytes);
       this.pieces[at] = piece;
     }
   }
@@ -193,10 +193,10 @@ class BatchRun {
     const isValueRead =
       isRead &&
       !isRingraftError(outcome) &&
-      (outcome.value !== undefined || valueBytesOf(outcome) > this.room + shortFormBytes);
+      (outcome.value !== undefined || valueBytesOf(outcome) > this.freeBytes + shortFormBytes);
     const short = isValueRead ? undefined : this.encode(outcome, true);
-    if (short !== undefined && short.length - shortFormBytes <= this.room) return short;
-    if (!isRingraftError(outcome)) return this.encode(isRead ? noRoom : doneWithoutRoom);
+    if (short !== undefined && short.length - shortFormBytes <= this.freeBytes) return short;
+    if (!isRingraftError(outcome)) return this.encode(isRead ? noSpace : doneWithoutSpace);
     return this.encode(new RingraftError(outcome.code, '', { happened: outcome.happened }));
   }
 

@@ -33,9 +33,9 @@ function prepareOne(operation: KeyOperation, fields: Fields, bucket: string, for
     weight: 1,
     run: async ({ client, clock, maxPayloadBytes }) => {
       const key = asked.key as Buffer;
-      const room = maxPayloadBytes - surroundingBytes - maxEscapedBytes * key.length;
-      const result = await client.run(bucket, operation.tellsOldValue ? tellingWithin(room, form, asked) : asked);
-      const shown = fittingVersions(operation.show(result, clock.wallMs()), form, room);
+      const freeBytes = maxPayloadBytes - surroundingBytes - maxEscapedBytes * key.length;
+      const result = await client.run(bucket, operation.tellsOldValue ? tellingWithin(freeBytes, form, asked) : asked);
+      const shown = fittingVersions(operation.show(result, clock.wallMs()), form, freeBytes);
       return keyAnswer(form, { key, ...shown }, operation.answerBody);
     },
   };

@@ -87,12 +87,12 @@ class KvService implements Service {
   readonly desk: Responder;
   readonly ranges: RangeReads;
   /** Admission control for long polls. */
-  private readonly waitingRoom: Admission;
+  private readonly longPolls: Admission;
   private readonly watches: ServiceOptions['watches'];
   private readonly beats: Keepalives;
   private readonly named: NamedRequests;
   private readonly subscriptions: BusSubscription[] = [];
-  private underWay = 0;
+  private inFlight = 0;
   private stopping: Promise<void> | undefined;
   private onIdle: () => void = () => {};
 
@@ -107,7 +107,7 @@ class KvService implements Service {
     this.clock = options.clock ?? systemClock;
     this.desk = new Responder(bus, { prefix, clock: this.clock, limits: options.limits });
     this.ranges = new RangeReads(this.clock, options.limits ?? usualLimits);
-    this.waitingRoom = new Admission(options.waitingLimits ?? waitingLimits);
+    this.longPolls = new Admission(options.waitingLimits ?? waitingLimits);
     this.watches = options.watches;
     this.beats = new Keepalives(bus, this.clock, nodeId, (subject) => this.desk.mayAnswer(subject));
     this.served = endpoints.map((endpoint) => {
@@ -196,7 +196,7 @@ class KvService implements Service {
     const beganMs = this.clock.nowMs();
     const target = targetOf(message.subject, served.subjectRoot);
     const form = formOf(served.endpoint, target, message);
-    this.underWay++;
+    this.inFlight++;
     const parent = this.tracer && traceParentIn(message.headers?.traceparent);
     const traced = parent && { parent, bucket: target.bucket };
     this.begin({ served, replyTo, form, beganMs, ...(traced && { traced }) }, target, message);
@@ -226,7 +226,7 @@ class KvService implements Service {
   }
 
   private admissionOf({ waits, readsRange }: Endpoint): Admission {
-    if (waits === true) return this.waitingRoom;
+    if (waits === true) return this.longPolls;
     return readsRange === true ? this.ranges.admission : this.desk.admission;
   }
 
@@ -260,8 +260,8 @@ class KvService implements Service {
       const beganAtMs = this.clock.wallMs() - tookMs;
       this.tracer?.note({ ...traced, name: served.endpoint.name, beganAtMs, tookMs, error });
     }
-    this.underWay--;
-    if (this.underWay === 0) this.onIdle();
+    this.inFlight--;
+    if (this.inFlight === 0) this.onIdle();
   }
 
   private reply(endpoint: Endpoint, replyTo: string | undefined, answer: Answer): Promise<undefined> | undefined {
@@ -287,7 +287,7 @@ class KvService implements Service {
     await Promise.all(this.subscriptions.map((subscription) => subscription.drain()));
     this.watches.stop();
     this.beats.stop();
-    if (this.underWay === 0) return;
+    if (this.inFlight === 0) return;
     await new Promise<void>((resolve) => {
       this.onIdle = resolve;
     });

@@ -5,9 +5,9 @@
 import { type Clock, type Logger, messageOf } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 
-/** A node without permission for this subject gets no response, and logs no warning about streams. */
+/** The node may lack permission for this subject. It then skips the check, and does not log the permission error. */
 export const streamNamesSubject = '$JS.API.STREAM.NAMES';
-const patienceMs = 5000;
+const timeoutMs = 5000;
 
 function namesIn(payload: Buffer): readonly string[] {
   const { streams } = JSON.parse(payload.toString()) as { readonly streams?: readonly string[] | null };
@@ -30,10 +30,10 @@ export function warnOfStreams(
           logger.warn({ stream, subject }, `${what}: take these subjects out of it`);
         }
       } catch (error) {
-        logger.debug({ error: messageOf(error) }, 'JetStream does not say which streams there are');
+        logger.debug({ error: messageOf(error) }, 'cannot read the list of JetStream streams');
       }
     });
     bus.publish('client', streamNamesSubject, Buffer.from(JSON.stringify({ subject })), { replyTo: inbox });
-    clock.after(patienceMs, () => subscription.unsubscribe());
+    clock.after(timeoutMs, () => subscription.unsubscribe());
   }
 }

@@ -14,10 +14,10 @@ const bytesOf = (version: KeptVersion, form: Form): number =>
     : Buffer.byteLength(JSON.stringify(shownVersion(version))) + 1;
 
 /** The newest version is always kept. If it alone is too large, the response becomes a TOO_LARGE error. */
-export function fittingVersions(fields: AnswerFields, form: Form, room: number): AnswerFields {
+export function fittingVersions(fields: AnswerFields, form: Form, freeBytes: number): AnswerFields {
   const { versions } = fields;
   if (versions === undefined) return fields;
-  let left = room;
+  let left = freeBytes;
   let first = versions.length;
   while (first > 0) {
     left -= bytesOf(versions[first - 1] as KeptVersion, form);

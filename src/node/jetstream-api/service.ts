@@ -39,7 +39,7 @@ class JetStreamService implements JetStreamDoor {
   private readonly asking: Asking;
   private readonly desk: Responder;
   private readonly subscription: BusSubscription;
-  private readonly underWay = new Set<Promise<void>>();
+  private readonly inFlight = new Set<Promise<void>>();
 
   constructor(bus: Bus, client: RingraftClient, { domain, desk, logger }: JetStreamOptions) {
     this.root = `$JS.${domain}.API.`;
@@ -66,9 +66,9 @@ class JetStreamService implements JetStreamDoor {
         return this.send(asked, replyTo, errorAnswer(asked, error));
       })
       .then(() => {
-        this.underWay.delete(work);
+        this.inFlight.delete(work);
       });
-    this.underWay.add(work);
+    this.inFlight.add(work);
   }
 
   private async answer(asked: string, message: BusMessage): Promise<Answer> {
@@ -88,6 +88,6 @@ class JetStreamService implements JetStreamDoor {
   async stop(): Promise<void> {
     // Draining serves the requests that NATS has already sent here, since no other node will get them.
     await this.subscription.drain();
-    await Promise.all(this.underWay);
+    await Promise.all(this.inFlight);
   }
 }

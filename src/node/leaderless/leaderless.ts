@@ -2,6 +2,9 @@
  * Leaderless (Dynamo-style) buckets on one node. This file connects the parts: the local replicas (`replicas/`), the
  * CRDTs that they store (`crdt/`), the read and write coordinators (`coordinator/`), and anti-entropy
  * (`anti-entropy/`). Every dependency is a port, so that a simulation can replace it.
+ *
+ * Some identifiers use other words than the comments: `copy` is a replica, `guest` a fallback replica, `event` a dot,
+ * `stretch` a range, `fill` a full sync, `isWhole` complete, and `isDoubted` damaged.
  */
 import { isRingraftError, type Logger, type NodeId, type Random } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
@@ -32,7 +35,7 @@ import { Upkeep } from './anti-entropy/upkeep.js';
 import { type Asked, keyOf, refusal } from './coordinator/asked.js';
 import { LargeObjects, type LargeObjectsParts } from './coordinator/large-objects.js';
 import { ReadCoordinator } from './coordinator/reads.js';
-import { type PageRoom, type ScanAnswer, scanCopies } from './coordinator/scans.js';
+import { type PageLimits, type ScanAnswer, scanReplicas } from './coordinator/scans.js';
 import { WriteCoordinator } from './coordinator/writes.js';
 import { ByteReader } from './crdt/bytes.js';
 import { decodeObject } from './crdt/crdt-object.js';
@@ -40,7 +43,7 @@ import { fieldEdits } from './crdt/edits.js';
 import { ClockPoll } from './nodes/clock-poll.js';
 import type { ClusterTime } from './nodes/cluster-time.js';
 import { HybridClock, parcelPatienceMs } from './nodes/hybrid-clock.js';
-import { type Answerer, LeaderlessPeers, notKept, Question } from './nodes/peers.js';
+import { LeaderlessPeers, notKept, Question, type RequestHandler } from './nodes/peers.js';
 import { type Maps, PreferenceList } from './nodes/preference-list.js';
 import { type Hurry, Journal } from './replicas/journal.js';
 import { ReplicaSet } from './replicas/replica-set.js';
@@ -145,9 +148,9 @@ export class Leaderless {
     const writes = new WriteCoordinator({ ...shared, large, reads });
     const exchange: ClockExchange = new ClockExchange({
       ...shared,
-      onBehind: (copy, node) => catchingUp.begin(copy, node),
+      onBehind: (copy, node) => syncClient.begin(copy, node),
     });
-    const catchingUp = new SyncClient({
+    const syncClient = new SyncClient({
       ...shared,
       maxBytesPerSecond: () => maps.current.settings.snapshotBytesPerSecond,
       buckets,
@@ -156,9 +159,9 @@ export class Leaderless {
     new SyncServer(shared);
     const comparing = new ScrubScheduler({ ...shared, reads, buckets });
     reads.onContradiction = (shardId) => comparing.suspect(shardId);
-    const telling = new CausalStability(shared);
-    const marks = new TombstoneCollector({ ...shared, telling });
-    const sites = new Sites({ ...shared, telling, shards: () => maps.current.shards.map(({ id }) => id) });
+    const stability = new CausalStability(shared);
+    const tombstones = new TombstoneCollector({ ...shared, stability });
+    const sites = new Sites({ ...shared, stability, shards: () => maps.current.shards.map(({ id }) => id) });
     const waiting = new HandoffBacklog(shared);
     const upkeep = new Upkeep({ ...shared, waiting, map: () => maps.current });
     store.useArcs((shardId) => {
@@ -167,11 +170,11 @@ export class Leaderless {
     });
     journal.onFlush = () => writes.flush();
     const keep =
-      (hurry: Hurry): Answerer =>
-      (from, question, answer) => {
+      (hurry: Hurry): RequestHandler =>
+      (from, request, answer) => {
         // A batch that was delayed this long is rejected: its sender may have lost the writes since, and tombstone
         // collection assumes that it never arrives. A time of 0 means that the writes are on the sender's disk.
-        const sentMs = question.long();
+        const sentMs = request.long();
         if (sentMs > 0 && times.ageMs(from, sentMs) > parcelPatienceMs) {
           // The sender may still be waiting, if the batch only seems old because its clock was set back.
           answer((writer) => writer.u8(notKept));
@@ -182,14 +185,14 @@ export class Leaderless {
         const finish = (): void => {
           if (--open === 0) journal.afterDurable(() => answer(() => {}), hurry);
         };
-        while (question.hasMore) {
-          const encoded = question.piece();
-          const parcel = readUpdateBatch(new ByteReader(encoded));
-          for (const { object } of parcel.items) {
+        while (request.hasMore) {
+          const encoded = request.piece();
+          const updateBatch = readUpdateBatch(new ByteReader(encoded));
+          for (const { object } of updateBatch.items) {
             for (const { timeUs } of object?.entries ?? []) if (timeUs > 0) times.see(timeUs);
           }
           open++;
-          copies.with(parcel.shardId, (copy) => copy.receive(parcel, encoded, finish, hurry));
+          copies.with(updateBatch.shardId, (copy) => copy.receive(updateBatch, encoded, finish, hurry));
         }
         finish();
       };
@@ -206,8 +209,8 @@ export class Leaderless {
     this.watched = new WatchedCopies(shared);
     this.gathered = new GatheredCopies(shared);
     this.sites = sites;
-    this.living = [peers, poll, journal, exchange, catchingUp, upkeep, comparing, marks, sites];
-    this.counting = [waiting, peers, poll, large, reads, writes, catchingUp, upkeep, comparing, marks, sites];
+    this.living = [peers, poll, journal, exchange, syncClient, upkeep, comparing, tombstones, sites];
+    this.counting = [waiting, peers, poll, large, reads, writes, syncClient, upkeep, comparing, tombstones, sites];
   }
 
   static async start(parts: LeaderlessParts, options: LeaderlessOptions): Promise<Leaderless> {
@@ -284,10 +287,10 @@ export class Leaderless {
     else this.writes.take(asked);
   }
 
-  scan(request: ScanRequest, bucket: LeaderlessBucket, room: PageRoom, answer: ScanAnswer): void {
+  scan(request: ScanRequest, bucket: LeaderlessBucket, room: PageLimits, answer: ScanAnswer): void {
     const { store, clock } = this.parts;
     const parts = { store, copies: this.copies, places: this.places, wallMs: () => clock.wallMs() };
-    scanCopies(parts, request, bucket, room, answer);
+    scanReplicas(parts, request, bucket, room, answer);
   }
 
   /** Whether the node is currently considered unreachable. */

@@ -7,7 +7,7 @@ import type { MapBucket } from '../../protocol/wire/index.js';
 import type { StateMachine } from '../../storage/state-machine/index.js';
 
 /** The share of a store that has no buckets. Every store needs some memory to work. */
-const leastPart = 0.05;
+const minPart = 0.05;
 
 export function shareMemory(
   led: StateMachine,
@@ -17,10 +17,10 @@ export function shareMemory(
   const live = buckets.filter(({ isRemoved }) => !isRemoved);
   const withoutLeader = live.filter(({ merging }) => merging !== undefined);
   const withLeader = live.filter(({ merging }) => merging === undefined);
-  const part = withoutLeader.length === 0 ? 0 : withLeader.length === 0 ? 1 - leastPart : 0.5;
+  const part = withoutLeader.length === 0 ? 0 : withLeader.length === 0 ? 1 - minPart : 0.5;
   led.usePartOfMemory(1 - part);
   led.useBuckets(sharesWithin(withLeader, 1 - part));
-  leaderless?.usePartOfMemory(Math.max(part, leastPart));
+  leaderless?.usePartOfMemory(Math.max(part, minPart));
   leaderless?.useBuckets(sharesWithin(withoutLeader, part));
 }
 

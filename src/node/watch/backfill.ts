@@ -21,7 +21,7 @@ import type { Reading } from './resume-token.js';
 import type { FoundValue } from './shared-values.js';
 
 /** Exactly one page of the client's scan, so that the scan prefetches no page that the response has no space for. */
-const keysAScan = 5000;
+const keysPerScan = 5000;
 /** A scan page has already been fetched in full, so it is processed for this long even if the turn is spent. */
 const minScanUseMs = 20;
 /**
@@ -30,33 +30,33 @@ const minScanUseMs = 20;
  */
 const maxReadMs = 5000;
 /** The number of removals that a leader examines for one response. */
-const removalsAnAnswer = 1000;
+const removalsPerResponse = 1000;
 /**
  * The number of values that all backfills of a node together read at a time. The size of a value is known only after it
  * is read.
  */
-const maxValuesATime = 64;
-const valueBytesATime = 256 * 1024;
+const maxValuesPerRead = 64;
+const valueBytesPerRead = 256 * 1024;
 
 export class Backfill {
   private places: ReadonlyMap<number, number> | undefined;
-  private valuesATime = 1;
+  private valuesPerRead = 1;
   private largestValueBytes = 1;
 
-  constructor(private readonly standing: Cursor) {}
+  constructor(private readonly cursor: Cursor) {}
 
   /** Starts a backfill by fixing its target revisions. Returns false if a shard's leader does not respond in time. */
   async begin(): Promise<boolean> {
-    const { feed } = this.standing.parts.watch;
-    while (!this.standing.shards.every(({ isKnown }) => isKnown)) {
-      if (this.standing.leftMs === 0) return false;
-      if (this.standing.patience.lacksLeader) this.standing.question.turns.release();
-      await feed.nextNews(this.standing.leftMs);
+    const { feed } = this.cursor.parts.watch;
+    while (!this.cursor.shards.every(({ isKnown }) => isKnown)) {
+      if (this.cursor.leftMs === 0) return false;
+      if (this.cursor.patience.lacksLeader) this.cursor.question.turns.release();
+      await feed.nextNews(this.cursor.leftMs);
     }
-    this.standing.reading = {
+    this.cursor.reading = {
       // The token may come from a node whose feed was further ahead.
-      targets: this.standing.shards.map(({ revision }, at) => Math.max(revision, this.standing.since[at] as number)),
-      removals: this.isFirst ? undefined : { shard: 0, revision: this.standing.since[0] as number },
+      targets: this.cursor.shards.map(({ revision }, at) => Math.max(revision, this.cursor.since[at] as number)),
+      removals: this.isFirst ? undefined : { shard: 0, revision: this.cursor.since[0] as number },
       last: undefined,
     };
     return true;
@@ -64,26 +64,26 @@ export class Backfill {
 
   /** Reads the next page. Returns false if more remains than there is space or time for. Rejects with BUSY. */
   async read(): Promise<boolean> {
-    const { parts, question } = this.standing;
+    const { parts, question } = this.cursor;
     const { turns, selection } = question;
     const giveUpMs = parts.clock.nowMs() + maxReadMs;
     while (!turns.isClosed) {
       await turns.take(backfillKind(selection));
       if (turns.isClosed) break;
       try {
-        return (await this.readRemovals(this.standing.reading as Reading)) && (await this.readKeys());
+        return (await this.readRemovals(this.cursor.reading as Reading)) && (await this.readKeys());
       } catch (error) {
         if (!isPassing(error)) throw error;
         if (!this.mayRepeat(error, giveUpMs)) return false;
       }
-      await this.standing.rest();
+      await this.cursor.rest();
     }
     return false;
   }
 
   /** Whether to retry a failed read. Rethrows the error if it is more useful to the watcher than an empty response. */
   private mayRepeat(error: unknown, giveUpMs: number): boolean {
-    const { isNew, isReset, question, patience, parts, leftMs } = this.standing;
+    const { isNew, isReset, question, patience, parts, leftMs } = this.cursor;
     if (patience.lacksLeader) return leftMs > 0;
     const isBusy = isRingraftError(error, 'BUSY');
     const isLast = leftMs === 0 && isNew && !isReset && !isRingraftError(error, 'TIMEOUT');
@@ -94,16 +94,16 @@ export class Backfill {
   private async readRemovals(reading: Reading): Promise<boolean> {
     const { removals, targets } = reading;
     if (removals === undefined) return true;
-    const { turns } = this.standing.question;
+    const { turns } = this.cursor.question;
     let { shard: at, revision } = removals;
-    for (let pages = 0; at < this.standing.shards.length; ) {
+    for (let pages = 0; at < this.cursor.shards.length; ) {
       if (revision >= (targets[at] as number)) {
-        revision = this.standing.since[++at] ?? 0;
+        revision = this.cursor.since[++at] ?? 0;
         continue;
       }
-      this.standing.reading = { ...reading, removals: { shard: at, revision } };
+      this.cursor.reading = { ...reading, removals: { shard: at, revision } };
       if (pages++ > 0 && turns.isSpent()) return turns.cut();
-      const told = await this.standing.removalsAfter(this.standing.shards[at] as ShardFeed, revision);
+      const told = await this.cursor.removalsAfter(this.cursor.shards[at] as ShardFeed, revision);
       if (told === undefined)
         throw new RingraftError('NO_LEADER', 'the leader of a shard does not say which keys went');
       if (told.isForgotten) {
@@ -111,65 +111,65 @@ export class Backfill {
         return true;
       }
       // The leader also reads the removals of other buckets, without sending them.
-      turns.spend(Math.min(removalsAnAnswer, told.revision - revision));
+      turns.spend(Math.min(removalsPerResponse, told.revision - revision));
       if (!this.addRemovals(told.changes, reading, at)) return false;
       revision = told.revision;
     }
-    this.standing.reading = { targets, removals: undefined, last: undefined };
+    this.cursor.reading = { targets, removals: undefined, last: undefined };
     return true;
   }
 
   private addRemovals(removals: readonly ShardChange[], reading: Reading, at: number): boolean {
     for (const removal of removals) {
       if (removal.revision > (reading.targets[at] as number)) break;
-      if (!isSelected(this.standing.question.selection, removal.key)) continue;
-      if (!this.standing.add(changeOf(removal))) return false;
-      this.standing.reading = { ...reading, removals: { shard: at, revision: removal.revision } };
+      if (!isSelected(this.cursor.question.selection, removal.key)) continue;
+      if (!this.cursor.add(changeOf(removal))) return false;
+      this.cursor.reading = { ...reading, removals: { shard: at, revision: removal.revision } };
     }
     return true;
   }
 
   /** Resets the watch to a full listing, because the record of removed keys no longer reaches back far enough. */
   private beginAnew(targets: Reading['targets']): void {
-    this.standing.question.events.clear();
-    this.standing.isReset = true;
-    this.standing.resetReason ??= 'expired';
-    this.standing.since = this.standing.shards.map(() => 0);
-    this.standing.reading = { targets, removals: undefined, last: undefined };
+    this.cursor.question.events.clear();
+    this.cursor.isReset = true;
+    this.cursor.resetReason ??= 'expired';
+    this.cursor.since = this.cursor.shards.map(() => 0);
+    this.cursor.reading = { targets, removals: undefined, last: undefined };
   }
 
   private async readKeys(): Promise<boolean> {
-    const reading = this.standing.reading as Reading;
-    const { selection } = this.standing.question;
+    const reading = this.cursor.reading as Reading;
+    const { selection } = this.cursor.question;
     const isWhole = selection.isExact && this.isFirst ? await this.readOne(selection.prefix) : await this.readRange();
     // Keys that were removed during the scan are missing from it, so the watcher must also reach the leaders' current
     // revisions.
-    if (!isWhole || !(await this.standing.reachNow())) return false;
-    this.standing.since = [...reading.targets];
-    this.standing.reading = undefined;
-    this.standing.isNew = false;
+    if (!isWhole || !(await this.cursor.reachNow())) return false;
+    this.cursor.since = [...reading.targets];
+    this.cursor.reading = undefined;
+    this.cursor.isNew = false;
     return true;
   }
 
   /** Whether the watcher has no data yet. */
   private get isFirst(): boolean {
-    return this.standing.since.every((revision) => revision === 0);
+    return this.cursor.since.every((revision) => revision === 0);
   }
 
   private get scanOptions() {
-    const timeoutMs = Math.max(minReadMs, Math.min(maxReadMs, this.standing.leftMs));
+    const timeoutMs = Math.max(minReadMs, Math.min(maxReadMs, this.cursor.leftMs));
     return { consistency: 'linearizable', available: false, timeoutMs } as const;
   }
 
   private async readOne(key: Buffer): Promise<boolean> {
-    const { parts, question } = this.standing;
+    const { parts, question } = this.cursor;
     const [found] = await parts.watch.readMany([key]);
     if (found === undefined || !this.isOfReading(found.revision, 0)) return true;
     // Only a key with a {tag} can be attached to a lease, and only a scan reports the lease.
-    if (placementBytes(key).length === key.length) return this.standing.add(this.putOf(key, found));
+    if (placementBytes(key).length === key.length) return this.cursor.add(this.putOf(key, found));
     const options = { gte: key, lt: keyBehind(key), keysOnly: true, withOver: true, ...this.scanOptions };
     for await (const { revision, lease } of parts.client.scan(question.bucket.name, options)) {
-      if (this.isOfReading(revision, 0)) return this.standing.add(this.putOf(key, found, lease));
+      if (this.isOfReading(revision, 0)) return this.cursor.add(this.putOf(key, found, lease));
     }
     // The key was changed or removed meanwhile. That change is sent after the backfill.
     return true;
@@ -180,19 +180,19 @@ export class Backfill {
    * raising `ahead` keeps the watcher from counting as caught up until then.
    */
   private isOfReading(revision: number, at: number): boolean {
-    if (revision <= ((this.standing.reading as Reading).targets[at] as number))
-      return revision > (this.standing.since[at] as number);
-    this.standing.ahead[at] = Math.max(this.standing.ahead[at] as number, revision);
+    if (revision <= ((this.cursor.reading as Reading).targets[at] as number))
+      return revision > (this.cursor.since[at] as number);
+    this.cursor.ahead[at] = Math.max(this.cursor.ahead[at] as number, revision);
     return false;
   }
 
   private putOf(key: Buffer, found: FoundValue, lease?: ScanItem['lease']): Change {
-    const bucketId = this.standing.question.bucket.id;
+    const bucketId = this.cursor.question.bucket.id;
     return { kind: KeyChange.Put, bucketId, key, ...found, ...(lease && { isLeased: true }) };
   }
 
   private async readRange(): Promise<boolean> {
-    const { turns } = this.standing.question;
+    const { turns } = this.cursor.question;
     for (;;) {
       const outcome = await this.readSome();
       if (outcome === 'all' || outcome === 'no room') return outcome === 'all';
@@ -202,22 +202,22 @@ export class Backfill {
 
   private scan(): AsyncIterable<ScanItem> {
     const { isFirst } = this;
-    const { last } = this.standing.reading as Reading;
-    const { bucket, selection } = this.standing.question;
+    const { last } = this.cursor.reading as Reading;
+    const { bucket, selection } = this.cursor.question;
     const { prefix, isExact } = selection;
-    return this.standing.parts.client.scan(bucket.name, {
+    return this.cursor.parts.client.scan(bucket.name, {
       ...(isExact ? { gte: prefix, lt: keyBehind(prefix) } : { prefix }),
       ...(last === undefined ? {} : { gte: keyBehind(last) }),
       // Expired keys are included: a watcher with an older value must learn that the newer one has expired, by
       // whichever node's clock.
-      ...{ keysOnly: !isFirst, withExpiry: true, withOver: !isFirst, limit: keysAScan, ...this.scanOptions },
+      ...{ keysOnly: !isFirst, withExpiry: true, withOver: !isFirst, limit: keysPerScan, ...this.scanOptions },
     });
   }
 
   private async readSome(): Promise<'all' | 'some' | 'no room'> {
     const { isFirst } = this;
-    const { clock } = this.standing.parts;
-    const { turns } = this.standing.question;
+    const { clock } = this.cursor.parts;
+    const { turns } = this.cursor.question;
     let changed: ScanItem[] = [];
     let keys = 0;
     let last: Buffer | undefined;
@@ -231,36 +231,36 @@ export class Backfill {
         if (!isFirst) changed.push(item);
         else if (!this.addItem(item)) return 'no room';
       }
-      if (changed.length >= this.valuesATime) {
+      if (changed.length >= this.valuesPerRead) {
         if (!(await this.addChanged(changed))) return 'no room';
         changed = [];
       }
-      isCut = ++keys === keysAScan || (clock.nowMs() >= usedUntilMs && turns.isSpent());
+      isCut = ++keys === keysPerScan || (clock.nowMs() >= usedUntilMs && turns.isSpent());
       if (isCut) break;
     }
     if (!(await this.addChanged(changed))) return 'no room';
     if (!isCut) return 'all';
-    this.standing.reading = { ...(this.standing.reading as Reading), last };
+    this.cursor.reading = { ...(this.cursor.reading as Reading), last };
     return 'some';
   }
 
   private placeOf(key: Buffer): number {
-    const { parts, shards } = this.standing;
+    const { parts, shards } = this.cursor;
     this.places ??= new Map(shards.map(({ shardId }, at) => [shardId, at]));
     return this.places.get(parts.shardAt(ringHash(key))) ?? -1;
   }
 
   private addItem({ key, value, revision, expiresAtMs = 0, lease }: ScanItem): boolean {
-    if (!this.standing.add(this.putOf(key, { value, revision, expiresAtMs }, lease))) return false;
-    this.standing.reading = { ...(this.standing.reading as Reading), last: key };
+    if (!this.cursor.add(this.putOf(key, { value, revision, expiresAtMs }, lease))) return false;
+    this.cursor.reading = { ...(this.cursor.reading as Reading), last: key };
     return true;
   }
 
   /** Sends an expiry for a key that was written after the watcher's position and has expired since. */
-  private addOver(key: Buffer, revision: number): boolean {
-    const change = { kind: KeyChange.Expire, bucketId: this.standing.question.bucket.id, key, revision };
-    if (!this.standing.add({ ...change, value: undefined, expiresAtMs: 0 })) return false;
-    this.standing.reading = { ...(this.standing.reading as Reading), last: key };
+  private addExpired(key: Buffer, revision: number): boolean {
+    const change = { kind: KeyChange.Expire, bucketId: this.cursor.question.bucket.id, key, revision };
+    if (!this.cursor.add({ ...change, value: undefined, expiresAtMs: 0 })) return false;
+    this.cursor.reading = { ...(this.cursor.reading as Reading), last: key };
     return true;
   }
 
@@ -270,11 +270,11 @@ export class Backfill {
    */
   private async addChanged(items: readonly ScanItem[]): Promise<boolean> {
     if (items.length === 0) return true;
-    const found = await this.standing.parts.watch.readMany(items.map(({ key }) => key));
+    const found = await this.cursor.parts.watch.readMany(items.map(({ key }) => key));
     this.noteSizes(found);
     for (const [at, { key, revision, expiresAtMs = 0, lease }] of items.entries()) {
       const now = found[at];
-      if (now === undefined && expiresAtMs > 0 && !this.addOver(key, revision)) return false;
+      if (now === undefined && expiresAtMs > 0 && !this.addExpired(key, revision)) return false;
       if (now === undefined || !this.isOfReading(now.revision, this.placeOf(key))) continue;
       if (!this.addItem({ key, ...now, ...(lease && { lease }) })) return false;
     }
@@ -284,8 +284,8 @@ export class Backfill {
   /** Adapts the batch size, which grows only while the values are small. */
   private noteSizes(found: readonly (FoundValue | undefined)[]): void {
     for (const one of found) this.largestValueBytes = Math.max(this.largestValueBytes, one?.value.length ?? 0);
-    const share = maxValuesATime / Math.max(1, this.standing.question.turns.queues.running('backfills'));
-    const fitting = valueBytesATime / this.largestValueBytes;
-    this.valuesATime = Math.max(1, Math.floor(Math.min(4 * this.valuesATime, share, fitting)));
+    const share = maxValuesPerRead / Math.max(1, this.cursor.question.turns.queues.running('backfills'));
+    const fitting = valueBytesPerRead / this.largestValueBytes;
+    this.valuesPerRead = Math.max(1, Math.floor(Math.min(4 * this.valuesPerRead, share, fitting)));
   }
 }

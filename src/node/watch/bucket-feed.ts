@@ -64,7 +64,7 @@ export class BucketFeed {
   readonly shards: readonly ShardFeed[];
   private readonly byId: ReadonlyMap<ShardId, ShardFeed>;
   /** The latest request in flight to each node. The response to an older one is used too. */
-  private readonly underWay = new Map<NodeId, { readonly shards: readonly ShardFeed[] }>();
+  private readonly inFlight = new Map<NodeId, { readonly shards: readonly ShardFeed[] }>();
   /** For each shard, the node that its request in flight went to. */
   private readonly asked = new Map<ShardFeed, NodeId>();
   /** The shards whose leader has changed since they were polled. */
@@ -163,7 +163,7 @@ export class BucketFeed {
     const { leaders, questions, bucketId } = this.parts;
     const { byNode, others: open } = this.byLeader(shards);
     const ask = async (node: NodeId, led: readonly ShardFeed[]): Promise<void> => {
-      const request = { ...questionAbout(led), waitMs: 0, isFresh: true, removals: false, isOver: false, bucketId };
+      const request = { ...requestFor(led), waitMs: 0, isFresh: true, removals: false, isOver: false, bucketId };
       const answer = await questions.ask(node, request);
       const confirmed = new Set(answer?.shards.map(({ shard }) => shard));
       const missed = new Set(this.takeAll(request, answer?.shards));
@@ -218,7 +218,7 @@ export class BucketFeed {
   }
 
   private askedOf(node: NodeId): readonly ShardFeed[] {
-    return this.underWay.get(node)?.shards.filter((shard) => this.asked.get(shard) === node) ?? [];
+    return this.inFlight.get(node)?.shards.filter((shard) => this.asked.get(shard) === node) ?? [];
   }
 
   private pumpLater(): void {
@@ -231,11 +231,11 @@ export class BucketFeed {
   private async ask(node: NodeId, shards: readonly ShardFeed[]): Promise<void> {
     const { questions, bucketId } = this.parts;
     const question = { shards };
-    this.underWay.set(node, question);
+    this.inFlight.set(node, question);
     for (const shard of shards) this.asked.set(shard, node);
     // A leader that has been silent is asked to respond at once, which shows sooner whether it is alive.
     const request = {
-      ...questionAbout(shards),
+      ...requestFor(shards),
       ...{
         waitMs: shards.every((shard) => this.canWait(shard)) ? waitMs : 0,
         isFresh: false,
@@ -250,11 +250,11 @@ export class BucketFeed {
     const heardUntilMs = this.parts.clock.nowMs() + maxSilenceMs;
     for (const shard of shards) if (answer?.notLed.includes(shard.shardId) === false) this.expect(shard, heardUntilMs);
     // If a later request to the node exists, it covers these shards too.
-    const isLast = this.underWay.get(node) === question;
+    const isLast = this.inFlight.get(node) === question;
     if (isLast) {
       // The request's other shards have been requested from another node meanwhile.
       const asked = this.askedOf(node);
-      this.underWay.delete(node);
+      this.inFlight.delete(node);
       this.noteLeaders(node, asked, answer);
       for (const shard of asked) this.asked.delete(shard);
     }
@@ -353,7 +353,7 @@ export class BucketFeed {
   }
 }
 
-const questionAbout = (shards: readonly ShardFeed[]): Pick<ChangesRequest, 'shards' | 'since' | 'failoverNumbers'> => ({
+const requestFor = (shards: readonly ShardFeed[]): Pick<ChangesRequest, 'shards' | 'since' | 'failoverNumbers'> => ({
   shards: shards.map(({ shardId }) => shardId),
   since: shards.map(({ isKnown, revision }) => (isKnown ? revision + 1 : 0)),
   failoverNumbers: shards.map(({ failoverLog, revision }) => failoverLog.numberAt(revision) ?? 0),

@@ -25,11 +25,11 @@ export type OwnChanges = {
 };
 
 /** The timeout, in addition to the time that the leader may hold the request. */
-const patienceMs = 500;
+const timeoutMarginMs = 500;
 /** The timeout when the leader must first confirm its leadership with a quorum. */
-const freshPatienceMs = 1000;
+const freshTimeoutMs = 1000;
 /** A node that failed to respond is avoided for this long. */
-const restMs = 500;
+const backoffMs = 500;
 
 export type ChangeQuestionsParts = {
   readonly bus: Bus;
@@ -52,7 +52,7 @@ export class ChangeQuestions {
   /** Whether the node recently failed to respond. */
   isResting(node: NodeId): boolean {
     const silentMs = this.silentMs.get(node);
-    return silentMs !== undefined && this.parts.clock.nowMs() - silentMs < restMs;
+    return silentMs !== undefined && this.parts.clock.nowMs() - silentMs < backoffMs;
   }
 
   /** Returns undefined if the node does not respond. */
@@ -64,7 +64,7 @@ export class ChangeQuestions {
     const waitMs = this.silentMs.has(node) ? 0 : request.waitMs;
     try {
       const payload = encodeChangesRequest({ ...request, waitMs });
-      const forMs = waitMs + (request.isFresh ? freshPatienceMs : patienceMs);
+      const forMs = waitMs + (request.isFresh ? freshTimeoutMs : timeoutMarginMs);
       const answer = await this.inbox.request(changesSubject(cluster, node), payload, forMs);
       this.heardMs.set(node, clock.nowMs());
       this.silentMs.delete(node);
@@ -80,7 +80,7 @@ export class ChangeQuestions {
   async askForMap(): Promise<ClusterMap | undefined> {
     const payload = Buffer.from(JSON.stringify({ op: 'map' } satisfies ManagerRequest));
     try {
-      const answer = await this.inbox.request(managerSubject(this.parts.cluster), payload, freshPatienceMs);
+      const answer = await this.inbox.request(managerSubject(this.parts.cluster), payload, freshTimeoutMs);
       const { map } = JSON.parse(answer.payload.toString()) as { readonly map?: ClusterMap };
       return map && withWholeBuckets(map);
     } catch (error) {

@@ -109,7 +109,7 @@ export type AnsweredQuestion = Omit<WatchQuestion, 'pages'> & {
   readonly foreign?: ResetReason | undefined;
 };
 
-export type StandingQuestion = AnsweredQuestion & {
+export type CursorQuestion = AnsweredQuestion & {
   readonly selectionNumber: number;
   readonly maxTokenLength?: number | undefined;
   /** The position of a group that was woken from waiting; undefined for a request that has just arrived. */
@@ -165,7 +165,7 @@ export class Cursor {
 
   constructor(
     readonly parts: WatchRequestParts,
-    readonly question: StandingQuestion,
+    readonly question: CursorQuestion,
   ) {
     const { watch, clock, shardAt } = parts;
     const { selection, bucket, since, selectionNumber, woken, foreign } = question;

@@ -64,7 +64,7 @@ function common(one: VersionVector, other: VersionVector): VersionVector {
 const isOfSite = ({ object: { entries, context } }: FoundKey, seen: VersionVector): boolean =>
   entries.some(({ actor }) => seen.has(actor)) || [...context.keys()].some((actor) => seen.has(actor));
 
-type ToldToken = {
+type LeaderlessToken = {
   readonly bucketId: number;
   readonly selectionNumber: number;
   readonly isTold: boolean;
@@ -77,7 +77,7 @@ type ToldToken = {
 };
 
 /** Returns undefined for a token of another version. Throws CORRUPT. */
-function readToken(bytes: Buffer): ToldToken | undefined {
+function readToken(bytes: Buffer): LeaderlessToken | undefined {
   const reader = new ByteReader(bytes);
   if (reader.u8() !== leaderlessVersion) return undefined;
   const flags = reader.u8();

@@ -15,7 +15,7 @@ export type ShardHomes = {
 };
 
 /** The backoff before a node that turned out not to be the leader is asked again. */
-const restMs = 50;
+const backoffMs = 50;
 
 export class Leaders {
   private readonly told = new Map<ShardId, NodeId>();
@@ -43,7 +43,7 @@ export class Leaders {
 
   /** Records that the node does not lead the shard, or did not respond. `leader` is its leader hint, if it gave one. */
   noteWrong(shardId: ShardId, node: NodeId, leader: NodeId | undefined): void {
-    this.wrong.set(shardId, { node, untilMs: this.clock.nowMs() + restMs });
+    this.wrong.set(shardId, { node, untilMs: this.clock.nowMs() + backoffMs });
     if (leader !== undefined && leader !== node) this.told.set(shardId, leader);
     else this.told.delete(shardId);
   }

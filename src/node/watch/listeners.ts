@@ -6,7 +6,7 @@ import { type Clock, isRingraftError, type RingraftError } from '../../base/inde
 import { PrefixIndex, type Selection } from './prefix-index.js';
 
 export class Listener {
-  private isStirred = false;
+  private isNotified = false;
   private wake: (() => void) | undefined;
   private failure: RingraftError | undefined;
   /** Set by `release`. The request must not wait from then on. */
@@ -14,15 +14,15 @@ export class Listener {
 
   constructor(private readonly clock: Clock) {}
 
-  stir(): void {
-    this.isStirred = true;
+  notify(): void {
+    this.isNotified = true;
     this.wake?.();
   }
 
   release(reason: RingraftError | undefined): void {
     this.isReleased = true;
     this.failure = reason;
-    this.stir();
+    this.notify();
   }
 
   /**
@@ -30,7 +30,7 @@ export class Listener {
    * expires.
    */
   async change(forMs: number): Promise<void> {
-    if (!this.isStirred) {
+    if (!this.isNotified) {
       await new Promise<void>((resolve) => {
         const timer = this.clock.after(forMs, resolve);
         this.wake = () => {
@@ -39,7 +39,7 @@ export class Listener {
         };
       });
     }
-    this.isStirred = false;
+    this.isNotified = false;
     this.wake = undefined;
     if (isRingraftError(this.failure)) throw this.failure;
   }
@@ -58,7 +58,7 @@ export class Listeners {
 
   onChange(bucketId: number, key: Buffer): void {
     if (this.buckets.size === 0) return;
-    for (const listener of this.buckets.get(bucketId)?.of(key) ?? []) listener.stir();
+    for (const listener of this.buckets.get(bucketId)?.of(key) ?? []) listener.notify();
   }
 
   /** Registers a listener for the duration of `use`. */

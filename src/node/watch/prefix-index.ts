@@ -13,10 +13,10 @@ export type Selection = {
 type Some<Watch> = Watch | Set<Watch>;
 type ByName<Watch> = Map<string, Some<Watch>>;
 
-const nobody: readonly never[] = [];
+const none: readonly never[] = [];
 
 function allOf<Watch>(some: Some<Watch> | undefined): Iterable<Watch> {
-  if (some === undefined) return nobody;
+  if (some === undefined) return none;
   return some instanceof Set ? some : [some];
 }
 
@@ -24,10 +24,10 @@ export class PrefixIndex<Watch> {
   private readonly exact: ByName<Watch> = new Map();
   /** Keyed by the length of the prefix. */
   private readonly prefixes = new Map<number, ByName<Watch>>();
-  private readonly everybody = new Set<Watch>();
+  private readonly watchSet = new Set<Watch>();
 
   get all(): ReadonlySet<Watch> {
-    return this.everybody;
+    return this.watchSet;
   }
 
   private mapOf({ prefix, isExact }: Selection): ByName<Watch> {
@@ -48,7 +48,7 @@ export class PrefixIndex<Watch> {
   }
 
   add(selection: Selection, watch: Watch): void {
-    this.everybody.add(watch);
+    this.watchSet.add(watch);
     const map = this.mapOf(selection);
     const name = selection.prefix.toString('latin1');
     const others = map.get(name);
@@ -58,7 +58,7 @@ export class PrefixIndex<Watch> {
   }
 
   remove(selection: Selection, watch: Watch): void {
-    this.everybody.delete(watch);
+    this.watchSet.delete(watch);
     const map = this.mapOf(selection);
     const name = selection.prefix.toString('latin1');
     const others = map.get(name);
@@ -68,7 +68,7 @@ export class PrefixIndex<Watch> {
   }
 
   *of(key: Buffer): Generator<Watch> {
-    if (this.everybody.size === 0) return;
+    if (this.watchSet.size === 0) return;
     const name = key.toString('latin1');
     yield* allOf(this.exact.get(name));
     for (const [length, watches] of this.prefixes) {

@@ -24,9 +24,9 @@ export type ClaimVerdict = 'proven' | 'ahead' | 'differs';
  * The feeds of different nodes are often slightly apart. So the leader is asked about a token that is ahead only after
  * the feed has stalled for this long.
  */
-const lagPatienceMs = 250;
+const maxLagMs = 250;
 /** The longest time that the changes of other shards wait for a leader's confirmation. */
-const confirmPatienceMs = 500;
+const confirmTimeoutMs = 500;
 
 export type TokenProofParts = {
   readonly clock: Clock;
@@ -93,7 +93,7 @@ export class TokenProof {
     if (!feed.isHeard(shard)) return false;
     if (revision <= shard.revision || shard.failoverLog.numberAt(shard.revision) !== number) return true;
     shard.overtakenMs ??= clock.nowMs();
-    return clock.nowMs() - shard.overtakenMs >= lagPatienceMs;
+    return clock.nowMs() - shard.overtakenMs >= maxLagMs;
   }
 
   /**
@@ -106,7 +106,7 @@ export class TokenProof {
     const shards = places.map((at) => this.shardAt(at));
     let timer: Timer | undefined;
     const late = new Promise<readonly ShardFeed[]>((resolve) => {
-      if (!isUrgent) timer = clock.after(confirmPatienceMs, () => resolve(shards));
+      if (!isUrgent) timer = clock.after(confirmTimeoutMs, () => resolve(shards));
     });
     const silent = new Set(await Promise.race([feed.confirm(shards), late]));
     timer?.cancel();

@@ -15,15 +15,15 @@ import type { Change } from '../../storage/state-machine/index.js';
 import { Backfill } from './backfill.js';
 import { changeOf, type ShardFeed } from './bucket-feed.js';
 import { isPassing } from './bucket-watch.js';
-import { Cursor, type StandingQuestion, type WatchAnswer, type WatchRequestParts } from './cursor.js';
+import { Cursor, type CursorQuestion, type WatchAnswer, type WatchRequestParts } from './cursor.js';
 import { isSelected } from './prefix-index.js';
 
 /** How long a response with events is held back so that it can also report `isCaughtUp`. */
-const signPatienceMs = 50;
+const caughtUpWaitMs = 50;
 /** How long a response waits for a value that has to be read. */
-const readPatienceMs = 100;
+const readWaitMs = 100;
 /** How long a response waits for the leaders to report their revisions. */
-const reachPatienceMs = 500;
+const reachWaitMs = 500;
 
 /** A page up to this size is built without a turn. */
 const maxUnadmittedBytes = 16 * 1024;
@@ -39,11 +39,11 @@ const eventBytes = 40;
 type Next = 'look again' | 'wait';
 
 /** The outcome of adding a change to the response. `later` means that the shard's leader is not responding. */
-type Fate = 'told' | 'no room' | 'later';
+type Outcome = 'told' | 'no room' | 'later';
 
 export class WatchRequest {
-  private readonly standing: Cursor;
-  private readonly catchingUp: Backfill;
+  private readonly cursor: Cursor;
+  private readonly backfill: Backfill;
   /** For a fresh request: the indexes of the shards whose leaders have not reported their revisions yet. */
   private unreached: readonly number[] = [];
   private reaching: Promise<void> | undefined;
@@ -55,41 +55,41 @@ export class WatchRequest {
   private hasMore = false;
   private keptValueBytes = 0;
   /** The deadline for the current read of a value. */
-  private patientUntilMs = 0;
+  private readDeadlineMs = 0;
 
-  constructor(parts: WatchRequestParts, question: StandingQuestion) {
-    this.standing = new Cursor(parts, question);
-    this.catchingUp = new Backfill(this.standing);
+  constructor(parts: WatchRequestParts, question: CursorQuestion) {
+    this.cursor = new Cursor(parts, question);
+    this.backfill = new Backfill(this.cursor);
   }
 
   /** Returns undefined if the request has joined the waiting watchers. */
   async answer(): Promise<WatchAnswer | undefined> {
     const found = await this.findAnswer();
-    const answer = found && (await this.standing.named(found));
-    const isPartial = answer?.isCaughtUp === false && this.standing.patience.lacksLeader;
+    const answer = found && (await this.cursor.named(found));
+    const isPartial = answer?.isCaughtUp === false && this.cursor.patience.lacksLeader;
     return isPartial ? { ...answer, lacksLeader: true } : answer;
   }
 
   private async findAnswer(): Promise<WatchAnswer | undefined> {
-    const { unsure, question, proof, isNew } = this.standing;
+    const { unsure, question, proof, isNew } = this.cursor;
     const needsProof = isNew || unsure.length > 0 || question.isStrict === true;
     if (needsProof && !proof.isComplete && !(await this.prove(true))) throw this.noLeader(proof.unproven);
-    if (unsure.length > 0 && !(await this.standing.reachNow(unsure))) throw this.noLeader(unsure);
-    if (this.standing.isNew && !(await this.catchingUp.begin())) throw this.noLeader();
+    if (unsure.length > 0 && !(await this.cursor.reachNow(unsure))) throw this.noLeader(unsure);
+    if (this.cursor.isNew && !(await this.backfill.begin())) throw this.noLeader();
     if (question.isFromNow === true) await this.skipExisting();
-    const { patience } = this.standing;
+    const { patience } = this.cursor;
     // From here on there is a token to respond with.
     patience.mayGiveUp = true;
     const { isFresh, events } = question;
     if (isFresh) {
-      this.unreached = this.standing.places;
+      this.unreached = this.cursor.places;
       // A fresh request gets a response even if nothing has changed.
-      this.standing.isTold = false;
+      this.cursor.isTold = false;
     }
     for (;;) {
-      if (!proof.isComplete) await this.prove(this.standing.reading !== undefined);
-      if (this.standing.reading !== undefined && !(proof.isComplete && (await this.catchUp()))) {
-        return this.standing.told(false);
+      if (!proof.isComplete) await this.prove(this.cursor.reading !== undefined);
+      if (this.cursor.reading !== undefined && !(proof.isComplete && (await this.catchUp()))) {
+        return this.cursor.told(false);
       }
       // Events of other shards do not wait for a slow leader.
       if (this.unreached.length > 0 && events.count === 0) await this.reachSoon();
@@ -101,8 +101,8 @@ export class WatchRequest {
 
   /** Runs the backfill. Returns false if it is unfinished, or the request had to end early. */
   private async catchUp(): Promise<boolean> {
-    const { question, patience } = this.standing;
-    const read = this.catchingUp.read();
+    const { question, patience } = this.cursor;
+    const read = this.backfill.read();
     // An abandoned scan still loads the shards that have leaders, so it keeps its turn. An abandoned read of one key
     // only waits, and must not hold up other keys.
     if (!question.selection.isExact) question.turns.keepFor(read);
@@ -111,11 +111,11 @@ export class WatchRequest {
 
   /** Starts the watch after everything that was committed when the request arrived. */
   private async skipExisting(): Promise<void> {
-    const { standing } = this;
-    if (!(await standing.reachNow())) throw this.noLeader();
-    standing.since = [...standing.ahead];
-    standing.reading = undefined;
-    standing.isNew = false;
+    const { cursor } = this;
+    if (!(await cursor.reachNow())) throw this.noLeader();
+    cursor.since = [...cursor.ahead];
+    cursor.reading = undefined;
+    cursor.isNew = false;
   }
 
   /**
@@ -123,30 +123,30 @@ export class WatchRequest {
    * unproven.
    */
   private async prove(isUrgent: boolean): Promise<boolean> {
-    if ((await this.standing.isRefuted(isUrgent)) && !(await this.catchingUp.begin())) throw this.noLeader();
-    return this.standing.proof.isComplete;
+    if ((await this.cursor.isRefuted(isUrgent)) && !(await this.backfill.begin())) throw this.noLeader();
+    return this.cursor.proof.isComplete;
   }
 
   /**
    * Asks the leaders for their revisions, but waits only briefly, so that the caller can check for changes meanwhile.
    */
   private async reachSoon(): Promise<void> {
-    this.standing.question.turns.release();
-    this.reaching ??= this.standing.reach(this.unreached).then((silent) => {
+    this.cursor.question.turns.release();
+    this.reaching ??= this.cursor.reach(this.unreached).then((silent) => {
       this.unreached = silent;
       this.reaching = undefined;
     });
     let timer: Timer | undefined;
     const late = new Promise<void>((resolve) => {
-      timer = this.standing.parts.clock.after(Math.min(reachPatienceMs, this.standing.leftMs), resolve);
+      timer = this.cursor.parts.clock.after(Math.min(reachWaitMs, this.cursor.leftMs), resolve);
     });
     await Promise.race([this.reaching, late]);
     timer?.cancel();
   }
 
   private noLeader(asked: readonly number[] = []): RingraftError {
-    const { feed } = this.standing.parts.watch;
-    const silent = this.standing.shards
+    const { feed } = this.cursor.parts.watch;
+    const silent = this.cursor.shards
       .filter((shard, at) => !feed.isHeard(shard) || asked.includes(at))
       .map(({ shardId }) => shardId);
     return new RingraftError('NO_LEADER', `no node that leads shard ${silent.join(', ')} answers`);
@@ -154,18 +154,18 @@ export class WatchRequest {
 
   /** Adds the live changes to the response. */
   private async live(): Promise<WatchAnswer | Next> {
-    const { feed } = this.standing.parts.watch;
-    const { events, turns } = this.standing.question;
+    const { feed } = this.cursor.parts.watch;
+    const { events, turns } = this.cursor.question;
     const { answers } = feed;
     const news = await this.news();
     if (news === undefined) {
-      if ((await this.prove(true)) && (await this.catchingUp.begin())) return 'look again';
-      return this.standing.told(false);
+      if ((await this.prove(true)) && (await this.backfill.begin())) return 'look again';
+      return this.cursor.told(false);
     }
     if (this.isCostly(news)) await turns.take('values');
     const isWhole = await this.tell(news);
-    if (!isWhole) return this.standing.told(false);
-    if (this.hasMore) return this.standing.told(false);
+    if (!isWhole) return this.cursor.told(false);
+    if (this.hasMore) return this.cursor.told(false);
     if (events.count === 0) turns.release();
     return this.conclude(answers);
   }
@@ -180,7 +180,7 @@ export class WatchRequest {
       for (const change of changes) {
         bytes += eventBytes + change.key.length + (change.value?.length ?? 0);
         if (bytes > maxUnadmittedBytes) return true;
-        if (lacksValue(change) && !this.standing.parts.watch.feed.isLost(this.standing.shards[at] as ShardFeed))
+        if (lacksValue(change) && !this.cursor.parts.watch.feed.isLost(this.cursor.shards[at] as ShardFeed))
           return true;
       }
     }
@@ -192,39 +192,39 @@ export class WatchRequest {
    * from before the changes were collected.
    */
   private async conclude(answers: number): Promise<WatchAnswer | Next> {
-    const { feed } = this.standing.parts.watch;
-    const { events } = this.standing.question;
+    const { feed } = this.cursor.parts.watch;
+    const { events } = this.cursor.question;
     const isSure = this.unreached.length === 0 && !this.isWithoutLeader;
     const isCurrent =
       isSure &&
-      this.standing.proof.isComplete &&
-      this.standing.shards.every((shard, at) => {
-        const since = this.standing.since[at] as number;
-        return feed.isHeard(shard) && shard.revision >= since && (this.standing.ahead[at] as number) <= since;
+      this.cursor.proof.isComplete &&
+      this.cursor.shards.every((shard, at) => {
+        const since = this.cursor.since[at] as number;
+        return feed.isHeard(shard) && shard.revision >= since && (this.cursor.ahead[at] as number) <= since;
       });
     // The skipped shard became known, or its claim proven, while the other shards were processed.
     if (isCurrent && this.hasSkippedShard) return 'look again';
-    const { leftMs } = this.standing;
-    const hasSomething = events.count > 0 || this.standing.isReset;
-    if (isCurrent && (hasSomething || !this.standing.isTold)) return this.standing.told(true);
-    if (leftMs === 0) return this.standing.told(isCurrent);
+    const { leftMs } = this.cursor;
+    const hasSomething = events.count > 0 || this.cursor.isReset;
+    if (isCurrent && (hasSomething || !this.cursor.isTold)) return this.cursor.told(true);
+    if (leftMs === 0) return this.cursor.told(isCurrent);
     if (!isCurrent) {
-      if (hasSomething && !(await this.isSoonCurrent())) return this.standing.told(false);
-      if (!hasSomething) await (isSure ? feed.nextNews(leftMs, answers) : this.standing.rest());
+      if (hasSomething && !(await this.isSoonCurrent())) return this.cursor.told(false);
+      if (!hasSomething) await (isSure ? feed.nextNews(leftMs, answers) : this.cursor.rest());
       return 'look again';
     }
     // Waiting catches only future changes, so none may have arrived since the last look.
-    if (!this.standing.shards.every(({ revision }, at) => revision === this.standing.since[at])) return 'look again';
-    this.standing.question.onWait();
+    if (!this.cursor.shards.every(({ revision }, at) => revision === this.cursor.since[at])) return 'look again';
+    this.cursor.question.onWait();
     return 'wait';
   }
 
-  private signMs: number | undefined;
+  private caughtUpByMs: number | undefined;
 
   private async isSoonCurrent(): Promise<boolean> {
-    const { clock, watch } = this.standing.parts;
-    this.signMs ??= clock.nowMs() + signPatienceMs;
-    const leftMs = Math.min(this.standing.leftMs, this.signMs - clock.nowMs());
+    const { clock, watch } = this.cursor.parts;
+    this.caughtUpByMs ??= clock.nowMs() + caughtUpWaitMs;
+    const leftMs = Math.min(this.cursor.leftMs, this.caughtUpByMs - clock.nowMs());
     if (leftMs <= 0) return false;
     await watch.feed.nextNews(leftMs);
     return true;
@@ -235,16 +235,16 @@ export class WatchRequest {
    * backfill is needed.
    */
   private async news(): Promise<readonly News[] | undefined> {
-    const { feed } = this.standing.parts.watch;
+    const { feed } = this.cursor.parts.watch;
     const all: News[] = [];
     const forgotten: number[] = [];
     this.isWithoutLeader = false;
     this.hasSkippedShard = false;
     this.hasMore = false;
-    for (const [at, shard] of this.standing.shards.entries()) {
-      const since = this.standing.since[at] as number;
+    for (const [at, shard] of this.cursor.shards.entries()) {
+      const since = this.cursor.since[at] as number;
       // Skips a shard that the feed does not know yet, whose feed is behind the token, or whose claim is unproven.
-      if (!shard.isKnown || shard.revision < (this.standing.ahead[at] as number) || !this.standing.proof.isProven(at)) {
+      if (!shard.isKnown || shard.revision < (this.cursor.ahead[at] as number) || !this.cursor.proof.isProven(at)) {
         this.hasSkippedShard = true;
         all.push({ revision: since, changes: [] });
         continue;
@@ -257,7 +257,7 @@ export class WatchRequest {
   }
 
   private selected<One extends { readonly key: Buffer }>(changes: readonly One[]): readonly One[] {
-    const { selection } = this.standing.question;
+    const { selection } = this.cursor.question;
     return changes.length === 0 ? changes : changes.filter(({ key }) => isSelected(selection, key));
   }
 
@@ -266,12 +266,12 @@ export class WatchRequest {
    * either.
    */
   private async askFor(places: readonly number[], all: News[]): Promise<boolean> {
-    const open = new Map(places.map((at) => [at, this.standing.since[at] as number]));
+    const open = new Map(places.map((at) => [at, this.cursor.since[at] as number]));
     const found = new Map(places.map((at): [number, Change[]] => [at, []]));
-    await this.standing.question.turns.take('changes');
-    const heard = this.standing.shards.map(({ revision }) => revision);
+    await this.cursor.question.turns.take('changes');
+    const heard = this.cursor.shards.map(({ revision }) => revision);
     while (open.size > 0) {
-      const told = await this.standing.changesAfter(open);
+      const told = await this.cursor.changesAfter(open);
       for (const [at, revision] of [...open]) {
         const one = told.get(at);
         if (one !== 'later' && one?.isForgotten === true) return false;
@@ -284,8 +284,7 @@ export class WatchRequest {
         );
         // Only a watcher that may have changes up to `ahead` needs all responses up to there. For any other, each page
         // would then cost as much as the whole lag.
-        if (this.standing.mayHaveAhead && one.revision < (this.standing.ahead[at] as number))
-          open.set(at, one.revision);
+        if (this.cursor.mayHaveAhead && one.revision < (this.cursor.ahead[at] as number)) open.set(at, one.revision);
         else {
           // A leader of release 0.2 does not report that it has truncated its response.
           this.hasMore ||= one.hasMore === true || (one.revision > revision && one.revision < (heard[at] as number));
@@ -298,7 +297,7 @@ export class WatchRequest {
 
   /** Whether a leader's response for a shard can be used; if not, records why. `revision` is the one in the request. */
   private isUsable(one: ShardChanges | 'later' | undefined, revision: number, at: number): one is ShardChanges {
-    const ahead = this.standing.ahead[at] as number;
+    const ahead = this.cursor.ahead[at] as number;
     if (one === 'later') this.hasMore = true;
     // A new leader may be behind what the watcher has received, and would send an older change of a key.
     else if (one === undefined || (one.revision < ahead && one.revision <= revision)) this.isWithoutLeader = true;
@@ -314,11 +313,11 @@ export class WatchRequest {
 
   /** Adds the newest change of each key to the response. Returns false if not all fit. */
   private async tell(news: readonly News[]): Promise<boolean> {
-    this.patientUntilMs = this.standing.parts.clock.nowMs() + readPatienceMs;
+    this.readDeadlineMs = this.cursor.parts.clock.nowMs() + readWaitMs;
     for (const [at, { revision, changes }] of news.entries()) {
       // Fast path, since most shards have no change for a given watcher.
       if (changes.length === 0) {
-        this.standing.since[at] = Math.max(this.standing.since[at] as number, revision);
+        this.cursor.since[at] = Math.max(this.cursor.since[at] as number, revision);
         continue;
       }
       const newest = new Map<string, Change>();
@@ -328,14 +327,14 @@ export class WatchRequest {
         newest.delete(name);
         newest.set(name, change);
       }
-      const fate = await this.tellAll(newest.values(), at);
-      if (fate === 'told') {
-        this.standing.since[at] = Math.max(this.standing.since[at] as number, revision);
+      const outcome = await this.tellAll(newest.values(), at);
+      if (outcome === 'told') {
+        this.cursor.since[at] = Math.max(this.cursor.since[at] as number, revision);
         continue;
       }
       // Older changes of keys that changed again were skipped, so the watcher has to reach this revision.
-      this.standing.ahead[at] = Math.max(this.standing.ahead[at] as number, revision);
-      if (fate === 'no room') return false;
+      this.cursor.ahead[at] = Math.max(this.cursor.ahead[at] as number, revision);
+      if (outcome === 'no room') return false;
       // The changes of other shards do not wait for this one.
       this.isWithoutLeader = true;
     }
@@ -343,22 +342,22 @@ export class WatchRequest {
   }
 
   /** Adds the changes of one shard until one cannot be added. */
-  private async tellAll(changes: Iterable<Change>, at: number): Promise<Fate> {
-    const { turns, events } = this.standing.question;
+  private async tellAll(changes: Iterable<Change>, at: number): Promise<Outcome> {
+    const { turns, events } = this.cursor.question;
     for (const change of changes) {
       if (lacksValue(change) && events.count > 0 && turns.isSpent()) {
         turns.cut();
         return 'no room';
       }
-      const fate = await this.tellOne(change, at);
-      if (fate !== 'told') return fate;
-      this.standing.since[at] = change.revision;
+      const outcome = await this.tellOne(change, at);
+      if (outcome !== 'told') return outcome;
+      this.cursor.since[at] = change.revision;
     }
     return 'told';
   }
 
   private async isReadSoon({ key, revision }: Change): Promise<boolean> {
-    const { clock, watch } = this.standing.parts;
+    const { clock, watch } = this.cursor.parts;
     const read = watch.read(key, revision).then(
       () => true,
       (error: unknown) => {
@@ -368,31 +367,31 @@ export class WatchRequest {
     );
     let timer: Timer | undefined;
     const late = new Promise<boolean>((resolve) => {
-      timer = clock.after(Math.max(0, this.patientUntilMs - clock.nowMs()), () => resolve(false));
+      timer = clock.after(Math.max(0, this.readDeadlineMs - clock.nowMs()), () => resolve(false));
     });
     try {
       const isRead = await Promise.race([read, late]);
       // Each successful read extends the deadline, because it shows that the leader is responding.
-      if (isRead) this.patientUntilMs = clock.nowMs() + readPatienceMs;
+      if (isRead) this.readDeadlineMs = clock.nowMs() + readWaitMs;
       return isRead;
     } finally {
       timer?.cancel();
     }
   }
 
-  private async tellOne(change: Change, at: number): Promise<Fate> {
-    const add = (told: Change): Fate => (this.standing.add(told) ? 'told' : 'no room');
+  private async tellOne(change: Change, at: number): Promise<Outcome> {
+    const add = (told: Change): Outcome => (this.cursor.add(told) ? 'told' : 'no room');
     if (!lacksValue(change)) return add(change);
     if (!(await this.isReadSoon(change))) return 'later';
-    const found = await this.standing.parts.watch.read(change.key, change.revision);
+    const found = await this.cursor.parts.watch.read(change.key, change.revision);
     if (found === undefined) {
       // The key has expired, or was deleted. A deletion is sent later, and the watcher is not caught up until then.
-      if ((await this.standing.reach([at])).length > 0) return 'later';
+      if ((await this.cursor.reach([at])).length > 0) return 'later';
       return change.expiresAtMs > 0 ? add({ ...change, kind: KeyChange.Expire }) : 'told';
     }
     // If the key has changed again, the newer value is not sent out of order: it follows with its own change.
     if (found.revision === change.revision) return add({ ...change, ...found });
-    this.standing.ahead[at] = Math.max(this.standing.ahead[at] as number, found.revision);
+    this.cursor.ahead[at] = Math.max(this.cursor.ahead[at] as number, found.revision);
     return 'told';
   }
 }

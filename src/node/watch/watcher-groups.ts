@@ -60,7 +60,7 @@ const nothing: Woken = new Map();
 export type WatcherGroupsParts = {
   readonly clock: Clock;
   /** Called when a group stops waiting, because of a change or a timeout. */
-  readonly onWoken: (audience: WatcherGroup, woken: Woken) => void;
+  readonly onWoken: (group: WatcherGroup, woken: Woken) => void;
 };
 
 export class WatcherGroups {
@@ -80,8 +80,8 @@ export class WatcherGroups {
   }
 
   /** Makes the group's requests wait. They must all be caught up with the feed. */
-  add(audience: WatcherGroup): void {
-    const { selection, pages, waiters } = audience;
+  add(group: WatcherGroup): void {
+    const { selection, pages, waiters } = group;
     if (waiters.length === 0) return;
     let joined: WatcherGroup | undefined;
     for (const other of this.waiting.at(selection)) {
@@ -115,64 +115,64 @@ export class WatcherGroups {
     this.rest();
     const over: WatcherGroup[] = [];
     let nextMs = Number.POSITIVE_INFINITY;
-    for (const audience of this.waiting.all) {
-      const { waiters, pages } = audience;
+    for (const group of this.waiting.all) {
+      const { waiters, pages } = group;
       const endsMs = earliestOf(waiters);
-      if (endsMs > nowMs || audience.woken !== undefined) {
+      if (endsMs > nowMs || group.woken !== undefined) {
         nextMs = Math.min(nextMs, endsMs);
         continue;
       }
-      const { selection } = audience;
+      const { selection } = group;
       const left = waiters.filter((waiter) => waiter.endsMs > nowMs);
       const ended = waiters.filter((waiter) => waiter.endsMs <= nowMs);
       over.push(new WatcherGroup(selection, pages, ended));
-      audience.waiters = left;
-      if (left.length === 0) this.waiting.remove(selection, audience);
+      group.waiters = left;
+      if (left.length === 0) this.waiting.remove(selection, group);
       else nextMs = Math.min(nextMs, earliestOf(left));
     }
     if (nextMs < Number.POSITIVE_INFINITY) this.lookBy(nextMs);
-    for (const audience of over) this.parts.onWoken(audience, nothing);
+    for (const group of over) this.parts.onWoken(group, nothing);
   }
 
   onChanges(shard: ShardFeed, changes: readonly Change[]): void {
     for (const { key, revision } of changes) {
-      for (const audience of this.waiting.of(key)) this.wake(audience, shard, revision - 1);
+      for (const group of this.waiting.of(key)) this.wake(group, shard, revision - 1);
     }
   }
 
   onGap(shard: ShardFeed, known: number): void {
-    for (const audience of this.waiting.all) this.wake(audience, shard, known);
+    for (const group of this.waiting.all) this.wake(group, shard, known);
   }
 
-  private wake(audience: WatcherGroup, shard: ShardFeed, known: number): void {
-    const woken = audience.woken ?? this.wakeSoon(audience);
+  private wake(group: WatcherGroup, shard: ShardFeed, known: number): void {
+    const woken = group.woken ?? this.wakeSoon(group);
     if (!woken.has(shard)) woken.set(shard, known);
   }
 
   /** Wakes the group in a microtask, because the same message may have changes for it in other shards. */
-  private wakeSoon(audience: WatcherGroup): Map<ShardFeed, number> {
+  private wakeSoon(group: WatcherGroup): Map<ShardFeed, number> {
     const woken = new Map<ShardFeed, number>();
-    audience.woken = woken;
+    group.woken = woken;
     void Promise.resolve().then(() => {
-      this.remove(audience);
-      this.parts.onWoken(audience, woken);
+      this.remove(group);
+      this.parts.onWoken(group, woken);
     });
     return woken;
   }
 
   /** Ends all waiting requests: with the error if one is given, otherwise as if they had timed out. */
   end(reason: RingraftError | undefined): void {
-    for (const audience of [...this.waiting.all]) {
-      if (reason === undefined) audience.woken ?? this.wakeSoon(audience);
+    for (const group of [...this.waiting.all]) {
+      if (reason === undefined) group.woken ?? this.wakeSoon(group);
       else {
-        this.remove(audience);
-        for (const { asker } of audience.waiters) asker.fail(reason);
+        this.remove(group);
+        for (const { asker } of group.waiters) asker.fail(reason);
       }
     }
   }
 
-  private remove(audience: WatcherGroup): void {
-    this.waiting.remove(audience.selection, audience);
+  private remove(group: WatcherGroup): void {
+    this.waiting.remove(group.selection, group);
     if (this.waiting.all.size === 0) this.rest();
   }
 }

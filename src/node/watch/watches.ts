@@ -190,12 +190,12 @@ export class Watches {
     const { clock } = this.parts;
     const endsMs = clock.nowMs() + timeoutMs;
     const { since, isFresh, isFromNow, isStrict, hasBeat } = question;
-    const audience = new WatcherGroup(selection, pages, [{ endsMs, asker: asker as Asker }]);
+    const group = new WatcherGroup(selection, pages, [{ endsMs, asker: asker as Asker }]);
     const asked = { since, isFresh, isFromNow, isStrict, foreign, hasBeat };
     const parts = this.partsOf(bucket);
     const turns = new ReadTurns(this.reads, endsMs);
     const serve = (): Promise<void> =>
-      this.serve(parts, audience, { ...asked, turns, timeoutMs: Math.max(0, endsMs - clock.nowMs()) });
+      this.serve(parts, group, { ...asked, turns, timeoutMs: Math.max(0, endsMs - clock.nowMs()) });
     // A request without a token is a backfill. It queues before it starts, because that takes much less memory.
     if (since === undefined && isFromNow !== true)
       turns.take(backfillKind(selection)).then(serve, (error) => asker.fail(error));
@@ -205,7 +205,7 @@ export class Watches {
   /** Serves one new request, or a whole group that was woken. */
   private async serve(
     parts: WatchRequestParts,
-    audience: WatcherGroup,
+    group: WatcherGroup,
     asked: Pick<
       AnsweredQuestion,
       'since' | 'timeoutMs' | 'isFresh' | 'isFromNow' | 'isStrict' | 'foreign' | 'hasBeat' | 'turns'
@@ -214,7 +214,7 @@ export class Watches {
   ): Promise<void> {
     const { watch, clock } = parts;
     const { since, timeoutMs, isFresh, isFromNow, isStrict, foreign, hasBeat, turns } = asked;
-    const { selection, pages, waiters } = audience;
+    const { selection, pages, waiters } = group;
     const events = pages.begin();
     const beganMs = clock.nowMs();
     watch.users++;
@@ -236,7 +236,7 @@ export class Watches {
         identity: pages.hasLineage === true ? watch.identity : undefined,
         maxTokenLength: pages.maxTokenLength,
         selectionNumber: selectionOf(this.parts.cluster, selection),
-        onWait: () => watch.audiences.add(audience),
+        onWait: () => watch.audiences.add(group),
       });
       const answer = await request.answer();
       if (answer === undefined) return;
@@ -246,7 +246,7 @@ export class Watches {
       const leftMs = timeoutMs - (clock.nowMs() - beganMs);
       // The shards have been split or rolled back. Nothing has been sent yet, so the request starts over on a new feed.
       if (woken === undefined && leftMs > 0 && isPassing(error) && this.isOutdated(watch)) {
-        await this.serve(this.partsOf(watch.bucket), audience, { ...asked, timeoutMs: leftMs });
+        await this.serve(this.partsOf(watch.bucket), group, { ...asked, timeoutMs: leftMs });
       } else for (const { asker } of waiters) asker.fail(error);
     } finally {
       turns.close();
@@ -309,12 +309,12 @@ export class Watches {
       ask: (node, request) => this.questions.ask(node, { ...request, shardCount: shards.length }),
     };
     const leaders = this.leaders;
-    const onWoken = (audience: WatcherGroup, woken: Woken): void => {
+    const onWoken = (group: WatcherGroup, woken: Woken): void => {
       // The whole group is answered by the earliest deadline of its requests.
-      const endsMs = lowest(audience.waiters.map((waiter) => waiter.endsMs));
+      const endsMs = lowest(group.waiters.map((waiter) => waiter.endsMs));
       const timeoutMs = Math.max(0, endsMs - clock.nowMs());
       const turns = new ReadTurns(this.reads, endsMs);
-      void this.serve(parts, audience, { since: undefined, timeoutMs, isFresh: false, turns }, woken);
+      void this.serve(parts, group, { since: undefined, timeoutMs, isFresh: false, turns }, woken);
     };
     const { shards, shardAt } = map.layout;
     // The watchers get tokens of the old history, which the next feed then validates.

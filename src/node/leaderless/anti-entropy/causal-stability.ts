@@ -15,9 +15,9 @@ import type { Journal } from '../replicas/journal.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
 import type { ToldOfShard } from '../replicas/tombstone-rule.js';
 
-const patienceMs = 2000;
+const timeoutMs = 2000;
 /** The node clocks of this many shards fit into one message. */
-const maxShardsTogether = 64;
+const maxShardsPerRequest = 64;
 
 export type CausalStabilityParts = {
   readonly clock: Clock;
@@ -27,19 +27,19 @@ export type CausalStabilityParts = {
   readonly places: PreferenceList;
 };
 
-export type Told = { readonly wallMs: number; readonly shards: ReadonlyMap<ShardId, ToldOfShard> };
+export type Report = { readonly wallMs: number; readonly shards: ReadonlyMap<ShardId, ToldOfShard> };
 
 export class CausalStability {
   constructor(private readonly parts: CausalStabilityParts) {
-    parts.peers.answer(Question.Settled, (_, question, answer) => {
+    parts.peers.answer(Question.Settled, (_, request, answer) => {
       const shards: ShardId[] = [];
-      for (let left = question.countOf(1); left > 0; left--) shards.push(question.count() as ShardId);
+      for (let left = request.countOf(1); left > 0; left--) shards.push(request.count() as ShardId);
       const told = this.tell(shards);
-      parts.journal.afterDurable(() => answer((writer) => writeTold(writer, told)));
+      parts.journal.afterDurable(() => answer((writer) => writeReport(writer, told)));
     });
   }
 
-  private tell(shards: readonly ShardId[]): Told {
+  private tell(shards: readonly ShardId[]): Report {
     const { clock, copies } = this.parts;
     const wallMs = clock.wallMs();
     const untilUs = Math.max(0, wallMs - parcelPatienceMs) * 1000;
@@ -59,10 +59,10 @@ export class CausalStability {
     const { others } = places;
     if (others.some((node) => peers.isAway(node))) return undefined;
     const found = new Map<ShardId, readonly ToldOfShard[]>();
-    for (let from = 0; from < shards.length; from += maxShardsTogether) {
-      const some = shards.slice(from, from + maxShardsTogether);
+    for (let from = 0; from < shards.length; from += maxShardsPerRequest) {
+      const some = shards.slice(from, from + maxShardsPerRequest);
       const own = this.tell(some);
-      const durable = new Promise<Told>((resolve) => journal.afterDurable(() => resolve(own)));
+      const durable = new Promise<Report>((resolve) => journal.afterDurable(() => resolve(own)));
       const all = await Promise.all([durable, ...others.map((node) => this.askOne(node, some))]);
       const isCertain = all.every((told) => told !== undefined && Math.abs(told.wallMs - clock.wallMs()) < maxSkewMs);
       if (!isCertain) return undefined;
@@ -75,7 +75,7 @@ export class CausalStability {
     return found;
   }
 
-  private askOne(node: PreferenceList['nodeId'], shards: readonly ShardId[]): Promise<Told | undefined> {
+  private askOne(node: PreferenceList['nodeId'], shards: readonly ShardId[]): Promise<Report | undefined> {
     return new Promise((resolve) =>
       this.parts.peers.ask(
         node,
@@ -84,14 +84,14 @@ export class CausalStability {
           writer.count(shards.length);
           for (const shardId of shards) writer.count(shardId);
         },
-        (answer) => resolve(typeof answer === 'string' ? undefined : readTold(answer)),
-        patienceMs,
+        (answer) => resolve(typeof answer === 'string' ? undefined : readReport(answer)),
+        timeoutMs,
       ),
     );
   }
 }
 
-function writeTold(writer: ByteWriter, { wallMs, shards }: Told): void {
+function writeReport(writer: ByteWriter, { wallMs, shards }: Report): void {
   writer.long(wallMs);
   writer.count(shards.size);
   for (const [shardId, { untilUs, sinceUs, clock }] of shards) {
@@ -103,7 +103,7 @@ function writeTold(writer: ByteWriter, { wallMs, shards }: Told): void {
   }
 }
 
-function readTold(reader: ByteReader): Told {
+function readReport(reader: ByteReader): Report {
   const wallMs = reader.long();
   const shards = new Map<ShardId, ToldOfShard>();
   for (let left = reader.countOf(16); left > 0; left--) {

@@ -25,8 +25,8 @@ import type { StoredReplica } from '../replicas/stored-replica.js';
 const everyMs = 500;
 const soonMs = 5;
 /** An unchanged clock is sent again at this interval, in case a response was lost. */
-const seldomMs = 20_000;
-const patienceMs = 400;
+const resendMs = 20_000;
+const timeoutMs = 400;
 
 export type ClockExchangeParts = {
   readonly clock: Clock;
@@ -43,17 +43,17 @@ export type ClockExchangeParts = {
 };
 
 /** The change count of the clock that was last sent to a peer, and when the peer confirmed it. */
-type Told = { changes: number; atMs: number };
+type SentClock = { changes: number; atMs: number };
 
 export class ClockExchange {
   private timer: Timer | undefined;
   /** The last node clocks received from peers, by node and shard. */
   private readonly known = new Map<NodeId, Map<ShardId, NodeClock>>();
-  private readonly told = new Map<NodeId, Map<ShardId, Told>>();
+  private readonly told = new Map<NodeId, Map<ShardId, SentClock>>();
 
   constructor(private readonly parts: ClockExchangeParts) {
     parts.copies.onBegun = () => this.tellSoon();
-    parts.peers.answer(Question.Clocks, (from, question, answer) => this.onAsked(from, question, answer));
+    parts.peers.answer(Question.Clocks, (from, request, answer) => this.onRequest(from, request, answer));
   }
 
   start(): void {
@@ -63,7 +63,7 @@ export class ClockExchange {
   private next(afterMs: number): void {
     this.timer?.cancel();
     this.timer = this.parts.clock.after(afterMs, () => {
-      this.tellAll();
+      this.sendAll();
       this.start();
     });
   }
@@ -81,7 +81,7 @@ export class ClockExchange {
     return this.known.get(node)?.get(shardId);
   }
 
-  private tellAll(): void {
+  private sendAll(): void {
     const { copies, places, clock } = this.parts;
     const nowMs = clock.nowMs();
     const news = new Map<NodeId, StoredReplica[]>();
@@ -103,7 +103,7 @@ export class ClockExchange {
     // do not send it their clocks unprompted.
     if (peers.isAway(node) || !places.isReplica(shardId)) return true;
     const told = this.told.get(node)?.get(shardId);
-    return told === undefined || told.changes !== copy.clock.changes || nowMs - told.atMs >= seldomMs;
+    return told === undefined || told.changes !== copy.clock.changes || nowMs - told.atMs >= resendMs;
   }
 
   private tell(node: NodeId, copies: readonly StoredReplica[]): void {
@@ -117,17 +117,17 @@ export class ClockExchange {
         (writer) => this.write(writer, clocks),
         (answer) => {
           if (typeof answer === 'string') return;
-          const told = this.toldTo(node);
+          const told = this.sentTo(node);
           const atMs = clock.nowMs();
           for (const [at, { shardId }] of copies.entries()) told.set(shardId, { changes: changes[at] as number, atMs });
           this.hear(node, answer);
         },
-        patienceMs,
+        timeoutMs,
       ),
     );
   }
 
-  private toldTo(node: NodeId): Map<ShardId, Told> {
+  private sentTo(node: NodeId): Map<ShardId, SentClock> {
     let told = this.told.get(node);
     if (told === undefined) {
       told = new Map();
@@ -149,9 +149,9 @@ export class ClockExchange {
    * Responds with the local clocks of the same shards. A replica that belongs on this node is created first if it does
    * not exist yet.
    */
-  private onAsked(from: NodeId, question: ByteReader, answer: (write: (writer: ByteWriter) => void) => void): void {
+  private onRequest(from: NodeId, request: ByteReader, answer: (write: (writer: ByteWriter) => void) => void): void {
     const { copies, places, journal } = this.parts;
-    const shards = this.hear(from, question);
+    const shards = this.hear(from, request);
     // A request without shards only polls the wall clock, and need not wait for the disk.
     if (shards.length === 0) {
       answer((writer) => this.write(writer, []));

@@ -26,9 +26,9 @@ import type { StoredReplica } from '../replicas/stored-replica.js';
 import { hashOfObject } from './key-digest.js';
 
 const bytesPerSecond = 8 * 1024 * 1024;
-const patienceMs = 15_000;
+const timeoutMs = 15_000;
 /** The minimum size of a key and its hash in a response, apart from the key's own bytes. */
-const leastItemBytes = 10;
+const minItemBytes = 10;
 /**
  * With the usual thousands of keys in a range, the digests of all groups take about as much space as the keys of one
  * group.
@@ -54,7 +54,7 @@ export type RangeDigest = {
 };
 
 /** A peer's response: the digest of the range and, if requested, that of each group or the keys of some groups. */
-export type Told = {
+export type PeerDigest = {
   readonly sum: bigint;
   readonly upTo: Buffer;
   readonly sums: readonly bigint[];
@@ -79,8 +79,8 @@ export class RangeDigests {
 
   constructor(private readonly parts: RangeDigestsParts) {
     this.pace = new TokenBucket(parts.clock, bytesPerSecond);
-    parts.peers.answer(Question.Compare, (_, question, answer) => {
-      this.onAsked(question, answer).catch(parts.onFatal);
+    parts.peers.answer(Question.Compare, (_, request, answer) => {
+      this.onRequest(request, answer).catch(parts.onFatal);
     });
   }
 
@@ -92,12 +92,12 @@ export class RangeDigests {
    * The full digest of a range on `node`; a peer has to send every key. Returns undefined if the replica is incomplete
    * or unreadable, or the node does not respond.
    */
-  async whole(node: NodeId, stretch: KeyRange): Promise<RangeDigest | undefined> {
-    if (node === this.parts.places.nodeId) return this.own(stretch);
+  async whole(node: NodeId, keyRange: KeyRange): Promise<RangeDigest | undefined> {
+    if (node === this.parts.places.nodeId) return this.own(keyRange);
     const groups = allGroups.map(() => ({ sum: 0n, hashes: new Map<string, bigint>() as Hashes }));
-    let { upTo } = stretch;
+    let { upTo } = keyRange;
     for (let left = allGroups; left.length > 0; ) {
-      const told = await this.of(node, { ...stretch, upTo }, left);
+      const told = await this.of(node, { ...keyRange, upTo }, left);
       if (told === undefined || told.hashes.size === 0) return undefined;
       // The remaining groups must cover the same range as the first response.
       upTo = told.upTo;
@@ -144,22 +144,22 @@ export class RangeDigests {
    * Requests a digest from a peer. Returns undefined if its replica is incomplete or unreadable, or it does not
    * respond.
    */
-  of(node: NodeId, stretch: KeyRange, wish: Wish): Promise<Told | undefined> {
+  of(node: NodeId, keyRange: KeyRange, detail: Wish): Promise<PeerDigest | undefined> {
     const write = (writer: ByteWriter): void => {
-      writer.count(stretch.shardId);
-      writer.count(stretch.bucketId);
-      writer.piece(stretch.after);
-      writer.piece(stretch.upTo);
-      writer.count(stretch.maxBytes);
-      writeWish(writer, wish);
+      writer.count(keyRange.shardId);
+      writer.count(keyRange.bucketId);
+      writer.piece(keyRange.after);
+      writer.piece(keyRange.upTo);
+      writer.count(keyRange.maxBytes);
+      writeDetail(writer, detail);
     };
     return new Promise((resolve) =>
       this.parts.peers.ask(
         node,
         Question.Compare,
         write,
-        (answer) => resolve(typeof answer === 'string' || answer.u8() === 0 ? undefined : readTold(answer)),
-        patienceMs,
+        (answer) => resolve(typeof answer === 'string' || answer.u8() === 0 ? undefined : readDigest(answer)),
+        timeoutMs,
       ),
     );
   }
@@ -171,19 +171,19 @@ export class RangeDigests {
     return (await this.of(node, nothing, 'sum')) !== undefined;
   }
 
-  private async onAsked(question: ByteReader, answer: (write: (writer: ByteWriter) => void) => void): Promise<void> {
-    const stretch: KeyRange = {
-      shardId: question.count() as ShardId,
-      bucketId: question.count() as BucketId,
-      after: Buffer.from(question.piece()),
-      upTo: Buffer.from(question.piece()),
-      maxBytes: question.count(),
+  private async onRequest(request: ByteReader, answer: (write: (writer: ByteWriter) => void) => void): Promise<void> {
+    const keyRange: KeyRange = {
+      shardId: request.count() as ShardId,
+      bucketId: request.count() as BucketId,
+      after: Buffer.from(request.piece()),
+      upTo: Buffer.from(request.piece()),
+      maxBytes: request.count(),
     };
-    const wish = readWish(question);
-    const digest = await this.own(stretch);
+    const detail = readDetail(request);
+    const digest = await this.own(keyRange);
     answer((writer) => {
       writer.u8(digest === undefined ? 0 : 1);
-      if (digest !== undefined) writeTold(writer, digest, wish, this.parts.peers.maxBytes);
+      if (digest !== undefined) writeDigest(writer, digest, detail, this.parts.peers.maxBytes);
     });
   }
 }
@@ -194,34 +194,34 @@ function sumOf(hashes: Iterable<bigint>): bigint {
   return sum;
 }
 
-const wishes = { sum: 0, sums: 1, keys: 2 } as const;
+const details = { sum: 0, sums: 1, keys: 2 } as const;
 
-function writeWish(writer: ByteWriter, wish: Wish): void {
-  writer.u8(typeof wish === 'string' ? wishes[wish] : wishes.keys);
-  if (typeof wish === 'string') return;
-  writer.count(wish.length);
-  for (const group of wish) writer.count(group);
+function writeDetail(writer: ByteWriter, detail: Wish): void {
+  writer.u8(typeof detail === 'string' ? details[detail] : details.keys);
+  if (typeof detail === 'string') return;
+  writer.count(detail.length);
+  for (const group of detail) writer.count(group);
 }
 
-function readWish(reader: ByteReader): Wish {
-  const wish = reader.u8();
-  if (wish !== wishes.keys) return wish === wishes.sums ? 'sums' : 'sum';
+function readDetail(reader: ByteReader): Wish {
+  const detail = reader.u8();
+  if (detail !== details.keys) return detail === details.sums ? 'sums' : 'sum';
   const groups: number[] = [];
   for (let left = reader.countOf(1); left > 0; left--) groups.push(reader.count());
   return groups;
 }
 
-function writeTold(writer: ByteWriter, { sum, upTo, groups }: RangeDigest, wish: Wish, maxBytes: number): void {
+function writeDigest(writer: ByteWriter, { sum, upTo, groups }: RangeDigest, detail: Wish, maxBytes: number): void {
   writer.hash(sum);
   writer.piece(upTo);
-  writer.count(wish === 'sums' ? groups.length : 0);
-  if (wish === 'sums') for (const group of groups) writer.hash(group.sum);
-  if (typeof wish === 'string') return;
-  for (const at of wish) {
+  writer.count(detail === 'sums' ? groups.length : 0);
+  if (detail === 'sums') for (const group of groups) writer.hash(group.sum);
+  if (typeof detail === 'string') return;
+  for (const at of detail) {
     const { hashes } = groups[at] ?? { hashes: new Map<string, bigint>() };
     let bytes = 0;
-    for (const key of hashes.keys()) bytes += key.length + leastItemBytes;
-    if (at !== wish[0] && writer.length + bytes > maxBytes) return;
+    for (const key of hashes.keys()) bytes += key.length + minItemBytes;
+    if (at !== detail[0] && writer.length + bytes > maxBytes) return;
     writer.count(at);
     writer.count(hashes.size);
     for (const [key, hash] of hashes) {
@@ -231,7 +231,7 @@ function writeTold(writer: ByteWriter, { sum, upTo, groups }: RangeDigest, wish:
   }
 }
 
-function readTold(reader: ByteReader): Told {
+function readDigest(reader: ByteReader): PeerDigest {
   const sum = reader.hash();
   const upTo = Buffer.from(reader.piece());
   const sums: bigint[] = [];
@@ -240,7 +240,7 @@ function readTold(reader: ByteReader): Told {
   while (reader.hasMore) {
     const group = new Map<string, bigint>();
     hashes.set(reader.count(), group);
-    for (let left = reader.countOf(leastItemBytes - 1); left > 0; left--) group.set(reader.latin1(), reader.hash());
+    for (let left = reader.countOf(minItemBytes - 1); left > 0; left--) group.set(reader.latin1(), reader.hash());
   }
   return { sum, upTo, sums, hashes };
 }

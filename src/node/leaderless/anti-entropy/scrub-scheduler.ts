@@ -28,20 +28,20 @@ import { type Compared, Scrub } from './scrub.js';
 const lookEveryMs = 1000;
 const hourMs = 3_600_000;
 /** The interval between two scrubs of a shard. It is the same as for the replicas of Raft groups. */
-const usual = { leastMs: 12 * hourMs, mostMs: 24 * hourMs };
+const usual = { minMs: 12 * hourMs, maxMs: 24 * hourMs };
 /** The delay before the first scrub, when this node knows of no earlier one. */
-const soon = { leastMs: 0, mostMs: hourMs };
+const soon = { minMs: 0, maxMs: hourMs };
 /**
  * The initial interval at which skipped or resyncing replicas are asked whether they are complete. It doubles after
  * each scrub that leaves such a replica, up to an hour.
  */
-const askAgainMs = 2000;
-const patienceMs = 5000;
+const minPollMs = 2000;
+const timeoutMs = 5000;
 /**
- * A contradiction found by reads is reported at most once per `tellAgainMs`, and triggers a scrub no sooner than
+ * A contradiction found by reads is reported at most once per `reportAgainMs`, and triggers a scrub no sooner than
  * `suspectMs` after the last one.
  */
-const [tellAgainMs, suspectMs] = [60_000, 10 * 60_000];
+const [reportAgainMs, suspectMs] = [60_000, 10 * 60_000];
 
 export type ScrubSchedulerParts = {
   readonly clock: Clock;
@@ -87,12 +87,12 @@ export class ScrubScheduler {
 
   constructor(private readonly parts: ScrubSchedulerParts) {
     this.digests = new RangeDigests(parts);
-    parts.peers.answer(Question.Doubt, (_, question, answer) => {
-      this.doubt(question.count() as ShardId);
+    parts.peers.answer(Question.Doubt, (_, request, answer) => {
+      this.doubt(request.count() as ShardId);
       answer(() => {});
     });
-    parts.peers.answer(Question.Suspect, (_, question, answer) => {
-      this.compareSoon(question.count() as ShardId);
+    parts.peers.answer(Question.Suspect, (_, request, answer) => {
+      this.compareSoon(request.count() as ShardId);
       answer(() => {});
     });
   }
@@ -140,7 +140,7 @@ export class ScrubScheduler {
   suspect(shardId: ShardId): void {
     const { clock } = this.parts;
     const nowMs = clock.nowMs();
-    if (nowMs - (this.told.get(shardId) ?? Number.NEGATIVE_INFINITY) < tellAgainMs) return;
+    if (nowMs - (this.told.get(shardId) ?? Number.NEGATIVE_INFINITY) < reportAgainMs) return;
     this.told.set(shardId, nowMs);
     const node = this.firstOf(shardId);
     if (node === this.parts.places.nodeId) this.compareSoon(shardId);
@@ -154,9 +154,9 @@ export class ScrubScheduler {
     shard.dueMs = Math.min(shard.dueMs, earliestMs);
   }
 
-  private tellOf(question: Question, shardId: ShardId, node: NodeId): void {
+  private tellOf(request: Question, shardId: ShardId, node: NodeId): void {
     const nothing = (): void => {};
-    this.parts.peers.ask(node, question, (writer) => writer.count(shardId), nothing, patienceMs);
+    this.parts.peers.ask(node, request, (writer) => writer.count(shardId), nothing, timeoutMs);
   }
 
   private firstOf(shardId: ShardId): NodeId | undefined {
@@ -173,9 +173,9 @@ export class ScrubScheduler {
     }
     for (const { shardId } of copies) {
       if (this.shards.has(shardId) || !isFirst(shardId)) continue;
-      const dueMs = clock.nowMs() + randomBetween(random, soon.leastMs, soon.mostMs);
+      const dueMs = clock.nowMs() + randomBetween(random, soon.minMs, soon.maxMs);
       const nothing = { isOrdered: false, begunMs: 0, endedMs: 0, result: undefined, awaited: [] };
-      this.shards.set(shardId, { dueMs, ...nothing, askMs: 0, waitMs: askAgainMs });
+      this.shards.set(shardId, { dueMs, ...nothing, askMs: 0, waitMs: minPollMs });
     }
   }
 
@@ -229,14 +229,14 @@ export class ScrubScheduler {
     const nowMs = clock.nowMs();
     Object.assign(shard, { begunMs, endedMs: nowMs, result });
     shard.awaited = odd.length > 0 ? odd : missing;
-    shard.waitMs = shard.awaited.length > 0 ? Math.min(2 * shard.waitMs, hourMs) : askAgainMs;
+    shard.waitMs = shard.awaited.length > 0 ? Math.min(2 * shard.waitMs, hourMs) : minPollMs;
     shard.askMs = nowMs + shard.waitMs;
-    const { leastMs, mostMs } = usual;
-    shard.dueMs = nowMs + (difference === undefined ? randomBetween(random, leastMs, mostMs) : hourMs);
+    const { minMs, maxMs } = usual;
+    shard.dueMs = nowMs + (difference === undefined ? randomBetween(random, minMs, maxMs) : hourMs);
     this.totals.leaderlessCompared++;
     if (difference === undefined) return;
     this.totals.leaderlessDifferences++;
-    logger.error({ shardId, ...difference }, 'the leaderless copies of a shard differ');
+    logger.error({ shardId, ...difference }, 'the leaderless replicas of a shard differ');
     for (const node of odd) {
       if (node === places.nodeId) this.doubt(shardId);
       else this.tellOf(Question.Doubt, shardId, node);

@@ -10,10 +10,10 @@ import type { HybridClock } from '../nodes/hybrid-clock.js';
 import type { ObjectKey } from '../replicas/object-key.js';
 import { hashOfObject } from './key-digest.js';
 import { judgeKey, type KeyVerdict, lateOnes } from './key-verdict.js';
-import type { KeyRange, RangeDigest, RangeDigests, Told, Wish } from './range-digests.js';
+import type { KeyRange, PeerDigest, RangeDigest, RangeDigests, Wish } from './range-digests.js';
 
 /** The size of a range: large enough to need few requests, and small enough for a quick response. */
-const maxStretchBytes = 2 * 1024 * 1024;
+const maxRangeBytes = 2 * 1024 * 1024;
 /**
  * A peer may read this many times more bytes of a range than the reference. If it has even more, the range is
  * shortened.
@@ -23,7 +23,7 @@ const slack = 2;
 const maxSuspects = 64;
 const lookAgainMs = 400;
 /** The check gives up after this many consecutive reads that decided no key. */
-const maxVainLooks = 8;
+const maxUndecidedReads = 8;
 /** The scrub stops after this many damaged keys, which is enough for a diagnosis. */
 const maxShown = 8;
 
@@ -70,7 +70,7 @@ export class Scrub {
     let suspects: ObjectKey[] = [];
     for (const { id: bucketId } of buckets()) {
       for (let after = emptyBytes; this.isGoingOn; ) {
-        const found = await this.compareStretch(bucketId, after);
+        const found = await this.compareRange(bucketId, after);
         if (found === undefined) break;
         for (const key of found.differing) suspects.push({ bucketId, key: Buffer.from(key, 'latin1') });
         while (suspects.length >= maxSuspects) await this.judge(suspects.splice(0, maxSuspects));
@@ -109,19 +109,19 @@ export class Scrub {
     return this.replicas.filter((node) => node !== this.reference && !this.missing.has(node) && !this.odd.has(node));
   }
 
-  private async compareStretch(
+  private async compareRange(
     bucketId: BucketId,
     after: Buffer,
   ): Promise<{ readonly differing: ReadonlySet<string>; readonly upTo: Buffer } | undefined> {
     const { digests } = this.parts;
-    const stretch: KeyRange = { shardId: this.shardId, bucketId, after, upTo: emptyBytes, maxBytes: maxStretchBytes };
-    const own = await digests.whole(this.reference, stretch);
+    const keyRange: KeyRange = { shardId: this.shardId, bucketId, after, upTo: emptyBytes, maxBytes: maxRangeBytes };
+    const own = await digests.whole(this.reference, keyRange);
     if (own === undefined) {
       // Without the reference, no replica has been compared.
       for (const node of this.replicas) this.missing.add(node);
       return undefined;
     }
-    const wide = { ...stretch, upTo: own.upTo, maxBytes: slack * maxStretchBytes };
+    const wide = { ...keyRange, upTo: own.upTo, maxBytes: slack * maxRangeBytes };
     const told = await this.askAll(this.others, wide, 'sum');
     const upTo = [...told.values()].map((one) => one.upTo).reduce(earlier, own.upTo);
     const isCut = !upTo.equals(own.upTo);
@@ -139,14 +139,14 @@ export class Scrub {
   /** Finds the groups whose digests differ, then the differing keys in those groups. */
   private async findDiffering(
     node: NodeId,
-    stretch: KeyRange,
+    keyRange: KeyRange,
     own: RangeDigest,
     found: (key: string) => void,
   ): Promise<void> {
-    const sums = (await this.askAll([node], stretch, 'sums')).get(node)?.sums ?? [];
+    const sums = (await this.askAll([node], keyRange, 'sums')).get(node)?.sums ?? [];
     let groups = sums.flatMap((sum, at) => (sum === own.groups[at]?.sum ? [] : [at]));
     while (groups.length > 0) {
-      const told = (await this.askAll([node], stretch, groups)).get(node)?.hashes;
+      const told = (await this.askAll([node], keyRange, groups)).get(node)?.hashes;
       if (told === undefined || told.size === 0) return;
       for (const [at, hashes] of told) {
         for (const key of differingKeys(own.groups[at]?.hashes ?? new Map(), hashes)) found(key);
@@ -156,10 +156,14 @@ export class Scrub {
   }
 
   /** A node that returns no digest counts as missing for the rest of the scrub. */
-  private async askAll(nodes: readonly NodeId[], stretch: KeyRange, wish: Wish): Promise<ReadonlyMap<NodeId, Told>> {
-    const told = new Map<NodeId, Told>();
+  private async askAll(
+    nodes: readonly NodeId[],
+    keyRange: KeyRange,
+    detail: Wish,
+  ): Promise<ReadonlyMap<NodeId, PeerDigest>> {
+    const told = new Map<NodeId, PeerDigest>();
     const ask = async (node: NodeId): Promise<void> => {
-      const digest = await this.parts.digests.of(node, stretch, wish);
+      const digest = await this.parts.digests.of(node, keyRange, detail);
       if (digest === undefined) this.missing.add(node);
       else told.set(node, digest);
     };
@@ -171,7 +175,7 @@ export class Scrub {
   private async judge(keys: readonly ObjectKey[]): Promise<void> {
     const { clock, isStopped } = this.parts;
     let open: Suspect[] = keys.map((key) => ({ key, first: [], last: [], verdict: { state: 'open' } }));
-    for (let vain = 0; vain < maxVainLooks && open.length > 0 && !isStopped(); vain++) {
+    for (let vain = 0; vain < maxUndecidedReads && open.length > 0 && !isStopped(); vain++) {
       const views = await Promise.all(open.map(({ key }) => this.parts.reads.views(key)));
       const nodes = [this.reference, ...this.others];
       const left = open.filter((suspect, at) => !this.isSettled(suspect, views[at] as readonly CopyView[], nodes));

@@ -22,18 +22,18 @@ import type { CausalStability } from './causal-stability.js';
 import { scanKeyRange } from './key-ranges.js';
 
 const everyMs = 20_000;
-const patienceMs = 2000;
+const timeoutMs = 2000;
 const pageKeys = 2000;
 const pageBytes = 512 * 1024;
 /** A pause between pages, so that the scan does not delay client requests. */
-const pageRestMs = 100;
+const pagePauseMs = 100;
 
 export type SitesParts = {
   readonly clock: Clock;
   readonly copies: ReplicaSet;
   readonly peers: LeaderlessPeers;
   readonly places: PreferenceList;
-  readonly telling: CausalStability;
+  readonly stability: CausalStability;
   readonly time: ClusterTime;
   readonly store: StateMachine;
   readonly shards: () => readonly ShardId[];
@@ -50,8 +50,8 @@ export class Sites {
   readonly counters = { leaderlessDeletionsForgotten: 0 };
 
   constructor(private readonly parts: SitesParts) {
-    parts.peers.answer(Question.Forget, (_, question, answer) => {
-      this.forgetHere(question.count() as BucketId, question.long());
+    parts.peers.answer(Question.Forget, (_, request, answer) => {
+      this.forgetHere(request.count() as BucketId, request.long());
       answer(() => {});
     });
   }
@@ -65,11 +65,11 @@ export class Sites {
    * before the call. Returns those dots, or undefined if the wait was aborted.
    */
   async settled(signal: AbortSignal): Promise<SiteEvents | undefined> {
-    const { clock, telling, shards } = this.parts;
+    const { clock, stability, shards } = this.parts;
     let events: Map<ShardId, NodeClock> | undefined;
     let sinceUs = 0;
     for (; !signal.aborted && !this.isStopped; await pauseUnlessAborted(clock, everyMs, signal)) {
-      const told = await telling.ask(shards());
+      const told = await stability.ask(shards());
       if (told === undefined) continue;
       if (events === undefined) {
         sinceUs = (clock.wallMs() + maxSkewMs) * 1000;
@@ -103,7 +103,7 @@ export class Sites {
         writer.count(bucketId);
         writer.long(beforeMs);
       };
-      peers.ask(node, Question.Forget, write, () => {}, patienceMs);
+      peers.ask(node, Question.Forget, write, () => {}, timeoutMs);
     }
   }
 
@@ -144,7 +144,7 @@ export class Sites {
       }
       if (!page.more) return;
       after = Buffer.from(page.resumeAfter);
-      await pause(clock, pageRestMs);
+      await pause(clock, pagePauseMs);
     }
   }
 }

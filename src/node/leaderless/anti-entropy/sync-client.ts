@@ -32,7 +32,7 @@ import { scanKeys } from './key-ranges.js';
 
 /** The delay before a sync starts. Writes that were in flight when the peer sent its clock arrive during it. */
 const graceMs = 300;
-const patienceMs = 5000;
+const timeoutMs = 5000;
 const usualObjectBytes = 512;
 /** The maximum number of catch-up rounds at the end of a full sync. After that, another full sync starts later. */
 const maxFinishes = 5;
@@ -116,9 +116,9 @@ export class SyncClient {
       const encoded = answer.piece();
       this.counters.copyBytesReceived += encoded.length;
       if (encoded.length > 0) {
-        const parcel = readUpdateBatch(new ByteReader(encoded));
-        this.counters.eventsCaughtUp += parcel.items.reduce((sum, { events }) => sum + events.length / 2, 0);
-        await new Promise<void>((resolve) => copy.receive(parcel, encoded, resolve));
+        const updateBatch = readUpdateBatch(new ByteReader(encoded));
+        this.counters.eventsCaughtUp += updateBatch.items.reduce((sum, { events }) => sum + events.length / 2, 0);
+        await new Promise<void>((resolve) => copy.receive(updateBatch, encoded, resolve));
         await this.rest(encoded.length);
       }
       if (next === 0) return isForgotten;
@@ -128,16 +128,16 @@ export class SyncClient {
 
   private ask(
     node: NodeId,
-    question: Question,
+    request: Question,
     write: Parameters<LeaderlessPeers['ask']>[2],
   ): Promise<ByteReader | undefined> {
     return new Promise((resolve) =>
       this.parts.peers.ask(
         node,
-        question,
+        request,
         write,
         (answer) => resolve(typeof answer === 'string' ? undefined : answer),
-        patienceMs,
+        timeoutMs,
       ),
     );
   }
@@ -174,10 +174,8 @@ export class SyncClient {
   private async fill(node: NodeId, copies: readonly StoredReplica[]): Promise<void> {
     const { logger, buckets } = this.parts;
     const shards = copies.map(({ shardId }) => shardId);
-    logger.info({ from: node, shards }, 'filling leaderless copies from another node');
-    const begun = await this.ask(node, Question.Stretch, (writer) =>
-      writeStretchQuestion(writer, shards, 0, emptyBytes),
-    );
+    logger.info({ from: node, shards }, 'starting a full sync of leaderless replicas');
+    const begun = await this.ask(node, Question.Stretch, (writer) => writeRangeRequest(writer, shards, 0, emptyBytes));
     if (begun === undefined) return;
     const clocks = new Map(shards.map((shardId) => [shardId, readOptionalClock(begun)]));
     const filled = copies.filter(({ shardId }) => clocks.get(shardId) !== undefined);
@@ -194,7 +192,7 @@ export class SyncClient {
       if (isFilled) this.counters.copiesFilled++;
       copy.copy.floor = undefined;
     }
-    logger.info({ from: node, shards, isWhole }, 'leaderless copies are filled');
+    logger.info({ from: node, shards, isWhole }, 'the full sync of leaderless replicas has ended');
   }
 
   /** Adopts the peer's clock, after fetching the dots that the peer received during the full sync. */
@@ -220,7 +218,7 @@ export class SyncClient {
     for (const { id } of buckets) {
       for (let after = emptyBytes; ; ) {
         if (this.isStopped) return false;
-        const next = await this.fillStretch(node, copies, id, after, done);
+        const next = await this.fillRange(node, copies, id, after, done);
         if (next === undefined) return false;
         if (next.length === 0) break;
         after = next;
@@ -234,7 +232,7 @@ export class SyncClient {
    * Syncs one range. Returns the key after which the next range starts, an empty buffer at the end of the bucket, or
    * undefined if the peer does not respond.
    */
-  private async fillStretch(
+  private async fillRange(
     node: NodeId,
     copies: readonly StoredReplica[],
     bucketId: BucketId,
@@ -244,30 +242,30 @@ export class SyncClient {
     const { store, places } = this.parts;
     const shards = copies.map(({ shardId }) => shardId);
     const answer = await this.ask(node, Question.Stretch, (writer) =>
-      writeStretchQuestion(writer, shards, bucketId, after),
+      writeRangeRequest(writer, shards, bucketId, after),
     );
     if (answer === undefined) return undefined;
     const upTo = answer.piece();
-    const parcels = shards.map(() => readUpdateBatch(new ByteReader(answer.piece())));
+    const updateBatches = shards.map(() => readUpdateBatch(new ByteReader(answer.piece())));
     await Promise.all(copies.map((copy) => copy.hold()));
     try {
       const own = await scanKeys(store, bucketId, after, upTo, (key) => shards.includes(places.shardOf({ key })));
       for (const [at, copy] of copies.entries()) {
-        const parcel = parcels[at];
-        if (parcel === undefined) continue;
-        const given = new Set(parcel.items.map(({ key }: UpdateBatchItem) => key.key.toString('latin1')));
+        const updateBatch = updateBatches[at];
+        if (updateBatch === undefined) continue;
+        const given = new Set(updateBatch.items.map(({ key }: UpdateBatchItem) => key.key.toString('latin1')));
         const others = own.filter(
           (key) => places.shardOf({ key }) === copy.shardId && !given.has(key.toString('latin1')),
         );
         const keys: readonly ObjectKey[] = others.map((key) => ({ bucketId, key }));
-        this.counters.copyBytesReceived += parcel.items.length;
-        await copy.receiveStretch(parcel, keys);
+        this.counters.copyBytesReceived += updateBatch.items.length;
+        await copy.receiveStretch(updateBatch, keys);
       }
       done.note(bucketId, upTo);
     } finally {
       for (const copy of copies) copy.release();
     }
-    await this.rest(parcels.reduce((sum, { items }) => sum + items.length * usualObjectBytes, 0));
+    await this.rest(updateBatches.reduce((sum, { items }) => sum + items.length * usualObjectBytes, 0));
     return upTo;
   }
 }
@@ -293,7 +291,7 @@ class Progress {
   }
 }
 
-function writeStretchQuestion(
+function writeRangeRequest(
   writer: Parameters<Parameters<LeaderlessPeers['ask']>[2]>[0],
   shards: readonly ShardId[],
   bucketId: number,

@@ -16,8 +16,8 @@ import type { StoredReplica } from '../replicas/stored-replica.js';
 import { encodeUpdateBatch, type UpdateBatch, type UpdateBatchItem } from '../replicas/update-batch.js';
 import { scanKeyRange } from './key-ranges.js';
 
-const stretchKeys = 2000;
-const maxAnswerBytes = 256 * 1024;
+const maxRangeKeys = 2000;
+const maxResponseBytes = 256 * 1024;
 /** The maximum number of sent keys that a session remembers. Further objects may be sent more than once. */
 const maxRemembered = 200_000;
 
@@ -49,24 +49,24 @@ export class SyncServer {
 
   constructor(private readonly parts: SyncServerParts) {
     const { peers, onFatal } = parts;
-    peers.answer(Question.Missing, (from, question, answer) => {
-      this.onMissing(from, question, answer).catch(onFatal);
+    peers.answer(Question.Missing, (from, request, answer) => {
+      this.onMissing(from, request, answer).catch(onFatal);
     });
-    peers.answer(Question.Stretch, (_, question, answer) => {
-      this.onStretch(question, answer).catch(onFatal);
+    peers.answer(Question.Stretch, (_, request, answer) => {
+      this.onRange(request, answer).catch(onFatal);
     });
   }
 
   private get maxBytes(): number {
-    return Math.min(maxAnswerBytes, this.parts.peers.maxBytes / 2);
+    return Math.min(maxResponseBytes, this.parts.peers.maxBytes / 2);
   }
 
-  private async onMissing(from: NodeId, question: ByteReader, answer: Answer): Promise<void> {
-    const shardId = question.count() as ShardId;
-    const number = question.count();
-    const step = question.count();
-    let at = question.count();
-    const theirs = NodeClock.read(question);
+  private async onMissing(from: NodeId, request: ByteReader, answer: Answer): Promise<void> {
+    const shardId = request.count() as ShardId;
+    const number = request.count();
+    const step = request.count();
+    let at = request.count();
+    const theirs = NodeClock.read(request);
     const copy = this.parts.copies.get(shardId);
     if (copy === undefined) return;
     const session = this.sessionOf(from, number, copy);
@@ -88,7 +88,7 @@ export class SyncServer {
         const known = into.get(name);
         if (known === undefined) into.set(name, { index, events: [actor, event] });
         else known.events.push(actor, event);
-        bytes += known === undefined && !isShown ? usualObjectBytes : usualEventBytes;
+        bytes += known === undefined && !isShown ? usualObjectBytes : usualDotBytes;
       });
       at = index + 1;
       if (bytes >= this.maxBytes) break;
@@ -96,14 +96,14 @@ export class SyncServer {
     const isEnd = wanted.size + repeated.size === 0;
     const isForgotten = isEnd && !theirs.includes(session.clock);
     if (isEnd) this.sessions.delete(`${from} ${shardId}`);
-    const parcel = isEnd ? undefined : await this.parcelOf(copy, wanted, repeated);
-    for (const name of parcel?.sent ?? [])
-      if (session.sent.size < maxRemembered) session.sent.set(name, parcel?.openIndex ?? 0);
+    const updateBatch = isEnd ? undefined : await this.batchOf(copy, wanted, repeated);
+    for (const name of updateBatch?.sent ?? [])
+      if (session.sent.size < maxRemembered) session.sent.set(name, updateBatch?.openIndex ?? 0);
     this.parts.journal.afterDurable(() =>
       answer((writer) => {
-        writer.count(isEnd ? 0 : (parcel?.next ?? at));
+        writer.count(isEnd ? 0 : (updateBatch?.next ?? at));
         writer.u8(isForgotten ? 1 : 0);
-        writer.piece(parcel?.encoded ?? emptyBytes);
+        writer.piece(updateBatch?.encoded ?? emptyBytes);
       }),
     );
   }
@@ -119,7 +119,7 @@ export class SyncServer {
   }
 
   /** Builds an update batch from the objects as they are at one moment, with as many as fit into a message. */
-  private parcelOf(
+  private batchOf(
     copy: StoredReplica,
     wanted: ReadonlyMap<string, Wanted>,
     repeated: ReadonlyMap<string, Wanted>,
@@ -161,12 +161,12 @@ export class SyncServer {
     );
   }
 
-  private async onStretch(question: ByteReader, answer: Answer): Promise<void> {
+  private async onRange(request: ByteReader, answer: Answer): Promise<void> {
     const { copies, places, store, journal } = this.parts;
     const shards: ShardId[] = [];
-    for (let left = question.countOf(1); left > 0; left--) shards.push(question.count() as ShardId);
-    const bucketId = question.count() as BucketId;
-    const after = Buffer.from(question.piece());
+    for (let left = request.countOf(1); left > 0; left--) shards.push(request.count() as ShardId);
+    const bucketId = request.count() as BucketId;
+    const after = Buffer.from(request.piece());
     if (bucketId === 0) {
       const clocks = shards.map((shardId) => copies.get(shardId)?.copy.clock.copy());
       journal.afterDurable(() =>
@@ -180,26 +180,26 @@ export class SyncServer {
       return;
     }
     // The clocks are taken before the scan, so that the scanned objects are at least as new as the clocks.
-    const parcels = new Map(
+    const updateBatches = new Map(
       shards.map((shardId): [ShardId, UpdateBatch & { items: UpdateBatchItem[] }] => [
         shardId,
         { shardId, seen: copies.get(shardId)?.copy.clock.base ?? new Map(), items: [] },
       ]),
     );
-    const accept = (key: Buffer): boolean => parcels.has(places.shardOf({ key }));
+    const accept = (key: Buffer): boolean => updateBatches.has(places.shardOf({ key }));
     const page = await scanKeyRange(store, bucketId, after, accept, {
-      keys: stretchKeys,
+      keys: maxRangeKeys,
       bytes: this.maxBytes,
       keysOnly: false,
     });
     for (const { key, value } of page.pairs) {
       const object = decodeObject(value);
-      parcels.get(places.shardOf({ key }))?.items.push({ key: { bucketId, key }, events: [], object });
+      updateBatches.get(places.shardOf({ key }))?.items.push({ key: { bucketId, key }, events: [], object });
     }
     journal.afterDurable(() =>
       answer((writer) => {
         writer.piece(page.more ? page.resumeAfter : emptyBytes);
-        for (const parcel of parcels.values()) writer.piece(encodeUpdateBatch(parcel));
+        for (const updateBatch of updateBatches.values()) writer.piece(encodeUpdateBatch(updateBatch));
       }),
     );
   }
@@ -222,4 +222,4 @@ const encodedBytes = ({ entries }: CrdtObject): number =>
   entries.reduce((sum, { value, field, member }) => sum + value.length + field.length + member.length + 48, 64);
 
 const usualObjectBytes = 512;
-const usualEventBytes = 24;
+const usualDotBytes = 24;

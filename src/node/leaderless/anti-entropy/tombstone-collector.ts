@@ -13,13 +13,13 @@ import { forgettable, type ToldOfShard } from '../replicas/tombstone-rule.js';
 import type { CausalStability } from './causal-stability.js';
 
 const everyMs = 20_000;
-const maxMarksTogether = 2000;
+const maxKeysPerRound = 2000;
 
 export type TombstoneCollectorParts = {
   readonly clock: Clock;
   readonly copies: ReplicaSet;
   readonly places: PreferenceList;
-  readonly telling: CausalStability;
+  readonly stability: CausalStability;
   readonly onFatal: (error: unknown) => void;
 };
 
@@ -41,17 +41,17 @@ export class TombstoneCollector {
   }
 
   private async round(): Promise<void> {
-    const { copies, places, telling } = this.parts;
+    const { copies, places, stability } = this.parts;
     const marked = [...copies].filter((copy) => copy.marked.size > 0 && places.isReplica(copy.shardId));
     if (marked.length === 0) return;
-    const told = await telling.ask(marked.map(({ shardId }) => shardId));
+    const told = await stability.ask(marked.map(({ shardId }) => shardId));
     if (told !== undefined) this.forget(marked, told);
   }
 
   private forget(marked: readonly StoredReplica[], told: ReadonlyMap<ShardId, readonly ToldOfShard[]>): void {
     for (const copy of marked) {
       const isForgettable = forgettable(copy.copy.clock, told.get(copy.shardId) ?? []);
-      for (const key of [...copy.marked.values()].slice(0, maxMarksTogether)) {
+      for (const key of [...copy.marked.values()].slice(0, maxKeysPerRound)) {
         copy.tidy(
           key,
           beforeAnyExpiryMs,

@@ -75,7 +75,7 @@ type Reading = {
   isDone: boolean;
 };
 
-const maxQuestionKeys = 256;
+const maxRequestKeys = 256;
 /** The timeout of an internal read: one before a write, or for a scrub. */
 const maxLookMs = 1000;
 /** The maximum number of read repairs in flight. Anti-entropy makes up for those that are skipped. */
@@ -90,7 +90,7 @@ export class ReadCoordinator {
   readonly counters = { leaderlessReads: 0, readRepairs: 0 };
 
   constructor(private readonly parts: ReadCoordinatorParts) {
-    parts.peers.answer(Question.Read, (_, question, answer) => this.onAsked(question, answer));
+    parts.peers.answer(Question.Read, (_, request, answer) => this.onRequest(request, answer));
   }
 
   take(asked: Asked): void {
@@ -123,8 +123,10 @@ export class ReadCoordinator {
       const { object, seen } = this.together(reading, reading.found);
       const events = this.eventsOf(key, object, reading.found);
       this.parts.copies.with(reading.shardId, (copy) => {
-        const parcel: UpdateBatch = { shardId: reading.shardId, seen, items: [{ key, events, object }] };
-        copy.receive(parcel, encodeUpdateBatch(parcel), () => done(reading.found.filter(({ isWhole }) => isWhole)));
+        const updateBatch: UpdateBatch = { shardId: reading.shardId, seen, items: [{ key, events, object }] };
+        copy.receive(updateBatch, encodeUpdateBatch(updateBatch), () =>
+          done(reading.found.filter(({ isWhole }) => isWhole)),
+        );
       });
     });
   }
@@ -142,7 +144,7 @@ export class ReadCoordinator {
     const shardId = places.shardOf(key);
     const replicas = places.replicasOf(shardId).filter((node) => node !== places.nodeId);
     const there = replicas.filter((node) => !peers.isAway(node));
-    const others = there.length < replicas.length ? [...there, ...places.guestsFor(shardId)] : there;
+    const others = there.length < replicas.length ? [...there, ...places.fallbacksFor(shardId)] : there;
     const reading: Reading = {
       key,
       shardId,
@@ -245,8 +247,8 @@ export class ReadCoordinator {
     this.outgoing = new Map();
     for (const [node, all] of outgoing) {
       const readings = all.filter(({ isDone }) => !isDone);
-      for (let from = 0; from < readings.length; from += maxQuestionKeys) {
-        this.send(node, readings.slice(from, from + maxQuestionKeys));
+      for (let from = 0; from < readings.length; from += maxRequestKeys) {
+        this.send(node, readings.slice(from, from + maxRequestKeys));
       }
     }
   }
@@ -298,9 +300,9 @@ export class ReadCoordinator {
   }
 
   /** Serves a peer's read. Decodes only about as much as one response holds, and always the first key. */
-  private onAsked(question: ByteReader, answer: (write: (writer: ByteWriter) => void) => void): void {
+  private onRequest(request: ByteReader, answer: (write: (writer: ByteWriter) => void) => void): void {
     const { copies, places, peers } = this.parts;
-    const keys = readWanted(question);
+    const keys = readWanted(request);
     const all: (Found | undefined)[] = new Array(keys.length);
     let [open, count, bytes] = [keys.length, keys.length, 0];
     const finishOne = (): void => {
@@ -339,7 +341,7 @@ export class ReadCoordinator {
     }
     if (found.length === 0) return nothingInReach(requestId);
     const { object, seen } = this.together(reading, found);
-    if (found.some((one) => !hasSameEntries(one.object, object))) this.repair(reading);
+    if (found.some((one) => !hasSameEntries(one.object, object))) this.readRepair(reading);
     const nowMs = this.parts.clock.wallMs();
     const field = request.field.toString('latin1');
     const { merging } = bucket;
@@ -389,7 +391,7 @@ export class ReadCoordinator {
   }
 
   /** Read repair: sends the merged object to the complete replicas that returned a different one. */
-  private repair(reading: Reading): void {
+  private readRepair(reading: Reading): void {
     const { key, shardId, found } = reading;
     // Shared buckets get no read repair. Their objects must travel with a dot, or no clock could show when all nodes
     // have them.
@@ -401,12 +403,12 @@ export class ReadCoordinator {
     if (behind.length === 0 || this.repairs >= maxRepairs) return;
     const { peers, places, copies } = this.parts;
     const events = this.eventsOf(key, object, lasting);
-    const parcel: UpdateBatch = { shardId, seen, items: [{ key, events, object }] };
-    const encoded = encodeUpdateBatch(parcel);
+    const updateBatch: UpdateBatch = { shardId, seen, items: [{ key, events, object }] };
+    const encoded = encodeUpdateBatch(updateBatch);
     const sentMs = this.parts.time.local.wallMs();
     for (const { node } of behind) {
       this.counters.readRepairs++;
-      if (node === places.nodeId) copies.get(shardId)?.receive(parcel, encoded, () => {});
+      if (node === places.nodeId) copies.get(shardId)?.receive(updateBatch, encoded, () => {});
       else {
         this.repairs++;
         peers.ask(

@@ -21,9 +21,9 @@ export type Waiting = {
 
 /** The writes to one shard that are replicated together. */
 export class Round {
-  /** The number of replicas (`real`) and of fallback replicas (`guests`) that have the writes on disk. */
-  private real = 0;
-  private guests = 0;
+  /** The number of replicas (`replicas`) and of fallback replicas (`fallbacks`) that have the writes on disk. */
+  private replicas = 0;
+  private fallbacks = 0;
   /** The number of acknowledgements that are still awaited. */
   open = 0;
 
@@ -37,7 +37,7 @@ export class Round {
   }
 
   /** Whether a fallback replica would help. It does not count for a strict write. */
-  get wantsGuests(): boolean {
+  get wantsFallbacks(): boolean {
     return this.writes.some(({ isAnswered, asked }) => !isAnswered && !asked.isStrict);
   }
 
@@ -47,8 +47,8 @@ export class Round {
   }
 
   noteCopy(isReplica: boolean): void {
-    if (isReplica) this.real++;
-    else this.guests++;
+    if (isReplica) this.replicas++;
+    else this.fallbacks++;
     this.settle(false);
   }
 
@@ -58,13 +58,13 @@ export class Round {
   }
 
   private settle(isLast: boolean): void {
-    const copies = this.real + this.guests;
+    const copies = this.replicas + this.fallbacks;
     // Fallback replicas count only when no acknowledgement is awaited any more.
-    const counted = this.open > 0 ? this.real : copies;
+    const counted = this.open > 0 ? this.replicas : copies;
     for (const write of this.writes) {
       if (write.isAnswered) continue;
       const { asked, wanted } = write;
-      const isEnough = (asked.isStrict ? this.real : counted) >= wanted;
+      const isEnough = (asked.isStrict ? this.replicas : counted) >= wanted;
       if (!isEnough && !(isLast && copies > 0)) continue;
       write.isAnswered = true;
       asked.answer(isEnough || !asked.isStrict ? this.ok(write, copies) : this.missed(write));
@@ -77,7 +77,7 @@ export class Round {
       context,
       values: [],
       copies,
-      isQuorumMissed: isPartial || this.real < wanted,
+      isQuorumMissed: isPartial || this.replicas < wanted,
       isOverlapping: false,
     });
     result.found = kind === OperationKind.Put || wasThere;
@@ -86,7 +86,7 @@ export class Round {
   }
 
   private missed({ asked, wanted }: Waiting): OperationResult {
-    const message = `${this.real} of the ${wanted} replicas that bucket ${asked.bucket.name} asks for have the write`;
+    const message = `${this.replicas} of the ${wanted} replicas that bucket ${asked.bucket.name} asks for have the write`;
     return refusal(asked.operation.requestId, 'NO_QUORUM', message, true);
   }
 }

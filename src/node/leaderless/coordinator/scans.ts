@@ -20,13 +20,13 @@ export type ScansParts = {
 export type ScanAnswer = (error: Error | undefined, page: ScanPage) => void;
 
 /** The limits of a page: the space in its message, and the work that it may do. */
-export type PageRoom = { readonly maxBytes: number; readonly budget: PageBudget };
+export type PageLimits = { readonly maxBytes: number; readonly budget: PageBudget };
 
-export function scanCopies(
+export function scanReplicas(
   { store, copies, places, wallMs }: ScansParts,
   request: ScanRequest,
   { merging }: MapBucket & { readonly merging: Merging },
-  { maxBytes, budget }: PageRoom,
+  { maxBytes, budget }: PageLimits,
   answer: ScanAnswer,
 ): void {
   // An incomplete replica is not scanned, because it would omit keys.

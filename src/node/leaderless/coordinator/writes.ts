@@ -329,19 +329,19 @@ export class WriteCoordinator {
       const isEnough = isFromReplica && writes.every(({ wanted }) => wanted === 1);
       const tried = new Set([places.nodeId]);
       const { shardId } = copy;
-      const sending: Sending = { shardId, round, parcels: [], isEmpty: false, isEnough, tried, sinceMs };
+      const sending: Sending = { shardId, round, updateBatches: [], isEmpty: false, isEnough, tried, sinceMs };
       round.open++;
       journal.afterDurable(() => {
         round.noteOwn();
         this.goOn(sending);
       });
-      sending.parcels = copy.takeLeaving(peers.maxBytes).map(encodeUpdateBatch);
-      for (const parcel of sending.parcels) copy.log(parcel);
+      sending.updateBatches = copy.takeLeaving(peers.maxBytes).map(encodeUpdateBatch);
+      for (const updateBatch of sending.updateBatches) copy.log(updateBatch);
       // Nothing changed locally. An empty batch is sent all the same, since the response must show whether a quorum was
       // reachable: other replicas may hold what the write was to replace.
-      if (sending.parcels.length === 0) {
+      if (sending.updateBatches.length === 0) {
         sending.isEmpty = true;
-        sending.parcels = [encodeUpdateBatch({ shardId, seen: noContext, items: [] })];
+        sending.updateBatches = [encodeUpdateBatch({ shardId, seen: noContext, items: [] })];
       }
       for (const node of places.replicasOf(copy.shardId)) {
         if (node === places.nodeId) continue;
@@ -365,15 +365,15 @@ export class WriteCoordinator {
     let message: Piece[] = [];
     let bytes = 0;
     for (const sending of sendings) {
-      const delivery = { sending, open: sending.parcels.length, missing: sending.parcels.length };
-      for (const parcel of sending.parcels) {
-        if (bytes + parcel.length > maxBytes && message.length > 0) {
+      const delivery = { sending, open: sending.updateBatches.length, missing: sending.updateBatches.length };
+      for (const updateBatch of sending.updateBatches) {
+        if (bytes + updateBatch.length > maxBytes && message.length > 0) {
           this.sendMessage(node, message);
           message = [];
           bytes = 0;
         }
-        message.push({ delivery, parcel });
-        bytes += parcel.length + pieceOverheadBytes;
+        message.push({ delivery, updateBatch });
+        bytes += updateBatch.length + pieceOverheadBytes;
       }
     }
     this.sendMessage(node, message);
@@ -386,7 +386,7 @@ export class WriteCoordinator {
       message.every(({ delivery }) => delivery.sending.isEnough) ? Question.KeepInTime : Question.Keep,
       (writer) => {
         writer.long(lowest(message.map(({ delivery }) => delivery.sending.sinceMs)));
-        for (const { parcel } of message) writer.piece(parcel);
+        for (const { updateBatch } of message) writer.piece(updateBatch);
       },
       (answer) => {
         const isKept = typeof answer !== 'string' && !answer.hasMore;
@@ -419,16 +419,16 @@ export class WriteCoordinator {
     const { round, shardId, tried, isEmpty } = sending;
     if (round.isDone || round.open > 0) return;
     const { places, peers } = this.parts;
-    const guest = places.guestsFor(shardId).find((node) => !tried.has(node) && !peers.isAway(node));
-    if (guest === undefined || isEmpty || !round.wantsGuests) {
+    const fallback = places.fallbacksFor(shardId).find((node) => !tried.has(node) && !peers.isAway(node));
+    if (fallback === undefined || isEmpty || !round.wantsFallbacks) {
       this.counters.quorumsMissed++;
       round.giveUp();
       return;
     }
-    tried.add(guest);
+    tried.add(fallback);
     round.open++;
     this.counters.guestCopies++;
-    this.send(guest, [sending]);
+    this.send(fallback, [sending]);
   }
 }
 
@@ -440,7 +440,7 @@ type Delivery = {
   /** The number of batches that the node has not acknowledged. */
   missing: number;
 };
-type Piece = { readonly delivery: Delivery; readonly parcel: Buffer };
+type Piece = { readonly delivery: Delivery; readonly updateBatch: Buffer };
 
 const pieceOverheadBytes = 8;
 /**
@@ -453,7 +453,7 @@ type Sending = {
   readonly shardId: StoredReplica['shardId'];
   readonly round: Round;
   /** Encoded update batches, each of which fits into a message. */
-  parcels: readonly Buffer[];
+  updateBatches: readonly Buffer[];
   /** The writes changed nothing, so no fallback replica is needed. */
   isEmpty: boolean;
   /** The local replica alone is the quorum, so the other replicas may delay their disk sync. */

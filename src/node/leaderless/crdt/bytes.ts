@@ -30,7 +30,7 @@ export class ByteWriter {
     return this;
   }
 
-  private room(count: number): void {
+  private reserve(count: number): void {
     if (this.at + count <= this.bytes.length) return;
     const larger = Buffer.allocUnsafeSlow(Math.max(2 * this.bytes.length, this.at + count));
     this.bytes.copy(larger, 0, 0, this.at);
@@ -38,13 +38,13 @@ export class ByteWriter {
   }
 
   u8(value: number): void {
-    this.room(1);
+    this.reserve(1);
     this.bytes[this.at++] = value;
   }
 
   /** Writes an integer from 0 to 2^53 as a varint. */
   count(value: number): void {
-    this.room(8);
+    this.reserve(8);
     let left = value;
     while (left >= twoTo28) {
       this.bytes[this.at++] = (left % 128) | 128;
@@ -59,7 +59,7 @@ export class ByteWriter {
 
   /** Writes an integer from 0 to 2^53 in seven bytes, big-endian. */
   long(value: number): void {
-    this.room(longBytes);
+    this.reserve(longBytes);
     const high = Math.floor(value / 0x1_0000_0000);
     const { bytes } = this;
     bytes[this.at] = high >>> 16;
@@ -69,12 +69,12 @@ export class ByteWriter {
   }
 
   double(value: number): void {
-    this.room(8);
+    this.reserve(8);
     this.at = this.bytes.writeDoubleBE(value, this.at);
   }
 
   hash(value: bigint): void {
-    this.room(hashBytes);
+    this.reserve(hashBytes);
     this.at = this.bytes.writeBigUInt64BE(value, this.at);
   }
 
@@ -84,7 +84,7 @@ export class ByteWriter {
   }
 
   raw(piece: Uint8Array): void {
-    this.room(piece.length);
+    this.reserve(piece.length);
     this.bytes.set(piece, this.at);
     this.at += piece.length;
   }
@@ -92,7 +92,7 @@ export class ByteWriter {
   /** Writes the length, then one byte per character. */
   latin1(text: string): void {
     this.count(text.length);
-    this.room(text.length);
+    this.reserve(text.length);
     this.at += this.bytes.write(text, this.at, 'latin1');
   }
 
@@ -131,12 +131,12 @@ export class ByteReader {
   }
 
   /**
-   * Reads the number of items that follow, each of at least `leastBytes`. It is checked against the remaining input, so
+   * Reads the number of items that follow, each of at least `minBytes`. It is checked against the remaining input, so
    * that corrupt data cannot cause a huge allocation.
    */
-  countOf(leastBytes: number): number {
+  countOf(minBytes: number): number {
     const count = this.count();
-    if (count * leastBytes > this.bytes.length - this.at) this.end();
+    if (count * minBytes > this.bytes.length - this.at) this.end();
     return count;
   }
 

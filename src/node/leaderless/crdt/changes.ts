@@ -44,7 +44,7 @@ export type Changed = {
   readonly total: number;
 };
 
-export type WriteEvent = { readonly actor: number; readonly number: number; readonly timeUs: number };
+export type WriteDot = { readonly actor: number; readonly number: number; readonly timeUs: number };
 
 /** The maximum number of siblings of a key. Beyond it, a client has to resolve them first. */
 export const maxSiblings = 64;
@@ -70,7 +70,7 @@ type Work = {
   /** The base of the node clock. An object's context need not repeat these dots. */
   readonly known: VersionVector;
   readonly change: Change;
-  readonly event: WriteEvent;
+  readonly event: WriteDot;
   readonly merge: MergeKind;
   readonly nowMs: number;
 };
@@ -101,7 +101,7 @@ export function changed(
   known: VersionVector,
   merge: MergeKind,
   change: Change,
-  event: WriteEvent,
+  event: WriteDot,
   nowMs: number,
 ): Changed | Refusal {
   const { edits } = change;
@@ -223,12 +223,12 @@ function replacing(work: Work, isMeant: IsMeant, added: readonly Entry[]): Chang
     }
     if (!covers(known, actor, number)) seen = withEvent(seen, actor, number);
     wasThere ||= isShown(entry, nowMs);
-    if (entry.kind === Count) entries.push(markOf(work, entry));
+    if (entry.kind === Count) entries.push(tombstoneOf(work, entry));
   }
   for (const count of context?.counts ?? []) {
     if (!isMeant(count, change) || !isLeft(work, count)) continue;
     wasThere = true;
-    entries.push(markOf(work, count));
+    entries.push(tombstoneOf(work, count));
   }
   if (!wasThere && added.length === 0 && seen === own.context) return { object: own, wasThere, total: 0 };
   for (const entry of added) entries.push(entry);
@@ -240,7 +240,7 @@ function replacing(work: Work, isMeant: IsMeant, added: readonly Entry[]): Chang
  * The tombstone of a count. It records how much of the count was deleted, because the count's actor may keep
  * incrementing it.
  */
-const markOf = (work: Work, entry: Entry): Entry =>
+const tombstoneOf = (work: Work, entry: Entry): Entry =>
   entryOf(work, Count, {
     field: entry.field,
     member: ownerOf(entry),
@@ -299,7 +299,7 @@ function registerOf(work: Work, field: string, more: Partial<Entry>): Entry {
   return entryOf(work, Register, { field, timeUs, ...more });
 }
 
-function aheadOf({ entries }: CrdtObject, { context }: Change, { timeUs }: WriteEvent): Refusal | undefined {
+function aheadOf({ entries }: CrdtObject, { context }: Change, { timeUs }: WriteDot): Refusal | undefined {
   if (context === undefined || context.newestUs <= timeUs + maxAheadUs) return undefined;
   if (entries.some((entry) => entry.timeUs >= context.newestUs)) return undefined;
   const seconds = Math.round((context.newestUs - timeUs) / 1e6);

@@ -34,18 +34,18 @@ export function findCount(
   return undefined;
 }
 
-/** The count that the tombstone `mark` applies to, if it exists. `entries` must be sorted. */
-export const countOf = (mark: Entry, entries: readonly Entry[]): Entry | undefined =>
-  findCount(entries, mark.field, (count) => ownerOf(count) === mark.member);
+/** The count that the tombstone `tombstone` applies to, if it exists. `entries` must be sorted. */
+export const countOf = (tombstone: Entry, entries: readonly Entry[]): Entry | undefined =>
+  findCount(entries, tombstone.field, (count) => ownerOf(count) === tombstone.member);
 
 /**
  * Returns whichever is obsolete, if any: the tombstone if it belongs to an earlier count, or the count if it was
  * deleted entirely.
  */
-export function needlessOf(mark: Entry, count: Entry | undefined): Entry | undefined {
+export function needlessOf(tombstone: Entry, count: Entry | undefined): Entry | undefined {
   if (count === undefined) return undefined;
-  if (count.edge > mark.edge) return mark;
-  return count.number <= mark.edge ? count : undefined;
+  if (count.edge > tombstone.edge) return tombstone;
+  return count.number <= tombstone.edge ? count : undefined;
 }
 
 /** The value of a counter. `entries` are those of one field, tombstones included. */

@@ -139,7 +139,7 @@ const format = 1;
 const Has = { Field: 8, Member: 16, Time: 32, Expiry: 64, Deleted: 128 } as const;
 const kindBits = 7;
 /** Every encoded entry has flags, an actor and a number. */
-const leastEntryBytes = 9;
+const minEntryBytes = 9;
 
 export function writeObject(writer: ByteWriter, { entries, context, encoded }: CrdtObject): void {
   if (encoded !== undefined) {
@@ -180,7 +180,7 @@ export function readObject(reader: ByteReader): CrdtObject {
   const found = reader.u8();
   if (found !== format) reader.refuse(`format ${found} of a value is unknown`);
   const context = readContext(reader);
-  const count = reader.countOf(leastEntryBytes);
+  const count = reader.countOf(minEntryBytes);
   if (count === 0) return context.size === 0 ? noObject : { entries: noObject.entries, context };
   // Hot path: allocates an array of exactly one element.
   if (count === 1) return { entries: [readEntry(reader)], context, encoded: reader.since(start) };

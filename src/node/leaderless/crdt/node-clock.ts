@@ -9,12 +9,12 @@ import type { ByteReader, ByteWriter } from './bytes.js';
 import { noContext, type VersionVector } from './version-vector.js';
 
 /** A flat list of ranges: first, last, first, last, and so on. */
-type Stretches = number[];
+type Ranges = number[];
 
-const leastActorBytes = 8;
+const minActorBytes = 8;
 
 /** The index of the first range that ends at `number` or later, or the length of the list if there is none. */
-function firstEndingFrom(stretches: Stretches, number: number): number {
+function firstEndingFrom(stretches: Ranges, number: number): number {
   let [low, high] = [0, stretches.length / 2];
   while (low < high) {
     const middle = (low + high) >>> 1;
@@ -25,7 +25,7 @@ function firstEndingFrom(stretches: Stretches, number: number): number {
 }
 
 export class NodeClock {
-  private readonly actors = new Map<number, Stretches>();
+  private readonly actors = new Map<number, Ranges>();
   private readonly bases = new Map<number, number>();
   private knownBase: VersionVector | undefined;
   /** Increases whenever dots are added, so that a caller can detect a change cheaply. */
@@ -48,15 +48,15 @@ export class NodeClock {
 
   /** Returns whether the dot is new. */
   add(actor: number, number: number): boolean {
-    return this.addStretch(actor, number, number);
+    return this.addRange(actor, number, number);
   }
 
   /** Adds the actor's dots from 1 to `last`. */
   addUpTo(actor: number, last: number): boolean {
-    return this.addStretch(actor, 1, last);
+    return this.addRange(actor, 1, last);
   }
 
-  private addStretch(actor: number, first: number, last: number): boolean {
+  private addRange(actor: number, first: number, last: number): boolean {
     assert(first >= 1 && last >= first, 'events are numbered from 1');
     const stretches = this.actors.get(actor);
     if (stretches === undefined) {
@@ -80,7 +80,7 @@ export class NodeClock {
     this.knownBase = undefined;
   }
 
-  private insert(actor: number, stretches: Stretches, first: number, last: number): boolean {
+  private insert(actor: number, stretches: Ranges, first: number, last: number): boolean {
     // Ranges that overlap or touch the new one are merged with it.
     const from = firstEndingFrom(stretches, first - 1);
     let to = from;
@@ -94,7 +94,7 @@ export class NodeClock {
   }
 
   addAll(other: NodeClock): void {
-    for (const [actor, first, last] of other.stretches()) this.addStretch(actor, first, last);
+    for (const [actor, first, last] of other.stretches()) this.addRange(actor, first, last);
   }
 
   *stretches(): Generator<readonly [actor: number, first: number, last: number]> {
@@ -144,7 +144,7 @@ export class NodeClock {
   write(writer: ByteWriter): void {
     writer.count(this.actors.size);
     for (const actor of [...this.actors.keys()].sort((one, other) => one - other)) {
-      const stretches = this.actors.get(actor) as Stretches;
+      const stretches = this.actors.get(actor) as Ranges;
       writer.long(actor);
       writer.count(stretches.length / 2);
       let before = 0;
@@ -167,9 +167,9 @@ export class NodeClock {
   /** Throws CORRUPT. */
   static read(reader: ByteReader): NodeClock {
     const clock = new NodeClock();
-    for (let left = reader.countOf(leastActorBytes); left > 0; left--) {
+    for (let left = reader.countOf(minActorBytes); left > 0; left--) {
       const actor = reader.long();
-      const stretches: Stretches = [];
+      const stretches: Ranges = [];
       let before = -1;
       for (let more = reader.countOf(2); more > 0; more--) {
         const first = Math.max(before, 0) + reader.count();

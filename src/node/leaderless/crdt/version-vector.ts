@@ -14,7 +14,7 @@ export type VersionVector = ReadonlyMap<number, number>;
 export const noContext: VersionVector = new Map();
 
 /** The minimum encoded size of an actor and its number. */
-const leastPairBytes = 8;
+const minPairBytes = 8;
 
 export const covers = (context: VersionVector, actor: number, number: number): boolean =>
   context.size > 0 && (context.get(actor) ?? 0) >= number;
@@ -58,7 +58,7 @@ export function writeContext(writer: ByteWriter, context: VersionVector): void {
 
 /** Throws CORRUPT. */
 export function readContext(reader: ByteReader): VersionVector {
-  const count = reader.countOf(leastPairBytes);
+  const count = reader.countOf(minPairBytes);
   if (count === 0) return noContext;
   const context = new Map<number, number>();
   for (let left = count; left > 0; left--) context.set(reader.long(), reader.count());

@@ -29,7 +29,7 @@ export type ClockPollParts = {
 
 export class ClockPoll {
   private timer: Timer | undefined;
-  private readonly underWay = new Set<NodeId>();
+  private readonly inFlight = new Set<NodeId>();
   private polledAtMs = Number.NEGATIVE_INFINITY;
   /** The offset of the local wall clock from the monotonic one at the last poll. */
   private polledOffsetMs = Number.NaN;
@@ -122,7 +122,7 @@ export class ClockPoll {
   /** Polls these nodes, and also those whose clocks were off the median. */
   poll(nodes: readonly NodeId[]): void {
     const { time, places } = this.parts;
-    const isDue = (node: NodeId): boolean => node !== places.nodeId && !this.underWay.has(node);
+    const isDue = (node: NodeId): boolean => node !== places.nodeId && !this.inFlight.has(node);
     if (!nodes.some(isDue)) return;
     for (const node of [...nodes, ...time.takeOutliers()]) if (isDue(node)) this.read(node);
   }
@@ -134,7 +134,7 @@ export class ClockPoll {
       const tookMs = time.local.nowMs() - askedMs;
       if (tookMs <= maxRoundTripMs) time.noteReading(node, answer.long(), askedMs + tookMs / 2);
     };
-    this.underWay.add(node);
+    this.inFlight.add(node);
     peers.ask(
       node,
       Question.Clocks,
@@ -143,7 +143,7 @@ export class ClockPoll {
         writer.count(0);
       },
       (answer) => {
-        this.underWay.delete(node);
+        this.inFlight.delete(node);
         if (typeof answer !== 'string') note(answer);
         this.release();
       },
@@ -159,7 +159,7 @@ export class ClockPoll {
       parts: { time },
     } = this;
     const isAgreed = time.isConfirmed && time.errorMs === 0;
-    if (waiting === undefined || (this.underWay.size > 0 && !isAgreed)) return;
+    if (waiting === undefined || (this.inFlight.size > 0 && !isAgreed)) return;
     this.waiting = undefined;
     for (const action of waiting) action();
   }

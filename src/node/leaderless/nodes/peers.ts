@@ -55,9 +55,9 @@ export type Failure = 'absent' | 'silent';
 type Done = (answer: ByteReader | Failure) => void;
 type Late = (answer: ByteReader) => void;
 /** A request handler. It calls `answer` at most once, immediately or later. */
-export type Answerer = (
+export type RequestHandler = (
   from: NodeId,
-  question: ByteReader,
+  request: ByteReader,
   answer: (write: (writer: ByteWriter) => void) => void,
 ) => void;
 
@@ -74,7 +74,7 @@ type Asked = {
 const checksumBytes = 4;
 const sweepMs = 5;
 /** The default timeout is twice the peer's average round trip, within these bounds. */
-const [minPatienceMs, maxPatienceMs] = [30, 150];
+const [minTimeoutMs, maxTimeoutMs] = [30, 150];
 /**
  * The extended timeout for a peer that has sent another message since the request. It is busy and not down, and nearly
  * always responds.
@@ -102,7 +102,7 @@ export class LeaderlessPeers {
   private readonly inbox: string;
   private readonly asked = new InFlight<Asked>();
   private readonly peers = new Map<NodeId, Peer>();
-  private readonly answerers = new Map<number, Answerer>();
+  private readonly answerers = new Map<number, RequestHandler>();
   private subscriptions: readonly BusSubscription[] = [];
   private sweep: Timer | undefined;
   private isStopped = false;
@@ -118,15 +118,15 @@ export class LeaderlessPeers {
     return this.parts.bus.maxPayloadBytes - 1024;
   }
 
-  answer(question: Question, answerer: Answerer): void {
-    this.answerers.set(question, answerer);
+  answer(request: Question, handler: RequestHandler): void {
+    this.answerers.set(request, handler);
   }
 
   start(): void {
     const { bus, cluster, nodeId } = this.parts;
     this.subscriptions = [
-      bus.subscribe('raft', `${this.inbox}.*`, (message) => this.onAnswer(message)),
-      bus.subscribe('raft', copiesSubject(cluster, nodeId), (message) => this.onQuestion(message)),
+      bus.subscribe('raft', `${this.inbox}.*`, (message) => this.onResponse(message)),
+      bus.subscribe('raft', copiesSubject(cluster, nodeId), (message) => this.onRequest(message)),
     ];
   }
 
@@ -150,17 +150,17 @@ export class LeaderlessPeers {
   }
 
   /** The default timeout of a request to the node. */
-  patienceMs(node: NodeId): number {
-    return Math.min(maxPatienceMs, Math.max(minPatienceMs, 2 * this.peer(node).usualMs));
+  timeoutMs(node: NodeId): number {
+    return Math.min(maxTimeoutMs, Math.max(minTimeoutMs, 2 * this.peer(node).usualMs));
   }
 
   /** Sends a request. `late` receives a response that arrives after `done` was called with `silent`. */
   ask(
     node: NodeId,
-    question: Question,
+    request: Question,
     write: (writer: ByteWriter) => void,
     done: Done,
-    patienceMs?: number,
+    timeoutMs?: number,
     late?: Late,
   ): void {
     const { bus, clock, cluster, nodeId } = this.parts;
@@ -169,11 +169,11 @@ export class LeaderlessPeers {
       return;
     }
     const askedMs = clock.nowMs();
-    const dueMs = askedMs + (patienceMs ?? this.patienceMs(node));
+    const dueMs = askedMs + (timeoutMs ?? this.timeoutMs(node));
     const latestMs = Math.max(dueMs, askedMs + maxBusyMs);
     const number = this.asked.add({ node, askedMs, dueMs, latestMs, done, late, isGivenUp: false });
     const payload = sealed((writer) => {
-      writer.u8(question);
+      writer.u8(request);
       writer.latin1(nodeId);
       write(writer);
     });
@@ -232,7 +232,7 @@ export class LeaderlessPeers {
     asked.late?.(answer);
   }
 
-  private onAnswer({ subject, payload, noResponders }: BusMessage): void {
+  private onResponse({ subject, payload, noResponders }: BusMessage): void {
     const number = Number(subject.slice(this.inbox.length + 1));
     const asked = this.asked.get(number);
     if (noResponders) {
@@ -259,13 +259,13 @@ export class LeaderlessPeers {
     this.onBack(node);
   }
 
-  private onQuestion({ payload, replyTo }: BusMessage): void {
+  private onRequest({ payload, replyTo }: BusMessage): void {
     const reader = opened(payload);
     if (reader === undefined || replyTo === undefined) return;
-    const question = reader.u8();
+    const request = reader.u8();
     const from = reader.latin1() as NodeId;
     this.hear(from);
-    this.answerers.get(question)?.(from, reader, (write) => {
+    this.answerers.get(request)?.(from, reader, (write) => {
       if (this.isStopped) return;
       const answer = sealed(write);
       if (answer.length > this.parts.bus.maxPayloadBytes) {

@@ -124,7 +124,7 @@ export class PreferenceList {
    * The fallback nodes of a shard: all nodes that are not its replicas, clockwise from its arc. The first reachable one
    * stands in for an unreachable replica.
    */
-  guestsFor(shardId: ShardId): readonly NodeId[] {
+  fallbacksFor(shardId: ShardId): readonly NodeId[] {
     this.refresh();
     const { ring } = this;
     const start = this.maps.shard(shardId)?.arcStart ?? 0;

@@ -20,7 +20,7 @@ export type Caller = {
 
 type Task = { readonly keys: readonly ObjectKey[]; readonly run: () => void; readonly caller?: Caller | undefined };
 
-export type CopyTasksParts = { readonly store: StateMachine; readonly lookUps: LookUps };
+export type ReplicaTasksParts = { readonly store: StateMachine; readonly lookUps: LookUps };
 
 /** Thrown when a key's object is not in memory. It is not an Error, so throwing it is cheap. */
 const unknownKey = Object.freeze({ isUnknownKey: true });
@@ -36,7 +36,7 @@ export class CopyTasks {
   private isLooking = false;
 
   constructor(
-    private readonly parts: CopyTasksParts,
+    private readonly parts: ReplicaTasksParts,
     private readonly owner: { readonly isGone: boolean },
   ) {}
 

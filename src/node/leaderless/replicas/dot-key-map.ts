@@ -9,7 +9,7 @@ import type { BucketId } from '../../../base/index.js';
 import { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import type { ObjectKey } from './object-key.js';
 
-type VisitEvent = (actor: number, number: number, key: ObjectKey) => void;
+type VisitDot = (actor: number, number: number, key: ObjectKey) => void;
 
 /**
  * A sequence of dots with their keys. Hot path: they are kept encoded, as on disk, so that the garbage collector has
@@ -32,7 +32,7 @@ export class EventChunk {
   }
 
   /** The keys are views of the chunk's buffer. */
-  each(visit: VisitEvent): void {
+  each(visit: VisitDot): void {
     const reader = new ByteReader(this.written.view());
     while (reader.hasMore) {
       const [actor, number] = [reader.long(), reader.count()];
@@ -61,7 +61,7 @@ export class EventChunk {
   static decode(bytes: Buffer): EventChunk {
     const reader = new ByteReader(bytes);
     const chunk = new EventChunk();
-    for (let left = reader.countOf(leastEventBytes); left > 0; left--) {
+    for (let left = reader.countOf(minDotBytes); left > 0; left--) {
       const [actor, number] = [reader.long(), reader.count()];
       chunk.add(actor, number, { bucketId: reader.count() as BucketId, key: reader.piece() });
     }
@@ -71,19 +71,19 @@ export class EventChunk {
 
 const scratch = new ByteWriter();
 /** Every encoded dot has an actor, a number, a bucket and a key length. */
-const leastEventBytes = 10;
+const minDotBytes = 10;
 const firstBytes = 1024;
 /** The limit on the dots of closed chunks that stay in memory. Those chunks are also on disk. */
-const maxEventsInMemory = 65_536;
+const maxDotsInMemory = 65_536;
 /** Small recent chunks are joined up to this many dots, because each chunk has an overhead. */
-const maxJoinedEvents = 256;
+const maxJoinedDots = 256;
 
 export type IsKnownToAll = (actor: number, number: number) => boolean;
 
 type Closed = { readonly index: number; readonly size: number; chunk: EventChunk | undefined };
 
 /** The changes for the next engine batch: the record to add, and the indexes of the records to delete. */
-export type EventRecords = {
+export type DotRecords = {
   readonly added?: { readonly index: number; readonly bytes: Buffer };
   readonly removed: readonly number[];
 };
@@ -148,7 +148,7 @@ export class DotKeyMap {
 
   private keepRecent(chunk: EventChunk): void {
     const last = this.recent.at(-1);
-    if (last !== undefined && last.size + chunk.size <= maxJoinedEvents) {
+    if (last !== undefined && last.size + chunk.size <= maxJoinedDots) {
       chunk.each((actor, number, key) => last.add(actor, number, key));
     } else this.recent.push(chunk);
     this.recentEvents += chunk.size;
@@ -158,7 +158,7 @@ export class DotKeyMap {
   }
 
   /** Visits every dot that is in memory. */
-  eachKnown(visit: VisitEvent): void {
+  eachKnown(visit: VisitDot): void {
     for (const chunk of this.recent) chunk.each(visit);
     for (const { chunk } of this.closed) chunk?.each(visit);
     this.open.each(visit);
@@ -193,7 +193,7 @@ export class DotKeyMap {
   }
 
   /** Closes the open chunk, and returns the changes to write. */
-  takeRecords(): EventRecords {
+  takeRecords(): DotRecords {
     const { removed } = this;
     this.removed = [];
     if (this.open.size === 0) return { removed };
@@ -203,7 +203,7 @@ export class DotKeyMap {
     this.closed.push({ index, size: chunk.size, chunk });
     this.inMemory += chunk.size;
     for (const old of this.closed) {
-      if (this.inMemory <= maxEventsInMemory) break;
+      if (this.inMemory <= maxDotsInMemory) break;
       if (old.chunk === undefined) continue;
       old.chunk = undefined;
       this.inMemory -= old.size;

@@ -37,7 +37,7 @@ export type ReplicaSetParts = {
  * 40 bytes.
  */
 const recentEvents = 262_144;
-const leastRecentEvents = 2048;
+const minRecentDots = 2048;
 /**
  * The first epoch of a disk that was rolled back. The node may have lost writes of any bucket, so no replica created
  * here starts out complete.
@@ -164,7 +164,7 @@ export class ReplicaSet implements Iterable<StoredReplica> {
       { ...this.parts, lookUps: this.lookUps, onDamage: (id, error) => this.noteDamage(id, error.message) },
       record === undefined ? undefined : decodeCopyRecord(record),
     );
-    copy.events.maxRecentEvents = Math.max(leastRecentEvents, Math.floor(recentEvents / this.shards));
+    copy.events.maxRecentEvents = Math.max(minRecentDots, Math.floor(recentEvents / this.shards));
     copy.events.onEvent = (key) => this.onEvent(shardId, key);
     if (record === undefined && appliedIndex > 0) copy.copy.mentions.forget();
     for (let from = 1; ; ) {
@@ -176,7 +176,8 @@ export class ReplicaSet implements Iterable<StoredReplica> {
     }
     const isNew = record === undefined && !journal.has(shardId) && this.parts.isNew(shardId, this.firstEpoch);
     const { entries, isWhole } = journal.begin(shardId, appliedIndex);
-    if (!isWhole) logger.warn({ shardId }, 'a leaderless copy lost a part of its log or state: others give it back');
+    if (!isWhole)
+      logger.warn({ shardId }, 'a leaderless replica lost part of its log or state, and will sync from its peers');
     this.opening.set(shardId, copy);
     for (const { data } of entries) await copy.replay(data, isWhole);
     if (!isWhole) copy.isWhole = false;
@@ -192,7 +193,7 @@ export class ReplicaSet implements Iterable<StoredReplica> {
     const { logger } = this.parts;
     const copy = this.held.get(shardId) ?? this.opening.get(shardId);
     if (copy === undefined) return;
-    logger.warn({ shardId, error: reason }, 'a value of a leaderless bucket does not read: it is asked of others');
+    logger.warn({ shardId, error: reason }, 'a leaderless value is unreadable; its replica will sync from a peer');
     copy.doubt();
   }
 

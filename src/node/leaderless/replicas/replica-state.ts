@@ -42,7 +42,7 @@ export type Objects = {
   readonly shared: SharedBuckets;
 };
 
-export type EventFollower = {
+export type DotFollower = {
   /** Called for every dot that is new to this replica, with the key that it wrote. */
   note(actor: number, number: number, key: ObjectKey): void;
   /** Called when the objects may no longer reflect the noted dots. */
@@ -62,7 +62,7 @@ export type Written = Changed & {
 
 export const isRefusal = (written: Written | Refusal): written is Refusal => 'code' in written;
 
-const noEvents: readonly number[] = [];
+const noDots: readonly number[] = [];
 const noKeys: readonly ObjectKey[] = [];
 
 export class ReplicaState {
@@ -76,7 +76,7 @@ export class ReplicaState {
 
   constructor(
     protected readonly objects: Objects,
-    protected readonly events: EventFollower,
+    protected readonly events: DotFollower,
     /** The replica's current actor id, which is new after every restart. */
     public actor: number,
   ) {}
@@ -165,7 +165,7 @@ export class ReplicaState {
     }
   }
 
-  private nextEvent(key: ObjectKey): readonly number[] {
+  private nextDot(key: ObjectKey): readonly number[] {
     this.given++;
     assert(!this.clock.has(this.actor, this.given), 'an event is given out once');
     const events = [this.actor, this.given];
@@ -192,8 +192,8 @@ export class ReplicaState {
     const done = changed(own, sharing === 'always' ? noContext : this.clock.baseNow, merge, change, event, nowMs);
     if ('code' in done) return done;
     const { wasThere, total } = done;
-    if (done.object === own) return { object: own, wasThere, total, events: noEvents };
-    const events = this.nextEvent(key);
+    if (done.object === own) return { object: own, wasThere, total, events: noDots };
+    const events = this.nextDot(key);
     const object = sharing === undefined ? done.object : this.explained(done.object, own, events);
     return { object: this.keep(key, object), wasThere, total, events };
   }
@@ -216,8 +216,8 @@ export class ReplicaState {
     const context = havingSeen(both.context, own.entries, theirs.entries);
     const isKnown = hasSameEntries(own, both) && beyond(context, own.context).size === 0;
     const nothing = { wasThere: true, total: 0 };
-    if (isKnown) return { ...nothing, object: own, events: noEvents };
-    const events = this.nextEvent(key);
+    if (isKnown) return { ...nothing, object: own, events: noDots };
+    const events = this.nextDot(key);
     return { ...nothing, object: this.keep(key, { entries: both.entries, context }), events };
   }
 
@@ -343,7 +343,7 @@ export class ReplicaState {
    * only record of a difference, since the dots that caused it may have been lost with a damaged disk.
    */
   announce(keys: readonly ObjectKey[]): readonly UpdateBatchItem[] {
-    return keys.map((key) => ({ key, object: this.objects.find(key), events: this.nextEvent(key) }));
+    return keys.map((key) => ({ key, object: this.objects.find(key), events: this.nextDot(key) }));
   }
 
   /**

@@ -30,7 +30,7 @@ type Leaving = { readonly key: ObjectKey; readonly events: number[]; object: Crd
 
 /** The number of dot chunks that are read back from the engine at a time for trimming. */
 const trimmedTogether = 16;
-const loggedParcelBytes = 1024 * 1024;
+const loggedBatchBytes = 1024 * 1024;
 /** A replica's log holds update batches in their wire format, and entries of these kinds. */
 const entryKinds = { clock: 2, stretch: 3, doubt: 4, mark: 5 } as const;
 
@@ -221,22 +221,22 @@ export class StoredReplica {
   /** Takes the queued objects as update batches of at most `maxBytes`. A batch with a single key may be larger. */
   takeLeaving(maxBytes: number): readonly UpdateBatch[] {
     if (this.leaving.size === 0) return [];
-    const parcels = this.leavingParcels(maxBytes);
+    const updateBatches = this.leavingBatches(maxBytes);
     // A new Map and not `clear()`: V8 links a cleared Map's old table to its next one, and the scavenger would retain
     // all of them.
     this.leaving = new Map();
-    return parcels;
+    return updateBatches;
   }
 
-  private leavingParcels(maxBytes: number): readonly UpdateBatch[] {
+  private leavingBatches(maxBytes: number): readonly UpdateBatch[] {
     const seen = this.copy.clock.base;
     return inPortions(this.leaving.values(), maxBytes).map((items) => ({ shardId: this.shardId, seen, items }));
   }
 
   /** Appends an entry that has already been applied to the log. The buffer is not copied. */
-  log(parcel: Buffer, hurry?: Hurry): void {
+  log(updateBatch: Buffer, hurry?: Hurry): void {
     this.lastCommit = this.parts.journal.nextCommit;
-    const index = this.parts.journal.append(this.shardId, parcel, hurry);
+    const index = this.parts.journal.append(this.shardId, updateBatch, hurry);
     // During a replay, earlier entries of the log may not be applied yet.
     if (!this.isReplaying) this.direct.finish(index);
   }
@@ -246,7 +246,7 @@ export class StoredReplica {
    */
   private logClock(): void {
     if (this.leaving.size > 0)
-      for (const parcel of this.leavingParcels(loggedParcelBytes)) this.log(encodeUpdateBatch(parcel));
+      for (const updateBatch of this.leavingBatches(loggedBatchBytes)) this.log(encodeUpdateBatch(updateBatch));
     this.append(entryKinds.clock, this.record());
   }
 
@@ -258,11 +258,11 @@ export class StoredReplica {
    * Applies and logs an update batch from a peer. `done` is called once it is appended to the log, which may be before
    * it is durable.
    */
-  receive(parcel: UpdateBatch, encoded: Buffer, done: () => void, hurry?: Hurry): void {
+  receive(updateBatch: UpdateBatch, encoded: Buffer, done: () => void, hurry?: Hurry): void {
     this.do(
-      parcel.items.map(({ key }) => key),
+      updateBatch.items.map(({ key }) => key),
       () => {
-        const differing = this.copy.receive(parcel);
+        const differing = this.copy.receive(updateBatch);
         this.log(encoded, hurry);
         this.announce(differing);
         done();
@@ -274,11 +274,11 @@ export class StoredReplica {
    * See `ReplicaState.receiveStretch`. `own` lists the local keys in the range that are not in the batch. The caller
    * must `hold` the replica.
    */
-  receiveStretch(parcel: UpdateBatch, own: readonly ObjectKey[]): Promise<void> {
+  receiveStretch(updateBatch: UpdateBatch, own: readonly ObjectKey[]): Promise<void> {
     assert(this.tasks.isHeld, 'nobody writes to a stretch that is being replaced');
-    return this.tasks.alone([...parcel.items.map(({ key }) => key), ...own], () => {
-      const differing = this.copy.receiveStretch(parcel.seen, parcel.items, own);
-      const encoded = encodeUpdateBatch(parcel);
+    return this.tasks.alone([...updateBatch.items.map(({ key }) => key), ...own], () => {
+      const differing = this.copy.receiveStretch(updateBatch.seen, updateBatch.items, own);
+      const encoded = encodeUpdateBatch(updateBatch);
       scratch.begin().piece(encoded);
       scratch.count(own.length);
       for (const { bucketId, key } of own) {
@@ -328,16 +328,16 @@ export class StoredReplica {
     const bytes = data.subarray(1);
     switch (data[0]) {
       case updateBatchFormat:
-        await this.replayParcel(readUpdateBatch(new ByteReader(data)), []);
+        await this.replayBatch(readUpdateBatch(new ByteReader(data)), []);
         break;
       case entryKinds.stretch: {
         const reader = new ByteReader(bytes);
-        const parcel = readUpdateBatch(new ByteReader(reader.piece()));
+        const updateBatch = readUpdateBatch(new ByteReader(reader.piece()));
         const own: ObjectKey[] = [];
         for (let left = reader.countOf(2); left > 0; left--) {
           own.push({ bucketId: reader.count() as BucketId, key: reader.piece() });
         }
-        await this.replayParcel(parcel, own);
+        await this.replayBatch(updateBatch, own);
         break;
       }
       case entryKinds.doubt:
@@ -358,13 +358,13 @@ export class StoredReplica {
     }
   }
 
-  private replayParcel(parcel: UpdateBatch, own: readonly ObjectKey[]): Promise<void> {
-    const keys = [...parcel.items.map(({ key }) => key), ...own];
+  private replayBatch(updateBatch: UpdateBatch, own: readonly ObjectKey[]): Promise<void> {
+    const keys = [...updateBatch.items.map(({ key }) => key), ...own];
     return new Promise((resolve) => {
       this.do(keys, () => {
         for (const key of keys) this.storedOf(key);
-        if (own.length === 0) this.copy.receive(parcel);
-        else this.copy.receiveStretch(parcel.seen, parcel.items, own);
+        if (own.length === 0) this.copy.receive(updateBatch);
+        else this.copy.receiveStretch(updateBatch.seen, updateBatch.items, own);
         resolve();
       });
     });

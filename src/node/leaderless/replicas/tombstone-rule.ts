@@ -24,7 +24,7 @@ export type ToldOfShard = {
   readonly clock: NodeClock | undefined;
 };
 
-type IsForgettable = (mark: Entry) => boolean;
+type IsForgettable = (tombstone: Entry) => boolean;
 
 const nothing: IsForgettable = () => false;
 

@@ -1,6 +1,6 @@
 /**
- * Update batches (`parcel` in identifiers) carry objects from one replica of a shard to the other replicas. The same
- * encoding is used on the wire and in the log (docs/data-format.md). Applying a batch twice, or late, is harmless.
+ * An update batch carries objects from one replica of a shard to the other replicas. The same encoding is used on the
+ * wire and in the log (docs/data-format.md). Applying a batch twice, or late, is harmless.
  */
 import { type BucketId, RingraftError, type ShardId } from '../../../base/index.js';
 import { type ByteReader, ByteWriter } from '../crdt/bytes.js';
@@ -28,7 +28,7 @@ export type UpdateBatch = {
 export const updateBatchFormat = 1;
 
 /** Every encoded item has a bucket, a key length, a dot count, and a flag for its object. */
-const leastItemBytes = 4;
+const minItemBytes = 4;
 
 export function writeUpdateBatch(writer: ByteWriter, { shardId, seen, items }: UpdateBatch): void {
   writer.u8(updateBatchFormat);
@@ -38,7 +38,7 @@ export function writeUpdateBatch(writer: ByteWriter, { shardId, seen, items }: U
   for (const { key, events, object } of items) {
     writer.count(key.bucketId);
     writer.piece(key.key);
-    writeEvents(writer, events);
+    writeDots(writer, events);
     writer.u8(object === undefined ? 0 : 1);
     if (object !== undefined) writeObject(writer, object);
   }
@@ -54,7 +54,7 @@ const sameActor = 0xff;
  * Dots are delta-encoded, because a key that was written often while a peer was unreachable has many, nearly all of one
  * actor.
  */
-function writeEvents(writer: ByteWriter, events: readonly number[]): void {
+function writeDots(writer: ByteWriter, events: readonly number[]): void {
   writer.count(events.length / 2);
   let [lastActor, lastNumber] = [0, 0];
   for (let at = 0; at < events.length; at += 2) {
@@ -72,7 +72,7 @@ function writeEvents(writer: ByteWriter, events: readonly number[]): void {
 }
 
 /** Hot path: a single dot, the usual case, gets an array of exactly its size. */
-function readEvents(reader: ByteReader): readonly number[] {
+function readDots(reader: ByteReader): readonly number[] {
   const count = reader.countOf(2);
   if (count === 0) return [];
   let [actor, number] = [reader.long(), reader.count()];
@@ -93,9 +93,9 @@ export function readUpdateBatch(reader: ByteReader): UpdateBatch {
   const shardId = reader.count() as ShardId;
   const seen = readContext(reader);
   const items: UpdateBatchItem[] = [];
-  for (let left = reader.countOf(leastItemBytes); left > 0; left--) {
+  for (let left = reader.countOf(minItemBytes); left > 0; left--) {
     const key = { bucketId: reader.count() as BucketId, key: reader.piece() };
-    const events = readEvents(reader);
+    const events = readDots(reader);
     const object = reader.u8() === 0 ? undefined : readObject(reader);
     items.push({ key, events, object });
   }
@@ -104,14 +104,14 @@ export function readUpdateBatch(reader: ByteReader): UpdateBatch {
 
 const scratch = new ByteWriter();
 
-export function encodeUpdateBatch(parcel: UpdateBatch): Buffer {
-  writeUpdateBatch(scratch.begin(), parcel);
+export function encodeUpdateBatch(updateBatch: UpdateBatch): Buffer {
+  writeUpdateBatch(scratch.begin(), updateBatch);
   return scratch.finish();
 }
 
 /** Size estimates: per dot of an item, and per batch for the sender's version vector. */
 const itemOverheadBytes = 16;
-const parcelOverheadBytes = 4096;
+const batchOverheadBytes = 4096;
 
 /** Splits the items into batches of at most `maxBytes`. A larger item gets a batch of its own. */
 export function inPortions(items: Iterable<UpdateBatchItem>, maxBytes: number): readonly UpdateBatchItem[][] {
@@ -120,7 +120,7 @@ export function inPortions(items: Iterable<UpdateBatchItem>, maxBytes: number): 
   for (const item of items) {
     const objectBytes = item.object === undefined ? 0 : encodeObject(item.object).length;
     const size = item.key.key.length + objectBytes + itemOverheadBytes * item.events.length;
-    if (bytes + size > maxBytes - parcelOverheadBytes && bytes > 0) {
+    if (bytes + size > maxBytes - batchOverheadBytes && bytes > 0) {
       portions.push([]);
       bytes = 0;
     }

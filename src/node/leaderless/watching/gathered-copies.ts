@@ -11,7 +11,7 @@ import { Question } from '../nodes/peers.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
 import { type Found, type FoundKey, readFound, type WatchedCopiesParts, writeFound } from './watched-copies.js';
 
-const patienceMs = 2000;
+const timeoutMs = 2000;
 const maxKeys = 1000;
 const maxBytes = 256 * 1024;
 
@@ -38,9 +38,9 @@ export class GatheredCopies {
   private silent: readonly NodeId[] = [];
 
   constructor(private readonly parts: GatheredCopiesParts) {
-    parts.peers.answer(Question.Gathered, (_, question, answer) => {
-      const bucketId = question.count() as BucketId;
-      const after = Buffer.from(question.piece());
+    parts.peers.answer(Question.Gathered, (_, request, answer) => {
+      const bucketId = request.count() as BucketId;
+      const after = Buffer.from(request.piece());
       this.here(bucketId, after).then((found) => answer((writer) => writeFound(writer, found)), parts.onFatal);
     });
   }
@@ -119,7 +119,7 @@ export class GatheredCopies {
           writer.piece(after);
         },
         (answer) => resolve(typeof answer === 'string' ? undefined : readFound(answer)),
-        patienceMs,
+        timeoutMs,
       ),
     );
   }

@@ -17,12 +17,12 @@ export type LostEventsParts = {
   readonly places: PreferenceList;
 };
 
-const patienceMs = 500;
+const timeoutMs = 500;
 
 export class LostEvents {
   constructor(private readonly parts: LostEventsParts) {
-    parts.peers.answer(Question.WatchedClocks, (_, question, answer) => {
-      const shards = Array.from({ length: question.countOf(1) }, () => question.count() as ShardId);
+    parts.peers.answer(Question.WatchedClocks, (_, request, answer) => {
+      const shards = Array.from({ length: request.countOf(1) }, () => request.count() as ShardId);
       answer((writer) => {
         for (const shardId of shards) writeContext(writer, this.clockOf(shardId));
       });
@@ -71,7 +71,7 @@ export class LostEvents {
           for (const { shardId } of shards) writer.count(shardId);
         },
         (answer) => resolve(typeof answer === 'string' ? undefined : shards.map(() => readContext(answer))),
-        patienceMs,
+        timeoutMs,
       ),
     );
   }

@@ -60,7 +60,7 @@ export type WatchedCopiesParts = {
   readonly onFatal: (error: unknown) => void;
 };
 
-const patienceMs = 1000;
+const timeoutMs = 1000;
 const maxKeys = 1000;
 const maxBytes = 256 * 1024;
 /**
@@ -87,8 +87,8 @@ export class WatchedCopies {
 
   constructor(private readonly parts: WatchedCopiesParts) {
     this.lostEvents = new LostEvents(parts);
-    parts.peers.answer(Question.Watched, (_, question, answer) => {
-      this.here(readAsked(question), parts.peers.maxBytes).then(
+    parts.peers.answer(Question.Watched, (_, request, answer) => {
+      this.here(readAsked(request), parts.peers.maxBytes).then(
         (found) => answer((writer) => writeFound(writer, found)),
         parts.onFatal,
       );
@@ -171,19 +171,19 @@ export class WatchedCopies {
         Question.Watched,
         (writer) => writeAsked(writer, asked),
         (answer) => resolve(typeof answer === 'string' ? nothing : readFound(answer)),
-        patienceMs,
+        timeoutMs,
       ),
     );
   }
 
   /**
-   * Serves the request from the local replicas. `roomBytes` is the capacity of the response message, if a peer is
+   * Serves the request from the local replicas. `capacityBytes` is the capacity of the response message, if a peer is
    * asking.
    */
-  private async here(asked: Asked, roomBytes?: number, admit?: () => Promise<void>): Promise<Found> {
+  private async here(asked: Asked, capacityBytes?: number, admit?: () => Promise<void>): Promise<Found> {
     const shards = asked.shards.filter(({ shardId }) => this.isHere(shardId));
     const found = await (asked.after === undefined
-      ? this.changes(asked.keys, shards, roomBytes, admit)
+      ? this.changes(asked.keys, shards, capacityBytes, admit)
       : this.page({ ...asked, shards }));
     // Data is returned only once it is durable in the log.
     const isDurable = shards.every(({ shardId }) => this.parts.copies.get(shardId)?.isDurable !== false);
@@ -197,7 +197,7 @@ export class WatchedCopies {
   private async changes(
     keys: WatchedKeys,
     asked: Asked['shards'],
-    roomBytes: number | undefined,
+    capacityBytes: number | undefined,
     admit?: () => Promise<void>,
   ): Promise<Found> {
     const { copies } = this.parts;
@@ -205,10 +205,10 @@ export class WatchedCopies {
     const shards: FoundShard[] = [];
     const heads = asked.reduce((sum, { shardId }) => sum + 2 + (copies.get(shardId)?.copy.clock.base.size ?? 0), 0);
     const maxShardBytes = 2 * this.parts.peers.maxBytes;
-    let leftBytes = roomBytes === undefined ? maxShardBytes : Math.max(0, roomBytes - heads * headBytes);
+    let leftBytes = capacityBytes === undefined ? maxShardBytes : Math.max(0, capacityBytes - heads * headBytes);
     for (const { shardId, seen } of asked) {
       // The page for a local watcher is full.
-      if (roomBytes === undefined && leftBytes <= maxShardBytes / 2)
+      if (capacityBytes === undefined && leftBytes <= maxShardBytes / 2)
         return { keys: found, shards, last: undefined, hasMore: true };
       const copy = copies.get(shardId);
       const news = copy === undefined ? { keys: [], seen, isForgotten: false } : newsOf(copy, keys, seen);
@@ -218,7 +218,7 @@ export class WatchedCopies {
       const some =
         copy === undefined
           ? noKeys
-          : await lookAll(copy, news.keys, roomBytes === undefined ? maxShardBytes : leftBytes);
+          : await lookAll(copy, news.keys, capacityBytes === undefined ? maxShardBytes : leftBytes);
       append(found, some?.keys ?? []);
       leftBytes -= some?.bytes ?? 0;
       shards.push({ shardId, seen: news.seen, isForgotten: news.isForgotten || some === undefined });

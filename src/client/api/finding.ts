@@ -15,7 +15,8 @@ import type { Exchange } from './exchange.js';
 import { FormChoice } from './forms.js';
 import { isProtobuf, type Place, protobufHeaders } from './key-question.js';
 import type { Outgoing, Question } from './question.js';
-import { deniedList, type Page, readPage, tokensOf } from './scan-question.js';
+import { deniedList, type Page, readPage } from './scan-question.js';
+import { behindBucket } from './watch-question.js';
 
 /** The maximum number of items in a page, with values and with keys only. */
 const pageItems = 1000;
@@ -52,7 +53,7 @@ class FindQuestion<T> implements Question<T> {
     const { where, prefix, rank, ...options } = this.asked;
     const conditions = JSON.stringify(where);
     const keys = asBytes(prefix);
-    const inSubject = this.form.isInSubject ? subjectPartOf(keys) : '';
+    const inSubject = this.form.isInSubject ? behindBucket({ prefix: keys, isExact: false }) : '';
     if (inSubject === undefined && !this.form.tryOther(false)) {
       const { bucket } = this.place;
       const message = `this user may name keys of bucket ${bucket} only in a subject, and the prefix does not fit into one`;
@@ -86,15 +87,6 @@ class FindQuestion<T> implements Question<T> {
   tryOtherForm(): boolean {
     return this.form.tryOther(true);
   }
-}
-
-/** The whole prefix as the end of a subject, or undefined if it does not fit. Unlike a scan, a find has no header that narrows it. */
-function subjectPartOf(prefix: Buffer): string | undefined {
-  const tokens = tokensOf(prefix);
-  if (Buffer.byteLength(tokens) === prefix.length) return `${tokens}>`;
-  const last = prefix.subarray(Buffer.byteLength(tokens)).toString();
-  const fits = !last.includes('.') && last !== '>' && tokensOf(Buffer.concat([prefix, Buffer.from('.')])) !== tokens;
-  return fits ? tokens + last : undefined;
 }
 
 const asBytes = (key: Key | undefined): Buffer =>

@@ -141,7 +141,7 @@ export class WatchQuestion {
 }
 
 /** The subject tokens after the bucket that select the watched keys; undefined if a subject cannot express them. */
-function behindBucket({ prefix, isExact }: Watched): string | undefined {
+export function behindBucket({ prefix, isExact }: Pick<Watched, 'prefix' | 'isExact'>): string | undefined {
   if (prefix.length === 0) return '>';
   if (!isUtf8(prefix)) return undefined;
   const text = prefix.toString();

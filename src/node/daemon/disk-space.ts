@@ -1,4 +1,7 @@
-/** What a node asks of the file system that its data are on: how much is free, and the files that keep parts of the reserve. */
+/**
+ * The file system side of disk space monitoring: it measures free space and manages the files that hold parts of the
+ * reserve.
+ */
 import { randomFillSync } from 'node:crypto';
 import { constants } from 'node:fs';
 import { open, rm, stat, statfs } from 'node:fs/promises';
@@ -23,7 +26,7 @@ class FillerFile implements Ballast, ReserveFile {
     public heldBytes: number,
   ) {}
 
-  /** With what an earlier run has put there. */
+  /** Takes over the file that an earlier run left at `path`, if there is one. */
   static async at(path: string): Promise<FillerFile> {
     const held = await stat(path).catch(() => undefined);
     return new FillerFile(path, held?.size ?? 0);
@@ -47,7 +50,7 @@ class FillerFile implements Ballast, ReserveFile {
     this.heldBytes = 0;
   }
 
-  /** Notices a file that was deleted or cut by hand. */
+  /** Detects a file that was deleted or truncated by hand. */
   async refresh(): Promise<void> {
     const { heldBytes } = this;
     const size = (await stat(this.path).catch(() => undefined))?.size ?? 0;
@@ -60,7 +63,7 @@ class FillerFile implements Ballast, ReserveFile {
       const { size } = await file.stat();
       if (bytes < size) await file.truncate(bytes);
       this.heldBytes = Math.min(bytes, size);
-      // Of zeros some file systems would make nothing.
+      // The content is random, because some file systems store zeros without using space.
       const piece = randomFillSync(Buffer.allocUnsafe(Math.min(pieceBytes, bytes - this.heldBytes)));
       for (let at = this.heldBytes; at < bytes; this.heldBytes = at) {
         at += (await file.write(piece, 0, Math.min(piece.length, bytes - at), at)).bytesWritten;
@@ -71,7 +74,7 @@ class FillerFile implements Ballast, ReserveFile {
   }
 }
 
-/** Watches the disk of a data directory, with the files `reserve` and `delete-reserve` in it. */
+/** Creates the disk space monitor for a data directory, with its files `reserve` and `delete-reserve`. */
 export async function openDiskRoom(
   directory: string,
   parts: { readonly clock: Clock; readonly logger: Logger; readonly reserveBytes: number | undefined },
@@ -86,12 +89,12 @@ export async function openDiskRoom(
   return new DiskRoom({ ...parts, space, ballast, deleteReserve });
 }
 
-/** Each attempt that fails may cost the delete reserve its loan. */
+/** The attempts are limited because each failure may cost the delete reserve the space that it lent. */
 const maxSegmentAttempts = 4;
 
 /**
- * Another writer may take a loan first: RocksDB takes all free space every second while it retries a table. The log would then refuse
- * deletes until its own retry, although the delete reserve has space.
+ * Retries if another writer takes the lent space first. RocksDB takes all free space every second while it retries
+ * writing a table. The log would otherwise refuse deletes until its own retry, although the delete reserve has space.
  */
 async function lendForSegment<T>(room: DiskRoom, bytes: number, create: () => Promise<T>): Promise<T> {
   for (let attempt = 1; ; attempt++) {

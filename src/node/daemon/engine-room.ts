@@ -1,12 +1,15 @@
-/** The node's engine on a disk that may be full. */
+/** Runs the storage engine on a disk that may be full, and reopens it after it has run out of space. */
 import type { Clock, Logger } from '../../base/index.js';
 import { type Engine, WaitingEngine } from '../../storage/engine/index.js';
 import type { DiskRoom } from '../multiraft/index.js';
 import { engineLogBytes, hasRoomToStart } from './start-room.js';
 
-/** RocksDB then tries by itself to go on, and should not be closed meanwhile. The log takes writes all the time. */
+/**
+ * The wait before reopening once space is available. RocksDB tries to recover by itself during this time and should not
+ * be closed. The log keeps accepting writes.
+ */
 const settledAfterMs = 7000;
-/** Reopening interrupts reads, so the wait doubles, up to this many times, while it frees nothing. */
+/** Reopening interrupts reads, so the wait doubles, up to this many times, while reopening frees nothing. */
 const maxDoublings = 5;
 const maxRecoveryMs = 5000;
 
@@ -15,15 +18,18 @@ export type EngineRoomParts = {
   readonly logger: Logger;
   readonly room: DiskRoom;
   readonly directory: string;
-  /** No space of value files is taken back then: a damaged tree may take for dead what is live. */
+  /**
+   * If the engine is damaged, value files are not garbage collected, because a damaged tree may mistake live values for
+   * dead ones.
+   */
   readonly isDamaged?: boolean;
-  /** The engine has met the end of the disk, and there is room again: it is to be opened anew. */
+  /** Restarts the node to reopen the engine, after it has run out of space and space is available again. */
   readonly beginAnew: () => void;
 };
 
 /**
- * Whether the engine can be closed. It may first need the space for a table that it failed to write. One that has this space and still
- * refuses writes has stopped retrying, and only reopening helps.
+ * Returns whether the engine can be closed. It may first need space for a table that it failed to write. An engine that
+ * has this space and still refuses writes has stopped retrying, and only reopening helps.
  */
 async function letRecover({ recover }: Engine, { room, directory }: EngineRoomParts): Promise<boolean> {
   if (recover === undefined || (await room.lend(0, () => recover(0)))) return true;
@@ -32,12 +38,15 @@ async function letRecover({ recover }: Engine, { room, directory }: EngineRoomPa
   return (await room.lend(logBytes, () => recover(maxRecoveryMs), logBytes)) || hadSpace;
 }
 
-/** Writes with free space or with the delete reserve, and waits without both. `letGo` ends the waiting. */
+/**
+ * Wraps the engine so that writes use free space or the delete reserve, and wait if there is neither. `letGo` ends the
+ * waiting.
+ */
 export function engineWithRoom(engine: Engine, parts: EngineRoomParts): WaitingEngine {
   const { clock, logger, room, directory, isDamaged, beginAnew } = parts;
   const waiting = new WaitingEngine(engine, clock, () => room.hasEngineRoom, room);
   const { apart } = engine;
-  // That of an earlier run is in the log, and is applied again.
+  // The backlog of an earlier incarnation is in the log, and is applied again.
   room.backlogBytes = () => 0;
   room.valueFiles = () => ({ bytes: apart?.figures().bytes ?? 0, largestBytes: apart?.largestFileBytes() ?? 0 });
   let wasBroken = false;
@@ -64,7 +73,7 @@ export function engineWithRoom(engine: Engine, parts: EngineRoomParts): WaitingE
     });
   };
   const reopenIfDue = async (): Promise<void> => {
-    // On a full disk it is worth it only if deletes can free value files.
+    // On a full disk, reopening helps only if deletes can free value files.
     const hasRoom = (!room.isFull || apart?.hasFiles() === true) && (await hasRoomToStart(directory, room));
     const waitMs = settledAfterMs * 2 ** Math.min(maxDoublings, Math.max(0, room.fruitlessStarts - 1));
     roomSinceMs = hasRoom ? (roomSinceMs ?? clock.nowMs()) : undefined;

@@ -1,4 +1,4 @@
-/** How kvd ends. */
+/** The exit codes of kvd. */
 import { isRingraftError } from '../../base/index.js';
 
 export const exitCodes = { stopped: 0, error: 1, usage: 2, locked: 3 } as const;

@@ -1,25 +1,25 @@
-/** kvd's command line. Few flags; everything else stands in the configuration file. */
+/** Parses kvd's command line. It has few flags, because all other settings are in the configuration file. */
 import { parseArgs } from 'node:util';
 import { maxLevelVariable, messageOf, RingraftError } from '../../base/index.js';
 import { maxLevelOf } from './max-level.js';
 
 export type DaemonFlags = {
-  /** undefined: none was given. */
+  /** The path of the configuration file, if one was given. */
   readonly config: string | undefined;
   readonly node: string;
-  /** Becomes part of a cluster that exists; undefined: a node of the configuration. */
+  /** Set if the node joins an existing cluster. Undefined for a node named in the configuration. */
   readonly join: JoinFlags | undefined;
   readonly nats: readonly string[] | undefined;
   readonly data: string | undefined;
   readonly set: readonly string[];
-  /** As they were typed: the configuration reads them. */
+  /** `processes` and `memory` are passed on as typed, and parsed with the configuration. */
   readonly processes: string | undefined;
   readonly memory: string | undefined;
-  /** What goes wrong on this node is read from this file; undefined: nothing does. */
+  /** The file that lists the faults to inject into this node. Undefined for no fault injection. */
   readonly faults: string | undefined;
-  /** Where figures and health are told over HTTP; undefined: nowhere. */
+  /** The HTTP address for metrics and health checks, if any. */
   readonly http: string | undefined;
-  /** The greatest feature level that this node supports. */
+  /** The highest feature level that this node supports. */
   readonly maxLevel: number;
   readonly logLevel: string | undefined;
   readonly logFormat: 'pretty' | 'json' | undefined;
@@ -62,7 +62,7 @@ SIGTERM or Ctrl-C: hands leaderships over, answers what is in flight, stops. A s
 Exit codes: 0 stopped as asked, 1 error, 2 usage or configuration, 3 the data directory is taken.
 `;
 
-/** Throws CONFIG with a line a person can use. */
+/** Throws CONFIG with a one-line message for the user. */
 export function parseDaemonFlags(
   args: readonly string[],
   env: Readonly<Record<string, string | undefined>>,

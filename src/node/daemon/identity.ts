@@ -1,7 +1,7 @@
 /**
- * Who a data directory belongs to, and which formats may be in it: `identity.json`. A directory of another node or cluster,
- * or with formats this program does not read, is refused before anything in it is touched. (That no other process has it
- * open is the engine's own lock.)
+ * `identity.json`, which records the node that owns a data directory and the formats that may be in it. A directory of
+ * another node or cluster, or with formats that this program cannot read, is refused before anything in it is touched.
+ * The engine's own lock keeps other processes out.
  */
 import { mkdir, open, readFile, rename } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -14,7 +14,10 @@ const tryAgainMs = 1000;
 
 export type Identity = { readonly cluster: string; readonly nodeId: string };
 
-/** A directory that is this node's. Its `formatVersion` is the greatest feature level that its records may have. */
+/**
+ * A data directory that belongs to this node. Its `formatVersion` is the highest feature level that its records may
+ * have.
+ */
 export class ClaimedDirectory {
   private work: Promise<unknown> = Promise.resolve();
 
@@ -24,12 +27,12 @@ export class ClaimedDirectory {
     private formatVersion: number,
   ) {}
 
-  /** The feature level it is marked for, durably. */
+  /** The feature level that the directory is durably marked for. */
   get current(): number {
     return this.formatVersion;
   }
 
-  /** Marks it for a level; resolves once that is durable. It never falls. */
+  /** Marks the directory for a level, and resolves once that is durable. The level never decreases. */
   raise(level: number): Promise<void> {
     const step = this.work.then(async () => {
       if (level <= this.formatVersion) return;
@@ -41,7 +44,10 @@ export class ClaimedDirectory {
   }
 }
 
-/** Creates or checks the identity. Throws LOCKED when the directory is somebody else's, CORRUPT when unreadable. */
+/**
+ * Creates or checks the identity. Throws LOCKED if the directory belongs to another node, and CORRUPT if it is
+ * unreadable.
+ */
 export async function claimDataDirectory(directory: string, identity: Identity): Promise<ClaimedDirectory> {
   await mkdir(directory, { recursive: true });
   const path = join(directory, fileName);
@@ -69,7 +75,9 @@ export async function claimDataDirectory(directory: string, identity: Identity):
   return new ClaimedDirectory(directory, identity, formatVersion);
 }
 
-/** Nothing of the level is in the directory before: so it can wait for as long as the disk is full. */
+/**
+ * Retries while the disk is full. Waiting is safe, because no record of the new level is written before this succeeds.
+ */
 async function whenRoom(write: () => Promise<void>): Promise<void> {
   for (;;) {
     try {

@@ -1,14 +1,16 @@
 /**
- * Where the lines of the node's log go. A line that cannot be written, to a full disk or a pipe that nobody reads any more, is lost and
- * counted; the node goes on.
+ * Writes the lines of the node's log. A line that cannot be written, because the disk is full or the pipe is no longer
+ * read, is dropped and counted. The node keeps running.
  */
 import { writeSync } from 'node:fs';
 import { messageOf } from '../../base/index.js';
 
-/** Says how many bytes it has written. */
+/** Returns the number of bytes written. */
 export type WriteSome = (bytes: Buffer) => number;
 
-/** A reader of a pipe that is a little behind is waited for, once. */
+/**
+ * The retries for a pipe whose reader is slightly behind. After a dropped line, there are none until a write succeeds.
+ */
 const maxTries = 20;
 const betweenTriesMs = 1;
 
@@ -18,7 +20,7 @@ const rest = (): void => void Atomics.wait(new Int32Array(new SharedArrayBuffer(
 export class LogOutput {
   private lost = 0;
   private lastError = '';
-  /** Of the last line only a part is there. */
+  /** Whether the last line was only partly written. */
   private isTorn = false;
 
   constructor(private readonly writeSome: WriteSome = (bytes) => writeSync(1, bytes)) {}

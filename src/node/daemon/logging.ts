@@ -1,4 +1,6 @@
-/** The node's log: pino, for people on a terminal, JSON lines otherwise. The only file that imports pino. */
+/**
+ * The node's logger, built on pino: readable lines on a terminal, and JSON lines otherwise. No other file imports pino.
+ */
 import { pino, stdTimeFunctions } from 'pino';
 import { prettyFactory } from 'pino-pretty';
 import type { Logger } from '../../base/index.js';
@@ -10,7 +12,7 @@ export type LoggingOptions = {
   readonly node: string;
 };
 
-/** Each line is written when its call returns. */
+/** Logging is synchronous: each line is written before its call returns. */
 export function buildLogger({ level, format, node }: LoggingOptions, output = new LogOutput()): Logger {
   const prettify = prettyFactory({
     colorize: process.stdout.isTTY,

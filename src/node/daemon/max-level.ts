@@ -1,10 +1,10 @@
 /**
- * An operator's limit on the feature level of a node. It keeps the way back open where the cluster's setting `level` cannot be given
- * in time, because the nodes of release 0.1 do not know it (docs/operations.md).
+ * An operator's limit on a node's feature level. It keeps a rollback possible during a rolling upgrade from release
+ * 0.1, whose nodes do not know the cluster setting `level`, so that it cannot be set in time (docs/operations.md).
  */
 import { maxLevelVariable, newestFeatureLevel, RingraftError } from '../../base/index.js';
 
-/** Throws CONFIG for a value that is no level of this version. */
+/** Throws CONFIG if the value is not a feature level of this release. */
 export function maxLevelOf(env: Readonly<Record<string, string | undefined>>): number {
   const text = env[maxLevelVariable];
   if (text === undefined || text === '') return newestFeatureLevel;
@@ -15,7 +15,7 @@ export function maxLevelOf(env: Readonly<Record<string, string | undefined>>): n
   );
 }
 
-/** Throws CONFIG where the limit comes too late. */
+/** Throws CONFIG if the data directory is already above the limit. */
 export function checkMaxLevel(maxLevel: number, directoryLevel: number): void {
   if (directoryLevel <= maxLevel) return;
   const found = `the data directory has feature level ${directoryLevel}, and a level never falls`;

@@ -1,9 +1,10 @@
 /**
- * The nodes that one kvd runs: the first, which it was told to be, and its siblings `<first>-p2`, `<first>-p3` and so on.
+ * Determines the nodes that one kvd runs: the first one, named by `--node`, and its siblings `<first>-p2`, `<first>-p3`
+ * and so on.
  *
  * Invariants:
- * 1. The first has the id and the directory that it would have alone.
- * 2. A sibling that has been in the cluster runs until it has left it, however few processes are asked for.
+ * 1. The first node has the same id and directory as it would have alone.
+ * 2. A sibling that has joined the cluster runs until it has left it, even if fewer processes are requested.
  */
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
@@ -18,19 +19,19 @@ export type Member = {
   readonly nodeId: NodeId;
   readonly directory: string;
   /**
-   * `founding`: a sibling that the configuration names. `new`: one that has not been taken in yet; `joined`: one that has. `leaving`: one
-   * that is no longer asked for.
+   * A sibling is `founding` if the configuration names it, `new` if it has not joined yet, `joined` if it has, and
+   * `leaving` if it is no longer requested.
    */
   readonly role: 'first' | 'founding' | 'new' | 'joined' | 'leaving';
-  /** Of a sibling: the first node, and the host that it is given where the cluster knows of none. */
+  /** For a sibling: the first node, and the host name to assign to that node if the cluster knows none. */
   readonly first?: { readonly nodeId: NodeId; readonly host: string };
-  /** Its share of the bound; undefined: there is none. */
+  /** The node's share of the memory limit. Undefined if there is no limit. */
   readonly memoryBytes: number | undefined;
 };
 
 const refusal = (message: string): RingraftError => new RingraftError('CONFIG', message);
 
-/** The first one first. Throws CONFIG. */
+/** Returns the first node followed by its siblings. Throws CONFIG. */
 export async function membersOf(
   flags: DaemonFlags,
   config: ClusterConfig,
@@ -42,7 +43,7 @@ export async function membersOf(
     throw refusal(`--node ${flags.node}: the configuration names ${known}; with --join it can be any name`);
   }
   const processes = config.processes === 'cores' ? cores : config.processes;
-  // `--data` may be all that there is of a volume: nothing is put beside it.
+  // `--data` may be the root of a volume, so siblings go inside it, not beside it.
   const root = flags.data ?? config.dataDirectory;
   const marked = await markedNumbers(root, own.id);
   const asked = Array.from({ length: processes - 1 }, (_, at) => at + 2);
@@ -70,7 +71,10 @@ export async function membersOf(
   return [{ nodeId: own.id, directory, role: 'first', memoryBytes }, ...siblings];
 }
 
-/** Of the siblings that earlier starts have left here, in rising order. What cannot be read is for the first node to report. */
+/**
+ * The numbers of the siblings that earlier starts left here, in ascending order. Read errors are left for the first
+ * node to report.
+ */
 async function markedNumbers(root: string, first: NodeId): Promise<readonly number[]> {
   const pattern = new RegExp(`^${first}-p([1-9]\\d*)$`);
   const numbers: number[] = [];

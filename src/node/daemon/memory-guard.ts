@@ -1,14 +1,16 @@
 /**
- * Keeps a node within its bound. Writes in flight have a limit of their own. From a mark below the bound on garbage is collected; where
- * that does not help, writes are refused until it does. Half-way from the mark to the bound the node also lets its replicas lag,
- * as it does while its disk is behind.
+ * Keeps a node within its memory limit through backpressure. Writes in flight have a limit of their own. Above a
+ * high-water mark below the limit, the guard forces garbage collection. If that does not help, writes are refused until
+ * it does. Halfway between the mark and the limit, the node also lets its replicas lag, as it does while its disk is
+ * behind.
  *
  * Invariants:
- * 1. Memory is not full while less than the mark is resident.
- * 2. Nor while the node holds no more than it does at rest. What is resident beyond that is free memory of the C library, which the next
- *    writes use. To wait until that is given back would be to wait for good.
- * 3. However full it is, replicas take small appends, and a large one now and then: deletes have to get through the log.
- * 4. Whole collections take a fifth of the time at most, and half of it close to the bound.
+ * 1. Memory does not count as full while the resident size is below the mark.
+ * 2. Nor does it while the node holds no more than it does when idle. Resident memory beyond that is free memory kept
+ *    by the C library, which the next writes reuse. It might never be returned to the system.
+ * 3. However full memory is, replicas accept small appends and an occasional large one, because deletes must get
+ *    through the log.
+ * 4. Full collections take at most a fifth of the time, or half of it close to the limit.
  */
 import type { Clock, Logger } from '../../base/index.js';
 import { formatBytes } from '../../base/text/index.js';
@@ -16,19 +18,25 @@ import type { MemoryRoom } from '../multiraft/index.js';
 
 export type MemoryBound = {
   readonly boundBytes: number;
-  /** What is above it is for what was taken already, and for what other leaders send. */
+  /** The high-water mark. The memory above it is for writes already accepted, and for entries from other leaders. */
   readonly markBytes: number;
-  /** Held by a node with full caches and little under way, without the overhead of the value cache. */
+  /** The memory held by a nearly idle node with full caches, without the overhead of the value cache. */
   readonly restingBytes: number;
-  /** Of writes that were taken and are not answered. Each is in memory several times: as message, as entry, and for each follower. */
+  /**
+   * The limit on accepted, unanswered writes. Each is in memory several times: as a message, as an entry, and once per
+   * follower.
+   */
   readonly maxInflightBytes: number;
-  /** Of entries that come while the log writes earlier ones. */
+  /** The limit on entries that arrive while the log is writing earlier ones. */
   readonly maxUnloggedBytes: number;
-  /** Of what was applied and waits for the engine. */
+  /** The limit on applied data that waits for the engine. */
   readonly maxPendingWriteBytes: number;
 };
 
-/** Where entries pile up in a follower whose disk is slower than the majority's, and what the value cache holds beside its size. */
+/**
+ * The places where entries pile up in a follower whose disk is slower than the majority's, and the value cache's
+ * overhead.
+ */
 export type Backlog = {
   readonly wal: { readonly writingSinceMs: number | undefined };
   readonly store: { readonly pendingWriteBytes: number; readonly cacheOverheadBytes: number };
@@ -36,24 +44,24 @@ export type Backlog = {
 
 export type MemoryGauge = {
   residentBytes(): number;
-  /** The heap and its buffers, garbage included. */
+  /** The size of the heap and its buffers, including garbage. */
   heldBytes(): number;
-  /** Quick, and enough for messages that were refused. */
+  /** Runs a minor collection, which is quick and enough to free refused messages. */
   collectYoung(): void;
   collectAll(): void;
 };
 
 export type MemoryGuardParts = { readonly clock: Clock; readonly logger: Logger; readonly gauge: MemoryGauge };
 
-/** `full`: writes are refused. `tight`: large appends are dropped besides. */
+/** At `full`, writes are refused. At `tight`, large appends are dropped too. */
 type Pressure = 'roomy' | 'full' | 'tight';
 
 const lookEveryMs = 25;
-/** Of writes and entries that come between two looks. */
+/** Memory is also checked whenever this many bytes of writes and entries have arrived. */
 const lookEveryBytes = 1024 * 1024;
-/** For each millisecond that a whole collection took. */
+/** The pause after a full collection, as a multiple of its duration. */
 const restForTime = { full: 4, tight: 1 };
-/** Between whole collections while memory stays full, and nothing comes or goes. */
+/** The pause between full collections while memory stays full and its usage does not change. */
 const idleRestMs = 1000;
 const maxSmallAppendBytes = 16 * 1024;
 const largeAppendEveryMs = 250;
@@ -62,15 +70,15 @@ const warnEveryMs = 60_000;
 export class MemoryGuard implements MemoryRoom {
   private pressure: Pressure = 'roomy';
   private unseenBytes = 0;
-  /** The last whole collection: when it ended, how long it took, and what it left. */
+  /** The last full collection: when it ended, how long it took, and the memory still held after it. */
   private collected = { atMs: Number.NEGATIVE_INFINITY, tookMs: 0, heldBytes: 0 };
   private largeAppendMs = Number.NEGATIVE_INFINITY;
   private warnedMs = Number.NEGATIVE_INFINITY;
   private refusals = 0;
   private droppedAppends = 0;
-  /** What has come since the log began its present write. */
+  /** The bytes that have arrived since the log began its current write. */
   private unlogged: { sinceMs: number | undefined; bytes: number } = { sinceMs: undefined, bytes: 0 };
-  /** Of the node's present life. */
+  /** The log and store of the node's current incarnation. */
   backlog: Backlog | undefined;
 
   constructor(
@@ -87,7 +95,7 @@ export class MemoryGuard implements MemoryRoom {
     };
   }
 
-  /** For as long as the process lives. */
+  /** Starts the periodic check, which runs for the lifetime of the process. */
   start(): void {
     this.look();
     this.parts.clock.after(lookEveryMs, () => this.start());
@@ -156,7 +164,7 @@ export class MemoryGuard implements MemoryRoom {
     const { markBytes, boundBytes, restingBytes } = this.bound;
     const residentBytes = gauge.residentBytes();
     if (residentBytes < markBytes) return 'roomy';
-    // The overhead does not fall while writes are refused.
+    // The cache's overhead is allowed for, because refusing writes does not reduce it.
     if (gauge.heldBytes() <= restingBytes + (this.backlog?.store.cacheOverheadBytes ?? 0)) return 'roomy';
     return residentBytes < (markBytes + boundBytes) / 2 ? 'full' : 'tight';
   }

@@ -1,7 +1,8 @@
 /**
- * How much memory each part of a node may take: what is usual, or its share of a bound.
+ * The memory budget of each component of a node: its default, or its share of a configured limit.
  *
- * The shares are more than the whole, since no load fills all of them at once. `MemoryGuard` looks after the sum.
+ * The shares add up to more than the limit, because no workload fills all of them at once. `MemoryGuard` enforces the
+ * total.
  */
 import { RingraftError } from '../../base/index.js';
 import { formatBytes, formatSize } from '../../base/text/index.js';
@@ -15,22 +16,25 @@ import type { MemoryBound } from './memory-guard.js';
 
 const mebibyte = 1024 * 1024;
 
-/** Node.js and the code, in a node that holds nothing. */
+/** The memory of Node.js and the code in a node without data. */
 const programBytes = 96 * mebibyte;
 export const minNodeBytes = 192 * mebibyte;
-/** Of the process that looks after several nodes. */
+/** The memory of the supervisor process that runs several nodes. */
 export const parentBytes = 80 * mebibyte;
-/** Large values have an allocation each, and Linux allows a process 65,530 mappings by default. */
+/** Each large value has its own allocation, and Linux allows a process 65,530 mappings by default. */
 const maxCacheBytes = 16 * 1024 * mebibyte;
-/** Of each kind of eviction order. They are objects in a `Map`, which V8 limits to 2^24 entries and resizes in one step. */
+/**
+ * The limit for each kind of eviction order. An order keeps objects in a `Map`, which V8 limits to 2^24 entries and
+ * resizes in one step.
+ */
 const maxOrderBytes = 768 * mebibyte;
-/** What the heap of a node that holds nothing has alive, with some garbage. */
+/** The live heap of a node without data, plus some garbage. */
 const restingHeapBytes = 32 * mebibyte;
 
 export type MachineMemory = {
-  /** One node's share of the machine, or of its container. */
+  /** One node's share of the memory of the machine or container. */
   readonly nodeBytes: number;
-  /** V8 ends a process whose heap outgrows it. */
+  /** V8's heap limit. A process that exceeds it is terminated. */
   readonly heapBytes: number;
 };
 
@@ -41,14 +45,17 @@ export type MemoryPlan = {
     readonly policyBytes: number;
     readonly changeBytes?: number;
   };
-  /** For the log: the cache is smaller than the configuration says. */
+  /** A log message, set if the cache is smaller than configured. */
   readonly warning?: string;
-  /** Absent: what the engine usually takes. */
+  /** If absent, the engine uses its defaults. */
   readonly engine?: EngineMemory;
   readonly log: {
-    /** Entries kept for members that lag, all shards together. */
+    /** The bytes of entries kept for lagging members, over all shards. */
     readonly laggingBytes: number;
-    /** The same where none does. With 1 MB a member that missed a tenth of a second under load would need a snapshot from the next leader. */
+    /**
+     * The bytes kept when no member lags. With only 1 MB, a member that missed a tenth of a second under load would
+     * need a snapshot from the next leader.
+     */
     readonly trailingBytes: number;
   };
   readonly limits: Pick<
@@ -57,7 +64,7 @@ export type MemoryPlan = {
   >;
   readonly service: Pick<ServiceOptions, 'limits' | 'waitingLimits'>;
   readonly heap: HeapLimits;
-  /** Absent: there is none. */
+  /** Absent if no memory limit is configured. */
   readonly bound?: MemoryBound;
 };
 
@@ -68,7 +75,7 @@ const usual = {
   heap: usualHeap,
 };
 
-/** What each of so many nodes gets of a bound. Throws CONFIG with the least that works. */
+/** Divides the memory limit among `nodes` nodes. If it is too small, throws CONFIG with the minimum that works. */
 export function shareOfMemory(
   { memory, engine }: Pick<ClusterConfig, 'memory' | 'engine'>,
   nodes: number,
@@ -76,7 +83,7 @@ export function shareOfMemory(
   if (memory === undefined) return undefined;
   const ownBytes = nodes === 1 ? 0 : parentBytes;
   const { cacheBytes = 0 } = engine;
-  // The cache takes half of what the program leaves, at most.
+  // The cache may take at most half of what the program leaves.
   const neededBytes = Math.max(minNodeBytes, programBytes + 2 * cacheBytes);
   const leastBytes = Math.ceil((ownBytes + nodes * neededBytes) / mebibyte) * mebibyte;
   if (memory >= leastBytes) return Math.floor((memory - ownBytes) / nodes);
@@ -88,7 +95,10 @@ export function shareOfMemory(
 
 const maxOrderBytesOn = ({ heapBytes }: MachineMemory): number => Math.min(maxOrderBytes, Math.floor(heapBytes / 4));
 
-/** The cache that the machine can hold. A larger one would get the node killed, and all replicas cache the same writes. */
+/**
+ * Caps the cache at what the machine can hold. A larger one would get the node killed, and the other replicas too,
+ * since all cache the same writes.
+ */
 function cachePlan(wantedBytes: number, machine: MachineMemory): Pick<MemoryPlan, 'store' | 'warning'> {
   const halfBytes = Math.max(usualCacheBytes, Math.floor(machine.nodeBytes / 2));
   const cacheBytes = Math.min(wantedBytes, halfBytes, maxCacheBytes);
@@ -103,7 +113,7 @@ function cachePlan(wantedBytes: number, machine: MachineMemory): Pick<MemoryPlan
   };
 }
 
-/** `boundBytes`: of this node alone. */
+/** `boundBytes` is the limit of this node alone. */
 export function memoryPlan(
   { engine }: Pick<ClusterConfig, 'engine'>,
   boundBytes: number | undefined,

@@ -1,9 +1,9 @@
 /**
- * How much memory a node takes beside what it needs.
+ * Tunes V8's garbage collector to limit a node's memory overhead.
  *
- * V8 lets the heap of a small process grow to several times what is alive before it looks through all of it: a node with a
- * million keys had 60 MB alive in 140. Here it may grow by half of that, and by some room besides: buffers outside the heap count,
- * too, and with a small heap every few thousand writes of 4 KiB would begin a collection (docs/performance.md).
+ * By default, V8 lets a small heap grow to several times its live size before a full collection. Here it may grow by
+ * half of the live size plus fixed headroom. The headroom is needed because buffers outside the heap count too: with a
+ * small heap, every few thousand writes of 4 KiB would trigger a collection (docs/performance.md).
  */
 import { constants, type PerformanceEntry, PerformanceObserver } from 'node:perf_hooks';
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
@@ -12,9 +12,9 @@ import type { Logger } from '../../base/index.js';
 import type { MemoryGauge } from './memory-guard.js';
 
 export type HeapLimits = {
-  /** By which the heap may grow beside half of what is alive. */
+  /** The headroom by which the heap may grow, in addition to half of its live size. */
   readonly roomBytes: number;
-  /** Of the young generation, which grows no more once it has as much. Absent: V8 decides. */
+  /** The size at which the young generation stops growing. If absent, V8 decides. */
   readonly youngBytes?: number;
 };
 
@@ -22,7 +22,7 @@ export const usualHeap: HeapLimits = { roomBytes: 20 * 1024 * 1024 };
 const minPercent = 50;
 const maxPercent = 400;
 
-/** How much the heap may grow until it is collected as a whole, in percent of what is alive. */
+/** How much the heap may grow before the next full collection, as a percentage of its live size. */
 export function heapGrowthPercent(aliveBytes: number, roomBytes = usualHeap.roomBytes): number {
   return Math.min(maxPercent, minPercent + Math.round((100 * roomBytes) / aliveBytes));
 }
@@ -30,10 +30,10 @@ export function heapGrowthPercent(aliveBytes: number, roomBytes = usualHeap.room
 const isWhole = (entry: PerformanceEntry): boolean =>
   (entry as { detail?: { kind?: number } }).detail?.kind === constants.NODE_PERFORMANCE_GC_MAJOR;
 
-/** A small buffer that is kept keeps the whole pool that it was cut from. Node 24 and newer have pools of 64 KiB. */
+/** A retained small buffer keeps its whole pool alive. Node.js 24 and newer default to pools of 64 KiB. */
 const bufferPoolBytes = 8192;
 
-/** The most that V8 gives it is fixed when the process starts. The factor by which it grows is not. */
+/** Caps the young generation through its growth factor, because its maximum size is fixed when the process starts. */
 function holdYoungGeneration(maxBytes: number): void {
   const young = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
   const mayDouble = 2 * (young?.space_size ?? 0) <= maxBytes;
@@ -46,12 +46,13 @@ function collector(): (options?: { type: 'minor' }) => void {
 }
 
 const youngPayloadBytes = 8 * 1024 * 1024;
-/** Of messages, since V8 last collected. */
+/** The bytes of messages received since the last collection. */
 let uncollectedBytes = 0;
 
 /**
- * Gives what is to be told of every message. V8 collects the young generation when its objects fill it, and buffers do not count there.
- * They count for whole collections, which under large values took a third of a node's time. So the young ones are collected earlier.
+ * Returns a callback for the size of every received message, which triggers minor collections early. V8 starts one only
+ * when objects fill the young generation, and buffers do not count there. They do count towards full collections, which
+ * would take much of a node's time with large values.
  */
 export function youngBufferCollector(): (payloadBytes: number) => void {
   const collect = collector();
@@ -63,7 +64,7 @@ export function youngBufferCollector(): (payloadBytes: number) => void {
   };
 }
 
-/** The memory of this process, for a guard. */
+/** The gauge of this process's memory for `MemoryGuard`. */
 export function processMemory(logger: Logger): MemoryGauge {
   if (process.platform === 'linux' && process.env.MALLOC_MMAP_THRESHOLD_ === undefined)
     logger.warn(
@@ -82,7 +83,7 @@ export function processMemory(logger: Logger): MemoryGauge {
   };
 }
 
-/** To be called once, before the heap grows. */
+/** Must be called once, before the heap grows. */
 export function keepHeapSmall({ roomBytes, youngBytes }: HeapLimits): void {
   Buffer.poolSize = bufferPoolBytes;
   const adjust = (): void => {

@@ -1,4 +1,7 @@
-/** A kvd with several nodes: this process is none of them. It starts itself once for each, and speaks for all over HTTP. */
+/**
+ * Runs a kvd with several nodes. This process is only the supervisor: it forks itself once per node, and serves HTTP
+ * for all of them.
+ */
 import { fork } from 'node:child_process';
 import { type Logger, messageOf, systemClock } from '../../base/index.js';
 import { metricsContentType, metricsText, type Page, type Pages } from '../../protocol/metrics/index.js';
@@ -15,7 +18,7 @@ export type MultiProcessParts = {
   readonly openPages: (pages: Pages) => Promise<void>;
 };
 
-/** Resolves with the exit code of the whole. */
+/** Resolves with the overall exit code. */
 export async function runMultiProcess(
   members: readonly Member[],
   { logger, cluster, stopping, openPages }: MultiProcessParts,
@@ -29,14 +32,14 @@ export async function runMultiProcess(
   return supervisor.run();
 }
 
-/** With the same arguments, and the same output. */
+/** The child gets this process's arguments and shares its output. */
 function forkChild(member: Member, { onWord, onEnd }: ChildEvents, logger: Logger): Child {
   const [, program = '', ...args] = process.argv;
   const env = { ...process.env, [memberVariable]: JSON.stringify(member) };
   const child = fork(program, args, { env, serialization: 'advanced' });
   child.on('message', (word) => onWord(word as ChildWord));
   child.on('error', (error) => logger.error({ process: member.nodeId }, messageOf(error)));
-  // Also of one that could not be started, and after its last word.
+  // `close` also fires for a child that could not be started, and only after the child's last message.
   child.once('close', (code, signal) => onEnd(signal ?? code ?? exitCodes.error));
   const question: ParentWord = { type: 'status' };
   return {

@@ -1,4 +1,4 @@
-/** The configuration of a kvd: its file, with what its flags and variables say. */
+/** Loads a kvd's configuration: the file, with overrides from flags and environment variables. */
 import { type ClusterConfig, joinConfig, loadConfig } from '../../protocol/config/index.js';
 import type { DaemonFlags } from './flags.js';
 

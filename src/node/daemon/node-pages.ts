@@ -1,15 +1,15 @@
-/** What a node tells over HTTP: its figures, whether it lives, and whether it is ready for work. */
+/** A node's HTTP endpoints: metrics, liveness and readiness. */
 
 import { metricsContentType, metricsText, type Page } from '../../protocol/metrics/index.js';
 import type { NodeStatus } from '../../protocol/wire/index.js';
 
-/** `status` is there while the node serves. */
+/** `status` is set only while the node is serving. */
 export type NodeView = { readonly isStopping: () => boolean; status?: (() => NodeStatus) | undefined };
 
 export const well: Page = { status: 200, text: 'ok' };
 export const unready = (why: string): Page => ({ status: 503, text: why });
 
-/** Why nobody should count on the node yet, one reason a line; empty: it takes part in all of its shards. */
+/** The reasons why the node is not ready. Empty if it participates in all of its shards. */
 export function reasonsNotReady({ shards, counters }: NodeStatus): readonly string[] {
   const { leaderlessIncomplete = 0 } = counters;
   return [

@@ -1,11 +1,13 @@
 /**
- * Opens the engine with the node's state, and renews it first where it is damaged: a new engine gets what reads well, and the
- * replicas of the other shards are brought back from their log or their leaders (src/node/multiraft/replicas/open-groups.ts).
+ * Opens the engine that holds the node's state, and salvages (renews) it first if it is damaged. The readable data is
+ * copied to a new engine, and the replicas of the remaining shards are restored from their log or their leaders
+ * (src/node/multiraft/replicas/open-groups.ts).
  *
  * Invariants:
- * 1. Nothing is left out of which this node has the only replica: the engine is used as it is, or the node does not start.
+ * 1. No data is dropped of which this node has the only replica. In that case the engine is used as it is, or the node
+ *    does not start.
  * 2. A renewal that cannot be finished changes nothing.
- * 3. One process at a time renews: while the engine itself cannot be locked, `state.lock` is.
+ * 3. Only one process renews at a time. `state.lock` is held while the engine itself cannot be locked.
  */
 import {
   append,
@@ -30,19 +32,22 @@ import { decodeSavedMap } from '../cluster/index.js';
 import { allShards, LocalMap, type LogFacts } from '../multiraft/index.js';
 import type { StateDirectory } from './state-directory.js';
 
-/** After so many lives that ended soon every block is looked at: both engines end the process over some that are damaged. */
+/**
+ * After this many early crashes in a row, every block is checked. Both engines abort the process on some kinds of
+ * damaged block.
+ */
 const maxShortLives = 3;
 const settledAfterMs = 60_000;
-/** Stays free beside a new engine: the log needs room, too. */
+/** The space that must remain free beside a new engine, for the log. */
 const spareBytes = 64 * 1024 * 1024;
 
 export type StateParts = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly place: StateDirectory;
-  /** The engine in this directory, not yet open. */
+  /** Creates the engine for a directory, without opening it. */
   readonly engineAt: (path: string) => Engine;
-  /** Asked only where the state is damaged, and when nobody else can have the log open. */
+  /** Called only if the state is damaged, and only when no other process can have the log open. */
   readonly logFacts: () => Promise<LogFacts>;
   readonly freeBytes: () => Promise<number>;
   readonly stopping: AbortSignal;
@@ -50,16 +55,19 @@ export type StateParts = {
 
 export type OpenState = {
   readonly engine: Engine;
-  /** It is damaged and could not be renewed: asking for it again is of no use in this life. */
+  /** Whether the state is damaged and could not be renewed. Another attempt in this incarnation would be useless. */
   readonly isDamaged: boolean;
-  /** What was wrong with the state of a shard that is not here any more; undefined: nothing. */
+  /** Returns why a shard's state was dropped in the renewal, or undefined if it was not. */
   readonly lostState: (shardId: ShardId) => string | undefined;
 };
 
-/** What was found at the start. Without an engine: it does not open. */
+/** The result of the check at start. `engine` is undefined if it does not open. */
 type Found = { readonly engine: Engine | undefined; readonly damage: string | undefined };
 
-/** undefined: told to stop before it was done. Rejects with CORRUPT, and nothing changed, where the state cannot be used at all. */
+/**
+ * Resolves with undefined if stopped before it is done. If the state is unusable, rejects with CORRUPT and changes
+ * nothing.
+ */
 export async function openState(parts: StateParts): Promise<OpenState | undefined> {
   const { place } = parts;
   if (await place.isRenewing()) await alone(parts, () => place.finish());
@@ -69,7 +77,7 @@ export async function openState(parts: StateParts): Promise<OpenState | undefine
   return alone(parts, () => renew(parts, found.engine, damage ?? ''));
 }
 
-/** Rejects with LOCKED when another process renews. */
+/** Runs `work` while holding `state.lock`. Rejects with LOCKED if another process is renewing the state. */
 async function alone<T>({ place, engineAt }: StateParts, work: () => Promise<T>): Promise<T> {
   const lock = engineAt(place.lock);
   await lock.open();
@@ -93,7 +101,7 @@ async function look({ clock, place, engineAt }: StateParts): Promise<Found> {
   try {
     await engine.open();
   } catch (error) {
-    // A full disk says nothing of the state: this life does not count.
+    // A full disk is no sign of damage, so this start does not count as a crash.
     if (isWantOfRoom(error)) await place.settle();
     if (!isRingraftError(error, 'CORRUPT')) throw error;
     return { engine: undefined, damage: error.message };
@@ -107,7 +115,7 @@ async function look({ clock, place, engineAt }: StateParts): Promise<Found> {
     const damaged = await unreadableRanges(engine, () => {});
     if (damaged.length > 0) problems.push(`the node ended ${shortLives} times, and blocks of its files do not read`);
   }
-  // Last, since it reads the tree.
+  // The value files are checked last, because that reads the tree.
   if (problems.length === 0) append(problems, (await engine.apart?.check()) ?? []);
   return { engine, damage: problems.length === 0 ? undefined : problems.join(', ') };
 }
@@ -127,7 +135,7 @@ async function renew(parts: StateParts, old: Engine | undefined, damage: string)
     await place.settle();
     return undefined;
   }
-  // What it cannot write any more is in the new one.
+  // A failed close is harmless: whatever the old engine cannot write is in the new one.
   await old?.close().catch(() => {});
   await place.replace();
   const replaced = leftOut === undefined ? 'all' : [...leftOut.keys()];
@@ -143,7 +151,7 @@ async function renew(parts: StateParts, old: Engine | undefined, damage: string)
   return { engine, isDamaged: false, lostState };
 }
 
-/** Why the state is to stay as it is, if it is. */
+/** Returns why the state must not be renewed, if there is a reason. */
 async function obstacleTo({ logFacts, freeBytes }: StateParts, old: Engine | undefined): Promise<string | undefined> {
   const { hasReplicas, soleReplicas } = await logFacts();
   if (!hasReplicas) return 'the log does not tell which replicas were here';
@@ -154,7 +162,10 @@ async function obstacleTo({ logFacts, freeBytes }: StateParts, old: Engine | und
   return free < wanted ? `a new one needs ${wanted} bytes on the disk, and ${free} are free` : undefined;
 }
 
-/** Fills `state.renewing`. Resolves with the shards left out; undefined: all of them, since it cannot be told what there is. */
+/**
+ * Fills `state.renewing`. Resolves with the shards that were left out, or with undefined if all were because the engine
+ * or its map is unreadable.
+ */
 async function build(
   { clock, place, engineAt, stopping }: StateParts,
   old: Engine | undefined,
@@ -171,7 +182,7 @@ async function build(
     const shards = allShards(map).map(({ id }) => ({ shardId: id, arc: maps.firstArcOf(id) }));
     const leftOut = await copyReadable({ clock, from: old, to: next, damaged, shards, goesOn });
     const founding = new Set(foundingShards(map).map(({ id }) => id));
-    // What is left out of these other nodes give back.
+    // Leaderless data that is left out is restored from the other nodes.
     const part = { from: leaderlessPart(old), to: leaderlessPart(next), damaged: rangesOfPart(damaged, old.tables()) };
     await copyReadable({ clock, ...part, shards: shards.filter(({ shardId }) => founding.has(shardId)), goesOn });
     return leftOut;

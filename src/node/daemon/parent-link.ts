@@ -1,24 +1,24 @@
-/** What one of several processes and the process that started it say to each other. */
+/** The IPC messages between a node's process and the supervisor that forked it. */
 import type { NodeStatus } from '../../protocol/wire/index.js';
 import type { Member } from './members.js';
 import type { NodeView } from './node-pages.js';
 
-/** Has the `Member` that the process is, as JSON. */
+/** The environment variable that holds the child's `Member` as JSON. */
 export const memberVariable = 'RINGRAFT_MEMBER';
 
 export type ParentWord = { readonly type: 'status' };
 
 export type ChildWord =
   | { readonly type: 'serving' }
-  /** It is in the cluster no more, and is not to be started again. */
+  /** The node has left the cluster and must not be restarted. */
   | { readonly type: 'left' }
-  /** undefined: it is not serving. */
+  /** `status` is undefined if the node is not serving. */
   | { readonly type: 'status'; readonly status: NodeStatus | undefined };
 
 export class ParentLink {
   private constructor(readonly member: Member) {}
 
-  /** undefined: no kvd has started it. */
+  /** Returns undefined if this process was not forked by a kvd supervisor. */
   static ofThisProcess(): ParentLink | undefined {
     const text = process.env[memberVariable];
     return text === undefined || process.send === undefined ? undefined : new ParentLink(JSON.parse(text) as Member);
@@ -41,7 +41,7 @@ export class ParentLink {
     this.tell({ type: 'left' });
   }
 
-  /** Where it fails the parent is gone, which `whenGone` tells. */
+  /** A failed send means that the parent is gone, which `whenGone` reports. */
   private tell(word: ChildWord): void {
     process.send?.(word, undefined, {}, () => {});
   }

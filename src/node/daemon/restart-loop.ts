@@ -1,8 +1,11 @@
-/** A process may live several times as a node: it begins anew, without ending, when its state is to be renewed. */
+/** Restarts the node within one process, for example to renew its state. Each run is a new incarnation. */
 
 export type Running = { stop(): Promise<void> };
 
-/** Resolves once it was told to stop and has done so in good order. `begin` is given what ends a life for the next one. */
+/**
+ * Resolves after `stopping` is aborted and the node has stopped cleanly. `begin` receives a callback that requests a
+ * restart.
+ */
 export async function runRestartLoop(
   begin: (again: () => void) => Promise<Running>,
   stopping: AbortSignal,

@@ -1,4 +1,7 @@
-/** What a node cannot do without it asks for until it is there: whoever started everything at once started it in any order. */
+/**
+ * Waits for a dependency of the node to become available, since services that are started together come up in any
+ * order.
+ */
 import { type Clock, isRingraftError, type Logger, messageOf, pause } from '../../base/index.js';
 
 const usualPauseMs = 100;
@@ -6,15 +9,15 @@ const usualPauseMs = 100;
 export type Asking = {
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Stands in the log, such as "NATS". */
+  /** The dependency's name for the log, such as "NATS". */
   readonly what: string;
-  /** Waiting does not help against it. */
+  /** Whether an error is permanent, so that retrying is useless. */
   readonly isFinal: (error: unknown) => boolean;
   readonly stopping: AbortSignal;
   readonly pauseMs?: number;
 };
 
-/** Says why it waits, and each time that the reason is another one. undefined: told to stop before, at once. */
+/** Logs why it is waiting whenever the reason changes. Resolves with undefined as soon as `stopping` is aborted. */
 export async function retryUntilAvailable<T>(
   ask: () => Promise<T>,
   { clock, logger, what, isFinal, stopping, pauseMs = usualPauseMs }: Asking,

@@ -1,8 +1,8 @@
 /**
- * Empty files in the data directory of a node that another one's kvd runs.
+ * Empty marker files in the data directory of a sibling, which is an additional node of a multi-process kvd.
  *
- *   sibling   it may be in the cluster: so it is started until it has left
- *   leaving   it has asked to be drained: so it asks to take part again, should it be wanted again
+ *   sibling   the node may be in the cluster, so it is started until it has left
+ *   leaving   the node has asked to be drained, so it must be recommissioned if it is requested again
  */
 import { access, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -10,7 +10,7 @@ import { syncDirectory } from '../../base/index.js';
 
 export type Mark = 'sibling' | 'leaving';
 
-/** Changes are durable when they are done. */
+/** Each change is durable when its promise resolves. */
 export class SiblingMarks {
   constructor(private readonly directory: string) {}
 

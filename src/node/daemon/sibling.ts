@@ -1,10 +1,11 @@
 /**
- * How a further process of a machine comes into the cluster, and goes.
+ * Joins a sibling, which is an additional node of a multi-process kvd, to the cluster, and removes it again.
  *
  * Invariants:
- * 1. It joins only when the map has the host of the first node, and with that host. Else two replicas of a shard could share the machine.
- * 2. It takes no name that a node of another host has.
- * 3. One that is leaving never joins, and serves until the manager's map has it no more.
+ * 1. A sibling joins only once the map has the first node's host, and with that host. Otherwise two replicas of a shard
+ *    could share the machine.
+ * 2. It never takes the name of a node on another host.
+ * 3. A leaving sibling never joins, and serves until the manager's map no longer contains it.
  */
 import {
   assert,
@@ -62,7 +63,10 @@ export class Sibling {
     this.marks = new SiblingMarks(member.directory);
   }
 
-  /** What it begins with. undefined: it has nothing to serve, or was told to stop. Rejects with CONFIG where its name is taken. */
+  /**
+   * Determines how the node enters the cluster. Resolves with undefined if it has nothing to serve or was stopped.
+   * Rejects with CONFIG if its name is taken.
+   */
   async origin(founding: () => Origin): Promise<Origin | undefined> {
     const { role, nodeId } = this.member;
     if (role === 'founding') {
@@ -72,7 +76,8 @@ export class Sibling {
     const bytes = await this.parts.notebook.savedMap();
     const saved = bytes === undefined ? undefined : decodeSavedMap(bytes);
     const own = nodeIn(saved, nodeId);
-    // A founding node that is in the map no more does not ask to be taken in again.
+    // A leaving node starts as a bootstrap node, because such a node does not ask to rejoin once the map has dropped
+    // it.
     if (role === 'leaving') return saved && own && { type: 'found', map: saved };
     if (own !== undefined && (await this.marks.has('sibling'))) return joiningAs(own);
     const first = await this.until('join', (manager) => this.firstWithHost(manager));
@@ -81,7 +86,9 @@ export class Sibling {
     return joiningAs(first);
   }
 
-  /** Leaves the cluster where it is no longer asked for, or takes back an earlier leave. */
+  /**
+   * Decommissions the node if it is no longer requested, or cancels an earlier decommission if it is requested again.
+   */
   async followWish(onLeft: () => void): Promise<void> {
     const { logger } = this.parts;
     const { role, nodeId: node, directory } = this.member;
@@ -98,7 +105,7 @@ export class Sibling {
     }
   }
 
-  /** This life of the node ends. */
+  /** Stops retrying, because this incarnation of the node is ending. */
   stop(): void {
     this.isStopped = true;
   }
@@ -131,14 +138,14 @@ export class Sibling {
     );
   }
 
-  /** The manager says BUSY while the node is being drained. */
+  /** The manager responds with BUSY while the node is being drained. */
   private async leave(manager: ManagerDoor): Promise<true> {
     const { nodeId: node } = this.member;
     if (nodeIn(await mapFrom(manager), node) !== undefined) await manager.manage({ op: 'decommission', node });
     return true;
   }
 
-  /** Tries until it works, and says each new reason why not. undefined: told to stop before. */
+  /** Retries until the attempt succeeds, and logs each new reason for failure. Resolves with undefined if stopped. */
   private async until<T>(what: string, attempt: (manager: ManagerDoor) => Promise<T>): Promise<T | undefined> {
     const { clock, logger, stopping, connect } = this.parts;
     const ask = async (): Promise<T | undefined> => {

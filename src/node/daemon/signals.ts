@@ -1,11 +1,11 @@
-/** What tells a kvd to stop. */
+/** Turns termination signals into a graceful stop of kvd. */
 import type { Logger } from '../../base/index.js';
 import { exitCodes } from './exit-codes.js';
 import type { ParentLink } from './parent-link.js';
 
 /**
- * Aborted by the first signal; a second one ends the process. One of several processes takes them all for one: terminals and systemd
- * signal every process, and the parent passes its own on besides.
+ * The result is aborted by the first signal, and a second signal ends the process. A supervised child treats all
+ * signals as one, because terminals and systemd signal every process and the supervisor forwards its own too.
  */
 export function stopOnSignals(logger: Logger, parent: ParentLink | undefined): AbortSignal {
   const stopping = new AbortController();
@@ -17,7 +17,7 @@ export function stopOnSignals(logger: Logger, parent: ParentLink | undefined): A
   };
   process.on('SIGTERM', () => stop('SIGTERM'));
   process.on('SIGINT', () => stop('SIGINT'));
-  // As a single node ends that is killed. So its directory is free when the service is started again.
+  // The child exits as a killed single node would, so that its directory is free when the service restarts.
   parent?.whenGone(() => {
     logger.error({}, 'stopping at once: the process that started this one has ended');
     process.exit(exitCodes.error);

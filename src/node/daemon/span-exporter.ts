@@ -1,8 +1,8 @@
 /**
- * Sends steps of traces to an OpenTelemetry collector, as its protocol has them in JSON over HTTP. It is asked for by the variables that
- * other programs have, too.
+ * Exports trace spans to an OpenTelemetry collector as OTLP JSON over HTTP. It is configured by the standard `OTEL_*`
+ * variables.
  *
- * A collector that is away costs nothing but the steps: no more than so many wait, and no request waits for them.
+ * An unreachable collector costs only the spans: at most `maxWaiting` are buffered, and no request waits for them.
  */
 import { randomBytes } from 'node:crypto';
 import { unescape as unescaped } from 'node:querystring';
@@ -29,7 +29,7 @@ export type SpanExporterParts = {
 const attribute = (key: string, stringValue: string) => ({ key, value: { stringValue } });
 const nanoseconds = (ms: number): string => `${Math.round(ms * 1000)}000`;
 
-/** undefined: nobody asked for it. */
+/** The collector's URL, or undefined if tracing is not configured. */
 function targetIn(env: Environment): string | undefined {
   const { OTEL_EXPORTER_OTLP_TRACES_ENDPOINT: exact, OTEL_EXPORTER_OTLP_ENDPOINT: base } = env;
   return exact || (base && `${base.replace(/\/$/, '')}/v1/traces`) || undefined;
@@ -37,7 +37,9 @@ function targetIn(env: Environment): string | undefined {
 
 type Collector = { readonly url: string; readonly login: Readonly<Record<string, string>> };
 
-/** `fetch` takes no address with a password, and the log is not to have it. */
+/**
+ * Moves credentials from the URL into a header. `fetch` rejects a URL with a password, and the log must not show it.
+ */
 function collectorAt(address: string): Collector {
   const [, scheme, login, rest] = /^(\w+:\/\/)([^/]*)@(.*)$/.exec(address) ?? [];
   if (login === undefined) return { url: address, login: {} };
@@ -77,7 +79,7 @@ export class SpanExporter implements Tracer {
     this.timer ??= this.parts.clock.after(sendEveryMs, () => void this.send());
   }
 
-  /** Resolves when what waits was sent, or could not be. */
+  /** Resolves when the buffered spans have been sent or dropped. */
   async send(): Promise<void> {
     this.timer?.cancel();
     this.timer = undefined;
@@ -95,7 +97,7 @@ export class SpanExporter implements Tracer {
       if (!ok) throw new Error(`it answered ${status}`);
       this.hasFailed = false;
     } catch (error) {
-      // Once: it may be away for long.
+      // Only the first failure is logged, because the collector may be down for a long time.
       if (!this.hasFailed)
         logger.warn({ to: this.collector.url, error: messageOf(error) }, 'steps of traces were lost');
       this.hasFailed = true;

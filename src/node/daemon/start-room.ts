@@ -1,6 +1,6 @@
 /**
- * A node needs some room to start: a segment of its log, and what the engine makes of its own log. Without it the node waits, and says
- * what for; a full disk is no damage, and no reason to end.
+ * A node needs free space to start: for a log segment, and for the table that the engine builds from its own log.
+ * Without it, the node waits and logs why. A full disk is not damage, and no reason to exit.
  */
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -9,7 +9,7 @@ import { isWantOfRoom, type SpaceLender } from '../../storage/engine/index.js';
 import type { DiskRoom } from '../multiraft/index.js';
 
 const lookEveryMs = 500;
-/** For a small segment of the log, and the first batches. */
+/** The space for a small log segment and the first batches. */
 const spareBytes = 1024 * 1024;
 
 export type WaitingParts = {
@@ -19,7 +19,7 @@ export type WaitingParts = {
   readonly stopping: AbortSignal;
 };
 
-/** Does the work, and again for as long as the disk is too full for it. undefined: told to stop before. */
+/** Runs `work`, and retries it while the disk is too full. Resolves with undefined if stopped. */
 export async function whenDiskLetsUs<T>(
   work: () => Promise<T>,
   { clock, logger, directory, stopping }: WaitingParts,
@@ -39,12 +39,12 @@ export async function whenDiskLetsUs<T>(
   return undefined;
 }
 
-/** To open or to recover, the engine writes its own logs to a table, and then removes them. */
+/** The size of the engine's own logs. To open or recover, it writes them to a table and then removes them. */
 export async function engineLogBytes(directory: string): Promise<number> {
   const state = join(directory, 'state');
   const names = await readdir(state).catch((): string[] => []);
   const logs = names.filter((name) => name.endsWith('.log'));
-  // A running engine may remove one meanwhile.
+  // A running engine may remove a log meanwhile.
   const found = await Promise.all(logs.map((name) => stat(join(state, name)).catch(() => undefined)));
   return found.reduce((sum, log) => sum + (log?.size ?? 0), 0);
 }
@@ -53,7 +53,10 @@ export async function hasRoomToStart(directory: string, room: SpaceLender): Prom
   return room.canLend((await engineLogBytes(directory)) + spareBytes);
 }
 
-/** Opens the state, with space from the delete reserve if need be. Rejects with DISK_FULL unless there is room to start. */
+/**
+ * Opens the state, with space from the delete reserve if needed. Rejects with DISK_FULL if there is too little space to
+ * start.
+ */
 export async function withRoomToStart<T>(directory: string, room: DiskRoom, open: () => Promise<T>): Promise<T> {
   await room.look();
   const logBytes = await engineLogBytes(directory);

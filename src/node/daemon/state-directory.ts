@@ -1,25 +1,25 @@
 /**
- * Where a node's state is in its data directory, and how one engine takes the place of another.
+ * The layout of the state in a node's data directory, and the crash-safe replacement of one engine by another.
  *
- *   state            in use
- *   state.renewing   a new one that is being filled: worth nothing after a crash
- *   state.renewed    it is whole: from here on it is the one to use
- *   state.damaged    what it replaced, kept for people
- *   state.reason     why the state is to be renewed at the next start
- *   state.lives      how many lives in a row ended soon, and not in good order
- *   state.lock       an engine with nothing in it, whose lock is held while directories change their names
+ *   state            the engine in use
+ *   state.renewing   a new engine that is being filled; discarded after a crash
+ *   state.renewed    the completed new engine, which from now on is the one to use
+ *   state.damaged    the replaced engine, kept for operators
+ *   state.reason     why the state must be renewed at the next start
+ *   state.lives      the number of consecutive starts that ended in an early crash
+ *   state.lock       an empty engine, whose lock is held while the directories are renamed
  *
- * Invariant: a crash at any point leaves what `finish` makes good, and `state.damaged` is never the only one that is whole.
+ * Invariant: `finish` can recover from a crash at any point, and `state.damaged` is never the only complete engine.
  */
 import { closeSync, fsyncSync, openSync, renameSync, writeFileSync } from 'node:fs';
 import { readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { syncDirectory } from '../../base/index.js';
 
-/** Each is durable when it is done. */
+/** Each operation is durable when its promise resolves. */
 export type DirectoryWork = {
   rename(from: string, to: string): Promise<void>;
-  /** With all that is in it; one that is not there is as good as removed. */
+  /** Removes recursively. A missing path is not an error. */
   remove(path: string): Promise<void>;
 };
 
@@ -62,19 +62,19 @@ export class StateDirectory {
     this.lives = `${this.path}.lives`;
   }
 
-  /** Whether a renewal is under way, or was when its process ended. */
+  /** Whether a renewal is in progress, or was when its process ended. */
   async isRenewing(): Promise<boolean> {
     const names = await namesIn(this.parent);
     return names.includes('state.renewing') || names.includes('state.renewed');
   }
 
-  /** The new engine is whole, synced and closed, the old one closed: they change places. */
+  /** Swaps in the new engine. It must be complete, synced and closed, and the old one must be closed. */
   async replace(): Promise<void> {
     await this.work.rename(this.renewing, this.renewed);
     await this.finish();
   }
 
-  /** Brings to its end what a crash left half done. */
+  /** Completes or rolls back a renewal, also one that a crash interrupted. */
   async finish(): Promise<void> {
     await this.work.remove(this.renewing);
     const names = await namesIn(this.parent);
@@ -87,7 +87,7 @@ export class StateDirectory {
     await this.work.rename(this.renewed, this.path);
   }
 
-  /** Why the state is to be renewed; undefined: nobody has asked for it. */
+  /** Why the state must be renewed, or undefined if no renewal was requested. */
   async askedFor(): Promise<string | undefined> {
     return readFile(this.reason, 'utf8').catch((error: NodeJS.ErrnoException) => {
       if (error.code === 'ENOENT') return undefined;
@@ -95,7 +95,7 @@ export class StateDirectory {
     });
   }
 
-  /** Durable when it returns: the process may be about to end. */
+  /** Requests a renewal at the next start. It is synchronous and durable, because the process may be about to exit. */
   ask(reason: string): void {
     const temporary = `${this.reason}.new`;
     writeFileSync(temporary, reason, { flush: true });
@@ -108,20 +108,24 @@ export class StateDirectory {
     }
   }
 
-  /** A life begins; gives how many before it ended without `settle`. Need not survive the machine. */
+  /**
+   * Counts a start, and returns how many starts before it ended without `settle`. The count need not survive a machine
+   * crash.
+   */
   async beginLife(): Promise<number> {
     const before = Number(await readFile(this.lives, 'utf8').catch(() => '0')) || 0;
     await writeFile(this.lives, String(before + 1));
     return before;
   }
 
-  /** The node has run for a while, or ends in good order. */
+  /** Resets the crash count, once the node has run for a while or stops cleanly. */
   settle(): Promise<void> {
     return rm(this.lives, { force: true });
   }
 
   /**
-   * Whether the engine has files and not the one it finds them by. LevelDB would take that for a new database, and delete them.
+   * Whether the engine has data files but no `CURRENT` file. LevelDB would treat that as a new database and delete
+   * them.
    */
   async hasLostItsFiles(): Promise<boolean> {
     const names = await namesIn(this.path);

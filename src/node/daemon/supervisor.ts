@@ -1,11 +1,12 @@
 /**
- * Keeps the processes of a machine running: one for each node.
+ * Supervises the processes of a multi-process kvd, one per node, and restarts them.
  *
  * Invariants:
- * 1. A node has one process at most.
- * 2. A new sibling is started once the first node serves. So a kvd that is refused brings no node into the cluster.
- * 3. A node that has never served and finds its configuration wrong, or its directory taken, stops all. Every other end is followed by a
- *    start, each time after twice as long.
+ * 1. A node has at most one process.
+ * 2. A new sibling is started only once the first node is serving, so a kvd that is rejected adds no node to the
+ *    cluster.
+ * 3. If a node that has never served exits because of its configuration or a locked directory, all nodes stop. After
+ *    any other exit it is restarted with exponential backoff.
  */
 import { assertNever, type Clock, type Logger, type NodeId, type Timer } from '../../base/index.js';
 import type { NodeStatus } from '../../protocol/wire/index.js';
@@ -15,12 +16,12 @@ import type { ChildWord } from './parent-link.js';
 
 const firstPauseMs = 250;
 const maxPauseMs = 30_000;
-/** After a life of this length the pauses begin anew. */
+/** The backoff is reset after a process has run for this long. */
 const steadyMs = 60_000;
-/** A node that takes longer to tell its status counts as silent. */
+/** A node that takes longer to report its status counts as silent. */
 const maxStatusMs = 800;
 
-/** Its exit code, or the signal that has ended it. */
+/** A process's exit code, or the signal that ended it. */
 export type Ending = number | NodeJS.Signals;
 
 export type ChildEvents = { onWord(word: ChildWord): void; onEnd(ending: Ending): void };
@@ -29,11 +30,11 @@ export type Child = { readonly pid: number | undefined; signal(signal: NodeJS.Si
 export type SupervisorParts = {
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Tells of no event before it returns. */
+  /** Must not emit an event before it returns. */
   readonly startChild: (member: Member, events: ChildEvents) => Child;
 };
 
-/** `status` undefined: it is not serving, or does not answer. */
+/** `status` is undefined if the node is not serving or does not respond. */
 export type Sighting = { readonly nodeId: NodeId; readonly status: NodeStatus | undefined };
 
 type Place = {
@@ -43,7 +44,7 @@ type Place = {
   pauseMs: number;
   hasServed: boolean;
   hasLeft: boolean;
-  /** Those who wait for its status. One question is under way for all of them. */
+  /** The callers that wait for the node's status. They share one request. */
   readonly askers: Set<(status: NodeStatus | undefined) => void>;
 };
 
@@ -61,7 +62,7 @@ export class Supervisor {
     this.places = members.map((member) => ({ ...fresh, member, askers: new Set() }));
   }
 
-  /** Resolves with the exit code of the whole, when it has stopped and no process is left. */
+  /** Resolves with the overall exit code once the supervisor has stopped and no process is left. */
   run(): Promise<number> {
     return new Promise((resolve) => {
       this.onEnded = resolve;
@@ -80,12 +81,12 @@ export class Supervisor {
     this.endIfAlone();
   }
 
-  /** For a process that ends at once: a child that hangs would not notice. */
+  /** Kills all children when the supervisor exits abruptly. A hung child would not notice its exit. */
   kill(): void {
     for (const { child } of this.places) child?.signal('SIGKILL');
   }
 
-  /** Of all that have not left. */
+  /** The status of every node that has not left the cluster. */
   sightings(): Promise<readonly Sighting[]> {
     const present = this.places.filter(({ hasLeft }) => !hasLeft);
     return Promise.all(
@@ -142,7 +143,7 @@ export class Supervisor {
     place.child = undefined;
     for (const answer of place.askers) answer(undefined);
     if (this.isStopping) {
-      // One that was only just started has no handler yet, and nothing to leave in order.
+      // A process that has just started has no signal handler yet, and nothing to clean up.
       const isClean = ending === exitCodes.stopped || ending === 'SIGTERM' || ending === 'SIGINT';
       if (!isClean) logger.error(fields, 'a process did not stop cleanly');
       if (!isClean && this.exitCode === exitCodes.stopped) this.exitCode = exitCodes.error;

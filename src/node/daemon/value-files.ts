@@ -1,4 +1,7 @@
-/** The node's engines with their value files, which lie within the directory of their tree: they change names with it. */
+/**
+ * Adds value files (key-value separation) to the node's engines. The files are inside the tree's directory, so they are
+ * renamed with it.
+ */
 import { join } from 'node:path';
 import { type Clock, type Logger, supports } from '../../base/index.js';
 import type { Engine } from '../../storage/engine/index.js';

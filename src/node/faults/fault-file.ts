@@ -1,10 +1,12 @@
 /**
- * A node's side of its faults file: does what the file says within `pollMs`, and says in `FILE.seen` that it does.
+ * Fault injection for test clusters. The node applies the faults in its faults file within `pollMs`, and acknowledges
+ * them in `FILE.seen`.
  *
  * Invariants:
- * 1. No file: no faults. A file that cannot be read, or is wrong, changes nothing and is logged, once a content.
- * 2. `FILE.seen` is written after what it says is in force, at once; for its counters alone at most every `countersMs`.
- * 3. Trouble with either file never stops the node.
+ * 1. Without a file there are no faults. An unreadable or invalid file changes nothing, and is logged once per content.
+ * 2. `FILE.seen` is written right after the faults that it lists take effect. If only its counters change, it is
+ *    written at most every `countersMs`.
+ * 3. A problem with either file never stops the node.
  */
 import { type Clock, type Logger, messageOf, type Timer } from '../../base/index.js';
 import { parseNodeFaults, readIfThere, writeNodeFaultsSeen } from '../../protocol/node-faults/index.js';
@@ -20,10 +22,10 @@ export class FaultFile {
   readonly inForce = new FaultsInForce();
   private timer: Timer | undefined;
   private stopped = false;
-  /** What the file held when it was last looked at; its complaint was logged. */
+  /** The file's content at the last poll. Any error in it has been logged. */
   private lastText: string | undefined;
   private lastComplaint: string | undefined;
-  /** Of the counters, as last written. */
+  /** The sum of the counters when they were last written. */
   private writtenSum = 0;
   private writtenAtMs = Number.NEGATIVE_INFINITY;
   private mustWrite = true;
@@ -34,7 +36,7 @@ export class FaultFile {
     private readonly logger: Logger,
   ) {}
 
-  /** Resolves once what the file says is in force; goes on looking. */
+  /** Resolves once the file's faults are active, and keeps polling it. */
   async start(): Promise<void> {
     await this.look();
     this.schedule();
@@ -80,7 +82,7 @@ export class FaultFile {
     const nowMs = this.clock.nowMs();
     const isDue = refusedWrites + delayedWrites !== this.writtenSum && nowMs - this.writtenAtMs >= countersMs;
     if (!this.mustWrite && !isDue) return;
-    // The node's own idea of the time.
+    // The time is reported as the node sees it, with the injected offset.
     const wallMs = faultyClock(this.clock, this.inForce).wallMs();
     await writeNodeFaultsSeen(this.path, { pid: process.pid, inForce: all, refusedWrites, delayedWrites, wallMs });
     this.mustWrite = false;
@@ -88,7 +90,7 @@ export class FaultFile {
     this.writtenAtMs = nowMs;
   }
 
-  /** The same trouble comes again with every look. */
+  /** Logs an error only if it differs from the last one, because it recurs at every poll. */
   private complain(message: string): void {
     if (message === this.lastComplaint) return;
     this.lastComplaint = message;
@@ -98,7 +100,7 @@ export class FaultFile {
 
 export type NodeSurroundings = { readonly clock: Clock; readonly disk: Disk };
 
-/** What a node gets instead of its clock and its disk when its faults come from a file. For test clusters. */
+/** Wraps the node's clock and disk so that they follow the faults file. For test clusters. */
 export async function takeFaultsFrom(
   path: string,
   { clock, disk }: NodeSurroundings,

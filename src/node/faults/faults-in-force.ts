@@ -1,4 +1,4 @@
-/** What is in force on this node, and what it has done so far. */
+/** The injected faults that are active on this node, and the numbers of writes that they have affected. */
 
 import type { NodeFaults } from '../../protocol/node-faults/index.js';
 import { mergeNodeFaults } from '../../protocol/node-faults/index.js';
@@ -25,7 +25,7 @@ export class FaultsInForce {
     return this.faults.clockOffsetMs ?? 0;
   }
 
-  /** From here on these, and no others. Whether that changes anything. */
+  /** Replaces all active faults. Returns whether that changed anything. */
   replace(faults: NodeFaults): boolean {
     const merged = mergeNodeFaults([faults]);
     if (JSON.stringify(merged) === JSON.stringify(this.faults)) return false;

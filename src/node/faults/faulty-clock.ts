@@ -1,4 +1,7 @@
-/** A clock whose wall time is off: what a wrong or a set clock is to a process, which feels nothing else of it. */
+/**
+ * A clock with an offset on its wall time. As with a real clock that is wrong or gets set, monotonic time and timers
+ * are unaffected.
+ */
 import type { Clock } from '../../base/index.js';
 import type { FaultsInForce } from './faults-in-force.js';
 

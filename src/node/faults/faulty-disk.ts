@@ -1,12 +1,13 @@
 /**
- * A disk that is full, or slow, while somebody says so.
+ * A disk that is full or slow while the corresponding fault is active.
  *
- * Full is what a real full disk is to preallocated files: new ones are refused, while writes into those that are there go
- * on. So a log is not stopped before its segment, and the next one where that was made ahead, are used up.
+ * It is full as a real disk is for preallocated files: new files are refused, while writes to existing ones succeed.
+ * The log therefore stops only when its current segment, and any preallocated next one, are used up.
  *
- * Invariants: 1. Nothing is reported durable before it is; a delay only adds to that. 2. Writes of a file are
- * reported in the order in which they were asked for: there is one at a time. 3. What a fault holds back is let go when the
- * fault ends.
+ * Invariants:
+ * 1. No write is reported as durable before it is. A delay only comes on top of that.
+ * 2. A file's writes are reported in the order in which they were issued, because there is only one at a time.
+ * 3. Writes that a fault delays are released when the fault ends.
  */
 import { constants } from 'node:os';
 import type { Clock, Timer } from '../../base/index.js';
@@ -28,7 +29,7 @@ class Delays {
     });
   }
 
-  /** `report` runs once the delay of the moment is over. */
+  /** Calls `report` once the currently configured delay has passed. */
   hold(report: () => void): void {
     if (this.faults.writeDelayMs === 0) {
       report();
@@ -78,7 +79,7 @@ export function faultyDisk(disk: Disk, faults: FaultsInForce, clock: Clock): Dis
   };
 }
 
-/** As node's own `write` fails, word for word. */
+/** The exact error with which Node.js's own `write` fails. */
 const noSpace = (): NodeJS.ErrnoException =>
   Object.assign(new Error('ENOSPC: no space left on device, write'), {
     errno: -constants.errno.ENOSPC,

@@ -7,11 +7,11 @@ import { type Clock, pause } from './clock.js';
 /** There is no pause until the work has run for this long. */
 const minSliceMs = 1;
 /** The pause as a multiple of the time worked, which gives the work a quarter of the time. */
-const restTimes = 3;
+const pauseFactor = 3;
 /** The multiple that applies while there is foreground demand. */
-const yieldingRestTimes = 9;
+const yieldingPauseFactor = 9;
 /** Caps the normal pause, since a long slice has probably waited for the disk rather than used the processor. */
-const maxRestMs = 20;
+const maxPauseMs = 20;
 
 /** Paces one background job, which starts at construction. Call `rest` after each slice of work. */
 export class BackgroundWork {
@@ -31,9 +31,9 @@ export class BackgroundWork {
     const workedMs = this.clock.nowMs() - this.resumedMs;
     if (workedMs < minSliceMs) return;
     const demand = this.demand();
-    const times = demand === this.lastDemand ? restTimes : yieldingRestTimes;
+    const times = demand === this.lastDemand ? pauseFactor : yieldingPauseFactor;
     this.lastDemand = demand;
-    const restMs = times * Math.min(workedMs, maxRestMs / restTimes);
+    const restMs = times * Math.min(workedMs, maxPauseMs / pauseFactor);
     await pause(this.clock, restMs);
     this.resumedMs = this.clock.nowMs();
   }

@@ -32,7 +32,7 @@ export function closest(word: string, known: readonly string[]): string | undefi
 
 /** A shorter word is a substring of too many names to give a useful suggestion. */
 const minPartLength = 3;
-const longestShownName = 80;
+const maxShownNameLength = 80;
 
 /** Guesses the intended name: a close one, or else one that contains `word`, as `ttlMs` contains `ttl`. */
 function meant(word: string, known: readonly string[]): string | undefined {
@@ -43,7 +43,9 @@ function meant(word: string, known: readonly string[]): string | undefined {
 
 /** Truncates and quotes an untrusted name for use in a message. */
 const shown = (name: string): string =>
-  /^[\w.-]+$/.test(name) && name.length <= longestShownName ? name : JSON.stringify(name.slice(0, longestShownName));
+  /^[\w.-]+$/.test(name) && name.length <= maxShownNameLength
+    ? name
+    : JSON.stringify(name.slice(0, maxShownNameLength));
 
 /** Returns `unknown option ttl; did you mean ttlMs (milliseconds)?`, or lists the known names if none is close. */
 export function unknownName(kind: string, name: string, known: readonly string[]): string {

@@ -11,7 +11,7 @@ export type NatsAddress = {
   readonly token?: string;
 };
 
-const usualPort = 4222;
+const defaultPort = 4222;
 
 /** Decodes percent encoding. Text that is not validly encoded is taken literally. */
 function decoded(text: string): string {
@@ -31,7 +31,7 @@ function accessIn(text: string): Pick<NatsAddress, 'user' | 'password' | 'token'
 function placeIn(text: string): Pick<NatsAddress, 'host' | 'port'> {
   const [, bracketed, plain, port] = /^(?:\[([^\]]*)\]|([^:]*))(?::(\d+))?$/.exec(text) ?? [];
   // An IPv6 address without brackets has no port.
-  return { host: bracketed ?? plain ?? text, port: port === undefined ? usualPort : Number(port) };
+  return { host: bracketed ?? plain ?? text, port: port === undefined ? defaultPort : Number(port) };
 }
 
 export function parseNatsAddress(text: string): NatsAddress {

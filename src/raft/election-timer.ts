@@ -58,8 +58,8 @@ export class ElectionTimer {
     // Back off exponentially. An election needs writes on several disks, and on slow disks each attempt could otherwise
     // be preempted by the next.
     const grownMs = Math.min((voteHoldMs / 4) * 2 ** this.candidacies, electionTimeoutMs);
-    const patienceMs = this.candidacies === 0 ? 0 : grownMs;
-    const dueMs = this.earliestMs(Math.floor(voteHoldMs / 2)) + patienceMs;
+    const backoffMs = this.candidacies === 0 ? 0 : grownMs;
+    const dueMs = this.earliestMs(Math.floor(voteHoldMs / 2)) + backoffMs;
     this.dueMs = Math.max(dueMs, this.yieldUntilMs);
   }
 
@@ -112,12 +112,9 @@ export class ElectionTimer {
     this.candidacies = 0;
   }
 
-  /**
-   * `wasInVain` means that this leader committed nothing, so the group still lacks a working leader and the next
-   * election is early.
-   */
-  endLeadership(wasInVain: boolean): void {
-    this.isEarly = wasInVain;
+  /** If this leader committed nothing, the group still lacks a working leader, so the next election is early. */
+  endLeadership(committedNothing: boolean): void {
+    this.isEarly = committedNothing;
   }
 
   /**

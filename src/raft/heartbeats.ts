@@ -12,9 +12,9 @@ import type { HeartbeatRequest, HeartbeatResponse } from './types.js';
 
 const never = Number.POSITIVE_INFINITY;
 /** The maximum number of consecutive heartbeats skipped, however heavy the write load. */
-const maxBeatsLeftOut = 7;
+const maxSkippedBeats = 7;
 /** The maximum number of consecutive heartbeats skipped although not every member has acknowledged new entries. */
-const maxSilentBeatsLeftOut = 1;
+const maxUnacknowledgedSkips = 1;
 /** The weight of the latest interval in the moving average `writtenShare`. */
 const newestWeight = 1 / 8;
 /** A group with new entries in at least this share of intervals can expect the next append soon. */
@@ -27,12 +27,12 @@ export class Heartbeats {
   /** The next `Ready` should start a round. */
   isWanted = false;
   /** The number of consecutive heartbeats skipped. */
-  private leftOut = 0;
+  private skipped = 0;
   /**
    * The number of heartbeats skipped since the last round, or the last interval in which every member acknowledged
    * entries.
    */
-  private silentLeftOut = 0;
+  private unacknowledgedSkips = 0;
   /** A moving average of the share of heartbeat intervals in which entries were appended. */
   private writtenShare = 0;
   private lastIndexAtBeat = 0;
@@ -44,8 +44,8 @@ export class Heartbeats {
   /** Called when this replica becomes leader. */
   begin(): void {
     const { clock, log } = this.replica;
-    this.leftOut = 0;
-    this.silentLeftOut = 0;
+    this.skipped = 0;
+    this.unacknowledgedSkips = 0;
     this.writtenShare = 0;
     this.lastIndexAtBeat = log.lastIndex;
     this.dueMs = clock.nowMs;
@@ -75,8 +75,8 @@ export class Heartbeats {
     const isWritten = lastIndex > this.lastIndexAtBeat;
     this.lastIndexAtBeat = lastIndex;
     this.writtenShare += ((isWritten ? 1 : 0) - this.writtenShare) * newestWeight;
-    if (this.isNeedless()) {
-      this.leftOut++;
+    if (this.maySkip()) {
+      this.skipped++;
       this.setNext();
     } else {
       this.isWanted = true;
@@ -106,9 +106,9 @@ export class Heartbeats {
    * No member goes without a message for as long as its vote hold. That is measured from the send time, because an
    * acknowledgement may arrive much later.
    */
-  private isNeedless(): boolean {
+  private maySkip(): boolean {
     const { followers, lease, options, proposals, reads, transfer } = this.replica;
-    if (this.leftOut >= maxBeatsLeftOut || !proposals.hasCommittedInTerm || followers.all.size === 0) return false;
+    if (this.skipped >= maxSkippedBeats || !proposals.hasCommittedInTerm || followers.all.size === 0) return false;
     if (reads.isWaiting || transfer.isUnderWay) return false;
     const sentAfterMs = this.nextMs + holdMarginMs - options.voteHoldMs;
     let haveAllAccepted = true;
@@ -117,11 +117,12 @@ export class Heartbeats {
       haveAllAccepted &&= hasAccepted;
     }
     if (haveAllAccepted) {
-      this.silentLeftOut = 0;
+      this.unacknowledgedSkips = 0;
       return true;
     }
-    if (this.silentLeftOut >= maxSilentBeatsLeftOut || this.writtenShare < oftenShare || lease.isAsked) return false;
-    this.silentLeftOut++;
+    if (this.unacknowledgedSkips >= maxUnacknowledgedSkips || this.writtenShare < oftenShare || lease.isAsked)
+      return false;
+    this.unacknowledgedSkips++;
     return true;
   }
 
@@ -130,17 +131,17 @@ export class Heartbeats {
     const { clock, configuration, followers, id, lease, log, options, outbox, proposals, quiet, standing } =
       this.replica;
     this.isWanted = false;
-    this.leftOut = 0;
-    this.silentLeftOut = 0;
+    this.skipped = 0;
+    this.unacknowledgedSkips = 0;
     this.setNext();
     const quiesce = quiet.mayBegin;
     this.round++;
     lease.noteSent(this.round, clock.nowMs);
     // Rounds for reads follow each other closely, and only some of them need to carry staleness information.
-    const tellsFacts = clock.nowMs >= this.factsDueMs && proposals.hasCommittedInTerm;
-    if (tellsFacts) this.factsDueMs = clock.nowMs + options.heartbeatIntervalMs / 2;
-    const confirmedRound = tellsFacts ? quorumReached(configuration, followers.roundAckedBy) : 0;
-    const leaderCommitIndex = tellsFacts ? log.committed : 0;
+    const sendsFacts = clock.nowMs >= this.factsDueMs && proposals.hasCommittedInTerm;
+    if (sendsFacts) this.factsDueMs = clock.nowMs + options.heartbeatIntervalMs / 2;
+    const confirmedRound = sendsFacts ? quorumReached(configuration, followers.roundAckedBy) : 0;
+    const leaderCommitIndex = sendsFacts ? log.committed : 0;
     for (const [to, progress] of followers.all) {
       progress.sentHeartbeat(clock.nowMs);
       const message: HeartbeatRequest = {
@@ -150,7 +151,7 @@ export class Heartbeats {
         term: standing.currentTerm,
         commitIndex: Math.min(progress.matchIndex, log.committed),
         round: this.round,
-        answeredRound: tellsFacts ? progress.roundAcked : 0,
+        answeredRound: sendsFacts ? progress.roundAcked : 0,
         confirmedRound,
         leaderCommitIndex,
       };

@@ -9,7 +9,7 @@ export function receive(replica: RaftReplica, message: Message): void {
   if (message.term > currentTerm) {
     if (acceptHigherTerm(replica, message)) dispatch(replica, message);
   } else if (message.term < currentTerm) {
-    answerLowerTerm(replica, message);
+    rejectLowerTerm(replica, message);
   } else {
     dispatch(replica, message);
   }
@@ -42,7 +42,7 @@ function acceptHigherTerm(replica: RaftReplica, message: Message): boolean {
  * Reports the current term to a stale sender. Otherwise the sender or this replica could be stuck forever: raft-rs#84
  * (docs/pitfalls.md 6).
  */
-function answerLowerTerm({ id, outbox, standing }: RaftReplica, message: Message): void {
+function rejectLowerTerm({ id, outbox, standing }: RaftReplica, message: Message): void {
   const answer = { from: id, to: message.from, term: standing.currentTerm };
   if (message.type === 'AppendRequest' || message.type === 'HeartbeatRequest' || message.type === 'SnapshotRequest') {
     const nothing = { index: 0, rejected: true, hintIndex: 0, hintTerm: 0 };

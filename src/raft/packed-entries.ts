@@ -72,7 +72,7 @@ export class PackedEntries {
   /** Appends a copy of the entry. */
   push({ term, type, data }: Entry): void {
     const size = headBytes + data.length;
-    const place = this.roomFor(size);
+    const place = this.allocate(size);
     const { bytes } = this;
     bytes.writeDoubleLE(term, place);
     bytes.writeUInt32LE(data.length, place + 8);
@@ -89,7 +89,7 @@ export class PackedEntries {
    * Returns the offset for a record of `size` bytes: after the newest record, or 0 if the ring wraps. Grows the buffer
    * if necessary.
    */
-  private roomFor(size: number): number {
+  private allocate(size: number): number {
     if (this.entryCount === 0) this.end = 0;
     const { end, bytes } = this;
     const start = this.entryCount === 0 ? 0 : this.placeOf(0);

@@ -103,14 +103,14 @@ export class RaftReplica {
   becomeFollower(term: number, leader: ReplicaId): void {
     const wasLeader = this.standing.role === 'leader';
     // If a leader steps down without having committed anything, the group still lacks a working leader.
-    const wasInVain = !this.proposals.hasCommittedInTerm;
+    const committedNothing = !this.proposals.hasCommittedInTerm;
     this.standing.follow(term, leader);
-    if (wasLeader) this.endLeadership(wasInVain);
+    if (wasLeader) this.endLeadership(committedNothing);
     this.quiet.end();
     this.electionTimer.reset();
   }
 
-  private endLeadership(wasInVain: boolean): void {
+  private endLeadership(committedNothing: boolean): void {
     this.reads.drop();
     this.lease.reset();
     this.followers.clear();
@@ -118,7 +118,7 @@ export class RaftReplica {
     this.quorumCheck.stop();
     this.transfer.end();
     this.replication.stop();
-    this.electionTimer.endLeadership(wasInVain);
+    this.electionTimer.endLeadership(committedNothing);
   }
 
   becomeLeader(): void {

@@ -190,7 +190,7 @@ t.test('a founding node whose data directory is gone comes back empty and is fil
     filled.every(({ replicaId }) => replicaId >= 65_536),
     'under ids that were never used',
   );
-  t.match(cluster.logOf('n3'), 'n3 has nothing of it and begins empty');
+  t.match(cluster.logOf('n3'), 'n3 has no data and starts empty');
   await cluster.signal('n1', 'SIGKILL');
   t.same(await missing(client, written), [], 'n2 and n3 are a majority');
 });

@@ -139,11 +139,11 @@ export function releaseLocks({ recovery }: ClusterMap): ChangeDraft | undefined 
 export function drain(map: ClusterMap, id: string): ChangeDraft | undefined {
   const node = nodeOf(map, id);
   if (node.condition === 'draining' || node.condition === 'drained') return undefined;
-  checkRoomWithout(map, node);
+  checkCapacityWithout(map, node);
   return { kind: 'nodeChanged', summary: `${id} is being drained`, nodes: [{ ...node, condition: 'draining' }] };
 }
 
-function checkRoomWithout(map: ClusterMap, node: MapNode): void {
+function checkCapacityWithout(map: ClusterMap, node: MapNode): void {
   const left = receivers(map).filter(({ id }) => id !== node.id).length;
   if (left >= map.replication || holdsNothing(map, node.id)) return;
   const message = `${map.replication} replicas need as many nodes that are up; without ${node.id} there would be ${left}`;

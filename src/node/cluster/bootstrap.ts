@@ -32,8 +32,8 @@ import type { FirstStart } from '../../storage/state-machine/index.js';
 import { FoundingStates } from './founding-states.js';
 
 const askEveryMs = 100;
-const firstWordMs = 3000;
-const sayEveryMs = 10_000;
+const firstLogMs = 3000;
+const logEveryMs = 10_000;
 
 export type Beginning = { readonly map: ClusterMap; readonly mayFound: boolean };
 
@@ -91,7 +91,7 @@ class Inquiry {
 
   async run(): Promise<Beginning> {
     const { bus, clock, founding, stopping } = this.parts;
-    const word = new PatientWord(this.parts, () => this.states.heard);
+    const word = new WaitLogger(this.parts, () => this.states.heard);
     for (;;) {
       const decided = this.decide();
       if (decided !== undefined) return decided;
@@ -109,7 +109,7 @@ class Inquiry {
     if (this.map !== undefined) {
       logger.warn(
         { epoch: this.map.epoch },
-        `cluster ${founding.cluster} exists; ${nodeId} has nothing of it and begins empty`,
+        `cluster ${founding.cluster} exists; ${nodeId} has no data and starts empty`,
       );
       return { map: this.map, mayFound: false };
     }
@@ -124,7 +124,7 @@ class Inquiry {
   /** Responds to the same inquiry from another founding node. */
   private tell({ payload, replyTo }: BusMessage): void {
     if (replyTo === undefined) return;
-    const answer = answerOfBeginner(payload, this.parts.hasData ? 'established' : 'new');
+    const answer = bootstrapResponse(payload, this.parts.hasData ? 'established' : 'new');
     this.parts.bus.publish('client', replyTo, Buffer.from(JSON.stringify(answer)));
   }
 
@@ -154,7 +154,7 @@ export type RollCallParts = Omit<BootstrapParts, 'reached'> & {
  */
 export async function allHaveBegun({ bus, clock, logger, nodeId, founding, goesOn }: RollCallParts): Promise<boolean> {
   const states = new FoundingStates(bus, founding, nodeId);
-  const word = new PatientWord({ clock, logger }, () => states.heard);
+  const word = new WaitLogger({ clock, logger }, () => states.heard);
   try {
     while (goesOn()) {
       // `established` counts too: a node reports it as soon as it has any record, and an earlier bootstrap may have
@@ -171,24 +171,24 @@ export async function allHaveBegun({ bus, clock, logger, nodeId, founding, goesO
 }
 
 /** Periodically logs what the node is waiting for, and which nodes have responded. */
-class PatientWord {
+class WaitLogger {
   private nextMs: number;
 
   constructor(
     private readonly parts: { readonly clock: Clock; readonly logger: Logger },
     private readonly heard: () => string,
   ) {
-    this.nextMs = parts.clock.nowMs() + firstWordMs;
+    this.nextMs = parts.clock.nowMs() + firstLogMs;
   }
 
   say(message: string): void {
     if (this.parts.clock.nowMs() < this.nextMs) return;
-    this.nextMs += sayEveryMs;
+    this.nextMs += logEveryMs;
     this.parts.logger.warn({ heard: this.heard() }, message);
   }
 }
 
-function answerOfBeginner(payload: Buffer, founding: FoundingState): AdminAnswer {
+function bootstrapResponse(payload: Buffer, founding: FoundingState): AdminAnswer {
   let op: unknown;
   try {
     op = (JSON.parse(payload.toString()) as { op?: unknown }).op;

@@ -4,7 +4,7 @@ import { bad } from './admin-commands.js';
 import { boundsAsked } from './bucket-bounds.js';
 
 /** The settings that only leaderless buckets have. */
-const ofMerging = ['merge', 'writeQuorum', 'readQuorum', 'strict'] as const;
+const leaderlessSettings = ['merge', 'writeQuorum', 'readQuorum', 'strict'] as const;
 
 /**
  * Returns the requested settings, plus the derived ones of a leaderless bucket. `known` is the existing bucket, if any.
@@ -16,7 +16,7 @@ export function settingsAsked(
   known?: MapBucket,
   epoch = 1,
 ): Partial<BucketSettings> {
-  if (known !== undefined) checkLasting(wish, known);
+  if (known !== undefined) checkImmutable(wish, known);
   const { merge: _merge, writeQuorum: _write, readQuorum: _read, strict: _strict, mirror, ...rest } = wish;
   const { evict: _evict, cacheEvict: _cacheEvict, maxBytes: _maxBytes, ...others } = rest;
   const settings = { ...others, ...boundsAsked(wish, known), ...(mirror && { mirror }) };
@@ -43,7 +43,7 @@ export function settingsAsked(
     };
   }
   if (mirror && known !== undefined) throw bad(`bucket ${known.name} has leaders: a mirror is a bucket of its own`);
-  const stray = ofMerging.find((name) => wish[name] !== undefined);
+  const stray = leaderlessSettings.find((name) => wish[name] !== undefined);
   if (stray === undefined) return settings;
   throw bad(`${stray} is for leaderless buckets, which are created with mode leaderless`);
 }
@@ -52,7 +52,7 @@ export function settingsAsked(
  * A bucket cannot become or stop being leaderless, or change its merge kind, because its stored values could not be
  * read as another kind.
  */
-function checkLasting({ mode, merge }: BucketWish, { name, mode: former, merging }: MapBucket): void {
+function checkImmutable({ mode, merge }: BucketWish, { name, mode: former, merging }: MapBucket): void {
   if (mode !== undefined && mode !== former && (mode === 'leaderless' || former === 'leaderless')) {
     throw bad(`bucket ${name} has mode ${former} for good: create another one with mode ${mode}`);
   }

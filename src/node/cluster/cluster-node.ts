@@ -189,7 +189,7 @@ export class ClusterNode {
       processorMs: () => host.processorMs,
       ledShards: () => new Set([...host.replicas()].filter(({ raft }) => raft.isLeader).map(({ shardId }) => shardId)),
       bytesOf: (shard) => bytesOf(parts, host.maps.current, shard),
-      send: (report) => this.tellManager({ op: 'load', node: nodeId, ...report }),
+      send: (report) => this.sendToManager({ op: 'load', node: nodeId, ...report }),
     });
   }
 
@@ -229,8 +229,8 @@ export class ClusterNode {
     follower.start();
     manager.start();
     host.askForFullDisks((node) => detector.member(node)?.facts?.diskRoom === 'full');
-    this.tellOfRoom();
-    void this.lookAround();
+    this.gossipFreeSpaceChanges();
+    void this.refreshFacts();
   }
 
   private onMap(map: ClusterMap): void {
@@ -242,7 +242,7 @@ export class ClusterNode {
     if (known.has(options.nodeId)) this.wasMember = true;
     else this.onRemoved(map);
     this.follower.onMap();
-    this.tellFacts();
+    this.gossipFacts();
   }
 
   /**
@@ -262,7 +262,7 @@ export class ClusterNode {
   }
 
   /** Returns false if the request is too large for a message. */
-  private tellManager(request: ManagerRequest): boolean {
+  private sendToManager(request: ManagerRequest): boolean {
     const { bus } = this.parts;
     const payload = Buffer.from(JSON.stringify(request));
     if (payload.length > bus.maxPayloadBytes) return false;
@@ -271,13 +271,13 @@ export class ClusterNode {
   }
 
   private report(shards: readonly ShardReport[]): void {
-    if (this.tellManager({ op: 'report', node: this.options.nodeId, shards }) || shards.length < 2) return;
+    if (this.sendToManager({ op: 'report', node: this.options.nodeId, shards }) || shards.length < 2) return;
     const middle = shards.length >> 1;
     this.report(shards.slice(0, middle));
     this.report(shards.slice(middle));
   }
 
-  private tellFacts(): void {
+  private gossipFacts(): void {
     const { host, options } = this;
     const map = host.maps.current;
     const own = map.nodes.find(({ id }) => id === options.nodeId);
@@ -301,22 +301,22 @@ export class ClusterNode {
   }
 
   /** Gossips a change of the free space state promptly, before other nodes try to move leadership back to this node. */
-  private tellOfRoom(): void {
+  private gossipFreeSpaceChanges(): void {
     let told = this.parts.room?.state;
     this.parts.room?.onLook(() => {
       if (this.stopped || told === this.parts.room?.state) return;
       told = this.parts.room?.state;
-      this.tellFacts();
+      this.gossipFacts();
     });
   }
 
-  private async lookAround(): Promise<void> {
+  private async refreshFacts(): Promise<void> {
     const { clock, diskUsage } = this.parts;
     this.usage = await diskUsage().catch(() => unknownUsage);
     if (this.stopped) return;
-    this.tellFacts();
+    this.gossipFacts();
     this.loadReporter.look();
-    this.factsTimer = clock.after(factsEveryMs, () => void this.lookAround());
+    this.factsTimer = clock.after(factsEveryMs, () => void this.refreshFacts());
   }
 
   /**

@@ -25,9 +25,9 @@ import {
 import type { ChangeDraft } from './map-keeper.js';
 
 /** The polling interval while the level can still rise. */
-const askEveryMs = 2000;
+const pollMs = 2000;
 /** The polling interval otherwise, which only serves to detect nodes that restarted with an older version. */
-const askSeldomMs = 15_000;
+const idlePollMs = 15_000;
 
 export type FeatureLevelsParts = {
   readonly bus: Bus;
@@ -90,7 +90,7 @@ export class FeatureLevels {
         replyTo: `${this.inbox}.${this.round}.${node}`,
       });
     }
-    this.timer = clock.after(this.mayRise(map) ? askEveryMs : askSeldomMs, () => this.giveUp());
+    this.timer = clock.after(this.mayRise(map) ? pollMs : idlePollMs, () => this.giveUp());
   }
 
   private mayRise(map: ClusterMap): boolean {

@@ -20,7 +20,7 @@ import { bad } from './admin-commands.js';
 import { bucketOf } from './bucket-commands.js';
 import type { ChangeDraft } from './map-keeper.js';
 
-type IndexOrder<Op extends string> = Extract<ManagerRequest, { readonly op: Op }>;
+type IndexCommand<Op extends string> = Extract<ManagerRequest, { readonly op: Op }>;
 
 /** Index names appear in conditions (`age>=18`) and in JSON. */
 const namePattern = /^[A-Za-z_][A-Za-z0-9_-]{0,62}$/;
@@ -32,7 +32,7 @@ const changed = (bucket: MapBucket, indexes: readonly BucketIndex[], summary: st
 });
 
 /** Returns undefined if the bucket already has this index. */
-export function createIndex(map: ClusterMap, order: IndexOrder<'createIndex'>): ChangeDraft | undefined {
+export function createIndex(map: ClusterMap, order: IndexCommand<'createIndex'>): ChangeDraft | undefined {
   const bucket = bucketOf(map, order.name);
   if (bucket.merging !== undefined) {
     throw bad(`bucket ${bucket.name} is leaderless, and has no indexes: no node knows all of its values`);
@@ -80,7 +80,7 @@ const summaries = { checking: 'is kept unique from now on', kept: 'is unique', n
 /** Returns undefined if the index is already in that state. */
 export function setUnique(
   map: ClusterMap,
-  { name, index: wanted, unique }: IndexOrder<'setUnique'>,
+  { name, index: wanted, unique }: IndexCommand<'setUnique'>,
 ): ChangeDraft | undefined {
   const bucket = bucketOf(map, name);
   const { unique: before, ...index } = indexNamed(bucket, wanted);
@@ -103,7 +103,7 @@ function indexNamed(bucket: MapBucket, wanted: string): BucketIndex {
   throw new RingraftError('NOT_FOUND', `bucket ${bucket.name} has no index ${JSON.stringify(wanted)}; ${there}`);
 }
 
-export function dropIndex(map: ClusterMap, order: IndexOrder<'dropIndex'>): ChangeDraft {
+export function dropIndex(map: ClusterMap, order: IndexCommand<'dropIndex'>): ChangeDraft {
   const bucket = bucketOf(map, order.name);
   const { id } = indexNamed(bucket, order.index);
   const left = (bucket.indexes ?? []).filter((index) => index.id !== id);

@@ -11,8 +11,8 @@ import {
 } from '../../protocol/wire/index.js';
 
 const askEveryMs = 250;
-const sayFirstMs = 2000;
-const sayEveryMs = 10_000;
+const firstLogMs = 2000;
+const logEveryMs = 10_000;
 
 /** The attributes that a node reports when it joins. */
 export type Standing = Pick<MapNode, 'zone' | 'weight' | 'host' | 'region'>;
@@ -41,12 +41,12 @@ export async function joinCluster({ bus, clock, logger, cluster, node, stopping 
   });
   const request: ManagerRequest = { op: 'join', node };
   try {
-    for (let nextWordMs = clock.nowMs() + sayFirstMs; outcome === undefined; ) {
+    for (let nextLogMs = clock.nowMs() + firstLogMs; outcome === undefined; ) {
       bus.publish('client', managerSubject(cluster), Buffer.from(JSON.stringify(request)), { replyTo: inbox });
       await pause(clock, askEveryMs);
       if (stopping?.aborted === true) throw new RingraftError('CLOSED', 'stopped before the cluster took it in');
-      if (outcome === undefined && clock.nowMs() >= nextWordMs) {
-        nextWordMs += sayEveryMs;
+      if (outcome === undefined && clock.nowMs() >= nextLogMs) {
+        nextLogMs += logEveryMs;
         logger.warn({ cluster, obstacle }, 'not taken into the cluster yet: asking on');
       }
     }
@@ -58,7 +58,7 @@ export async function joinCluster({ bus, clock, logger, cluster, node, stopping 
   if ((node.host !== undefined && host === undefined) || (node.region !== undefined && region === undefined)) {
     logger.warn(
       { cluster },
-      'the cluster has not noted the host or region of this node: give it with `kvctl node set` once all nodes are updated',
+      'the cluster has not recorded the host or region of this node: set it with `kvctl node set` once all nodes are upgraded',
     );
   }
   return outcome;
@@ -77,6 +77,6 @@ function answerOf(payload: Buffer): ClusterMap | RingraftError | string {
   if (answer?.map !== undefined) return withWholeBuckets(answer.map as ClusterMap);
   if (answer?.error === undefined) return 'the manager gave an answer of another kind';
   const { code, message } = answer.error as ErrorBody;
-  const isPassing = ['NOT_LEADER', 'NO_LEADER', 'BUSY', 'TIMEOUT', 'NO_QUORUM'].includes(code);
-  return isPassing ? message : new RingraftError(code, `the cluster refuses this node: ${message}`);
+  const isTransient = ['NOT_LEADER', 'NO_LEADER', 'BUSY', 'TIMEOUT', 'NO_QUORUM'].includes(code);
+  return isTransient ? message : new RingraftError(code, `the cluster refuses this node: ${message}`);
 }

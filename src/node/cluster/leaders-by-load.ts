@@ -17,8 +17,8 @@ import type { NodeWatch } from './node-watch.js';
 import { receivers } from './planning.js';
 import { type Loads, loadWindowMs } from './shard-loads.js';
 
-const patienceMs = 300_000;
-const samplesWanted = patienceMs / loadWindowMs;
+const observationMs = 300_000;
+const samplesWanted = observationMs / loadWindowMs;
 /** These three thresholds are multiples of a node's fair load. */
 const maxLoad = 1.2;
 const minGain = 0.1;

@@ -22,7 +22,7 @@ export const reportEveryMs = 4000;
 const earlyMs = 500;
 const idleSizesEveryMs = 60_000;
 /** Limits the size queries per report. A shard takes one engine query for each bucket. */
-const maxSizeQuestions = 64;
+const maxSizeQueries = 64;
 
 export type LoadReporterParts = {
   readonly clock: Pick<Clock, 'nowMs'>;
@@ -106,7 +106,7 @@ export class LoadReporter {
   private async measure(map: ClusterMap): Promise<void> {
     const ledIds = this.parts.ledShards();
     const led = map.shards.filter(({ id }) => ledIds.has(id));
-    const count = Math.min(led.length, Math.ceil(maxSizeQuestions / Math.max(1, map.buckets.length)));
+    const count = Math.min(led.length, Math.ceil(maxSizeQueries / Math.max(1, map.buckets.length)));
     for (let done = 0; done < count && !this.stopped; done++) {
       const shard = led[this.measuredShards++ % led.length] as MapShard;
       // Sizes are optional, so ignore errors. Damaged data is reported by the reads that need it.

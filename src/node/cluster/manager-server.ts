@@ -154,7 +154,7 @@ export class ManagerServer {
       // NOT_LEADER means that the term ended during startup, which is normal while leadership moves to the preferred
       // node.
       const isOver = error.code === 'NOT_LEADER';
-      logger[isOver ? 'info' : 'warn']({ term, error: messageOf(error) }, 'could not begin to manage the cluster');
+      logger[isOver ? 'info' : 'warn']({ term, error: messageOf(error) }, 'could not start the cluster manager');
       // The next `look` retries, unless the term has ended by then.
       if (this.term === term) this.term = 0;
     }

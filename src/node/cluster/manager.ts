@@ -283,18 +283,18 @@ export class Manager {
   }
 
   private movesBegin(map: ClusterMap): ChangeDraft | undefined {
-    let underWay = movesUnderWay(map);
+    let inFlight = movesUnderWay(map);
     const shards: MapShard[] = [];
     const summary: string[] = [];
     const waiting: PlannedShard[] = [];
     const byId = new Map(allShards(map).map((shard) => [shard.id, shard]));
     const up = new Set(receivers(map).map(({ id }) => id));
     const splitting = splittingShards(map);
-    const isOnItsWay = ({ shardId }: PlannedShard): boolean => {
+    const isInFlight = ({ shardId }: PlannedShard): boolean => {
       const shard = byId.get(shardId);
       return shard !== undefined && isMoving(shard);
     };
-    for (const planned of [...this.planned].sort((a, b) => Number(isOnItsWay(b)) - Number(isOnItsWay(a)))) {
+    for (const planned of [...this.planned].sort((a, b) => Number(isInFlight(b)) - Number(isInFlight(a)))) {
       const { shardId, homes } = planned;
       const shard = byId.get(shardId);
       const isOutdated = splitting.has(shardId) || homes.length !== map.replication;
@@ -306,13 +306,13 @@ export class Manager {
       const more = movesOfShard(moved) - movesOfShard(shard);
       // Redirecting a move that is in flight never waits, because other moves may be waiting for it. A shard that moves
       // alone may exceed `maxMoves`.
-      const fits = isMoving(shard) || underWay === 0 || underWay + more <= map.settings.maxMoves;
+      const fits = isMoving(shard) || inFlight === 0 || inFlight + more <= map.settings.maxMoves;
       const isInTurn = isMoving(shard) || waiting.length === 0;
       if (!fits || !isInTurn || shards.length === shardsPerChange) {
         waiting.push(planned);
         continue;
       }
-      underWay += more;
+      inFlight += more;
       shards.push(moved);
       summary.push(summaryOf(shard, homes));
       this.reports.delete(shardId);
@@ -352,7 +352,7 @@ const isStillRight = (shard: MapShard, homes: readonly NodeId[], up: ReadonlySet
 
 function summaryOf(shard: MapShard, homes: readonly NodeId[]): string {
   const before = homesOf(shard);
-  const leavers = before.filter((node) => !homes.includes(node));
-  const comers = homes.filter((node) => !before.includes(node));
-  return `shard ${shard.id}: ${leavers.join(', ') || '(new)'} -> ${comers.join(', ') || '(dropped)'}`;
+  const sources = before.filter((node) => !homes.includes(node));
+  const targets = homes.filter((node) => !before.includes(node));
+  return `shard ${shard.id}: ${sources.join(', ') || '(new)'} -> ${targets.join(', ') || '(dropped)'}`;
 }

@@ -131,7 +131,7 @@ export class MapFollower {
       this.applyEarly();
       if (change.epoch <= this.epoch) return;
     } catch (error) {
-      this.noteMisfit(error);
+      this.logDroppedChange(error);
     }
     this.fetch();
   }
@@ -149,15 +149,15 @@ export class MapFollower {
       try {
         this.adopt(applyChange(this.map, change));
       } catch (error) {
-        this.noteMisfit(error);
+        this.logDroppedChange(error);
       }
     }
     for (const epoch of this.early.keys()) if (epoch <= this.epoch) this.early.delete(epoch);
   }
 
   /** Whatever the cause, fetching the whole map resolves it. */
-  private noteMisfit(error: unknown): void {
-    this.parts.logger.warn({ error: messageOf(error) }, 'dropped a change of the map that does not fit');
+  private logDroppedChange(error: unknown): void {
+    this.parts.logger.warn({ error: messageOf(error) }, 'dropped an invalid cluster map change');
   }
 
   /** Requests the map from any node, rate-limited. That node may have nothing newer either. */
@@ -180,7 +180,7 @@ export class MapFollower {
       this.adopt(whole, subject.endsWith('.manager'));
       this.applyEarly();
     } catch (error) {
-      this.parts.logger.warn({ error: messageOf(error) }, 'dropped a map that does not read');
+      this.parts.logger.warn({ error: messageOf(error) }, 'dropped an invalid cluster map');
     }
   }
 

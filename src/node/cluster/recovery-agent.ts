@@ -163,7 +163,7 @@ export class RecoveryAgent {
       throw new RingraftError('CONFLICT', `${nodeId} has restarted, or another recovery has begun`);
     this.thaw?.cancel();
     this.thaw = clock.after(maxFrozenMs, () => {
-      logger.warn({}, 'the forced recovery did not go on: restarting as before');
+      logger.warn({}, 'the forced recovery stalled: restarting without it');
       this.restart();
     });
   }

@@ -215,14 +215,14 @@ function checkDuplicates(
   });
 }
 
-const ofMerging = ['merge', 'writeQuorum', 'readQuorum', 'strict'] as const;
+const leaderlessSettings = ['merge', 'writeQuorum', 'readQuorum', 'strict'] as const;
 
 /** Checks the settings that only leaderless buckets may have, and those that they may not. */
 function checkMerging({ buckets, replication }: Shape, issue: Issue): void {
   for (const [at, bucket] of buckets.entries()) {
     const wrong = (name: keyof typeof bucket, message: string): void => issue(message, ['buckets', at, name]);
     if (bucket.mode !== 'leaderless') {
-      for (const name of ofMerging)
+      for (const name of leaderlessSettings)
         if (bucket[name] !== undefined) wrong(name, 'is for buckets with "mode": "leaderless"');
       continue;
     }

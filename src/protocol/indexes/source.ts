@@ -9,9 +9,10 @@ import { RingraftError } from '../../base/index.js';
 const everyElement = Symbol('every element');
 type Step = string | number | typeof everyElement;
 
+/** `part` counts from 0. */
 export type Source =
   | { readonly type: 'value'; readonly steps: readonly Step[] }
-  | { readonly type: 'key' /** `part` counts from 0. */; readonly part: number };
+  | { readonly type: 'key'; readonly part: number };
 
 const maxSourceBytes = 200;
 

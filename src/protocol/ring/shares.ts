@@ -48,6 +48,6 @@ export function fairShares(
 }
 
 /** A tolerance for the error of the bisection, so that an integer share rounds to itself. */
-const hair = 1e-6;
-export const wholeUp = (share: number): number => Math.ceil(share - hair);
-export const wholeDown = (share: number): number => Math.floor(share + hair);
+const epsilon = 1e-6;
+export const wholeUp = (share: number): number => Math.ceil(share - epsilon);
+export const wholeDown = (share: number): number => Math.floor(share + epsilon);

@@ -12,16 +12,16 @@ export type JetStreamEntry = {
 };
 
 const nanosPerMs = 1_000_000;
-const usualTimeoutMs = 5000;
+const fetchTimeoutMs = 5000;
 /** The fetch size. It is small because each message may be a mebibyte. */
 const messagesPerPage = 64;
 /** The server deletes a consumer that has been inactive for this long. */
-const consumerLifeMs = 60_000;
+const consumerIdleMs = 60_000;
 
-const nobodyListens: LaneEvents = { connectionChanged: () => {}, failed: () => {}, limitChanged: () => {} };
+const ignoredEvents: LaneEvents = { connectionChanged: () => {}, failed: () => {}, limitChanged: () => {} };
 
 /** Parses a per-message TTL (NATS 2.11 and later), which is a duration or seconds. */
-function ownLifeMs(text: string | undefined): number | undefined {
+function messageTtlMs(text: string | undefined): number | undefined {
   if (text === undefined || text === '' || text === 'never') return undefined;
   return messageTtlOf(text);
 }
@@ -29,7 +29,7 @@ function ownLifeMs(text: string | undefined): number | undefined {
 /** Yields every key with its latest value. A key that changes meanwhile has either its old or its new value. */
 export async function* readJetStreamBucket(options: NatsOptions, bucket: string): AsyncGenerator<JetStreamEntry> {
   if (!/^[-\w]+$/.test(bucket)) throw new RingraftError('BAD_REQUEST', `no bucket of JetStream is called ${bucket}`);
-  const lane = new NatsLane('client', options, nobodyListens);
+  const lane = new NatsLane('client', options, ignoredEvents);
   const stream = `KV_${bucket}`;
   try {
     await lane.open();
@@ -42,26 +42,26 @@ export async function* readJetStreamBucket(options: NatsOptions, bucket: string)
       ack_policy: 'none' as never,
       // A mirror has no subjects of its own.
       filter_subject: config.subjects?.[0] ?? '>',
-      inactive_threshold: consumerLifeMs * nanosPerMs,
+      inactive_threshold: consumerIdleMs * nanosPerMs,
       mem_storage: true,
       num_replicas: 1,
     });
     const consumer = await connection.jetstream().consumers.get(stream, name);
     for (let pending = 1; pending > 0; ) {
       let count = 0;
-      for await (const message of await consumer.fetch({ max_messages: messagesPerPage, expires: usualTimeoutMs })) {
+      for await (const message of await consumer.fetch({ max_messages: messagesPerPage, expires: fetchTimeoutMs })) {
         count++;
         ({ pending } = message.info);
         const { headers } = message;
         const isGone = (headers?.get('KV-Operation') ?? '') !== '' || (headers?.get('Nats-Marker-Reason') ?? '') !== '';
         if (!isGone) {
-          const lifeMs =
-            ownLifeMs(headers?.get('Nats-TTL')) ?? (config.max_age > 0 ? config.max_age / nanosPerMs : undefined);
+          const ttlMs =
+            messageTtlMs(headers?.get('Nats-TTL')) ?? (config.max_age > 0 ? config.max_age / nanosPerMs : undefined);
           const storedAtMs = message.info.timestampNanos / nanosPerMs;
           yield {
             key: Buffer.from(message.subject.replace(/^\$KV\.[^.]+\./, '')),
             value: Buffer.from(message.data),
-            expiresAtMs: lifeMs === undefined ? undefined : Math.ceil(storedAtMs + lifeMs),
+            expiresAtMs: ttlMs === undefined ? undefined : Math.ceil(storedAtMs + ttlMs),
           };
         }
         if (pending === 0) break;

@@ -28,7 +28,7 @@ export type LargeAnswerLimits = {
   readonly maxRestMs: number;
 };
 
-const usualLimits: LargeAnswerLimits = {
+const defaultLimits: LargeAnswerLimits = {
   underWayBytes: 2 * 1024 * 1024,
   underWayBytesOfAsker: 256 * 1024,
   heldBytes: 64 * 1024 * 1024,
@@ -36,10 +36,10 @@ const usualLimits: LargeAnswerLimits = {
 };
 
 /** The default limits, with a different memory limit for waiting responses. */
-export const holding = (heldBytes = usualLimits.heldBytes): LargeAnswerLimits => ({ ...usualLimits, heldBytes });
+export const holding = (heldBytes = defaultLimits.heldBytes): LargeAnswerLimits => ({ ...defaultLimits, heldBytes });
 
 /** The pause as a multiple of the time that a response took. */
-const restForTime = 4;
+const pauseFactor = 4;
 /** A client that got a small response within this time is likely to send more requests. */
 const recentMs = 2000;
 
@@ -85,7 +85,7 @@ export class LargeAnswers {
      * indefinitely.
      */
     private readonly maxWaitMs?: number,
-    private readonly limits = usualLimits,
+    private readonly limits = defaultLimits,
   ) {}
 
   /** Sends the response now or later, or refuses it. */
@@ -161,7 +161,7 @@ export class LargeAnswers {
     const arrived = (): void => {
       this.underWayBytes -= bytes;
       const nowMs = this.clock.nowMs();
-      const restMs = Math.min(this.limits.maxRestMs, restForTime * Math.max(1, nowMs - sentMs));
+      const restMs = Math.min(this.limits.maxRestMs, pauseFactor * Math.max(1, nowMs - sentMs));
       const mayDisturb = asker.waiting.length > 0 && nowMs - this.smallAnswerMs <= recentMs;
       if (mayDisturb && restMs > 0) {
         this.clock.after(restMs, release);

@@ -187,7 +187,7 @@ class Handshake {
     return this.heard.startsWith('INFO');
   }
 
-  get hasReachedSomebody(): boolean {
+  get hasConnected(): boolean {
     return this.transport?.socket !== undefined;
   }
 
@@ -226,7 +226,7 @@ function refusalOf(error: unknown, handshake: Handshake): Refusal {
   if (code === 'BAD_AUTHENTICATION' || code === 'BAD_CREDS') {
     return { code: 'DENIED', what: `cannot log in to NATS at PLACES: ${messageOf(error)}`, cause: error };
   }
-  if (code === 'TIMEOUT' && handshake.hasReachedSomebody) {
+  if (code === 'TIMEOUT' && handshake.hasConnected) {
     return unreachable('no NATS server answers at PLACES: something takes connections there, and says nothing');
   }
   return isAboutTls(error)
@@ -283,7 +283,7 @@ export async function dialNats(
   } catch (error) {
     handshake.abandon();
     const refusal = refusalOf(error, handshake);
-    const wasAnswered = handshake.hasReachedSomebody || handshake.wasGreeted || isAboutTls(error);
+    const wasAnswered = handshake.hasConnected || handshake.wasGreeted || isAboutTls(error);
     return wasAnswered ? await withExpired(refusal, server, options, signal) : refusal;
   } finally {
     signal.removeEventListener('abort', abandon);

@@ -43,7 +43,7 @@ const maxSilentPings = 2;
 const listenAgainMs = 2000;
 /** Limits one attempt regardless of the caller's timeout, because another server may respond. */
 const maxAttemptMs = 10_000;
-const usualPayloadBytes = 1024 * 1024;
+const defaultPayloadBytes = 1024 * 1024;
 
 /** A subscription that outlives individual connections. */
 type Listener = {
@@ -96,12 +96,12 @@ const joined = (refusals: ReadonlyMap<PooledServer, Refusal>): RingraftError => 
 export class NatsLane {
   /** The connection to publish on. Undefined while the lane is disconnected. */
   connection: NatsConnection | undefined;
-  maxPayloadBytes = usualPayloadBytes;
+  maxPayloadBytes = defaultPayloadBytes;
   private readonly pool: ServerPool;
   private readonly closing = new AbortController();
   private readonly listeners = new Set<Listener>();
   /** The last informative failure of each server since the lane was last connected. */
-  private readonly lastWords = new Map<PooledServer, Refusal>();
+  private readonly lastRefusals = new Map<PooledServer, Refusal>();
   private usesTls = false;
   private isDialling = false;
   private isListeningAgain = false;
@@ -145,8 +145,8 @@ export class NatsLane {
         this.take(attempt, server);
         return undefined;
       }
-      if (attempt.isMute !== true) this.lastWords.set(server, attempt);
-      refusals.set(server, this.lastWords.get(server) ?? attempt);
+      if (attempt.isMute !== true) this.lastRefusals.set(server, attempt);
+      refusals.set(server, this.lastRefusals.get(server) ?? attempt);
     }
     return refusals;
   }
@@ -165,7 +165,7 @@ export class NatsLane {
     const former = this.connection;
     this.connection = connection;
     this.usesTls = isEncrypted(connection);
-    this.lastWords.clear();
+    this.lastRefusals.clear();
     this.heed(connection, server);
     for (const listener of this.listeners) this.listen(listener, connection);
     void this.watch(connection, server);

@@ -88,7 +88,7 @@ export class Courier {
     const accusation = accusationOf(this.roster.get(to));
     if (accusation !== undefined) load.addNews(accusation, false);
     const subject = about === undefined ? undefined : this.roster.get(about)?.record;
-    // The state `unknown` is local and is never gossiped (`isSayable`).
+    // The state `unknown` is local and is never gossiped (`mayBeGossiped`).
     if (subject !== undefined && subject.state !== 'unknown') load.addNews(subject, false);
     this.addNews(load, to);
     this.addHeartbeats(load, to);

@@ -95,7 +95,7 @@ export class Members {
 
   /** `from` is the type of the message that carried the update, or undefined if it is this node's own finding. */
   learn(news: MemberRecord, nowMs: number, from?: GossipType): void {
-    if (this.isSelf(news.nodeId)) this.hearOfOneself(news);
+    if (this.isSelf(news.nodeId)) this.handleGossipAboutSelf(news);
     else this.took(this.parts.roster.learn(news, nowMs), from);
   }
 
@@ -124,7 +124,7 @@ export class Members {
     for (const listener of this.listeners) listener(member, before);
   }
 
-  private hearOfOneself(news: MemberRecord): void {
+  private handleGossipAboutSelf(news: MemberRecord): void {
     const { own, logger, counters } = this.parts;
     if (news.life > own.record.life) {
       if (!this.hasRival) logger.error({ life: news.life }, 'another process runs under the name of this node');

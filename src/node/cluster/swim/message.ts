@@ -119,7 +119,7 @@ function readAccusers(value: unknown, state: MemberState): readonly NodeId[] | u
 }
 
 /** The state `unknown` is never gossiped. A member that was never heard from (`life` 0) can only be suspect or dead. */
-const isSayable = (state: MemberState, life: number): boolean =>
+const mayBeGossiped = (state: MemberState, life: number): boolean =>
   state !== 'unknown' && (life > 0 || state === 'suspect' || state === 'dead');
 
 function readRecord(value: unknown): MemberRecord | undefined {
@@ -128,7 +128,7 @@ function readRecord(value: unknown): MemberRecord | undefined {
   if (!isName(nodeId) || !isCount(life) || !isCount(refutation, largestRefutation) || !isCount(heartbeat)) {
     return undefined;
   }
-  if (!isOneOf(memberStates, state) || !isSayable(state, life) || !isCount(factsVersion)) return undefined;
+  if (!isOneOf(memberStates, state) || !mayBeGossiped(state, life) || !isCount(factsVersion)) return undefined;
   const accusers = readAccusers(value.accusers, state);
   const facts = readFacts(value.facts);
   // Facts and their version come together or not at all.

@@ -123,7 +123,7 @@ export class Periods {
   private lose(nowMs: number): void {
     if (!this.link.lost(nowMs)) return;
     this.parts.prober.take();
-    this.parts.logger.info({}, 'nothing comes in: no member is judged until it does');
+    this.parts.logger.info({}, 'no gossip is arriving: failure detection is paused until it does');
   }
 
   /** Called for any incoming message, which proves that this node's own link works. */

@@ -23,7 +23,7 @@ export type Probe = {
 };
 
 /** A probe made for another node. */
-type Errand = {
+type RelayedProbe = {
   readonly for: NodeId;
   readonly sequence: number;
   readonly target: NodeId;
@@ -33,7 +33,7 @@ type Errand = {
 /** Dead members are pinged occasionally, because a partition heals without any node restarting and sending a hello. */
 const askDeadEveryPeriods = 4;
 const maxExtraPings = 3;
-const maxErrands = 64;
+const maxRelayedProbes = 64;
 const sequenceRange = 2 ** 32;
 
 const isProbed = (state: MemberState): boolean => !isGone(state);
@@ -41,7 +41,7 @@ const isProbed = (state: MemberState): boolean => !isGone(state);
 export class Prober {
   private probe: Probe | undefined;
   private readonly order: ProbeOrder;
-  private readonly errands = new Map<number, Errand>();
+  private readonly relayedProbes = new Map<number, RelayedProbe>();
   private sequence: number;
 
   constructor(
@@ -77,8 +77,8 @@ export class Prober {
 
   /** Probes the next member. Also pings members that this node suspects, and occasionally a dead one. */
   begin(nowMs: number): void {
-    for (const [sequence, errand] of this.errands) {
-      if (errand.period < this.counters.periods - 1) this.errands.delete(sequence);
+    for (const [sequence, relayed] of this.relayedProbes) {
+      if (relayed.period < this.counters.periods - 1) this.relayedProbes.delete(sequence);
     }
     const target = this.order.next(
       () => this.roster.inState(isProbed),
@@ -130,18 +130,18 @@ export class Prober {
   }
 
   askFor(nodeId: NodeId, sequence: number, target: NodeId): void {
-    if (this.errands.size >= maxErrands || target === this.settings.nodeId) return;
+    if (this.relayedProbes.size >= maxRelayedProbes || target === this.settings.nodeId) return;
     this.counters.probesForOthers++;
     const own = this.nextSequence();
-    this.errands.set(own, { for: nodeId, sequence, target, period: this.counters.periods });
+    this.relayedProbes.set(own, { for: nodeId, sequence, target, period: this.counters.periods });
     this.ping(target, own);
   }
 
   acknowledged(from: NodeId, sequence: number, target: NodeId): void {
-    const errand = this.errands.get(sequence);
-    if (errand !== undefined && errand.target === from) {
-      this.errands.delete(sequence);
-      this.courier.send(errand.for, { type: 'ack', sequence: errand.sequence, target: from }, { about: from });
+    const relayed = this.relayedProbes.get(sequence);
+    if (relayed !== undefined && relayed.target === from) {
+      this.relayedProbes.delete(sequence);
+      this.courier.send(relayed.for, { type: 'ack', sequence: relayed.sequence, target: from }, { about: from });
     }
     if (this.probe?.sequence === sequence && this.probe.target === target) this.probe = undefined;
   }

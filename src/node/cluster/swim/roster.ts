@@ -98,7 +98,7 @@ export class Roster {
   learn(news: MemberRecord, nowMs: number): Learned | undefined {
     if (this.isPast(news)) return undefined;
     const row = this.rows.get(news.nodeId);
-    if (row === undefined) return this.learnOfStranger(news, nowMs);
+    if (row === undefined) return this.learnOfNewMember(news, nowMs);
     const old = row.record;
     const merged = mergeRecords(old, this.believable(row, news));
     if (merged === old) return undefined;
@@ -136,7 +136,7 @@ export class Roster {
     return undefined;
   }
 
-  private learnOfStranger(news: MemberRecord, nowMs: number): Learned | undefined {
+  private learnOfNewMember(news: MemberRecord, nowMs: number): Learned | undefined {
     const row = this.insert(news, nowMs);
     if (row === undefined) return undefined;
     return { row, before: undefined, isNewLife: true, isNews: true, hasNewFacts: news.facts !== undefined };

@@ -1,17 +1,21 @@
-/** The part of a node's engine that leaderless buckets have: a store of their own, whose keys begin with a byte that no other key begins with. */
+/**
+ * The namespace of leaderless buckets in a node's engine: a separate store whose keys begin with a byte that no other
+ * key begins with.
+ */
 import { emptyBytes } from '../../base/index.js';
 import { type Engine, EnginePart, type EngineTable, type KeyRange } from '../engine/index.js';
 
-/** On disk: changing it loses data. */
+/** This constant is on disk: changing it loses data. */
 export const leaderlessTag = 0x4c;
-/** Behind every key. */
+/** Sorts after every key. */
 const last = Buffer.alloc(16, 0xff);
 
 export const leaderlessPart = (engine: Engine): Engine => new EnginePart(engine, leaderlessTag);
 
 /**
- * What of this part is not to be read where the whole engine does not read. Its keys stand before all others: whoever reads to its end
- * comes upon the first block of every table that has none of them, so all of it is left alone where such a block is damaged.
+ * Maps the damaged ranges of the whole engine to the ranges of the leaderless namespace that must not be read. Its keys
+ * sort before all others, so an iterator that reaches its end touches the first block of every table without leaderless
+ * keys. If such a block is damaged, the whole namespace is avoided.
  */
 export function rangesOfPart(ranges: readonly KeyRange[], tables: readonly EngineTable[]): readonly KeyRange[] {
   const isFirstInTable = ({ gte }: KeyRange): boolean => tables.some(({ keys }) => keys?.gte.equals(gte) ?? false);

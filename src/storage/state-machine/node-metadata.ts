@@ -1,6 +1,6 @@
 /**
- * What a node keeps of itself, in the engine that has its shards: how far its first start came, the cluster map, and the number of its
- * life with the base of its log marks. Each is one record, durable once it is noted.
+ * The node's own metadata, stored in the same engine as its shards: the progress of its first start, the cluster map,
+ * and its incarnation number with the base of its log marks. Each is one record, and each write is synced.
  */
 import { type Clock, systemShardId } from '../../base/index.js';
 import type { Engine } from '../engine/index.js';
@@ -16,12 +16,12 @@ const foundingMark = 2;
 const startedMark = 1;
 const lifeBytes = 12;
 
-/** Far more than a node syncs in a second, which is the usual step between the numbers of two lives. */
+/** Far more than the syncs of a node in one second. Incarnation numbers usually advance by one per second. */
 export const logMarksPerLife = 2 ** 20;
-/** A log mark above those of all earlier lives. */
+/** A log mark above those of all earlier incarnations. */
 export const firstLogMarkOf = (incarnation: number): number => incarnation * logMarksPerLife;
 
-/** `logMarkBase` is absent where a release wrote the record. */
+/** `logMarkBase` is absent in records that release 0.1 or 0.2 wrote. */
 type Life = { readonly incarnation: number; readonly logMarkBase?: number };
 
 export class NodeMetadata {
@@ -30,7 +30,7 @@ export class NodeMetadata {
     private readonly clock: Clock,
   ) {}
 
-  /** How far this node came with its first start, in this or an earlier life. */
+  /** How far the node's first start has progressed, in this or an earlier incarnation. */
   async firstStart(): Promise<FirstStart> {
     const mark = await this.read(SystemKind.Started);
     if (mark === undefined) return 'none';
@@ -38,15 +38,15 @@ export class NodeMetadata {
   }
 
   /**
-   * `begun`: it founds its cluster, and its log may hold a part of the replicas it begins with. `done`: they are in its
-   * log, all of them: what is missing there from now on was removed.
+   * `begun` means that the node is bootstrapping its cluster, and its log may hold some of its initial replicas. `done`
+   * means that all of them are in its log, so a replica that is missing from now on was removed.
    */
   noteFirstStart(reached: Exclude<FirstStart, 'none'>): Promise<void> {
     const mark = Buffer.from([reached === 'done' ? startedMark : foundingMark]);
     return this.write(SystemKind.Started, mark);
   }
 
-  /** The copy of the cluster map kept for the next start; undefined when there is none. */
+  /** The cluster map that was saved for the next start, if any. */
   async savedMap(): Promise<Buffer | undefined> {
     const saved = await this.read(SystemKind.ClusterMap);
     return saved === undefined ? undefined : Buffer.from(saved);
@@ -57,8 +57,9 @@ export class NodeMetadata {
   }
 
   /**
-   * Begins a life of the node: a number greater than that of every earlier one, durable before it is used (u32). Seconds
-   * of the wall clock where that is greater, so that a node whose directory was emptied does not begin at 1 again.
+   * Allocates the next incarnation number (u32), which is above all earlier ones and durable before it is used. It
+   * follows the wall clock in seconds if that is higher, so that a node whose directory was wiped does not restart at
+   * 1.
    */
   async nextIncarnation(): Promise<number> {
     const last = await this.life();
@@ -68,7 +69,7 @@ export class NodeMetadata {
     return incarnation;
   }
 
-  /** There was a life of this number, which the disk has forgotten: the next one gets a greater number. */
+  /** Records an incarnation that the disk has lost, so that the next one gets a higher number. */
   async noteIncarnation(incarnation: number): Promise<void> {
     await this.noteLife({ ...(await this.life()), incarnation });
   }

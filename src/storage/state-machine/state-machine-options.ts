@@ -1,4 +1,4 @@
-/** What a store is opened with, and what it tells of itself. */
+/** The options and the statistics of a `StateMachine`. */
 import type { Clock } from '../../base/index.js';
 import type { ValueFileFigures } from '../engine/index.js';
 import type { RemovalLimits } from './changes/removal-tally.js';
@@ -12,18 +12,18 @@ export type StateMachineOptions = {
   readonly files: SnapshotFiles;
   readonly sessions?: SessionLimits;
   readonly removals?: RemovalLimits;
-  /** How many expiry hints are added before a pass looks for stale ones, at least. */
+  /** The minimum number of expiry hints that are added before a pass looks for stale ones. */
   readonly minHintsPerPass?: number;
   readonly pending?: PendingLimits;
-  /** Memory of what changed lately. */
+  /** The size of the change ring. */
   readonly changeBytes?: number;
-  /** For the orders in which buckets evict. Absent: as much as the cache. */
+  /** The memory for the eviction orders of buckets. Defaults to the size of the cache. */
   readonly orderBytes?: number;
-  /** For the policies by which values leave the cache. Absent: as much as the cache. */
+  /** The memory for the cache's eviction policies. Defaults to the size of the cache. */
   readonly policyBytes?: number;
-  /** The engine failed to write: the node must stop. */
+  /** Called when the engine failed to write. The node must stop. */
   readonly onFailure: (error: Error) => void;
-  /** What the disk has left; absent: enough. */
+  /** Returns the free disk space. If absent, space is assumed to be unlimited. */
   readonly freeBytes?: () => Promise<number>;
 };
 
@@ -32,7 +32,7 @@ export type StoreStatistics = {
   readonly cachedBytes: number;
   readonly cacheHits: number;
   readonly cacheMisses: number;
-  /** Of the whole engine. */
+  /** The value file metrics of the whole engine. */
   readonly valueFiles: ValueFileFigures | undefined;
   readonly engineBatches: number;
   readonly engineMutations: number;

@@ -1,9 +1,10 @@
 /**
- * The state machine of a node: all its shards over one engine. What is done is in the rooms beside this file; here it is put together.
+ * The replicated state machine of a node: all its shards on one storage engine. This file wires together the submodules
+ * beside it.
  *
  * Invariants:
- * 1. What `apply` reports is visible to every read that begins afterwards.
- * 2. A failed write of the engine stops the node (`onFailure`); nothing is reported applied after it.
+ * 1. What `apply` reports is visible to every read that starts afterwards.
+ * 2. A failed engine write stops the node (`onFailure`), and nothing is reported as applied after it.
  */
 import { type BucketId, type IdRanges, messageOf, RingraftError, type ShardId } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
@@ -77,7 +78,7 @@ export class StateMachine {
   readonly hints: ExpiryHints;
   readonly digests: Digests;
   readonly copyRecords: CopyRecords;
-  /** For backups. */
+  /** The checkpoints for backups. */
   readonly copies: Checkpoints;
   private readonly knownIndexes = new KnownIndexes();
   readonly indexes: IndexKeeper;
@@ -156,7 +157,7 @@ export class StateMachine {
     this.compactor = deletions && new Compactor({ engine, deletions, clock, freeBytes });
   }
 
-  /** Over an engine that is open already and stays the caller's to close. */
+  /** The engine must be open already, and the caller remains responsible for closing it. */
   static async open(engine: Engine, options: StateMachineOptions): Promise<StateMachine> {
     const store = new StateMachine(engine, options);
     await store.buckets.find(true);
@@ -165,24 +166,24 @@ export class StateMachine {
     return store;
   }
 
-  /** Asked whenever it matters where a shard lies that no split has cut. Before this no shard can be opened. */
+  /** Sets how to find the arc of a shard that was never split. No shard can be opened before this call. */
   useArcs(arcOf: ArcOf): void {
     this.arcOf = arcOf;
   }
 
-  /** How the cache is divided among the buckets there are. */
+  /** Sets each bucket's share of the cache and its cache eviction policy. */
   useBuckets(buckets: readonly Pick<MapBucket, 'id' | 'cacheShare' | 'cacheEvict' | 'isRemoved'>[]): void {
     const shares = buckets.filter(({ cacheShare, isRemoved }) => cacheShare > 0 && !isRemoved);
     this.values.useShares(new Map(shares.map(({ id, cacheShare }) => [id, cacheShare])));
     this.values.usePolicies(new Map(shares.flatMap(({ id, cacheEvict }) => (cacheEvict ? [[id, cacheEvict]] : []))));
   }
 
-  /** Of the memory that it was opened with, the rest is somebody else's for now. */
+  /** Resizes the cache to this fraction of its configured size. Another store on the node uses the rest. */
   usePartOfMemory(part: number): void {
     this.values.resize(Math.floor(this.options.cacheBytes * part));
   }
 
-  /** Whether a shard here has dropped the bucket: it was removed, whatever map this node has. */
+  /** Whether a shard here has dropped the bucket. If so, it was removed, whatever this node's cluster map says. */
   isDropped(bucketId: BucketId): boolean {
     return this.buckets.isDropped(bucketId);
   }
@@ -192,7 +193,7 @@ export class StateMachine {
     return this.shard(shardId).droppedBuckets;
   }
 
-  /** Whether the shard has ever applied a mutation here, in this or an earlier life. False for one that is not open. */
+  /** Whether the shard has ever applied a mutation here, including before a restart. False if the shard is not open. */
   hasMutations(shardId: ShardId): boolean {
     return (this.shards.get(shardId)?.revision ?? 0) > 0;
   }
@@ -206,7 +207,7 @@ export class StateMachine {
     return this.pipeline.pendingBytes;
   }
 
-  /** What the value cache holds beside its size. */
+  /** The memory that the value cache uses beyond its nominal size. */
   get cacheOverheadBytes(): number {
     return this.values.overheadBytes;
   }
@@ -237,9 +238,9 @@ export class StateMachine {
   }
 
   /**
-   * Loads a shard; finishes an installation that a crash interrupted. `appliedIndex` 0: there is nothing of it here.
-   * `needsSnapshot`: an installation was interrupted and its staged bytes are gone, or what the shard keeps beside its data does not
-   * read (`damage`). `leases`: see `loadShard`.
+   * Loads a shard, and finishes a snapshot installation that a crash interrupted. In the result, an `appliedIndex` of 0
+   * means that the node has no state of the shard. `needsSnapshot` means that an interrupted installation has lost its
+   * staged file, or that the shard's system records are unreadable (`damage`). For `leases`, see `loadShard`.
    */
   async openShard(shardId: ShardId, leases?: LeaseTable): Promise<ShardPosition> {
     const shard = this.putNewShard(shardId);
@@ -267,7 +268,7 @@ export class StateMachine {
     for (const id of this.buckets.noteLoaded(shard)) this.cleaner.removeBucket(shard, id);
   }
 
-  /** Begins a shard that has applied nothing. */
+  /** Initializes a shard that has applied nothing. */
   createShard(shardId: ShardId, configuration: Configuration): void {
     const shard = this.shard(shardId);
     shard.configuration = configuration;
@@ -275,48 +276,49 @@ export class StateMachine {
   }
 
   /**
-   * Applies committed entries. `done` runs once their effects are visible to reads: before this returns unless something has to be looked
-   * up, and in the order of the calls for one shard. Never, from the first entry on that needs a value which cannot be read (`damage`).
+   * Applies committed entries. `done` runs once their effects are visible to reads: synchronously unless something has
+   * to be looked up, and in call order for each shard. It never runs again once an entry needs a value that cannot be
+   * read (`damage`).
    */
   apply(shardId: ShardId, entries: readonly Entry[], done: (applied: readonly AppliedEntry[]) => void): void {
     this.entryCount += entries.length;
     this.entries.apply(this.shard(shardId), entries, done);
   }
 
-  /** The leader has proposed these commands: what decides about them is read into memory while others write them to their logs. */
+  /** Prefetches the old values of commands that the leader has proposed, while they are being replicated. */
   foresee(shardId: ShardId, batch: CommandBatch): void {
     const shard = this.shards.get(shardId);
     if (shard !== undefined) this.oldValues.foresee(shard, batch);
   }
 
-  /** The shard, which is open, for whoever keeps its log: nothing is applied to it otherwise. */
+  /** The write interface of an open shard that has no Raft log. No entries may be applied to that shard. */
   direct(shardId: ShardId): DirectShard {
     return new DirectShard(this.shard(shardId), this.writer, this.pipeline);
   }
 
-  /** Whether an entry waits for a value that cannot be read: the shard applies nothing more. */
+  /** Whether an entry needs a value that cannot be read. If so, the shard applies nothing more. */
   isStuck(shardId: ShardId): boolean {
     return this.shards.get(shardId)?.isStuck === true;
   }
 
-  /** Of transactions over several shards: the keys that they have here, and what was decided here. Changes with every entry. */
+  /** The shard's two-phase commit state: its locks and decisions. The table changes as entries are applied. */
   transactionsIn(shardId: ShardId): TransactionTable {
     return this.shard(shardId).transactions;
   }
 
-  /** What memory can serve (see `Reader.getNow`); undefined when the engine has to be asked (`getMany`). */
+  /** Reads a key from memory (see `Reader.getNow`). Returns undefined if the engine must be read (`getMany`). */
   getNow(bucketId: BucketId, key: Buffer, nowMs: number, maxBytes?: number): FoundNow {
     return this.reader.getNow({ bucketId, key }, nowMs, maxBytes);
   }
 
   readonly getMany: Reader['getMany'] = (...asked) => this.reader.getMany(...asked);
 
-  /** One page of a bucket's keys in order. */
+  /** Reads one page of a bucket's keys, in key order. */
   scan(bucketId: BucketId, query: ScanQuery, callback: ScanCallback): void {
     scan(this.scanParts, this.pipeline.addedKeys, bucketId, query, callback);
   }
 
-  /** One page of what an index has of these shards, which are to have built it. */
+  /** Reads one page of a secondary index for these shards, which must have built it. */
   find(shardIds: readonly ShardId[], query: ShardQuery, callback: ScanCallback): void {
     const shards = shardIds.map((id) => this.shard(id));
     findInShards(this.scanParts, shards, query, callback);
@@ -327,7 +329,7 @@ export class StateMachine {
     return { engine, reader, onDamagedIndex: (error) => this.damage.noteIndex(messageOf(error)) };
   }
 
-  /** See `shard-stretch.ts`. What is found at the beginning of a shard has all that was applied by now. */
+  /** See `readStretch`. A read from the start of the shard includes everything applied so far. */
   async stretch(shardId: ShardId, bucketId: BucketId, query: StretchQuery): Promise<FoundStretch> {
     const shard = this.shard(shardId);
     if (query.after.length === 0) await this.written(shard);
@@ -339,32 +341,32 @@ export class StateMachine {
     }
   }
 
-  /** Whether values go into the memory of changes: somebody watches. */
+  /** Sets whether the change ring keeps values, which is worthwhile only while there are watchers. */
   rememberValues(isWatched: boolean): void {
     this.changes.keepsValues = isWatched;
   }
 
-  /** What is applied of the shard's leases; it goes on with the shard. */
+  /** The shard's lease table. It is live, and changes as entries are applied. */
   leasesOf(shardId: ShardId): LeaseTable {
     return this.shard(shardId).leases;
   }
 
-  /** What the engine's files have of a bucket on an arc; undefined where the engine cannot tell. */
+  /** The approximate size on disk of a bucket's data on an arc. Undefined if the engine cannot estimate it. */
   approximateBytes(bucketId: BucketId, { start, end }: Arc): Promise<number | undefined> {
     return bytesOfRange(this.engine, dataRange(bucketId, start, end));
   }
 
-  /** The newest revision that the shard has given. */
+  /** The shard's newest revision. */
   revisionOf(shardId: ShardId): number {
     return this.shard(shardId).revision;
   }
 
-  /** What the shard applied after a revision, in order, or that of one bucket; undefined: memory has forgotten some of it. */
+  /** The shard's changes after a revision, in order. Undefined if the change ring has lost some of them. */
   changesSince(shardId: ShardId, since: number, of?: BucketId, filter?: ChangeFilter): Iterable<Change> | undefined {
     return this.changes.since(this.shard(shardId), since, of, filter);
   }
 
-  /** The same of some buckets alone, and without values. */
+  /** Like `changesSince`, but for a set of buckets and without values. */
   changedKeysSince(
     shardId: ShardId,
     revision: number,
@@ -373,35 +375,29 @@ export class StateMachine {
     return this.changes.keysSince(this.shard(shardId), revision, buckets);
   }
 
-  /**
-   * Keys that went after a revision, in order, at most `count`: all that did by now are in the engine first. undefined: some are
-   * forgotten.
-   */
+  /** Up to `count` of all removals so far after a revision, in order. Undefined if some are no longer kept. */
   async removalsSince(shardId: ShardId, revision: number, count: number): Promise<readonly Removal[] | undefined> {
     return this.removals.since(this.shard(shardId), revision, count);
   }
 
-  /** Keys of a bucket that were written after a revision, and whose time is over at `wallMs`: still there, and shown to nobody. */
+  /** A bucket's keys that were written after a revision and have expired at `wallMs`, but are not reclaimed yet. */
   async overSince(shardId: ShardId, bucketId: BucketId, revision: number, wallMs: number): Promise<readonly Removal[]> {
     const shard = this.shard(shardId);
     await this.written(shard);
     return keysOver(this.scanParts, shard, bucketId, revision, wallMs);
   }
 
-  /** Makes everything applied durable and tells up to where, per shard. */
+  /** Makes everything applied durable, and reports each shard's durable position. */
   syncMarker(done: Synced): void {
     this.pipeline.sync('applied', done);
   }
 
-  /** Makes durable what the engine has been given, which is all but the newest, and tells up to where, per shard. */
+  /** Like `syncMarker`, but covers only what was already written to the engine, not the pending changes. */
   syncWritten(done: Synced): void {
     this.pipeline.sync('written', done);
   }
 
-  /**
-   * The state of a shard at one applied position, that of now at the least, as a stream of bytes. Close it: it holds the engine's
-   * snapshot.
-   */
+  /** Opens a snapshot at the current applied position or later. It pins engine data until the caller closes it. */
   createSnapshot(shardId: ShardId): Promise<SnapshotSource> {
     const shard = this.shard(shardId);
     const { engine, pipeline, buckets, damage } = this;
@@ -410,9 +406,9 @@ export class StateMachine {
   }
 
   /**
-   * Replaces a shard's state by a staged snapshot, which must be the one `expected` describes. Crash-safe: what began
-   * is finished by the next `openShard`. The shard must not apply anything meanwhile. Rejects with CORRUPT, the state
-   * untouched, when the staged bytes are not whole.
+   * Replaces a shard's state with a staged snapshot, which must match `expected`. It is crash-safe: the next
+   * `openShard` finishes an interrupted installation. The shard must not apply anything meanwhile. If the staged file
+   * is damaged, it rejects with CORRUPT and leaves the state untouched.
    */
   async installSnapshot(shardId: ShardId, path: string, expected: SnapshotMetadata): Promise<void> {
     const shard = this.shard(shardId);
@@ -433,7 +429,7 @@ export class StateMachine {
     this.indexes.adopt(fresh);
   }
 
-  /** Resolves once the engine has what the shard has applied by now, and nothing is under way. */
+  /** Resolves once the engine has everything that the shard has applied so far, and no write is in flight. */
   private written(shard: ShardState): Promise<void> {
     return new Promise((resolve) => this.pipeline.whenWritten(shard, resolve));
   }
@@ -446,19 +442,20 @@ export class StateMachine {
       await old.untilApplied(this.options.clock);
       await this.written(old);
     }
-    // Not all that an empty one would claim: a half may begin there meanwhile.
+    // Clears only the arc that the shard has now, not the larger one of an unsplit shard, because the other half of a
+    // split may be starting there.
     await this.replacer.clear({ shardId, arc: old?.keptArc ?? this.arcOf(shardId) });
     const fresh = this.putNewShard(shardId);
     this.damage.forget(shardId);
     this.indexes.adopt(fresh);
   }
 
-  /** Whether a shard has a state here, with or without a replica. */
+  /** Whether the engine has a state of the shard, with or without a replica. */
   async hasStateOf(shardId: ShardId): Promise<boolean> {
     return (await readAllSoundly(this.engine, [systemKey(shardId, SystemKind.Position)]))[0] !== undefined;
   }
 
-  /** Whether a removal of the shard, or an installation, has begun and not ended. */
+  /** Whether a removal of the shard or a snapshot installation has started and not finished. */
   async isInterrupted(shardId: ShardId): Promise<boolean> {
     return (await readAllSoundly(this.engine, [systemKey(shardId, SystemKind.Installing)]))[0] !== undefined;
   }
@@ -471,7 +468,7 @@ export class StateMachine {
     this.pipeline.forget(shardId);
   }
 
-  /** Writes what was applied. The engine stays open. */
+  /** Stops background work, and makes everything applied durable. The engine stays open. */
   async close(): Promise<void> {
     this.oldValues.isStopped = true;
     await this.splitter.stop();

@@ -1,4 +1,4 @@
-/** Which values of a node's engine may lie in value files: those of users, with or without a leader. */
+/** Which values of a node's engine may be stored in value files: user values, of both Raft and leaderless buckets. */
 import type { BucketId } from '../../base/index.js';
 import { ringSize } from '../../protocol/ring/index.js';
 import { leaderlessTag } from './leaderless-part.js';

@@ -1,16 +1,20 @@
 /**
- * One shard as it was after one entry of its log, for as long as a backup needs it: the engine keeps that state for an iterator. It is read a
- * piece at a time, from wherever the last one ended, so that a question may be asked twice.
+ * A checkpoint for a backup: one shard's state after one log entry, pinned by an engine iterator for as long as the
+ * backup needs it. It is read in pieces. Each request names the position to continue from, so requests can be retried.
  *
  * Invariants:
- * 1. Everything that is read is of that one state. What a transaction had locked there is told as `decided` says, by whoever knows all
- *    shards at that moment.
- * 2. Whoever has what `keys` and `settled` told of an earlier state, takes away what `gone` names, and puts in what they tell `since` then,
- *    has what they tell of this one as a whole. That holds because
- *    - every write gives its key a greater revision than all before, also the end of a transaction that an earlier copy told as settled;
- *    - a key that goes leaves a record (`removals.ts`), and so do versions that are forgotten later;
- *    - a key is among those of leases by its last write alone: `gone` names it then, and those of leases are told as a whole;
- *    - a key that was restored has an old revision, and a bucket has its name only once it is restored: until then all of it counts.
+ * 1. All reads see that one state. A key that a transaction had locked is reported according to `decided`, which the
+ *    backup collects from the checkpoints of all shards.
+ * 2. Incremental backups are exact. Take the `keys` and `settled` parts of an earlier checkpoint, remove the keys in
+ *    `gone`, and add these two parts as reported `since` then: the result equals the full `keys` and `settled` of this
+ *    checkpoint. That holds because
+ *    - every write gives its key a higher revision than all earlier ones, including the commit of a transaction that an
+ *      earlier checkpoint reported as settled;
+ *    - a removed key leaves a removal record (`removals.ts`), and so does history that is dropped later;
+ *    - only a key's last write can attach it to a lease: `gone` then names the key, and leased keys are always reported
+ *      in full;
+ *    - a restored key has an old revision, but a bucket gets its name only once it is restored, and until then all its
+ *      keys are included.
  */
 import {
   BackgroundWork,
@@ -60,13 +64,16 @@ import { settledIn, settledValue } from './settled-keys.js';
 const pairsPerRead = 64;
 const changesPerRead = 1000;
 const recentMs = 120_000;
-/** Whoever asks is not to wait for long, however slowly it is read and however little has changed. */
+/**
+ * The time limit for one piece, so that the requester gets a response soon even if reading is slow or little has
+ * changed.
+ */
 const maxPieceMs = 2000;
 
 export type CopyPiece = {
   readonly lines: string;
   readonly records: number;
-  /** Undefined: there is no more. */
+  /** The position to continue from. Undefined after the last piece. */
   readonly next: string | undefined;
 };
 
@@ -74,10 +81,13 @@ export type CopyQuestion = {
   readonly part: CopyPart;
   readonly after: string | undefined;
   readonly decided: readonly DecidedAttempt[];
-  /** Only what has changed after this revision; but all of these buckets. */
+  /** Restricts the result to changes after this revision, except in the buckets that `whole` lists. */
   readonly since?: number | undefined;
   readonly whole?: readonly number[];
-  /** Nothing is told of others: the store has one of its own, and a shard drops a removed one a moment later. Absent: all. */
+  /**
+   * The buckets to report; absent means all. A shard may hold others: an internal bucket, or a removed one that it has
+   * not dropped yet.
+   */
   readonly buckets?: readonly number[] | undefined;
 };
 
@@ -86,25 +96,25 @@ export type CheckpointParts = {
   readonly facts: CopyFacts;
   readonly arc: Arc;
   readonly bucketIds: readonly BucketId[];
-  /** Waited for while data are read. */
+  /** Limits the rate at which data is read. */
   readonly pace: TokenBucket;
   readonly clock: Clock;
-  /** Rises with reads and writes of others. */
+  /** A counter that rises with foreground reads and writes. */
   readonly demand: () => number;
   readonly changes: ChangeRing;
-  /** Where the changes of the shard end that it has. */
+  /** The newest change of the shard that the checkpoint includes. */
   readonly head: ChangeHead;
 };
 
-/** `isOneKey`: nothing else can be there. */
+/** `isOneKey` means that the range can contain only a single key. */
 type Range = EngineRange & { readonly isOneKey?: boolean };
 
 type IsWanted = (bucketId: BucketId) => boolean;
 type LineOf = (pair: EnginePair) => Promise<string | undefined> | string | undefined;
 type Leases = {
-  /** By the revisions of their grants, those that are not over. */
+  /** The names of the leases that have not ended, by the revision of their grant. */
   readonly names: ReadonlyMap<number, Buffer>;
-  /** Of keys that hang on any. */
+  /** The names of the keys that are attached to any lease. */
   readonly hanging: ReadonlySet<string>;
 };
 
@@ -112,17 +122,17 @@ const wholeEngine: EngineRange = { gte: Buffer.of(0), lt: Buffer.alloc(64, 0xff)
 
 export class Checkpoint {
   private readonly iterator: EngineIterator;
-  /** The last key that the iterator gave; undefined: it stands elsewhere. */
+  /** The last key that the iterator returned. Undefined if its position is unknown. */
   private readUpTo: Buffer | undefined;
-  /** One thing is read at a time. */
+  /** Serializes reads, which share one iterator. */
   private reading: Promise<unknown> = Promise.resolve();
   private leases: Leases | undefined;
-  /** Whoever asks for changes has asked a moment ago. */
+  /** Whether the base of the incremental backup was taken within `recentMs`. */
   private isBaseRecent = false;
   private changed: { since: number; keys: ReadonlyMap<BucketId, readonly Range[]> | undefined } | undefined;
   private closing: Promise<void> | undefined;
 
-  /** The engine holds the shard as it is to be at this very moment. */
+  /** Must be called while the engine holds exactly the state to be captured. */
   constructor(private readonly parts: CheckpointParts) {
     this.iterator = parts.engine.iterate(wholeEngine);
   }
@@ -131,13 +141,13 @@ export class Checkpoint {
     return this.parts.facts;
   }
 
-  /** Resolves once nothing of it touches the engine any more. */
+  /** Resolves once the checkpoint no longer uses the engine. */
   close(): Promise<void> {
     this.closing ??= this.reading.then(() => closed(this.iterator));
     return this.closing;
   }
 
-  /** About `maxBytes`, or one record. Rejects with CORRUPT where the state does not read. */
+  /** Reads about `maxBytes`, and at least one record. Rejects with CORRUPT if the state is unreadable. */
   read(question: CopyQuestion, maxBytes: number): Promise<CopyPiece> {
     const piece = this.reading.then(() => {
       if (this.closing !== undefined) throw new RingraftError('NOT_FOUND', 'the copy was let go of');
@@ -147,7 +157,9 @@ export class Checkpoint {
     return piece;
   }
 
-  /** With `since` where everything is known that has changed since this cut. */
+  /**
+   * Returns the checkpoint's metadata. It includes `since` if all changes after the backup cut `base` are still known.
+   */
   factsSince(base: string | undefined): Promise<CopyFacts> {
     const { facts } = this.parts;
     if (base === undefined) return Promise.resolve(facts);
@@ -235,8 +247,8 @@ export class Checkpoint {
   }
 
   /**
-   * By their buckets, the keys that were written after a revision, in order. undefined: memory has forgotten some of it, and whoever wants
-   * to know has to look at all keys.
+   * The keys written after a revision, by bucket and in order. Undefined if the change ring has lost some of them, in
+   * which case the caller must scan all keys.
    */
   private async changedKeys(since: number): Promise<ReadonlyMap<BucketId, readonly Range[]> | undefined> {
     if (this.changed?.since === since) return this.changed.keys;
@@ -254,21 +266,24 @@ export class Checkpoint {
       head = some.head;
       await work.rest();
     }
-    // An archive asks every few seconds, and is not to read all data each time.
+    // A continuous archive asks every few seconds, and should not have to scan all data each time.
     if (head.revision > since && this.isBaseRecent) changes.grow();
     const keys = head.revision > since ? undefined : rangesByBucket([...found.values()].sort(Buffer.compare));
     this.changed = { since, keys };
     return keys;
   }
 
-  /** Of what expired and left nothing only those are told who may have an older value. */
+  /**
+   * An expired key without history is reported, as gone, only if the backup may have an older value of it
+   * (`mayBeKnown`).
+   */
   private lineOfKey(name: KeyName, stored: StoredValue, lease?: LeaseOfLine, mayBeKnown = false): string | undefined {
     const isOver = !isLive(stored, this.parts.facts.timeMs) && !isRemoved(stored);
     if (!isOver || versionsIn(stored).length > 0) return keyLine(name, stored, lease);
     return mayBeKnown ? goneLine(name) : undefined;
   }
 
-  /** `ranges` are in order. */
+  /** `ranges` must be in key order. */
   private async collect(
     ranges: readonly Range[],
     after: string | undefined,
@@ -277,7 +292,8 @@ export class Checkpoint {
   ): Promise<CopyPiece> {
     const { engine, pace, clock, demand } = this.parts;
     const last = after === undefined ? emptyBytes : Buffer.from(after, 'base64');
-    // Single keys are what changed lately: an archive has to keep up with those who write.
+    // Single-key ranges are recent changes. Reading them does not yield to foreground load, because an archive must
+    // keep up with the writers.
     const work = new BackgroundWork(clock, ranges[0]?.isOneKey === true ? undefined : demand);
     const untilMs = clock.nowMs() + maxPieceMs;
     const lines: string[] = [];
@@ -312,11 +328,11 @@ export class Checkpoint {
     return pieceOf(lines, undefined);
   }
 
-  /** The next ones, as many as come at once; none: the range is exhausted. */
+  /** Reads the next pairs from `from` on. An empty result means that the range is exhausted. */
   private async pairsFrom(from: Buffer, lt: Buffer, count = pairsPerRead): Promise<readonly EnginePair[]> {
-    // To look for a place costs as much as to read on for a while, and what was read ahead is lost.
+    // Avoids a seek where possible: it costs as much as reading many pairs, and discards the read-ahead.
     if (this.readUpTo === undefined || !from.equals(keyBehind(this.readUpTo))) this.iterator.seek(from);
-    // Where it stands after a read that fails nobody knows.
+    // The iterator's position is unknown if the read fails.
     this.readUpTo = undefined;
     const pairs = await new Promise<readonly EnginePair[]>((resolve, reject) => {
       this.iterator.next(count, (error, some) => (error === undefined ? resolve(some) : reject(unreadable(error))));
@@ -358,7 +374,9 @@ export class Checkpoint {
     return this.leases;
   }
 
-  /** A lease, or a key that hangs on one. What a lease that is over has left is about to go. */
+  /**
+   * The line for a lease or a leased key. An ended lease and its keys are left out, since they are about to be removed.
+   */
   private async leasedLine(
     [key, record]: EnginePair,
     { names }: Leases,
@@ -371,7 +389,7 @@ export class Checkpoint {
     }
     const { leaseRevision, ...name } = decodeHangingKey(key, record);
     if (!isWanted(name.bucketId)) return undefined;
-    // The transaction has let go of it.
+    // The transaction's write detaches the key from its lease.
     if (settled.has(nameOf(name))) return undefined;
     const lease = names.get(leaseRevision);
     if (lease === undefined) return undefined;
@@ -379,7 +397,7 @@ export class Checkpoint {
     return stored && this.lineOfKey(name, stored, { name: lease, isLegacy: name.isLegacy });
   }
 
-  /** Names of the keys that `settled` tells of. */
+  /** The names of the keys that the `settled` part reports. */
   private async settledKeys(branches: ReadonlyMap<string, number>): Promise<ReadonlySet<string>> {
     const names = new Set<string>();
     if (branches.size === 0) return names;
@@ -426,13 +444,13 @@ function transactionLine([key, record]: EnginePair): string | undefined {
   return about.isGivenUp ? undefined : decisionLine(about.attempt, decodeDecision(record).branch);
 }
 
-/** A key that an earlier copy may have told of, and this one does not, or anew. */
+/** Returns a key that an earlier checkpoint may have reported, and that this one omits or reports in another part. */
 function goneIn(pair: EnginePair, branches: ReadonlyMap<string, number>, since: number): KeyName | undefined {
   const [key, record] = pair;
   if (!isSystemKey(key)) return settledIn(pair, branches)?.name;
   if (key[3] === SystemKind.Removals) {
     const removal = decodeRemoval(key, record);
-    // Versions are forgotten without a new revision: some may have gone since.
+    // History is dropped without a new revision, so a record at revision `since` may be newer than the base.
     return removal.revision > since || isForgotten(key) ? removal : undefined;
   }
   const hanging = decodeHangingKey(key, record);

@@ -1,10 +1,12 @@
 /**
- * Copies of shards for backups: each as the shard was after a barrier in its log that names the replica here.
+ * The checkpoints of this node's shards for backups. A checkpoint is taken at a barrier entry in the shard's log that
+ * names this replica. A *cut* is the named point in time of one backup.
  *
  * Invariants:
- * 1. A copy is of the state after exactly that entry, whatever is applied meanwhile. Nobody waits for it.
- * 2. Copies are bounded: of `maxCuts` moments at most, and let go of when nobody asked for any of that moment for `maxIdleMs`. The engine
- *    cannot give back what they hold.
+ * 1. A checkpoint has the state after exactly that entry, whatever is applied meanwhile. Taking it does not block the
+ *    shard.
+ * 2. Checkpoints pin space in the engine, so they are bounded: at most `maxCuts` cuts are kept, and a cut is released
+ *    after `maxIdleMs` without a request.
  */
 import { type Clock, messageOf, type ShardId, type Timer, TokenBucket } from '../../../base/index.js';
 import type { Barrier, CopyFacts } from '../../../protocol/wire/index.js';
@@ -18,7 +20,7 @@ import type { WritePipeline } from '../shards/write-pipeline.js';
 import { Checkpoint, type CopyPiece, type CopyQuestion } from './checkpoint.js';
 
 const maxCuts = 3;
-/** Whoever takes a backup may be started again meanwhile, and go on. */
+/** Long enough for the backup tool to be restarted and to resume. */
 const maxIdleMs = 300_000;
 const lookEveryMs = 10_000;
 const usualBytesPerSecond = 32 * 1024 * 1024;
@@ -32,7 +34,7 @@ export type CheckpointsParts = {
   readonly buckets: HeldBuckets;
   readonly damage: DamagedShards;
   readonly changes: ChangeRing;
-  /** Rises with reads and writes. */
+  /** A counter that rises with foreground reads and writes. */
   readonly demand: () => number;
 };
 
@@ -41,19 +43,19 @@ export class Checkpoints {
   private readonly pace: TokenBucket;
   private timer: Timer | undefined;
   private isStopped = false;
-  /** Which replica of the shard is here. Of the host. */
+  /** Returns the id of this node's replica of a shard. The host sets it. */
   replicaHere: (shardId: ShardId) => number | undefined = () => undefined;
 
   constructor(private readonly parts: CheckpointsParts) {
     this.pace = new TokenBucket(parts.clock, usualBytesPerSecond);
   }
 
-  /** All copies together are read no faster. */
+  /** Sets the maximum read rate of all checkpoints together. */
   setRate(bytesPerSecond: number): void {
     this.pace.setRate(bytesPerSecond);
   }
 
-  /** The shard is as it is after the barrier. Returns at once. */
+  /** Takes a checkpoint. Called right after the barrier entry is applied, and returns at once. */
   take(shard: ShardState, { cut, replicaId }: Barrier): void {
     const { engine, clock, pipeline, buckets, damage, changes, demand } = this.parts;
     const { shardId, arc, position, revision, timeMs } = shard;
@@ -100,12 +102,12 @@ export class Checkpoints {
     return cut;
   }
 
-  /** What the copies of this moment say of themselves, and of what has changed since another one. */
+  /** The metadata of the checkpoints of a cut. See `Checkpoint.factsSince` for `base`. */
   of(cut: string, base?: string): Promise<readonly CopyFacts[]> {
     return Promise.all(Array.from(this.asked(cut)?.copies.values() ?? [], (copy) => copy.factsSince(base)));
   }
 
-  /** undefined: there is no such copy, or no more. */
+  /** Resolves to undefined if the checkpoint does not exist or was released. */
   async read(cut: string, shardId: ShardId, question: CopyQuestion, maxBytes: number): Promise<CopyPiece | undefined> {
     const copy = this.asked(cut)?.copies.get(shardId);
     try {
@@ -126,7 +128,7 @@ export class Checkpoints {
     for (const copy of known?.copies.values() ?? []) void copy.close();
   }
 
-  /** Resolves once nothing of it touches the engine any more. */
+  /** Resolves once no checkpoint uses the engine any more. */
   async stop(): Promise<void> {
     this.isStopped = true;
     this.timer?.cancel();

@@ -1,19 +1,19 @@
-/** What a backup has of a shard, as lines of JSON that say themselves what they are (docs/data-format.md, "Backups"). */
+/** Encodes a shard's records for a backup, as self-describing JSON lines (docs/data-format.md, "Backups"). */
 import { isUtf8 } from 'node:buffer';
 import type { BucketId } from '../../../base/index.js';
 import { changeWords, KeyChange, type Version } from '../../../protocol/wire/index.js';
 import { type StoredValue, valueIn, versionsIn } from '../records/stored-values.js';
 import { versionsOf } from '../records/versions.js';
 
-/** Text where it is text, else base64, as everywhere in the API. */
+/** Encodes bytes as text if they are UTF-8 and as base64 otherwise, like the rest of the API. */
 const bytesField = (name: string, bytes: Buffer): object =>
   isUtf8(bytes) ? { [name]: bytes.toString() } : { [`${name}B64`]: bytes.toString('base64') };
 
-/** The same field as it stands in a line. */
+/** Like `bytesField`, but returns the field as JSON text. */
 const bytesText = (name: string, bytes: Buffer): string =>
   isUtf8(bytes) ? `"${name}":${JSON.stringify(bytes.toString())}` : `"${name}B64":"${bytes.toString('base64')}"`;
 
-/** `op` is there where the version is no value, but the end of one. */
+/** A version that is a deletion or an expiry has `op` instead of a value. */
 const versionFields = ({ revision, writtenAtMs, kind, value }: Version): object => ({
   revision,
   ...(writtenAtMs > 0 ? { writtenAtMs } : {}),
@@ -22,12 +22,14 @@ const versionFields = ({ revision, writtenAtMs, kind, value }: Version): object 
 
 export type KeyOfLine = { readonly bucketId: BucketId; readonly key: Buffer };
 
-/** The lease that a key is attached to. `isLegacy`: by a record from before feature level 15. */
+/**
+ * The lease that a key is attached to. `isLegacy` means that the attachment's record is from before feature level 15.
+ */
 export type LeaseOfLine = { readonly name: Buffer; readonly isLegacy: boolean };
 
 export function keyLine({ bucketId, key }: KeyOfLine, stored: StoredValue, lease?: LeaseOfLine): string {
   if (lease === undefined && stored.expiresAtMs === 0 && versionsIn(stored).length === 0) {
-    // Nearly all keys: the same line, and no objects are made for it.
+    // The fast path for nearly all keys: it builds the same line without allocating objects.
     const value = bytesText('value', valueIn(stored));
     return `{"bucket":${bucketId},${bytesText('key', key)},"revision":${stored.revision},${value}}`;
   }
@@ -44,7 +46,7 @@ export function keyLine({ bucketId, key }: KeyOfLine, stored: StoredValue, lease
   });
 }
 
-/** What an earlier backup has of the key counts no more. */
+/** A line that cancels what an earlier backup has of the key. */
 export const goneLine = ({ bucketId, key }: KeyOfLine): string =>
   JSON.stringify({ bucket: bucketId, ...bytesField('key', key), gone: true });
 

@@ -1,4 +1,7 @@
-/** Keys that transactions had at the moment of a backup, as what was decided elsewhere by then leaves them. */
+/**
+ * Resolves keys that were locked by transactions when a backup was taken, using the decisions that other shards had
+ * made by then.
+ */
 import { emptyBytes } from '../../../base/index.js';
 import {
   Branch,
@@ -17,7 +20,10 @@ import { isRemoved, removedAtMs, versionsAfter } from '../records/versions.js';
 const planOf = ({ thenPlan, elsePlan }: KeyLock, branch: number): KeyPlan | null =>
   branch === Branch.Then ? thenPlan : elsePlan;
 
-/** A key that a transaction had, which was decided for, and what becomes of it; undefined: it stays as it is. */
+/**
+ * For the lock record of a decided transaction, returns the key and its planned change. Undefined if the key stays
+ * unchanged.
+ */
 export function settledIn(
   [key, record]: EnginePair,
   branches: ReadonlyMap<string, number>,
@@ -30,7 +36,9 @@ export function settledIn(
   return plan === null ? undefined : { name: about.lock, plan };
 }
 
-/** As the key would have been a moment later; undefined: it would have been gone. See `KeyWriter`. */
+/**
+ * The value that the key would have after the plan is applied, or undefined if it would be gone. Mirrors `KeyWriter`.
+ */
 export function settledValue(
   { isRemoved: isGone, value, expiresAtMs, maxVersions }: KeyPlan,
   held: StoredValue | undefined,
@@ -38,7 +46,7 @@ export function settledValue(
 ): StoredValue | undefined {
   const keepsVersions = maxVersions > 1;
   const wasRemoved = held !== undefined && isRemoved(held);
-  // It was gone before, and stays as it is.
+  // The key was already removed, so nothing changes.
   if (isGone && (held === undefined || wasRemoved)) return keepsVersions ? held : undefined;
   const isOver = held !== undefined && !wasRemoved && !isLive(held, timeMs);
   const ended = isOver && !isGone && keepsVersions ? revision + 1 : 0;

@@ -1,11 +1,12 @@
 /**
- * What changed lately, for whoever watches: the changes of many shards, one after another in one stretch of memory, the newest over the
- * oldest. Hot: every write passes through, so nothing is made for it beside its bytes.
+ * A ring buffer of the recent changes of many shards, for watchers. New changes overwrite the oldest ones. Hot path:
+ * every write passes through it, so it allocates no objects.
  *
  * Invariants:
- * 1. The revisions of a shard rise by one with each change. So whoever knows all up to one of them is told every later one, or that some
- *    were forgotten.
- * 2. A change is written over as a whole before anything else stands in its place: what `isKept` grants can be read.
+ * 1. A shard's revision rises by one with each change. So a watcher that is current up to some revision either gets
+ *    every later change, or learns that some were lost.
+ * 2. A change counts as lost as soon as any of it may be overwritten, so every change for which `isKept` is true can be
+ *    read.
  *
  *   change = revision:u48 previous:u48 expires:u48 kind:u8 bucket:u16 key length:u16 value length:u32 key value
  */
@@ -19,9 +20,9 @@ export type Change = {
   readonly kind: KeyChange;
   readonly bucketId: BucketId;
   readonly key: Buffer;
-  /** undefined: there is none, or it is to be read. */
+  /** Undefined if the change has no value, or if the ring did not keep it and it must be read from the store. */
   readonly value: Buffer | undefined;
-  /** Milliseconds since 1970; 0: never. */
+  /** Milliseconds since 1970, or 0 for no expiry. */
   readonly expiresAtMs: number;
   /** The put attached the key to a lease. */
   readonly isLeased?: true;
@@ -32,11 +33,11 @@ export type ChangedKey = Pick<Change, 'revision' | 'kind' | 'bucketId' | 'key'>;
 /** Selects changes by their keys. */
 export type ChangeFilter = { readonly prefix: Buffer; readonly isExact: boolean };
 
-/** Of a shard: where its newest change is, and which one that is. */
+/** The position and the revision of a shard's newest change. */
 export type ChangeHead = {
-  /** One more than its place; 0: nothing of the shard is kept. */
+  /** The position of the change in the ring, plus one. 0 if the ring has no change of the shard. */
   lastChange: number;
-  /** The newest revision given. */
+  /** The shard's newest revision. */
   revision: number;
 };
 
@@ -47,39 +48,47 @@ const bucketAt = 19;
 const keyLengthAt = 21;
 const valueLengthAt = 23;
 const headerBytes = 27;
-/** Set in the byte of the kind. */
+/** A flag in the `kind` byte. */
 const leasedBit = 0x80;
 const noValue = 0xffff_ffff;
-/** A longer value is read when it is asked for. */
+/** A longer value is not kept in the ring, but read from the store on demand. */
 const maxKeptValueBytes = 1024;
-/** Untouched memory takes none. */
+/** The default size. Pages that were never written use no physical memory. */
 const usualBytes = 8 * 1024 * 1024;
 const maxBytes = 64 * 1024 * 1024;
-/** Changes link backwards and are wanted oldest first, so they are collected in stretches of this many revisions. */
+/** Changes are linked backwards but delivered oldest first, so they are collected in ranges of this many revisions. */
 const stretchRevisions = 1024;
-/** More than the largest ring has stretches. */
+/** More than the number of revision ranges that the largest ring can hold. */
 const maxSkips = 4096;
 
-/** The revision before the first of the stretch that has the head's change. */
+/** The last revision before the range that contains the head's change. */
 const stretchStart = ({ revision }: ChangeHead): number =>
   (Math.ceil(revision / stretchRevisions) - 1) * stretchRevisions;
 
 export class ChangeRing {
   private bytes: Buffer;
-  /** Where the next change goes. Places only grow; the bytes of one are at its remainder. */
+  /** The position of the next change. Positions only grow; the byte offset is the position modulo the ring's size. */
   private next = 0;
-  /** What came before is forgotten. */
+  /** Changes before this position are lost. */
   private first = 0;
-  /** From `lastChange` at the end of a stretch to that at the end of the one before. Filled when a watcher lags. */
+  /**
+   * Skip pointers from the `lastChange` at the end of a revision range to that at the end of the previous one. Filled
+   * when a watcher lags.
+   */
   private readonly skips = new Map<number, number>();
-  /** Somebody watches. Else values are not worth their bytes: what is asked about later is read. */
+  /**
+   * Whether values are kept, which pays off only while there are watchers. Values that are not kept are read on demand.
+   */
   keepsValues = false;
 
   constructor(size = usualBytes) {
     this.bytes = Buffer.allocUnsafeSlow(size);
   }
 
-  /** Somebody asks again and again for more than there is room for: from now on there is twice as much, within bounds, and nothing in it. */
+  /**
+   * Doubles a full ring, up to `maxBytes`, and empties it. Called when a regular reader needs more changes than the
+   * ring holds.
+   */
   grow(): void {
     const wasFull = this.next - this.first >= this.bytes.length;
     if (!wasFull || this.bytes.length * 2 > maxBytes) return;
@@ -87,7 +96,7 @@ export class ChangeRing {
     this.first = this.next;
   }
 
-  /** `head.revision` is that of the change. */
+  /** Appends a change. `head.revision` must already be the change's revision. */
   note(
     head: ChangeHead,
     kind: KeyChange,
@@ -118,7 +127,7 @@ export class ChangeRing {
     this.next += size;
   }
 
-  /** The shard's newest change, which was noted just now, attached its key to a lease. */
+  /** Flags the shard's newest change, which was just appended, as one that attached its key to a lease. */
   noteLeased({ lastChange }: ChangeHead): void {
     const at = ((lastChange - 1) % this.bytes.length) + kindAt;
     this.bytes[at] = (this.bytes[at] as number) | leasedBit;
@@ -129,8 +138,8 @@ export class ChangeRing {
   }
 
   /**
-   * Every change of the shard after `revision`, in order, or those of one bucket; undefined: not all are known any more. They are read as the
-   * caller iterates, which it must do before the next `note`.
+   * Returns the shard's changes after `revision` in order, optionally filtered by bucket and key. Undefined if some are
+   * lost. The changes are read lazily, so the caller must iterate before the next `note`.
    */
   since(head: ChangeHead, revision: number, bucketId?: BucketId, filter?: ChangeFilter): Iterable<Change> | undefined {
     const isWanted = (at: number): boolean =>
@@ -150,16 +159,17 @@ export class ChangeRing {
   ): Generator<Change> {
     for (const at of oldest) yield this.read(at);
     for (const end of later) {
-      // `endBefore` has walked this stretch once, and it is newer than one that is kept.
+      // This cannot fail: `endBefore` has walked this range once, and it is newer than one that is kept.
       for (const at of this.collect(end, stretchStart(end), select) as readonly number[]) yield this.read(at);
     }
   }
 
-  /** The end of the previous stretch; undefined: a change of this stretch is forgotten. */
+  /** The end of the previous revision range. Undefined if a change of this range is lost. */
   private endBefore(end: ChangeHead): ChangeHead | undefined {
     const revision = stretchStart(end);
     let lastChange = this.skips.get(end.lastChange);
-    // After a snapshot the head has another revision than its last change.
+    // Even with a skip pointer the newest change is checked: after a snapshot, the head's revision differs from that of
+    // its last change.
     const from = lastChange === undefined ? revision : end.revision - 1;
     const [first] = this.collect(end, from, (at) => at) ?? [];
     if (first === undefined) return undefined;
@@ -173,14 +183,14 @@ export class ChangeRing {
     const { bytes } = this;
     const keyBytes = u16At(bytes, at + keyLengthAt);
     if (isExact ? keyBytes !== prefix.length : keyBytes < prefix.length) return false;
-    // Keys of one bucket mostly differ at the end.
+    // Compares from the end, where the keys of one bucket usually differ.
     for (let next = prefix.length - 1; next >= 0; next--) {
       if (bytes[at + headerBytes + next] !== prefix[next]) return false;
     }
     return true;
   }
 
-  /** The same of these buckets, and without values. Of other buckets nothing is copied. */
+  /** Like `since`, but for a set of buckets and without values. Changes of other buckets are not copied. */
   keysSince(
     head: ChangeHead,
     revision: number,
@@ -190,8 +200,8 @@ export class ChangeRing {
   }
 
   /**
-   * Some of the changes after `since` and up to `head`, the newest first, and the head for those that are left: so many can be read a few at a
-   * time, while others come. undefined: one of them is not known any more.
+   * Returns up to `count` changes after `since` and up to `head`, newest first, and the head from which to continue.
+   * This lets a caller read many changes in steps while new ones arrive. Undefined if one of them is lost.
    */
   keysBefore(
     { lastChange, revision }: ChangeHead,
@@ -238,7 +248,7 @@ export class ChangeRing {
     return at + headerBytes + this.bytes.readUInt16BE(at + keyLengthAt);
   }
 
-  /** Copies: the ring goes on. */
+  /** Copies the key, because the ring will overwrite it. */
   private readKey(at: number): ChangedKey {
     const { bytes } = this;
     return {

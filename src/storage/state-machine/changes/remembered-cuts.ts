@@ -1,31 +1,33 @@
 /**
- * The moments at which backups had a shard, and which revision it had given by then. Who knows one of them can be told what has changed since.
+ * The backup cuts that a shard remembers, each with the shard's revision at that time. An incremental backup names one
+ * of them as its base.
  *
  * Invariants:
- * 1. Entries of the log alone add and remove any, by log time: all replicas know the same.
- * 2. The name of a cut is drawn at random. So a shard that knows it has the history that the backup is of: no restored cluster does, and
- *    none that was set up anew under the same name.
- * 3. There are `maxCuts` at most, none of more than `maxAgeMs` ago: what is kept for their sake is bounded (`removal-tally.ts`).
+ * 1. Only log entries add and remove cuts, using log time, so all replicas agree.
+ * 2. A cut's name is random. So a shard that knows the name has the history that was backed up, whereas a restored
+ *    cluster, or a new one with the same name, does not know it.
+ * 3. There are at most `maxCuts` cuts, none older than `maxAgeMs`, which bounds the removal records kept for them
+ *    (`removal-tally.ts`).
  */
 import { lowest } from '../../../base/index.js';
 
 const maxCuts = 64;
-/** Who takes a backup every week builds on the last one. */
+/** Long enough for a weekly backup to build on the previous one. */
 const maxAgeMs = 8 * 86_400_000;
 
 export type RememberedCut = {
   readonly name: string;
-  /** The greatest that the shard had given. */
+  /** The shard's newest revision at the cut. */
   readonly revision: number;
   /** Log time. */
   readonly timeMs: number;
 };
 
 export class RememberedCuts {
-  /** `cuts`: the oldest first. */
+  /** `cuts` is ordered oldest first. */
   constructor(private readonly cuts: readonly RememberedCut[] = []) {}
 
-  /** `over`: nobody builds on these any more. */
+  /** Returns a copy with `cut` added. `over` names cuts that no backup will build on any more. */
   with(cut: RememberedCut, over: readonly string[] = []): RememberedCuts {
     const isOver = new Set([...over, cut.name]);
     const others = this.cuts.filter(({ name, timeMs }) => !isOver.has(name) && timeMs >= cut.timeMs - maxAgeMs);
@@ -37,8 +39,8 @@ export class RememberedCuts {
   }
 
   /**
-   * No incremental backup asks for anything before this revision; infinite where none can be taken. A cut before `removalsFrom` does not
-   * count: the next backup has the whole shard anyway.
+   * The oldest revision that an incremental backup may ask for, or infinity if none is possible. A cut before
+   * `removalsFrom` does not count, because a backup based on it copies the whole shard anyway.
    */
   oldestRevision(nowMs: number, removalsFrom: number): number {
     const usable = this.cuts.filter(({ timeMs, revision }) => timeMs >= nowMs - maxAgeMs && revision >= removalsFrom);

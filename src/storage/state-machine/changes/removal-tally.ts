@@ -1,25 +1,28 @@
-/** How many removal records a replica holds of one shard. It is derived on each replica, and is in no log and on no disk. */
+/**
+ * Counts the removal records that a replica holds for one shard. Each replica derives the count; it is neither logged
+ * nor stored.
+ */
 
 export type RemovalLimits = {
   readonly maxRecords: number;
-  /** Of the records with their keys in the engine. */
+  /** The maximum size of the records, including their engine keys. */
   readonly maxBytes: number;
 };
 
 export const defaultRemovalLimits: RemovalLimits = { maxRecords: 100_000, maxBytes: 8 * 1024 * 1024 };
-/** The records that an incremental backup will ask for may exceed both limits by this factor. */
+/** The records that an incremental backup will need may exceed both limits by this factor. */
 const backupFactor = 10;
-/** A trim is due whenever this part of a limit has been added. */
+/** A trim is due whenever this fraction of a limit has been added. */
 const partPerTrim = 1 / 16;
 
 export class RemovalTally {
-  /** Until the records in the engine are counted, both figures cover only those that were added. */
+  /** Until the records in the engine are counted, `records` and `bytes` cover only newly added ones. */
   isCounted = false;
   records = 0;
   bytes = 0;
-  /** The engine has no record below this revision. A trim begins here, and so skips the engine's marks of deleted keys. */
+  /** The engine has no record below this revision. A trim starts here, and so skips the engine's tombstones. */
   firstRevision = 1;
-  /** Resolves when the new half of a split has the records from before the split, or has given them up. */
+  /** Resolves when the new half of a split has copied the records from before the split, or has given up doing so. */
   inheriting: Promise<void> | undefined;
   private addedRecords = 0;
   private addedBytes = 0;
@@ -43,7 +46,7 @@ export class RemovalTally {
     this.bytes -= bytes;
   }
 
-  /** Whether the oldest record has to go, however young it is. */
+  /** Whether the oldest record must be removed regardless of its age. */
   isOverLimit(isNeededByBackup: boolean): boolean {
     const factor = isNeededByBackup ? backupFactor : 1;
     return this.records > factor * this.limits.maxRecords || this.bytes > factor * this.limits.maxBytes;

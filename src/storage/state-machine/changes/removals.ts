@@ -1,15 +1,16 @@
 /**
- * Removal records: a small record of each key that went, under the revision of its removal. A watcher that comes back is told of them, and so
- * is an incremental backup. `RemovalKeeper` keeps them within their limits.
+ * Removal records: a small record for each deleted or expired key, stored under the revision of the removal. They are
+ * reported to resuming watchers and to incremental backups. `RemovalKeeper` keeps them within their limits.
  *
  * Invariants:
- * 1. Of a shard every removal after `removalsFrom` has its record. It is `unknown` where rules were in force that kept none.
- * 2. What went since a moment that the shard remembers (`RememberedCuts`) stays for as long as that, but for what is too many. Where
- *    anything of it was let go of, `removalsFrom` says so.
+ * 1. Every removal after a shard's `removalsFrom` has a record. `removalsFrom` is infinite while the shard's feature
+ *    level keeps no records.
+ * 2. Records newer than a remembered backup cut (`RememberedCuts`) are kept as long as the cut, unless they exceed the
+ *    limits. If any of them is dropped, `removalsFrom` shows it.
  *
  *   removal = kind:u8 log time:u48 bucket:u16 key
- *   the first record, under revision 0 = revision:u48, after which all are kept [1:u8, and of that one some are not]
- *   of versions that were forgotten after their key had gone: the same, under the last revision given, bucket:u16 and key
+ *   the first record, under revision 0 = revision:u48 after which all are kept [1:u8 if some of that revision are not]
+ *   history dropped after its key was removed: a removal, under the shard's newest revision, bucket:u16 and key
  */
 import type { BucketId, ShardId } from '../../../base/index.js';
 import type { KeyChange } from '../../../protocol/wire/index.js';
@@ -32,7 +33,7 @@ export type Removal = {
 export const removalKey = (shardId: ShardId, revision: number): Buffer =>
   systemKey(shardId, SystemKind.Removals, revision);
 
-/** The records of a shard from a revision on. */
+/** The range of a shard's records from `revision` on. */
 export const removalRange = (shardId: ShardId, revision: number): EngineRange => ({
   ...systemRange(shardId, SystemKind.Removals),
   gte: removalKey(shardId, revision),
@@ -41,14 +42,17 @@ export const removalRange = (shardId: ShardId, revision: number): EngineRange =>
 export const revisionOfRemoval = (key: Buffer): number => u48At(key, revisionInKey);
 export const timeOfRemoval = (record: Buffer): number => u48At(record, 1);
 
-/** Nobody but backups is told of these: whoever watches knows that the key went. */
+/**
+ * The key of a record for dropped history. Only backups need these records, since watchers already know that the key
+ * was removed.
+ */
 export const forgottenKey = (shardId: ShardId, revision: number, bucketId: BucketId, key: Buffer): Buffer => {
   const bucket = Buffer.alloc(2);
   writeU16(bucket, bucketId, 0);
   return Buffer.concat([removalKey(shardId, revision), bucket, key]);
 };
 
-/** Of a record's key. */
+/** Whether a record's key is one made by `forgottenKey`. */
 export const isForgotten = (key: Buffer): boolean => key.length > removalKeyBytes;
 
 export function encodeRemoval(kind: KeyChange, timeMs: number, bucketId: BucketId, key: Buffer): Buffer {
@@ -60,7 +64,7 @@ export function encodeRemoval(kind: KeyChange, timeMs: number, bucketId: BucketI
   return bytes;
 }
 
-/** `isInPart`: also of that revision some went that a backup may have asked for. */
+/** `isInPart` means that some records of `revision` itself, which a backup may need, were dropped too. */
 export function encodeRemovalsFrom(revision: number, isInPart = false): Buffer {
   const bytes = Buffer.alloc(isInPart ? 7 : 6, 1);
   writeU48(bytes, revision, 0);
@@ -69,7 +73,10 @@ export function encodeRemovalsFrom(revision: number, isInPart = false): Buffer {
 
 export const decodeRemovalsFrom = (bytes: Buffer): number => u48At(bytes, 0);
 
-/** Whether all is known that went after a cut at this revision: versions are forgotten without a new one. */
+/**
+ * Whether all removals after a cut at `revision` have records. Records of that very revision matter too, because
+ * history is dropped without a new revision.
+ */
 export const isKnownSince = (bytes: Buffer, revision: number): boolean =>
   decodeRemovalsFrom(bytes) < revision || (decodeRemovalsFrom(bytes) === revision && bytes.length === 6);
 
@@ -80,7 +87,7 @@ export const decodeRemoval = (key: Buffer, bytes: Buffer): Removal => ({
   key: Buffer.from(bytes.subarray(headerBytes)),
 });
 
-/** Those of the shard that are in the engine, after a revision; at most `count`. */
+/** Reads from the engine up to `count` of the shard's removals after revision `after`. */
 export async function readRemovals(
   engine: Engine,
   shardId: ShardId,

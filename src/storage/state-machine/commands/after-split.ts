@@ -1,4 +1,4 @@
-/** How a shard that a split has cut takes commands that were sent by an older map. */
+/** How a shard that was split handles commands that were routed by an older cluster map. */
 import { emptyBytes } from '../../../base/index.js';
 import {
   Branch,
@@ -15,18 +15,21 @@ import type { SessionTouch } from '../sessions/outcome-record.js';
 import type { ShardState } from '../shards/shard-state.js';
 import { hasKey } from './command-kinds.js';
 
-/** Whether the command is another shard's. Of the keys that a transaction lets go of, each half has its own. */
+/** Whether the command belongs to another shard. A `Finish` step never does, because each half unlocks its own keys. */
 export function isElsewhere(shard: ShardState, command: Command, step: TransactionStep | undefined): boolean {
   if (shard.keptArc === undefined) return false;
   const isAboutKey = step === undefined ? hasKey(command) : step.kind !== StepKind.Finish;
   return isAboutKey && shard.hasLost(command.key);
 }
 
-/** Whether a split has parted the keys of the step. */
+/** Whether a split has moved some keys of the transaction step to another shard. */
 export const isScattered = (shard: ShardState, step: TransactionStep): boolean =>
   shard.keptArc !== undefined && keysOfStep(step).some(({ key }) => shard.hasLost(key));
 
-/** Of such a step: the transaction is sorted by its shards anew. It comes to the same again, so nobody remembers it under its name. */
+/**
+ * The outcome of such a step: the coordinator must regroup the transaction by shard. A retry gets the same result, so
+ * the outcome is not remembered under the request id.
+ */
 export const scatteredOutcome: Outcome = {
   code: okCode,
   revision: 0,
@@ -38,8 +41,8 @@ export const scatteredOutcome: Outcome = {
 };
 
 /**
- * Clients of the first release count by shard which writes are settled. What they tell the new half leaves out those that they numbered for
- * the old one, and may still send.
+ * Ignores acknowledgements for a while after a split. Clients of release 0.1 acknowledge writes per shard, so what they
+ * send to the new half overlooks writes that they numbered for the old shard and may still retry.
  */
 export function withoutAcknowledgements(shard: ShardState, callers: readonly SessionTouch[]): readonly SessionTouch[] {
   if (shard.keptArc === undefined || shard.sessionTimeMs >= shard.keptArc.keepsOutcomesUntilMs) return callers;

@@ -1,4 +1,4 @@
-/** Append: the value grows at its end, up to what the command allows. A key that is not there begins empty. */
+/** Append: adds bytes to the end of the value, up to the command's size limit. A missing key starts empty. */
 import { codeNumber } from '../../../protocol/wire/index.js';
 import { valueIn } from '../records/stored-values.js';
 import { expiryAfter, type KeyEffect, refused } from './effect.js';

@@ -1,14 +1,15 @@
 /**
- * Applies committed entries to a shard, deterministically: the outcome depends on the log and on the state alone.
+ * Applies committed log entries to a shard deterministically: the outcome depends only on the log and the state.
  *
  * Invariants:
- * 1. Entries of a shard are applied in order, each once.
+ * 1. A shard's entries are applied in order, each exactly once.
  * 2. "Now" is the shard's log time, never the local clock.
- * 3. What a removed bucket held is asked about no more: from the command that drops it on, its other commands do nothing,
- *    on every replica alike, and its data may go whenever there is time.
- * 4. A repeated command (same client, same sequence) gets its first answer and changes nothing.
- * 5. A command on a key that a transaction has does nothing, and is not remembered: whoever leads proposes it again.
- * 6. Nor does one on a key that a split has given away. Its client asks the other half, which remembers what this one did.
+ * 3. Once a command has dropped a bucket, other commands on that bucket do nothing, on every replica alike. So its data
+ *    is never read again, and can be deleted in the background.
+ * 4. A repeated command (same client, same sequence number) gets its first outcome and changes nothing.
+ * 5. A command on a key that a transaction has locked does nothing and is not remembered. The leader proposes it again.
+ * 6. A command on a key that a split has moved away does nothing and is not remembered either. The client retries at
+ *    the other half, which has inherited this shard's remembered outcomes.
  */
 import { assert, supports } from '../../../base/index.js';
 import {
@@ -42,7 +43,7 @@ import type { PreparedEntry } from './prepared-entry.js';
 import { put } from './put.js';
 import { bringsUnlookedFor } from './unique-guard.js';
 
-/** The session table is written whole when this many entries came since. */
+/** The whole session table is written after this many entries. */
 const sessionTableEveryEntries = 512;
 const conflict = codeNumber('CONFLICT');
 const tooLarge = codeNumber('TOO_LARGE');
@@ -53,11 +54,11 @@ export type AppliedEntry = {
   readonly entry: Entry;
   /** `outcomes[i]` belongs to `commands[i]` of the entry's batch; empty for entries that are not of type Normal. */
   readonly outcomes: readonly Outcome[];
-  /** The newest that the shard had given before: what the entry changed has greater ones. */
+  /** The shard's revision before the entry. The entry's changes have higher revisions. */
   readonly revisionBefore: number;
 };
 
-/** See `Transactions`. */
+/** See `TransactionParticipant`. */
 export type StepApplier = {
   apply(asked: {
     readonly shard: ShardState;
@@ -73,19 +74,21 @@ export class Applier {
     private readonly pipeline: WritePipeline,
     private readonly reader: Reader,
     private readonly writer: KeyWriter,
-    /** What was remembered of writes two slots of session time ago counts no more. */
+    /** Called when a slot of session time ends, which expires the outcomes remembered two slots ago. */
     private readonly onSlotOver: (shard: ShardState) => void,
-    /** The shard is as it is after an entry that wants a digest. */
+    /** Called right after an entry that requests a digest. */
     private readonly onDigest: (shard: ShardState) => void,
-    /** The same of one that a backup is to have. */
+    /** Called right after a backup's barrier entry. */
     private readonly onBarrier: (shard: ShardState, barrier: Barrier) => void,
-    /** Commands on several keys. */
+    /** Applies transaction steps. */
     private readonly transactions: StepApplier,
   ) {}
 
   private readonly pendingOf = (shard: ShardState): PendingWrites => this.pipeline.pendingOf(shard);
 
-  /** `lookedUp` has the old value of every key that needs one and that memory did not have, and what is remembered of repeated writes. */
+  /**
+   * `lookedUp` must hold the old values and the remembered outcomes that the entries need and that are not in memory.
+   */
   apply(shard: ShardState, prepared: readonly PreparedEntry[], lookedUp: LookedUp): readonly AppliedEntry[] {
     const applied = new Array<AppliedEntry>(prepared.length);
     for (let at = 0; at < prepared.length; at++) {
@@ -95,7 +98,7 @@ export class Applier {
     return applied;
   }
 
-  /** The caller touches the shard afterwards: that may begin a batch with the new position. */
+  /** The caller must call `pipeline.touch` afterwards, which may start a batch with the new applied position. */
   applyEntry(shard: ShardState, prepared: PreparedEntry, lookedUp: LookedUp): AppliedEntry {
     const { entry, sessions } = prepared;
     const revisionBefore = shard.revision;
@@ -139,7 +142,10 @@ export class Applier {
     );
   }
 
-  /** Those of its commands that somebody may ask for again are remembered, and take effect the first time alone. */
+  /**
+   * Applies an entry with deduplication: a command that may be retried takes effect only the first time, and its
+   * outcome is remembered.
+   */
   private applyOnce(shard: ShardState, prepared: PreparedEntry, lookedUp: LookedUp): Outcome[] {
     const { entry, commands, steps } = prepared;
     const sessions = withoutAcknowledgements(shard, prepared.sessions);
@@ -183,14 +189,14 @@ export class Applier {
     return (isPut ? put : effectOf(command.kind))(this.writer, shard, command);
   }
 
-  /** What a key holds, whether its time is over or not. */
+  /** The key's stored value, even if it has expired. */
   private before({ bucketId, key }: KeyName, lookedUp: LookedUp): StoredValue | undefined {
     const held = lookedUp.values.get(bucketId, key);
     const known = this.reader.peek(bucketId, key, held);
     return known === undefined ? held : (known ?? undefined);
   }
 
-  /** A command whose outcome depends on what its key held before: here alone the two are known together. */
+  /** Applies a command whose outcome depends on the key's old value. Only at apply time are the two known together. */
   private applyDecided(shard: ShardState, command: Command, lookedUp: LookedUp): Outcome {
     const before = this.before(command, lookedUp);
     const current = before !== undefined && isLive(before, shard.timeMs) ? before : undefined;
@@ -199,14 +205,17 @@ export class Applier {
     if (bringsUnlookedFor(shard, command, before, current)) return refused(notUnique, current);
     const effect = effectOf(command.kind);
     if (command.maxOldValueBytes === 0) return effect(this.writer, shard, command, before, current);
-    // A copy: the answer leaves later, and memory may be written anew by then.
+    // Copied, because the response is sent later, and the memory may be overwritten by then.
     const oldValue = current === undefined ? undefined : Buffer.from(valueIn(current));
     if (oldValue !== undefined && oldValue.length > command.maxOldValueBytes) return refused(tooLarge, current);
     const outcome = effect(this.writer, shard, command, before, current);
     return oldValue === undefined || outcome.code !== okCode ? outcome : { ...outcome, oldValue };
   }
 
-  /** The whole table, in the same batch as what was applied; the records of outcomes that it covers go. */
+  /**
+   * Writes the whole session table in the same batch as the applied changes, and deletes the outcome records that it
+   * covers.
+   */
   private writeSessions(shard: ShardState): void {
     const { shardId } = shard;
     const pending = this.pipeline.pendingOf(shard);

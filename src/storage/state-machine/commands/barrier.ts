@@ -1,6 +1,6 @@
 /**
- * Barrier: a backup has the shard as it is after this entry, from the replica that is named (`Checkpoints`). No key changes; the shard
- * remembers the moment, for a backup that builds on this one.
+ * Barrier: the named replica takes a checkpoint of the shard after this entry, for a backup (`Checkpoints`). No key
+ * changes. The shard remembers the cut as a base for incremental backups.
  */
 import { supports } from '../../../base/index.js';
 import { decodeBarrier } from '../../../protocol/wire/index.js';

@@ -1,4 +1,4 @@
-/** The commands by their kinds. */
+/** The table of commands by kind, and predicates on commands. */
 import { assert } from '../../../base/index.js';
 import { type Command, CommandKind, ConditionKind } from '../../../protocol/wire/index.js';
 import { append } from './append.js';
@@ -23,7 +23,7 @@ import { setUniqueFields } from './set-unique-fields.js';
 import { split } from './split.js';
 import { touch } from './touch.js';
 
-/** All but transactions, which are about several keys. */
+/** Every kind except transactions, which involve several keys. */
 const effects: Readonly<Partial<Record<CommandKind, Effect>>> = {
   [CommandKind.Put]: put,
   [CommandKind.Delete]: deleteKey,
@@ -53,10 +53,10 @@ export function effectOf(kind: CommandKind): Effect {
   return effect;
 }
 
-/** Whether its key is the name of a lease. */
+/** Whether the command's key is the name of a lease. */
 const isOfLease = (kind: CommandKind): boolean => kind === CommandKind.GrantLease || kind === CommandKind.EndLease;
 
-/** Whether the outcome of a command depends on what its key held before. */
+/** Whether the outcome of a command depends on the key's old value. */
 export const needsOldValue = ({ kind, condition, maxOldValueBytes, maxVersions, fullBuckets }: Command): boolean =>
   (kind !== CommandKind.Put && kind !== CommandKind.Restore && !isOfLease(kind)) ||
   condition !== ConditionKind.None ||
@@ -83,10 +83,10 @@ export function needsOldBytes({ kind, condition, maxOldValueBytes, maxVersions, 
   }
 }
 
-/** Whether it is about one key. */
+/** Whether the command addresses a single key. */
 export const hasKey = ({ kind }: Command): boolean =>
   kind === CommandKind.Restore || (kind !== CommandKind.Transaction && kind < CommandKind.DropBucket);
 
-/** Whether it has something to do although its bucket was dropped, as the end of an orphaned lease has; the others do nothing then. */
+/** Whether the command still has an effect after its bucket was dropped, as ending an orphaned lease does. */
 export const outlivesBucket = ({ kind }: Command): boolean =>
   kind === CommandKind.DropBucket || kind === CommandKind.Reclaim || kind === CommandKind.EndLease;

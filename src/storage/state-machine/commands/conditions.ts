@@ -1,9 +1,9 @@
-/** Whether a command takes effect at all, by what its key holds. */
+/** Evaluates the condition of a conditional write (compare-and-set). */
 import { assertNever } from '../../../base/index.js';
 import { type Command, ConditionKind } from '../../../protocol/wire/index.js';
 import { type StoredValue, valueIn } from '../records/stored-values.js';
 
-/** `current`: what the key holds while its time is not over. */
+/** `current` is the key's value, or undefined if the key is missing or expired. */
 export function holds(command: Command, current: StoredValue | undefined): boolean {
   switch (command.condition) {
     case ConditionKind.None:

@@ -1,4 +1,7 @@
-/** Delete: the key goes, and leaves its versions where the bucket keeps them. An expired one does too, and was not there. */
+/**
+ * Delete: removes the key, and leaves its history if the bucket keeps one. An expired key is removed too, but reported
+ * as not found.
+ */
 import { type KeyEffect, notFound } from './effect.js';
 
 export const deleteKey: KeyEffect = (writer, shard, command, before, current) => {

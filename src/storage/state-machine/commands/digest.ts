@@ -1,4 +1,7 @@
-/** Digest: the replicas of the shard are compared as they are after this entry (`Digests`). Nothing changes. */
+/**
+ * Digest: each replica hashes its state after this entry, so that the replicas can be compared (`Digests`). No key
+ * changes.
+ */
 import type { Effect } from './effect.js';
 
 export const digest: Effect = (_writer, shard) => {

@@ -1,6 +1,7 @@
 /**
- * Writes to a shard whose log is not Raft's: whoever keeps that says what becomes of each key, and up to where. Everything else is as for
- * other shards: memory, the ordered index, hints of what expires, and a position that is in the batch that has all up to it.
+ * Direct writes to a shard that has no Raft log, as in leaderless buckets. The owner of the shard's log supplies each
+ * key's new state and the applied index. The rest works as for other shards: the cache, the ordered index, expiry
+ * hints, and an applied position that is written in the same batch as the changes that it covers.
  */
 import { type BucketId, type IdRanges, levelFor, type ShardId, systemShardId } from '../../../base/index.js';
 import { KeyChange } from '../../../protocol/wire/index.js';
@@ -14,12 +15,15 @@ import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
 import type { KeyWriter } from './key-writer.js';
 
-/** Of the number in a numbered record's key. */
+/** The offset of the index in the key of an event record. */
 const indexAt = 4;
 
 export type DirectKey = { readonly bucketId: BucketId; readonly key: Buffer };
 
-/** Records that such a shard keeps beside its data: one of itself, and numbered ones of what happened. */
+/**
+ * Keys of the records that such a shard keeps besides its data: one for the replica's state, and numbered ones for its
+ * events.
+ */
 export const copyKey = (shardId: ShardId): Buffer => systemKey(shardId, SystemKind.Copy);
 export const copyEventsKey = (shardId: ShardId, index: number): Buffer =>
   systemKey(shardId, SystemKind.CopyEvents, index);
@@ -29,13 +33,13 @@ export type CopyEvents = { readonly index: number; readonly bytes: Buffer };
 export class CopyRecords {
   constructor(private readonly engine: Engine) {}
 
-  /** The record that such a shard has of itself. */
+  /** Reads the record of the replica's state. */
   async of(shardId: ShardId): Promise<Buffer | undefined> {
     const [record] = await readAllSoundly(this.engine, [copyKey(shardId)]);
     return record;
   }
 
-  /** The numbered records from this one on, at most `count`; an empty list: there are no more. */
+  /** Reads up to `count` event records from index `from` on. An empty list means that there are no more. */
   async events(shardId: ShardId, from: number, count: number): Promise<readonly CopyEvents[]> {
     const range = { ...systemRange(shardId, SystemKind.CopyEvents), gte: copyEventsKey(shardId, from) };
     for await (const pairs of pages(this.engine, range, count)) {
@@ -45,7 +49,10 @@ export class CopyRecords {
     return [];
   }
 
-  /** The epoch of the cluster map when the store was first used: told once, and kept. */
+  /**
+   * Returns the epoch of the cluster map at which the store was first used. The first call stores `epoch` as that
+   * value.
+   */
   async firstEpoch(epoch: number): Promise<number> {
     const known = await this.of(systemShardId);
     if (known !== undefined) return known.readUIntBE(0, 6);
@@ -68,7 +75,8 @@ export class DirectShard {
     private readonly writer: KeyWriter,
     private readonly pipeline: WritePipeline,
   ) {
-    // No log entry names a level here, and the cluster may be held below the newest one. The records are those of release 0.2 until `put` is told more.
+    // No log entry sets the feature level here, and the cluster may be held below the newest one. So records keep the
+    // format of release 0.2 until `put` is given `visibleUntilMs`.
     shard.raiseFeatureLevel(levelFor('valueFiles'));
   }
 
@@ -77,8 +85,9 @@ export class DirectShard {
   }
 
   /**
-   * `before`: what the engine said of the key, where memory does not know it; null: that it is not there.
-   * `visibleUntilMs` may be given once the cluster supports `objectHeads`, and raises the shard to that level.
+   * `before` is the key's old state as read from the engine, or null if it had none. It is used when memory does not
+   * know the key. `visibleUntilMs` may be given once the cluster supports `objectHeads`, and raises the shard to that
+   * level.
    */
   put(
     key: DirectKey,
@@ -98,23 +107,26 @@ export class DirectShard {
     if (expiredAtMs > 0) this.writer.removeHint(this.shard, key, expiredAtMs);
   }
 
-  /** Removed buckets that it has dropped, in this or an earlier life. */
+  /** The removed buckets that the shard has dropped, including before a restart. */
   get droppedBuckets(): IdRanges<BucketId> {
     return this.shard.droppedBuckets;
   }
 
-  /** The bucket was removed: its data go in the background. */
+  /** Drops a removed bucket. Its data is deleted in the background. */
   drop(bucketId: BucketId): void {
     if (this.shard.drop(bucketId)) this.writer.noteDropped(this.shard, bucketId);
   }
 
-  /** Everything up to this entry of the caller's log is applied. */
+  /** Records that the caller's log is applied up to this index. */
   finish(index: number): void {
     this.shard.appliedIndex = index;
     this.pipeline.touch(this.shard);
   }
 
-  /** Told of every batch that has some of this: the records that are put into it are of the same moment. */
+  /**
+   * Registers a callback for every batch with changes of this shard. Records that it puts into the batch are atomic
+   * with those changes.
+   */
   onWriting(write: (batch: EngineBatch) => void): void {
     this.shard.onWriting = write;
   }

@@ -1,4 +1,7 @@
-/** Drop bucket: the bucket was removed. The shard does nothing with its keys from now on, and gives their space back in time. */
+/**
+ * Drop bucket: the bucket was removed. The shard ignores commands on its keys from now on, and frees their space in the
+ * background.
+ */
 import type { Effect } from './effect.js';
 
 export const dropBucket: Effect = (writer, shard, { bucketId, value }) => {

@@ -1,4 +1,4 @@
-/** What a command does to its key: one file for each kind, found by `effectOf`. */
+/** The interface of a command's effect on the state. Each kind of command has its own file, and `effectOf` finds it. */
 import { type Command, codeNumber } from '../../../protocol/wire/index.js';
 import type { StoredValue } from '../records/stored-values.js';
 import type { Outcome } from '../sessions/outcome.js';
@@ -6,8 +6,9 @@ import type { ShardState } from '../shards/shard-state.js';
 import type { KeyWriter } from './key-writer.js';
 
 /**
- * Deterministic: it depends on its arguments alone, "now" is the shard's log time. `before` is what the key held, whether its time is
- * over or not; `current` is that while its time is not over. A put without a condition is given neither.
+ * An effect is deterministic: it depends only on its arguments, and "now" is the shard's log time. `before` is the
+ * key's stored value, even if expired. `current` is the same value, or undefined if it has expired. An unconditional
+ * put gets neither.
  */
 export type Effect<Writer = KeyWriter> = (
   writer: Writer,
@@ -17,16 +18,16 @@ export type Effect<Writer = KeyWriter> = (
   current?: StoredValue,
 ) => Outcome;
 
-/** Takes the changes of keys: the shard, or whoever wants to know them first. */
+/** Receives the changes of keys: either the shard's writer, or a recorder that only plans them. */
 export type ChangeTaker = Pick<KeyWriter, 'put' | 'remove' | 'expire'>;
 
-/** What a write says that a transaction can have, too. */
+/** The fields that a single write and an operation of a transaction have in common. */
 export type KeyWrite = Pick<
   Command,
   'bucketId' | 'key' | 'value' | 'expiresAtMs' | 'maxValueBytes' | 'maxVersions' | 'versionsTtlMs'
 >;
 
-/** The effect of one. */
+/** The effect of a `KeyWrite`. */
 export type KeyEffect = (
   writer: ChangeTaker,
   shard: ShardState,
@@ -35,20 +36,22 @@ export type KeyEffect = (
   current?: StoredValue,
 ) => Outcome;
 
-/** There was no such key, and there is none. */
+/** The outcome when the key did not exist and was not created. */
 export const notFound: Outcome = { code: 0, revision: 0, found: false };
 
-/** Nothing is done with keys of a bucket that was dropped. */
+/** The outcome of a command on a dropped bucket. */
 export const ofDroppedBucket: Outcome = { code: codeNumber('NOT_FOUND'), revision: 0, found: false };
 
-/** The key stays as it is. */
+/** The outcome of a refused command, which leaves the key unchanged. */
 export const refused = (code: number, current: StoredValue | undefined): Outcome => ({
   code,
   revision: current?.revision ?? 0,
   found: current !== undefined,
 });
 
-/** When a value ends that replaces another one in part: the time to live of the old one goes on unless the command has one. */
+/**
+ * The expiry time after a partial update such as an append: the old value's TTL continues unless the command sets one.
+ */
 export const expiryAfter = (
   shard: ShardState,
   { expiresAtMs }: Pick<Command, 'expiresAtMs'>,

@@ -1,4 +1,7 @@
-/** End lease: nothing more can hang on it. Its keys go by commands of their own, so that no entry has too many. */
+/**
+ * End lease: no more keys can be attached to the lease. Its keys are removed by separate commands, which keeps entries
+ * small.
+ */
 import { type Effect, notFound } from './effect.js';
 
 export const endLease: Effect = (writer, shard, { bucketId, key, expectedRevision }) => {

@@ -1,9 +1,9 @@
 /**
- * What the commands of one entry came to before, and what they come to now, for whoever asks again: clients that number their writes
- * have sessions, requests with an id of their own are remembered one by one.
+ * Deduplication for the commands of one entry: recalls the outcomes of retried commands, and records those of new ones.
+ * Clients that number their writes have sessions. Requests with their own id are remembered individually.
  *
- * Invariant: by the rules of the first feature level all of them are sessions, and the shard forgets those it has no room for. From the
- * second on nothing is forgotten but by time (`write-memory.ts`).
+ * Invariant: at the first feature level both kinds are sessions, and the shard forgets sessions beyond its limit. From
+ * the second level on, outcomes are forgotten only by age (`request-records.ts`).
  */
 import { mapKey, supports } from '../../../base/index.js';
 import type { Command } from '../../../protocol/wire/index.js';
@@ -25,21 +25,21 @@ import type { Session } from '../sessions/sessions.js';
 import type { PendingWrites } from '../shards/pending-writes.js';
 import type { ShardState } from '../shards/shard-state.js';
 
-/** Records of `write-memory.ts` that the engine was asked for, by their keys as map keys. */
+/** Prefetched request records and parked sessions (`request-records.ts`), by engine key as a string. */
 export type KnownRecords = ReadonlyMap<string, Buffer>;
 
 export class EntryMemory {
   private readonly isLasting: boolean;
-  /** Those that number their writes. */
+  /** The callers that number their writes. */
   private readonly clients: readonly SessionTouch[];
-  /** Whose command was looked at last. */
+  /** The caller of the command that was last passed to `recall`. */
   private last: SessionTouch | undefined;
   private session: Session | undefined;
   private placeInRecord = -1;
 
   constructor(
     private readonly shard: ShardState,
-    /** Whom the entry speaks for. */
+    /** The clients and requests whose commands the entry contains. */
     private readonly callers: readonly SessionTouch[],
     commands: number,
     private readonly known: KnownRecords,
@@ -58,7 +58,7 @@ export class EntryMemory {
     else this.beginWith(parked, commands);
   }
 
-  /** Sessions of this entry's clients that had to leave memory; undefined: there are none. */
+  /** The sessions of this entry's clients that were evicted from memory to disk. Undefined if there are none. */
   private parkedSessions(): ReadonlyMap<string, Session> | undefined {
     const { shard } = this;
     let parked: Map<string, Session> | undefined;
@@ -75,7 +75,10 @@ export class EntryMemory {
     return parked;
   }
 
-  /** What a session is brought back with is part of the record: a start reads the sessions from records alone. */
+  /**
+   * Includes the outcomes of reloaded sessions in the outcome record, because startup rebuilds the session table
+   * without reading parked sessions.
+   */
   private beginWith(parked: ReadonlyMap<string, Session>, commands: number): void {
     const { outcomes, sessions, sessionTimeMs } = this.shard;
     const touched = this.clients.map(({ clientId, ackedBelow }) => ({
@@ -99,7 +102,7 @@ export class EntryMemory {
     this.pendingOf(this.shard).putRecallable(key, value);
   }
 
-  /** The command's first outcome; undefined: it is new, or nobody will ask again. */
+  /** Returns the outcome of the command's first execution. Undefined if the command is new, or cannot be retried. */
   recall(command: Command): Outcome | undefined {
     const caller = this.callers[command.session - 1];
     if (caller !== this.last) this.lookAt(caller);
@@ -117,13 +120,16 @@ export class EntryMemory {
   private recallRequest(command: Command, clientId: string): Outcome | undefined {
     const known = this.recallFor(command, clientId, command.sequence);
     if (known !== undefined) return known;
-    // From before the shard had these rules.
+    // The outcome may be in a session, from before the shard reached the second feature level.
     const outcome = this.session?.recall(command.sequence);
     if (outcome !== undefined) this.rememberFor(command, clientId, command.sequence, outcome);
     return outcome;
   }
 
-  /** What a request came to that others may have made, too, on the same key. */
+  /**
+   * Returns the remembered outcome of a request id on the command's key. Another attempt may have made the same
+   * request.
+   */
   recallFor(command: Command, clientId: string, sequence: number): Outcome | undefined {
     const { slot } = this.shard;
     for (const written of slotsThatCount(slot)) {
@@ -132,7 +138,7 @@ export class EntryMemory {
       if (bytes === undefined || outcome === undefined) continue;
       const [stored, asked] = [storedRequestKind(bytes), requestKindOf(command)];
       if (stored !== asked && stored !== unknownRequestKind && asked !== unknownRequestKind) return reusedIdOutcome;
-      // It counts from when it was last asked for.
+      // A retry renews the record, so that it is kept from the time of the last retry.
       if (written !== slot) this.keep(requestKey(command, clientId, slot), encodeOutcome(sequence, outcome, stored));
       return outcome;
     }
@@ -145,7 +151,7 @@ export class EntryMemory {
     this.keep(requestKey(command, clientId, slot), encodeOutcome(sequence, outcome, kind));
   }
 
-  /** What a command came to that `recall` was just asked about, and did not know. */
+  /** Records the outcome of the command for which `recall` just returned undefined. */
   remember(command: Command, outcome: Outcome): void {
     const { last, session, shard } = this;
     if (last === undefined) return;
@@ -157,7 +163,7 @@ export class EntryMemory {
     shard.outcomes.add(this.placeInRecord, command.sequence, outcome);
   }
 
-  /** The entry at this index is applied. */
+  /** Called once the entry at this index is applied. */
   finish(index: number): void {
     const { shard } = this;
     if (this.clients.length > 0) shard.outcomes.finish(index);

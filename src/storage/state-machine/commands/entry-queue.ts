@@ -1,9 +1,9 @@
 /**
- * Gives entries to the applier once it is known what they depend on.
+ * Queues committed entries, and passes them to the applier once the old values that they depend on are read.
  *
  * Invariants:
- * 1. The entries of a shard are applied in the order of the calls, whatever has to be looked up first.
- * 2. Nothing is applied by a guess: from the first entry on that needs a value which cannot be read, the shard applies nothing more.
+ * 1. A shard's entries are applied in the order of the calls, whatever has to be looked up first.
+ * 2. Nothing is applied on a guess: once an entry needs a value that cannot be read, the shard applies nothing more.
  */
 import { messageOf } from '../../../base/index.js';
 import type { SplitOrder } from '../../../protocol/wire/index.js';
@@ -18,7 +18,10 @@ import { maxReadBytes, needsLookUps, nothingKnown, Prefetch } from './prefetch.j
 import { type PreparedEntry, prepare } from './prepared-entry.js';
 import { splitOrderIn } from './split.js';
 
-/** Told once the effects of the entries are visible to reads; in several calls around a split, and where their old values are large. */
+/**
+ * Called once the effects of the entries are visible to reads. It is called several times around a split, and when old
+ * values are large.
+ */
 type Done = (applied: readonly AppliedEntry[]) => void;
 
 /** See `Splitter`. */
@@ -41,7 +44,7 @@ export class EntryQueue {
     private readonly oldValues: OldValues,
   ) {}
 
-  /** `done` runs before this returns unless something has to be looked up. */
+  /** `done` runs synchronously unless something has to be looked up. */
   apply(shard: ShardState, entries: readonly Entry[], done: Done): void {
     const prepared = entries.map(prepare);
     let from = 0;
@@ -94,7 +97,7 @@ export class EntryQueue {
       });
   }
 
-  /** With one read of all old values, if the budget has `bytes` for them. */
+  /** Reads all old values at once and applies the entries, if the budget admits `bytes`. */
   private applySized(
     shard: ShardState,
     prepared: readonly PreparedEntry[],
@@ -114,7 +117,10 @@ export class EntryQueue {
     });
   }
 
-  /** Entry by entry. A single entry that exceeds the budget waits for the node's turn. */
+  /**
+   * Applies the entries one by one. A single entry that exceeds the budget waits for its turn, which is exclusive on
+   * the node.
+   */
   private applyApart(shard: ShardState, prepared: readonly PreparedEntry[], done: Done): void {
     if (prepared.length === 1) {
       this.oldValues.inTurn(() => this.applyAlone(shard, prepared, done));
@@ -143,7 +149,7 @@ export class EntryQueue {
     else lookUps.measure(reader, (sizes) => readOn([...sizes]));
   }
 
-  /** Without an error the store is closing, and the entries stay in the log. */
+  /** Stops applying. If there is no error, the store is closing, and the entries stay in the log. */
   private giveUp(shard: ShardState, error: Error | undefined): void {
     if (error !== undefined) this.damage.note(shard.shardId, messageOf(error));
     shard.giveUpApplying();
@@ -160,7 +166,7 @@ export class EntryQueue {
   }
 }
 
-/** What others have waited for is applied. */
+/** Reports the applied entries, and continues with those queued behind them. */
 function goOn(shard: ShardState, applied: readonly AppliedEntry[], done: Done): void {
   done(applied);
   resume(shard);

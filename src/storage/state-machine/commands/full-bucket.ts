@@ -1,6 +1,6 @@
 /**
- * Whether a write adds to a bucket in which its leader found no room. It is decided here and not by the leader, who knows neither what
- * the key holds by then nor whether the write was done before.
+ * Decides whether a write grows a bucket that the leader found to be at its quota. This is decided at apply time,
+ * because the leader knows neither what the key will hold by then nor whether the write is a retry.
  */
 import { supports } from '../../../base/index.js';
 import { type Command, CommandKind, isFullFor, type KeyPlan } from '../../../protocol/wire/index.js';
@@ -9,7 +9,7 @@ import type { ShardState } from '../shards/shard-state.js';
 import { keepsVersions, versionBytesAfterPut } from './kept-versions.js';
 import { valueAfter } from './unique-guard.js';
 
-/** Whether the key would count for more after the write. */
+/** Whether the key would count more towards the quota after the write. */
 export function addsBytes(
   shard: ShardState,
   written: Pick<KeyPlan, 'value' | 'maxVersions'>,
@@ -17,7 +17,7 @@ export function addsBytes(
 ): boolean {
   if (held === undefined) return true;
   const { length } = written.value;
-  // Under the older rules every write with versions counts as one that adds.
+  // Below this feature level, every write to a key with history counts as growth.
   if (!supports(shard.featureLevel, 'exactQuotas')) return keepsVersions(written) || length > valueIn(held).length;
   return length + versionBytesAfterPut(shard, written, length, held) > valueIn(held).length + versionsIn(held).length;
 }

@@ -1,4 +1,4 @@
-/** Grant lease: from here on keys can hang on the name, until the leader has the lease ended. */
+/** Grant lease: creates a named lease. Keys can be attached to it until the leader proposes its end. */
 import { codeNumber } from '../../../protocol/wire/index.js';
 import { maxLeases } from '../leases/lease-table.js';
 import type { Effect } from './effect.js';

@@ -1,4 +1,4 @@
-/** Increment: adds to the number that the value is the text of. A key that is not there counts from 0. */
+/** Increment: adds to a value that is a decimal integer. A missing key counts as 0. */
 import { codeNumber } from '../../../protocol/wire/index.js';
 import { valueIn } from '../records/stored-values.js';
 import { expiryAfter, type KeyEffect, refused } from './effect.js';
@@ -6,7 +6,7 @@ import { expiryAfter, type KeyEffect, refused } from './effect.js';
 const badRequest = codeNumber('BAD_REQUEST');
 const wholeNumber = /^-?\d{1,16}$/;
 
-/** The number a value is the decimal text of; NaN when it is none, or cannot be counted with exactly. */
+/** Parses a value as a decimal integer. Returns NaN if it is not one, or is not a safe integer. */
 export function numberIn(value: Buffer): number {
   const text = value.length <= 17 ? value.toString('latin1') : '';
   const number = wholeNumber.test(text) ? Number(text) : Number.NaN;

@@ -1,18 +1,24 @@
-/** Which older versions go with what a command leaves, in buckets that keep them. The others pay nothing for it. */
+/**
+ * Computes the history (older versions) that is stored with a new value, in buckets that keep one. Other buckets pay
+ * nothing for it.
+ */
 import { emptyBytes } from '../../../base/index.js';
 import { type Command, KeyChange } from '../../../protocol/wire/index.js';
 import { isLive, type StoredValue } from '../records/stored-values.js';
 import { endedAtMs, isRemoved, versionsAfter } from '../records/versions.js';
 import type { ShardState } from '../shards/shard-state.js';
 
-/** A command, or something else that is written and keeps none. */
+/** The history settings of a write. They are absent for writes that keep no history. */
 export type Keeping = Partial<Pick<Command, 'maxVersions' | 'versionsTtlMs'>>;
 
 export const keepsVersions = ({ maxVersions = 0 }: Keeping): boolean => maxVersions > 1;
 
 const isOver = (shard: ShardState, held: StoredValue): boolean => !isRemoved(held) && !isLive(held, shard.timeMs);
 
-/** Take the revision of the new version after this: where a value was over that is replaced, its end is a version with a revision, too. */
+/**
+ * Returns the encoded history for a new version. Allocate the new version's revision after this call: if the replaced
+ * value had expired, its expiry becomes a version and takes a revision first.
+ */
 export function versionsWith(
   shard: ShardState,
   keeping: Keeping,
@@ -26,7 +32,7 @@ export function versionsWith(
   return versionsAfter(written, valueBytes, before, keeping.maxVersions ?? 0, endRevision);
 }
 
-/** The length of what `versionsWith` would give for a put. It takes no revision. */
+/** The length of what `versionsWith` would return for a put. It allocates no revision. */
 export function versionBytesAfterPut(
   shard: ShardState,
   keeping: Keeping,
@@ -39,8 +45,8 @@ export function versionBytesAfterPut(
 }
 
 /**
- * When the versions go that are left of a key: of a bucket that keeps none any more at once (0), of one whose values stay, when somebody
- * purges them (infinite).
+ * When the history of a removed key expires. It is 0 (at once) if the bucket no longer keeps history, and infinite
+ * (until a purge) if the bucket has no TTL.
  */
 export function versionsEndMs(left: StoredValue, keeping: Keeping): number {
   if (!keepsVersions(keeping)) return 0;

@@ -1,6 +1,7 @@
 /**
- * Writes what commands make of a shard's keys: the value goes to memory, and with it to the engine, and what follows from it there. Hot:
- * nothing is made for a put beside its bytes.
+ * Applies key changes to a shard. It writes the value to the value table, from which it reaches the engine, and updates
+ * what derives from it: indexes, expiry hints, leases and the change ring. Hot path: a put allocates nothing but its
+ * bytes.
  */
 import { type BucketId, emptyBytes, supports, systemBucketId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
@@ -20,10 +21,10 @@ import type { Reader } from '../values/reader.js';
 import type { ValueTable } from '../values/value-table.js';
 import { type Keeping, versionsEndMs, versionsWith } from './kept-versions.js';
 
-/** What the engine said of a key that is there: all of it where versions are kept. */
+/** An existing key's old value as read from the engine. It is complete if the bucket keeps history. */
 type Known = Pick<StoredValue, 'expiresAtMs'> & Partial<StoredValue>;
 
-/** The key of a command, and how many versions it keeps. */
+/** The key of a command, and its history settings. */
 type KeyOf = Pick<Command, 'bucketId' | 'key'> & Keeping;
 
 const dataKeyOf = ({ bucketId, key }: KeyOf): Buffer => dataKey(bucketId, ringHash(key), key);
@@ -44,7 +45,10 @@ export type KeyWriterParts = {
 export class KeyWriter {
   constructor(private readonly parts: KeyWriterParts) {}
 
-  /** Gives the revision. `before` is what the engine was asked for, if it was: memory need not know the key. `field` is stored in place of the revision. */
+  /**
+   * Returns the new revision. `before` is the old value if it was looked up, since memory may not know the key.
+   * `field`, if given, is stored in place of the revision.
+   */
   put(shard: ShardState, of: KeyOf, expiresAtMs: number, value: Buffer, before?: Known, field?: number): number {
     const { values, pipeline, reader, buckets, changes } = this.parts;
     const { bucketId, key } = of;
@@ -79,7 +83,7 @@ export class KeyWriter {
     return revision;
   }
 
-  /** The key is as it was elsewhere, with its revision: nobody is told of a change. */
+  /** Writes a key from a backup with its original revision. Watchers are not notified. */
   restore(shard: ShardState, of: KeyOf, newest: Version, endMs: number, versions: Buffer): void {
     const { values, pipeline, reader, buckets } = this.parts;
     const { bucketId, key } = of;
@@ -97,21 +101,21 @@ export class KeyWriter {
     if (shard.hasIndexOf(bucketId)) this.index(shard, of, undefined, { value, expiresAtMs: endMs });
   }
 
-  /** Somebody removes a key that is there. Gives the revision. `before`: what it held. */
+  /** Deletes an existing key whose value is `before`, and returns the revision of the deletion. */
   remove(shard: ShardState, of: KeyOf, before: StoredValue): number {
     const revision = this.noteRemoval(shard, of, KeyChange.Delete);
     this.end(shard, of, revision, KeyChange.Delete, before, before);
     return revision;
   }
 
-  /** The same, and none of the versions stays that it had. */
+  /** Like `remove`, but also drops the key's history. */
   purge(shard: ShardState, of: KeyOf, before: StoredValue): number {
     const revision = this.noteRemoval(shard, of, KeyChange.Delete);
     this.end(shard, of, revision, KeyChange.Delete, before, undefined);
     return revision;
   }
 
-  /** What a key held, and what it holds from now on; undefined: nothing. */
+  /** Updates the secondary indexes for a key that changes from `before` to `after`. Undefined means no value. */
   private index(
     shard: ShardState,
     { bucketId, key }: KeyOf,
@@ -122,7 +126,7 @@ export class KeyWriter {
     shard.indexes?.note(indexChanges, bucketId, key, heldIn(before), after);
   }
 
-  /** The time of the key is over. Gives the revision, 0 where the shard's rules have none for it. */
+  /** Removes an expired key. Returns the revision of the expiry, or 0 if none is assigned, as at old feature levels. */
   expire(shard: ShardState, of: KeyOf, before: StoredValue): number {
     if (isRemoved(before)) {
       this.expireVersions(shard, of, before);
@@ -133,7 +137,10 @@ export class KeyWriter {
     return revision;
   }
 
-  /** What is left of a key are its versions, or nothing. `kept`: what it held, where that stays as a version. */
+  /**
+   * Removes a key's value, and leaves only its history, if any. `kept` is the old value if it becomes part of the
+   * history.
+   */
   private end(
     shard: ShardState,
     of: KeyOf,
@@ -144,7 +151,7 @@ export class KeyWriter {
   ): void {
     if (shard.hasIndexOf(of.bucketId)) this.index(shard, of, before, undefined);
     if (shard.leases.keyCount > 0) shard.leases.letGo(this.parts.pipeline.pendingOf(shard), of.bucketId, of.key);
-    // A hint that is due goes with the leader's `Reclaim`.
+    // A hint that is already due is removed by the leader's `Reclaim`.
     if (before.expiresAtMs > shard.timeMs) this.removeHint(shard, of, before.expiresAtMs);
     const versions = versionsWith(shard, of, kind, 0, kept);
     if (versions.length === 0) {
@@ -158,18 +165,21 @@ export class KeyWriter {
     const { hasChecksums } = shard;
     values.put(gathered, reference, bucketId, key, revision, removedAtMs, emptyBytes, false, hasChecksums, versions);
     reader.noteMutation(bucketId, key);
-    // Whoever leads knows for how long they stay, and says it when this is found.
+    // The hint is due at once. The leader knows how long history is kept, and supplies that TTL when it finds the hint.
     this.addHint(shard, of, shard.timeMs);
   }
 
-  /** The key was removed before, and nobody is told of it again. */
+  /** Expires the history of a key that was removed earlier. Watchers are not notified again. */
   private expireVersions(shard: ShardState, of: KeyOf, left: StoredValue): void {
     const endMs = versionsEndMs(left, of);
     if (endMs <= shard.timeMs) this.forgetVersions(shard, of);
     else if (Number.isFinite(endMs)) this.addHint(shard, of, endMs);
   }
 
-  /** Who watches knows that the key went. A backup has its versions, and one that builds on it has to know that they are there no more. */
+  /**
+   * Watchers already know that the key is gone. But an earlier backup has its history, so an incremental backup needs a
+   * record of the drop.
+   */
   private forgetVersions(shard: ShardState, of: KeyOf): void {
     this.forget(shard, of);
     if (!supports(shard.featureLevel, 'incrementalBackups')) return;
@@ -190,20 +200,20 @@ export class KeyWriter {
     return revision;
   }
 
-  /** From here on every removal leaves its record. */
+  /** Starts keeping a removal record for every removal. */
   beginRemovals(shard: ShardState): void {
     shard.removalsFrom = shard.revision;
     this.parts.pipeline.pendingOf(shard).put(removalKey(shard.shardId, 0), encodeRemovalsFrom(shard.revision));
   }
 
-  /** Tells whoever watches; gives the revision. */
+  /** Allocates a revision, records the removal for watchers, and returns the revision. */
   noteGone(shard: ShardState, { bucketId, key }: KeyOf, kind: KeyChange): number {
     const revision = ++shard.revision;
     this.parts.changes.note(shard, kind, bucketId, key, undefined, 0);
     return revision;
   }
 
-  /** The key is there no more, and nobody is told. */
+  /** Deletes the key's record without notifying watchers. */
   forget(shard: ShardState, { bucketId, key }: KeyOf): void {
     const { values, pipeline, reader } = this.parts;
     values.delete(pipeline.pendingOf(shard).values, values.find(bucketId, key), bucketId, key);
@@ -215,14 +225,17 @@ export class KeyWriter {
     this.parts.hints.noteGrowth(1);
   }
 
-  /** That the key expires at this time is said no more. */
+  /** Deletes the hint that the key expires at this time. */
   removeHint(shard: ShardState, of: KeyOf, expiresAtMs: number): void {
     if (expiresAtMs === 0) return;
     this.parts.pipeline.pendingOf(shard).delete(expiryKey(expiresAtMs, dataKeyOf(of)));
     this.parts.hints.noteGrowth(-1);
   }
 
-  /** Gives the revision, by which this lease differs from all others. It is of no key, so nobody is told of a change. */
+  /**
+   * Returns the revision of the grant, which identifies the lease. The revision belongs to no key, so watchers see no
+   * event.
+   */
   grantLease(shard: ShardState, bucketId: BucketId, name: Buffer, ttlMs: number): number {
     const revision = this.noteGone(shard, { bucketId: systemBucketId, key: emptyBytes }, KeyChange.Delete);
     const isLegacy = !supports(shard.featureLevel, 'leaseRecords');
@@ -234,13 +247,13 @@ export class KeyWriter {
     shard.leases.end(this.parts.pipeline.pendingOf(shard), lease);
   }
 
-  /** The key was just written, with this revision, and hangs on the lease from here on. */
+  /** Attaches a key, which was just written with this revision, to the lease. */
   hang(shard: ShardState, lease: Lease, { bucketId, key }: KeyOf, revision: number): void {
     const isLegacy = !supports(shard.featureLevel, 'leaseRecords');
     shard.leases.hang(this.parts.pipeline.pendingOf(shard), lease, { bucketId, key, revision, isLegacy });
   }
 
-  /** The key is on the lease by a record of the shard's feature level, in place of any that it had. */
+  /** Replaces the key's lease attachment, if any, with a record in the format of the shard's feature level. */
   reattach(shard: ShardState, lease: Lease, of: KeyOf, revision: number): void {
     shard.leases.letGo(this.parts.pipeline.pendingOf(shard), of.bucketId, of.key);
     this.hang(shard, lease, of, revision);
@@ -250,7 +263,10 @@ export class KeyWriter {
     shard.leases.noteMigrated(this.parts.pipeline.pendingOf(shard), lease);
   }
 
-  /** The key keeps its revision, which is its place in the line of a lock. So watchers are not told. */
+  /**
+   * Clears a key's expiry time. The key keeps its revision, which is its position in a lock's queue, so watchers are
+   * not notified.
+   */
   removeExpiry(shard: ShardState, of: KeyOf, held: StoredValue): void {
     const { values, pipeline, reader } = this.parts;
     const { bucketId, key } = of;
@@ -263,7 +279,7 @@ export class KeyWriter {
     reader.noteMutation(bucketId, key);
   }
 
-  /** A backup has the shard as it is now. */
+  /** Remembers that a backup has the shard's current state. */
   noteCut(shard: ShardState, { cut, over }: Barrier): void {
     shard.cuts = shard.cuts.with({ name: cut, revision: shard.revision, timeMs: shard.timeMs }, over);
     this.parts.pipeline.pendingOf(shard).put(systemKey(shard.shardId, SystemKind.Cuts), shard.cuts.encode());
@@ -274,7 +290,7 @@ export class KeyWriter {
     this.parts.pipeline.pendingOf(shard).put(key, shard.uniqueFields.encode());
   }
 
-  /** The shard has dropped the bucket just now. */
+  /** Stores that the shard has just dropped the bucket, and drops or orphans its leases. */
   noteDropped(shard: ShardState, bucketId: BucketId, keepsLeases = false): void {
     const key = systemKey(shard.shardId, SystemKind.DroppedBuckets);
     const pending = this.parts.pipeline.pendingOf(shard);

@@ -1,8 +1,9 @@
 /**
- * Bounds the old values that a node holds in order to apply entries, over all its shards.
+ * Bounds the memory for the old values that a node reads in order to apply entries, across all its shards.
  *
  * Invariants:
- * 1. Nothing here changes an outcome. It decides when values are read, and how a leader divides commands among entries.
+ * 1. Nothing here changes an outcome. It decides only when values are read, and how a leader divides commands among
+ *    entries.
  * 2. Entries that do not fit into the shared budget are applied one at a time on the whole node.
  */
 import type { ShardId } from '../../../base/index.js';
@@ -13,14 +14,14 @@ import type { WritePipeline } from '../shards/write-pipeline.js';
 import type { Reader } from '../values/reader.js';
 import { dataKeyOf, keptBytesOf, maxReadBytes, unknownKeysOf, unsizedBytes } from './prefetch.js';
 
-/** A leader begins a new entry when the old values that its commands need whole would exceed this. */
+/** A leader starts a new entry when the old values that the commands must read in full would exceed this size. */
 export const maxEntryOldBytes = 16 * 1024 * 1024;
-/** For the look-ups of all shards together. */
+/** The budget for the lookups of all shards together. */
 const maxSharedBytes = 2 * maxReadBytes;
-/** A look-up of this size never waits. */
+/** A lookup of up to this size never waits. */
 const negligibleBytes = 64 * 1024;
 const maxForeseenValueBytes = 4096;
-/** Keys that are read ahead at a time without asking for their sizes. */
+/** The maximum number of keys that are prefetched at a time without checking their sizes first. */
 const maxForeseenUnsized = 16;
 
 const isWorthForeseeing = (entry: IndexEntry | undefined): boolean =>
@@ -29,9 +30,9 @@ const isWorthForeseeing = (entry: IndexEntry | undefined): boolean =>
 export class OldValues {
   private sharedBytes = 0;
   private foreseenUnsized = 0;
-  /** The first has the turn. */
+  /** The queue of entries that are applied one at a time. The first is running. */
   private readonly turns: (() => void)[] = [];
-  /** The engine is about to close: no further read may begin. */
+  /** Set when the engine is about to close. No further read may start. */
   isStopped = false;
   readonly counters = { entriesAppliedAlone: 0 };
 
@@ -41,13 +42,13 @@ export class OldValues {
     private readonly pipeline: WritePipeline,
   ) {}
 
-  /** The bytes of old values that replicas will hold for a command, as far as this node's memory tells. */
+  /** Estimates, from this node's memory, the bytes of old values that replicas will hold to apply a command. */
   bytesFor(shardId: ShardId, command: Command): number {
     const shard = this.shards.get(shardId);
     return shard === undefined ? 0 : keptBytesOf(shard, command, this.reader);
   }
 
-  /** Divides commands among entries, in their order. */
+  /** Divides commands among entries, keeping their order. */
   divide(shardId: ShardId, commands: readonly Command[]): Command[][] {
     const entries: Command[][] = [];
     let entryBytes = Number.POSITIVE_INFINITY;
@@ -63,7 +64,9 @@ export class OldValues {
     return entries;
   }
 
-  /** Reads into memory what is going to decide about commands that are not applied yet. Of many values it reads only the small ones. */
+  /**
+   * Prefetches the old values of commands that are not applied yet. If there are many, it reads only the small ones.
+   */
   foresee(shard: ShardState, batch: CommandBatch): void {
     const names = unknownKeysOf(shard, batch, this.reader);
     if (names.length > 0) this.readAhead(names);
@@ -84,13 +87,19 @@ export class OldValues {
     });
   }
 
-  /** Whether one look-up may hold so much now. Commands may write as much again, so the engine must not be behind. */
+  /**
+   * Whether a lookup of this size may start now. The commands may write as much again, so the write pipeline must not
+   * be behind.
+   */
   admits(bytes: number): boolean {
     if (bytes <= negligibleBytes) return true;
     return bytes <= maxReadBytes && this.sharedBytes + bytes <= maxSharedBytes && !this.pipeline.isBehind;
   }
 
-  /** The bytes to reserve for a look-up whose sizes are not asked for first; undefined: they have to be. Half of the budget stays free. */
+  /**
+   * The bytes to reserve for a lookup without measuring its values first, or undefined if they must be measured. Such
+   * guesses use at most half of the budget.
+   */
   guess(heldBytes: number, unknownKeys: number): number | undefined {
     const bytes = heldBytes + unknownKeys * unsizedBytes;
     return this.sharedBytes + bytes <= maxReadBytes && this.admits(bytes) ? bytes : undefined;
@@ -104,13 +113,13 @@ export class OldValues {
     this.sharedBytes -= bytes;
   }
 
-  /** Runs `apply` after all earlier turns have ended. It has to call `endTurn`. */
+  /** Runs `apply` after all earlier turns have ended. `apply` must call `endTurn`. */
   inTurn(apply: () => void): void {
     this.counters.entriesAppliedAlone++;
     if (this.turns.push(apply) === 1) apply();
   }
 
-  /** If the shard has much to write, the next turn begins when the engine has it. */
+  /** If the shard has a full batch pending, the next turn starts only once that is written. */
   endTurn(shard: ShardState): void {
     const next = (): void => {
       this.turns.shift();

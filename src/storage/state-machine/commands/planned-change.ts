@@ -1,4 +1,4 @@
-/** What a write would come to: the same code finds it out that carries writes out, and its change is noted instead of made. */
+/** A dry run of a write: runs the code that executes writes, but records the change instead of making it. */
 import { emptyBytes } from '../../../base/index.js';
 import type { KeyPlan } from '../../../protocol/wire/index.js';
 import type { StoredValue } from '../records/stored-values.js';
@@ -8,7 +8,7 @@ import type { ChangeTaker, KeyEffect, KeyWrite } from './effect.js';
 
 type KeyOf = Parameters<ChangeTaker['put']>[1];
 
-/** Notes the change of one key. */
+/** Records the change of one key. */
 class ChangeNote implements ChangeTaker {
   plan: KeyPlan | undefined;
 
@@ -24,14 +24,17 @@ class ChangeNote implements ChangeTaker {
     return this.note(of, true, emptyBytes, 0);
   }
 
-  /** The revision comes with the change. */
+  /** Returns 0, because the revision is assigned only when the change is made. */
   private note({ maxVersions = 0 }: KeyOf, isRemoved: boolean, value: Buffer, expiresAtMs: number): number {
     this.plan = { isRemoved, value, expiresAtMs, maxVersions };
     return 0;
   }
 }
 
-/** `held`: what the key has, whether its time is over or not. `current`: that while its time is not over. Without a plan nothing changes. */
+/**
+ * `held` is the key's stored value, even if expired, and `current` is its unexpired value. An undefined `plan` means no
+ * change.
+ */
 export function plannedChange(
   effect: KeyEffect,
   shard: ShardState,

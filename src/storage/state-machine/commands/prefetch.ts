@@ -1,9 +1,9 @@
 /**
- * What has to be known before entries are applied, and is not in memory: old values that decide something, and what is remembered of
- * writes that may have been asked for before.
+ * Prefetches what entries need before they are applied and what is not in memory: old values that decide an outcome,
+ * and the remembered outcomes of possible retries.
  *
- * Invariant: what memory knows is held from the look on, since it may be evicted, or written, before it is needed. What nobody knows then
- * stays unknown: the entries of a shard are applied one after another.
+ * Invariant: what is found in memory is held from then on, because it may be evicted or flushed before it is needed.
+ * What is absent stays absent, because a shard's entries are applied one after another.
  */
 import { type BucketId, mapKey, supports } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
@@ -33,9 +33,9 @@ import { hasKey, needsOldBytes, needsOldValue } from './command-kinds.js';
 import type { KnownRecords } from './entry-memory.js';
 import { type PreparedEntry, stepsIn } from './prepared-entry.js';
 
-/** What only the engine knew, and what decides something. */
+/** The prefetched old values and deduplication records. */
 export type LookedUp = {
-  /** undefined: there was none. */
+  /** A key that did not exist maps to undefined. */
   readonly values: Pick<KeyMap<StoredValue | undefined>, 'get'>;
   readonly records: KnownRecords;
 };
@@ -44,27 +44,30 @@ export const nothingKnown: LookedUp = { values: new KeyMap<undefined>(), records
 
 /** Old values are read in portions of this size. */
 export const maxReadBytes = 8 * 1024 * 1024;
-/** What a value of unknown size counts as: the default of `maxValueBytes`. */
+/** The assumed size of a value of unknown size: the default of `maxValueBytes`. */
 export const unsizedBytes = 512 * 1024;
 
 export const dataKeyOf = ({ bucketId, key }: KeyName): Buffer => dataKey(bucketId, ringHash(key), key);
 
-/** Says whether a put in a bucket has to know what its key held. */
+/** Tells whether a put in a bucket needs the key's old value. */
 type KnowsNeeds = Pick<ShardState, 'needsBefore'>;
 
-/** `needsBytes`: an index reads the old values of the bucket. */
+/** `needsBytes` tells whether an index reads the bucket's old values. */
 type Needs = KnowsNeeds & { needsBytes(bucketId: BucketId): boolean };
 
-/** Told of a key whose old value is needed. `needsBytes`: more than its `ValueOutline`. */
+/** Called for each key whose old value is needed. `needsBytes` means that its `ValueOutline` is not enough. */
 type Note = (name: KeyName, needsBytes: boolean) => void;
 
 const needsAll: Needs = { needsBefore: () => true, needsBytes: () => true };
 
-/** A tally needs to know what every write replaces. */
+/** A quota tally needs the old value of every write too. */
 const isLookedAt = (shard: ShardState, bucketId: BucketId): boolean =>
   shard.needsBefore(bucketId) || shard.tallies?.has(bucketId) === true;
 
-/** Also where one of these entries is what says so: all replicas have to know the same, however many entries each applies at once. */
+/**
+ * Also covers buckets whose unique indexes are declared by one of these entries. All replicas must read the same
+ * values, however many entries each applies at once.
+ */
 function needsIn(shard: ShardState, prepared: readonly PreparedEntry[]): Needs {
   const told = new Set<BucketId>();
   for (const { commands } of prepared) {
@@ -84,7 +87,7 @@ const needsOldValues = (shard: ShardState, commands: readonly Command[]): boolea
   return mayNeedBefore && commands.some(({ bucketId }) => isLookedAt(shard, bucketId));
 };
 
-/** Whether anything has to be known at all; nearly never, where clients only put. */
+/** Whether the entries need any lookup. With unconditional puts they almost never do. */
 export function needsLookUps(shard: ShardState, prepared: readonly PreparedEntry[]): boolean {
   let { featureLevel } = shard;
   for (const entry of prepared) {
@@ -97,13 +100,13 @@ export function needsLookUps(shard: ShardState, prepared: readonly PreparedEntry
   return false;
 }
 
-/** Whether it matters what the key held. What a put replaces does so as little as to one that stands alone. */
+/** Whether an operation of a transaction needs the key's old value. A put needs it only where a single put would. */
 export const dependsOnOld = (
   shard: KnowsNeeds,
   { kind, bucketId, maxVersions }: Pick<TransactionOperation, 'kind' | 'bucketId' | 'maxVersions'>,
 ): boolean => kind !== OperationKind.Put || maxVersions > 1 || shard.needsBefore(bucketId);
 
-/** The same of what a transaction is to make of a key that it has locked. */
+/** Whether the planned change of a locked key needs its old value. */
 export const planDependsOnOld = (shard: KnowsNeeds, { bucketId }: KeyName, plan: KeyPlan | null): boolean =>
   plan !== null && (plan.isRemoved || plan.maxVersions > 1 || shard.needsBefore(bucketId));
 
@@ -112,7 +115,7 @@ const operationNeedsBytes = (needs: Needs, { kind, bucketId, maxVersions }: Tran
 
 const keepsVersions = (plan: KeyPlan | null | undefined): boolean => (plan?.maxVersions ?? 0) > 1;
 
-/** Tells every key whose old value a step needs. */
+/** Calls `note` for every key whose old value a transaction step needs. */
 function lookAt({ transactions }: ShardState, needs: Needs, step: TransactionStep, note: Note): void {
   for (const comparison of step.comparisons) note(comparison, comparison.part !== ComparedPart.Revision);
   for (const operation of step.thenDo)
@@ -122,7 +125,8 @@ function lookAt({ transactions }: ShardState, needs: Needs, step: TransactionSte
   if (step.kind !== StepKind.Finish) return;
   for (const name of step.keys) {
     const lock = transactions.lockOf(name);
-    // It may be locked by an entry that is applied together with this one. The step that locks it has then asked for the bytes.
+    // An entry that is applied together with this one may still lock the key. In that case the locking step has
+    // requested the bytes.
     if (
       lock === undefined ||
       planDependsOnOld(needs, name, lock.thenPlan) ||
@@ -132,7 +136,7 @@ function lookAt({ transactions }: ShardState, needs: Needs, step: TransactionSte
   }
 }
 
-/** The same of all commands of an entry. */
+/** Calls `note` for every key whose old value a command of the entry needs. */
 function lookAtAll(
   shard: ShardState,
   needs: Needs,
@@ -150,7 +154,7 @@ function lookAtAll(
 
 const noNames: readonly KeyName[] = [];
 
-/** The keys whose old values commands need, and that memory does not know. */
+/** The keys whose old values the commands need and that are not in memory. */
 export function unknownKeysOf(shard: ShardState, { commands }: CommandBatch, reader: Reader): readonly KeyName[] {
   if (!needsOldValues(shard, commands)) return noNames;
   const wanted = new Map<string, KeyName>();
@@ -171,8 +175,8 @@ const takenIn = (branch: readonly TransactionOperation[]): readonly KeyName[] =>
     : noNames;
 
 /**
- * The size of the values that a command returns and removes. Where a key is gone the command may be a repeat, which reads the value from
- * its remembered outcome: nothing tells the size of that.
+ * The size of the values that a command returns and removes. If a key is gone, the command may be a retry that reads
+ * the value from its remembered outcome, whose size is unknown.
  */
 function takenBytesOf(command: Command, step: TransactionStep | undefined, reader: Reader): number {
   if (command.maxOldValueBytes === 0) return 0;
@@ -184,7 +188,7 @@ function takenBytesOf(command: Command, step: TransactionStep | undefined, reade
 /** A returned value is copied into the response and into the remembered outcome. */
 const takenCopies = 2;
 
-/** The size of the old values that a command needs whole. Hot: it allocates nothing for a plain put. */
+/** The size of the old values that a command must read in full. Hot path: it allocates nothing for a plain put. */
 export function keptBytesOf(shard: ShardState, command: Command, reader: Reader): number {
   if (command.kind === CommandKind.Transaction) return keptBytesOfStep(shard, command, reader);
   const needsBytes = (needsOldValue(command) && needsOldBytes(command)) || shard.needsBefore(command.bucketId);
@@ -204,19 +208,22 @@ function keptBytesOfStep(shard: ShardState, command: Command, reader: Reader): n
 
 export class Prefetch implements LookedUp {
   readonly values = new KeyMap<StoredValue | undefined>();
-  /** Records of `write-memory.ts` by their keys as map keys, where there are any. */
+  /** The request records and parked sessions (`request-records.ts`) that were found, by engine key as a string. */
   readonly records = new Map<string, Buffer>();
   private readonly wantedValues = new Map<string, KeyName>();
   private readonly wantedRecords = new Map<string, Buffer>();
-  /** Every key that the entries may change in a bucket with a tally. */
+  /** Every key that the entries may change in a bucket with a quota tally. */
   private tallied: Map<string, KeyName> | undefined;
 
-  /** Only for `fetchPortion`: the wanted values whose bytes are needed. */
+  /** The wanted values whose bytes are needed. Used only by `fetchPortion`. */
   private readonly wantedWhole: Set<string> | undefined;
-  /** Of the values that were copied from memory, and of those that remembered outcomes may hold. Copying ends once it exceeds `maxReadBytes`. */
+  /**
+   * The size of the values copied from memory, plus that of values which remembered outcomes may hold. Copying stops
+   * once this exceeds `maxReadBytes`.
+   */
   heldBytes = 0;
 
-  /** `isInPortions`: nothing is copied from memory before `fetchPortion`. */
+  /** With `isInPortions`, nothing is copied from memory before `fetchPortion`. */
   constructor(shard: ShardState, prepared: readonly PreparedEntry[], reader: Reader, isInPortions = false) {
     this.wantedWhole = isInPortions ? new Set() : undefined;
     let { featureLevel } = shard;
@@ -228,7 +235,7 @@ export class Prefetch implements LookedUp {
     }
   }
 
-  /** Whether everything is known. */
+  /** Whether nothing is left to read from the engine. */
   get isComplete(): boolean {
     return this.wantedValues.size === 0 && this.wantedRecords.size === 0;
   }
@@ -238,7 +245,10 @@ export class Prefetch implements LookedUp {
     return this.wantedValues.size;
   }
 
-  /** Right after the entries were applied: memory has every key that they changed. */
+  /**
+   * Updates the quota tallies. Must be called right after the entries were applied, while every key that they changed
+   * is in memory.
+   */
   tellTallies(shard: ShardState, reader: Reader): void {
     if (this.tallied === undefined) return;
     for (const { bucketId, key } of this.tallied.values()) {
@@ -325,7 +335,7 @@ export class Prefetch implements LookedUp {
     reader.fetch(dataKeys, keep, minHeadedBytes - 1);
   }
 
-  /** Asks the engine for what is not known. */
+  /** Reads the missing values and records from the engine. */
   fetch(engine: Engine, reader: Reader, done: (error: Error | undefined) => void): void {
     let failure: Error | undefined;
     let open = 2;

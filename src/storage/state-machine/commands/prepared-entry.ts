@@ -1,4 +1,4 @@
-/** An entry of the log with what is in it. */
+/** A log entry with its decoded content. */
 
 import {
   type Command,
@@ -16,9 +16,9 @@ export type PreparedEntry = {
   readonly featureLevel: number;
   readonly sessions: readonly SessionTouch[];
   readonly commands: readonly Command[];
-  /** By the places of the commands that are one; undefined: none is. */
+  /** The decoded transaction steps, at the indexes of their commands. Undefined if the entry has none. */
   readonly steps: readonly (TransactionStep | undefined)[] | undefined;
-  /** Only in the first entry of a leadership. */
+  /** Present only in a leader's first entry. */
   readonly failoverNumber?: number;
 };
 

@@ -1,4 +1,4 @@
-/** Purge: the key goes with all its versions. One that was removed before and kept them was there, too. */
+/** Purge: removes the key and its history. A removed key that still has history counts as found. */
 import { type Effect, notFound } from './effect.js';
 
 export const purge: Effect = (writer, shard, command, before) =>

@@ -1,4 +1,4 @@
-/** Put: the key has this value from now on. Hot. */
+/** Put: sets the key's value. Hot path. */
 import { type Command, codeNumber, decodeLease } from '../../../protocol/wire/index.js';
 import { maxHangingKeys } from '../leases/lease-table.js';
 import type { StoredValue } from '../records/stored-values.js';
@@ -15,13 +15,13 @@ export const put: Effect = (writer, shard, command, before) =>
     ? plainPut(writer, shard, command, before)
     : putLeased(writer, shard, command, command.lease, before);
 
-/** The value hangs on nothing. */
+/** A put without a lease. */
 export const plainPut: KeyEffect = (writer, shard, command, before) => {
   const revision = writer.put(shard, command, shard.expiryOf(command.expiresAtMs), command.value, before);
   return { code: 0, revision, found: true };
 };
 
-/** The value stays for as long as its lease, at most. */
+/** A put that attaches the key to a lease. The key is removed when the lease ends, at the latest. */
 function putLeased(
   writer: KeyWriter,
   shard: ShardState,

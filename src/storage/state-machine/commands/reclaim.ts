@@ -1,15 +1,15 @@
 /**
- * Reclaim: frees what a key takes whose time is over. The leader sends it for each hint that it finds (`ExpiredKey`), and the hint goes with
- * what it spoke of, whatever became of the key, or of its bucket.
+ * Reclaim: frees the space of a key whose TTL has expired. The leader proposes it for each due expiry hint
+ * (`ExpiredKey`). The command removes the hint too, whatever has happened to the key or its bucket.
  */
 import { type Effect, notFound, ofDroppedBucket } from './effect.js';
 
 export const reclaim: Effect = (writer, shard, command, before, current) => {
-  // Found by a clock that was ahead, and is not any more: somebody has to find it again.
+  // The hint was found by a clock that was ahead and no longer is. It is kept, so that it is found again.
   const isEarly = current !== undefined && current.expiresAtMs === command.expiresAtMs;
   if (!isEarly || shard.hasDropped(command.bucketId)) writer.removeHint(shard, command, command.expiresAtMs);
   if (shard.hasDropped(command.bucketId)) return ofDroppedBucket;
-  // Written anew since it was found expired: another time holds, or none.
+  // The key is gone, or was rewritten with another expiry time or none since it was found expired.
   if (before === undefined || current !== undefined) return notFound;
   return { code: 0, revision: writer.expire(shard, command, before), found: true };
 };

@@ -1,4 +1,7 @@
-/** Recover: the first command after a forced recovery. Revisions leap over those that the lost replicas may have given. */
+/**
+ * Recover: the first command after a forced recovery. The revision jumps past any that the lost replicas may have
+ * assigned.
+ */
 import type { Effect } from './effect.js';
 
 export const recover: Effect = (_writer, shard, { expectedRevision }) => {

@@ -1,4 +1,7 @@
-/** A write that the leader refused as too large for its bucket. It is in the log so that its request id keeps one outcome. */
+/**
+ * Refuse: a write that the leader rejected as too large for its bucket. It is logged so that its request id keeps a
+ * single outcome.
+ */
 import { codeNumber } from '../../../protocol/wire/index.js';
 import { type Effect, refused } from './effect.js';
 

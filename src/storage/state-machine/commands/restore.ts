@@ -1,6 +1,6 @@
 /**
- * Restore: the key holds what it had in a backup, under the revision of that time. Whatever the shard gives from here on is greater than all
- * that were given out before the backup was restored.
+ * Restore: writes a key from a backup with its original revision. All revisions that the shard assigns afterwards are
+ * higher than those assigned before the restore.
  */
 import {
   type Command,

@@ -1,4 +1,7 @@
-/** Unique fields: from here on the shard refuses writes that bring in a value which may exist once, unless somebody has looked for it. */
+/**
+ * Unique fields: sets a bucket's unique indexes. From here on, the shard refuses a write that adds a value to one of
+ * them, unless the writer has checked that it is unique.
+ */
 import { decodeUniqueRule } from '../../../protocol/wire/index.js';
 import type { Effect } from './effect.js';
 

@@ -1,4 +1,4 @@
-/** Split: no key changes. What becomes of the shard takes many turns, before and after the entry (`Splitter`). */
+/** Split: no key changes. `Splitter` does the work, asynchronously, before and after the entry. */
 
 import { CommandKind, decodeSplitOrder, type SplitOrder } from '../../../protocol/wire/index.js';
 import type { Entry } from '../../../raft/index.js';
@@ -7,7 +7,7 @@ import { type PreparedEntry, prepare } from './prepared-entry.js';
 
 export const split: Effect = () => ({ code: 0, revision: 0, found: true });
 
-/** The command stands alone in its entry. Said again, as by the next leader, it changes nothing. */
+/** A split command is always alone in its entry. Repeating it, as the next leader may, changes nothing. */
 export const splitOrderIn = ({ commands }: PreparedEntry): SplitOrder | undefined =>
   commands[0]?.kind === CommandKind.Split ? decodeSplitOrder(commands[0].value) : undefined;
 

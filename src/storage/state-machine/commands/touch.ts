@@ -1,4 +1,4 @@
-/** Touch: the value stays, and its time to live begins anew; without one it stays for ever. */
+/** Touch: keeps the value and restarts its TTL. Without a TTL, the key no longer expires. */
 import { valueIn } from '../records/stored-values.js';
 import { type KeyEffect, notFound } from './effect.js';
 

@@ -1,4 +1,7 @@
-/** Whether a single write brings in a value that may exist once: nobody has looked for it in other shards. */
+/**
+ * Enforces unique indexes at apply time: detects a write that adds a unique value without a check for it in the other
+ * shards.
+ */
 import { emptyBytes, supports } from '../../../base/index.js';
 import { type Command, CommandKind, type KeyName, type TransactionOperation } from '../../../protocol/wire/index.js';
 import { heldIn } from '../indexes/field-entries.js';
@@ -8,7 +11,7 @@ import { append } from './append.js';
 import { increment } from './increment.js';
 import { plannedChange } from './planned-change.js';
 
-/** undefined: the key gets no value. */
+/** The value that the command would write, or undefined if it writes no new value. */
 export function valueAfter(
   shard: ShardState,
   command: Command,
@@ -34,8 +37,9 @@ export function bringsUnlookedFor(
 }
 
 /**
- * Whether a write adds something to a unique index that its coordinator has not checked. A coordinator that names the indexes refuses too
- * long a list itself. The refusal is NOT_UNIQUE in every case: a single write of release 0.2 takes any other one of its step for success.
+ * Whether a write adds an entry to a unique index that its coordinator has not checked. A coordinator that names the
+ * indexes rejects an overlong list itself. The error is always NOT_UNIQUE, because a single write of release 0.2 would
+ * take any other error of its step for success.
  */
 export function isUnlookedFor(
   { uniqueFields, featureLevel }: ShardState,

@@ -1,12 +1,12 @@
 /**
- * Digests of shards: what a replica holds after one entry of the log, in a few kilobytes, so that replicas can be compared. They find what
- * no checksum does: a value that is whole and another one, a key that is gone.
+ * Shard digests: a Merkle tree of a replica's state after one log entry, a few kilobytes in size, for comparing
+ * replicas. They detect what checksums cannot: an intact but wrong value, or a missing key.
  *
  * Invariants:
- * 1. A digest is of the state after exactly the entry that wants it, whatever is applied meanwhile. Replicas of equal state have equal ones,
- *    whatever version wrote it, and whenever.
- * 2. Nobody waits for one: data are read a little at a time, and all shards together no faster than `bytesPerSecond`.
- * 3. What does not read as it was written is damage, and there is no digest of it.
+ * 1. A digest covers the state after exactly the entry that requests it, whatever is applied meanwhile. Replicas with
+ *    equal state have equal digests, whichever version wrote the state, and whenever.
+ * 2. Digests are computed in the background, in small steps, at no more than `bytesPerSecond` for all shards together.
+ * 3. Data that does not read back as written is reported as damage, and no digest is produced.
  */
 import {
   BackgroundWork,
@@ -32,24 +32,27 @@ import type { WritePipeline } from '../shards/write-pipeline.js';
 import { MerkleTree } from './merkle-tree.js';
 
 const bytesPerSecond = 8 * 1024 * 1024;
-/** What a record costs beside its bytes, so that many small ones take no more of the processor. */
+/**
+ * The fixed cost of a record for rate limiting, so that many small records take no more processor time than a few large
+ * ones.
+ */
 const recordOverheadBytes = 128;
 
 export type ShardDigest = {
-  /** The entry of the log after which the shard was so. */
+  /** The index of the log entry that requested the digest. */
   readonly index: number;
-  /** When that was applied here, by the clock that does not jump. */
+  /** The monotonic time at which this node applied that entry. */
   readonly appliedMs: number;
   readonly tree: MerkleTree;
-  /** The hashes of a bucket's records, combined; of buckets that have any. */
+  /** The XOR of the record hashes of each non-empty bucket. */
   readonly buckets: ReadonlyMap<BucketId, bigint>;
 };
 
-/** What there is of a shard. */
+/** The digests of one shard. */
 export type KnownDigests = {
-  /** The newest that is finished. */
+  /** The newest finished digest. */
   readonly newest: ShardDigest | undefined;
-  /** The entry of the one that is being made; 0: none is. */
+  /** The entry index of the digest in progress, or 0 if there is none. */
   readonly underWay: number;
 };
 
@@ -61,13 +64,13 @@ export type DigestsParts = {
   readonly pipeline: WritePipeline;
   readonly buckets: HeldBuckets;
   readonly damage: DamagedShards;
-  /** By shard: those that are open. */
+  /** The open shards. */
   readonly shards: ReadonlyMap<ShardId, ShardState>;
   readonly onFailure: (error: Error) => void;
 };
 
 export class Digests {
-  /** A shard whose state was replaced is another one here, and has none. */
+  /** Keyed by `ShardState`, so a shard whose state was replaced starts without digests. */
   private readonly known = new WeakMap<ShardState, KnownDigests>();
   private readonly pace: TokenBucket;
   private readonly running = new Set<Promise<void>>();
@@ -82,7 +85,7 @@ export class Digests {
     return (shard && this.known.get(shard)) ?? nothing;
   }
 
-  /** Takes one of the shard as it is now; one of it that is under way is given up. Returns at once. */
+  /** Starts a digest of the shard's current state, and abandons one that is in progress. Returns at once. */
   take(shard: ShardState): void {
     const { clock, pipeline, damage } = this.parts;
     if (this.stopped || damage.reasonOf(shard.shardId) !== undefined) return;
@@ -104,7 +107,7 @@ export class Digests {
     return !this.stopped && this.parts.shards.get(shard.shardId) === shard && this.known.get(shard)?.underWay === index;
   }
 
-  /** The engine holds the shard as it is to be read until this returns for the first time. */
+  /** Must open its iterator before the first `await`, while the engine holds exactly the state to be hashed. */
   private async make(
     shard: ShardState,
     {
@@ -147,7 +150,7 @@ export class Digests {
     else onFailure(error instanceof Error ? error : new Error(String(error)));
   }
 
-  /** Resolves once nothing of it touches the engine any more. */
+  /** Resolves once no digest uses the engine any more. */
   async stop(): Promise<void> {
     this.stopped = true;
     this.pace.close();
@@ -158,8 +161,8 @@ export class Digests {
 const numbers = Buffer.alloc(12);
 
 /**
- * Of what a reader can see of a record: key, revision, when it expires, value, older versions. It is compared among nodes of different versions: to change
- * it takes a new feature level.
+ * Hashes what a client can see of a record: key, revision, expiry time, value and history. Nodes of different versions
+ * compare these hashes, so a change requires a new feature level.
  */
 function hashOf([key, encoded]: EnginePair): bigint {
   const stored = decodeValue(encoded);

@@ -1,11 +1,11 @@
 /**
- * A hash tree over a part of the ring: two copies of the same data are equal where the roots are, and else the leaves say where they
- * differ. A leaf stands for a stretch of the arc, and has the hashes of all records there, combined by exclusive or: they may come in any
- * order, and one is taken out as it was put in. The root is a hash of the leaves. Who wants to look closer makes a tree over the stretch of
- * one leaf.
+ * A two-level Merkle tree over an arc of the ring. Two replicas are equal if their roots are, and otherwise the leaves
+ * show where they differ. A leaf covers a range of the arc and holds the XOR of the hashes of its records, so records
+ * can be added in any order and removed the same way. The root is a hash of the leaves. To narrow a difference down,
+ * build a tree over the range of one leaf.
  *
- * It knows nothing of how copies come about, and nothing of what a record is, but that no two of them have the same hash: that has the key
- * in it. Two copies that differ pass for equal once in 2^64.
+ * The tree knows nothing about replication or records. It requires only that records have distinct hashes, which holds
+ * because the hash covers the key. Two different replicas compare as equal with a probability of 2^-64.
  */
 import { assert } from '../../../base/index.js';
 import { hash64 } from '../../../protocol/ring/index.js';
@@ -15,7 +15,7 @@ const usualLeaves = 256;
 const hashBytes = 8;
 
 export class MerkleTree {
-  /** In the order of the ring. */
+  /** The leaves, in ring order. */
   private readonly hashes: BigUint64Array;
 
   constructor(
@@ -25,18 +25,17 @@ export class MerkleTree {
     this.hashes = new BigUint64Array(leaves);
   }
 
-  /** Of everything. */
   get root(): bigint {
     return hash64(this.encode());
   }
 
-  /** Puts a record in that is not in it, or takes one out that is. */
+  /** Adds a record that is not in the tree, or removes one that is. */
   toggle(ring: number, hash: bigint): void {
     const leaf = this.leafOf(ring);
     this.hashes[leaf] = (this.hashes[leaf] as bigint) ^ hash;
   }
 
-  /** The number of the leaf that a position on the ring belongs to. */
+  /** The index of the leaf that covers a ring position. */
   leafOf(ring: number): number {
     const { start, end } = this.arc;
     assert(ring >= start && ring < end, () => `${ring} is not on the arc from ${start} to ${end}`);
@@ -48,7 +47,10 @@ export class MerkleTree {
     return start + Math.ceil((leaf * (end - start)) / this.leaves);
   }
 
-  /** Where the other one, over the same arc and with as many leaves, has something else: in order, each stretch as long as it can be. */
+  /**
+   * The maximal ranges, in order, in which the trees differ. `other` must have the same arc and the same number of
+   * leaves.
+   */
   differences(other: MerkleTree): readonly Arc[] {
     const { arc, leaves } = this;
     const isAlike = other.leaves === leaves && other.arc.start === arc.start && other.arc.end === arc.end;
@@ -65,7 +67,7 @@ export class MerkleTree {
     return found;
   }
 
-  /** The leaves as bytes: the rest follows from them. */
+  /** Encodes the leaves. The root can be derived from them. */
   encode(): Buffer {
     const bytes = Buffer.allocUnsafe(this.leaves * hashBytes);
     for (const [leaf, hash] of this.hashes.entries()) bytes.writeBigUInt64BE(hash, leaf * hashBytes);

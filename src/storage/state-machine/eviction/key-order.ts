@@ -1,22 +1,25 @@
 /**
- * In which order the keys of one bucket are to leave one shard, as far as bounded memory knows them. Pure.
+ * The eviction order of one bucket's keys in one shard, tracked in bounded memory. It does no I/O.
  *
- * A key is *ranked* by the policy, *cold*, *leased* or unknown here. Cold keys go before ranked ones. They were not used since this order
- * began, or the policy gave them up for want of memory. Unknown keys are as cold: whoever owns the order finds them in the engine.
+ * A key is *ranked* by the policy, *cold*, *leased*, or unknown. Cold keys are evicted before ranked ones. A key is
+ * cold if it was not used since tracking began, or if the policy dropped it for lack of memory. Unknown keys count as
+ * cold; the owner of this object finds them in the engine.
  *
  * Invariants:
- * 1. Ranked and cold keys take no more than `maxMemoryBytes`, and one key each. Leased ones are bounded by the shard's table of leases.
- * 2. What is known of a key may be outdated. So a victim names its revision, and goes only if it still has that.
+ * 1. Ranked and cold keys take at most `maxMemoryBytes`, plus one key of each kind. Leased keys are bounded by the
+ *    shard's lease table.
+ * 2. What is known of a key may be stale. So a victim carries its revision, and is evicted only if it still has that
+ *    revision.
  */
 import { mapKey } from '../../../base/index.js';
 import type { EvictionPolicy } from '../../../protocol/wire/index.js';
 import { itemOverheadBytes, newPolicy } from './policies.js';
 import { Item, itemHash, Line, type Policy } from './policy.js';
 
-/** A key as it was seen, and what it counts for in its bucket. */
+/** A key with its observed revision and the bytes that it counts towards the bucket's quota. */
 export type SizedKey = { readonly key: Buffer; readonly revision: number; readonly bytes: number };
 
-/** Of the memory. */
+/** The share of the memory that is reserved for cold keys. */
 const coldPart = 0.25;
 
 class KnownKey extends Item {
@@ -30,7 +33,7 @@ class KnownKey extends Item {
   }
 }
 
-/** What a key of so many bytes takes here. */
+/** The memory needed to track a key of this length. */
 export const memoryOfKey = ({ length }: { readonly length: number }): number => length + itemOverheadBytes;
 
 export class KeyOrder {
@@ -41,7 +44,7 @@ export class KeyOrder {
   private rankedMemoryBytes = 0;
   private coldMemoryBytes = 0;
 
-  /** `keysThere`: how many the shard has of the bucket, without victims that are on their way out. */
+  /** `keysThere` returns the number of the bucket's keys in the shard, without victims whose eviction is in flight. */
   constructor(
     readonly policyName: EvictionPolicy,
     public maxMemoryBytes: number,
@@ -54,17 +57,17 @@ export class KeyOrder {
     return this.rankedMemoryBytes + this.coldMemoryBytes;
   }
 
-  /** For cold keys that are yet to be found. */
+  /** The memory left for further cold keys. */
   get coldRoomBytes(): number {
     return coldPart * this.maxMemoryBytes - this.coldMemoryBytes;
   }
 
-  /** What cannot be evicted, as far as it was come upon. */
+  /** The size of the leased keys found so far, which cannot be evicted. */
   get leasedBytes(): number {
     return this.leased.bytes;
   }
 
-  /** Whether unknown keys are the next to go. */
+  /** Whether the next victims are unknown keys, which must first be found in the engine. */
   get lacksColdKeys(): boolean {
     return this.cold.size === 0 && this.keysThere() > this.known.size;
   }
@@ -73,7 +76,7 @@ export class KeyOrder {
     return this.known.has(mapKey(key));
   }
 
-  /** 0: it is unknown. */
+  /** Returns 0 for an unknown key. */
   bytesOf(key: Buffer): number {
     return this.known.get(mapKey(key))?.bytes ?? 0;
   }
@@ -100,21 +103,21 @@ export class KeyOrder {
     if (known !== undefined) this.forget(known);
   }
 
-  /** Unknown keys that the engine has. They go in the order in which they were written. */
+  /** Adds unknown keys that were found in the engine. They are evicted in the order in which they were written. */
   noteCold(found: readonly SizedKey[]): void {
     for (const each of found.toSorted((one, other) => one.revision - other.revision)) {
       if (!this.has(each.key)) this.chill(newKey(each));
     }
   }
 
-  /** A victim hangs on a lease: it is none again before it is written anew. */
+  /** Notes that a victim is attached to a lease. It is not chosen again until it is rewritten. */
   noteLeased(victim: SizedKey): void {
     const known = newKey(victim);
     this.known.set(known.name, known);
     this.leased.push(known);
   }
 
-  /** The next to go among those that are known, which it is no more. */
+  /** Returns the next victim among the known keys, and forgets it. */
   takeVictim(): SizedKey | undefined {
     const victim = (this.cold.oldest ?? this.policy.takeVictim()) as KnownKey | undefined;
     if (victim === undefined) return undefined;
@@ -142,7 +145,8 @@ export class KeyOrder {
     while (this.rankedMemoryBytes + memoryBytes > (1 - coldPart) * this.maxMemoryBytes) {
       const given = this.policy.takeVictim() as KnownKey | undefined;
       if (given === undefined) return;
-      // Else the cold keys would never run out, and unknown ones never be looked for.
+      // The key is kept as cold only if all keys are known. Otherwise cold keys would never run out, and unknown keys
+      // would never be searched for.
       const areAllKnown = this.keysThere() <= this.known.size;
       this.forget(given);
       if (areAllKnown && this.coldRoomBytes > 0) this.chill(given);

@@ -1,16 +1,16 @@
 /**
- * LFU: what was used least often goes, and among equals what was used longest ago. All counts are halved now and then, or what was once
- * in demand would stay for good.
+ * LFU: evicts the least frequently used item, and among equals the least recently used. All counts are halved
+ * periodically, or items that were once popular would stay forever.
  */
 import { type Item, Line, type Policy } from './policy.js';
 
 const maxUses = 15;
-/** Counts are halved after so many uses for each item that is there. */
+/** Counts are halved after this many uses per tracked item. */
 const usesPerHalving = 10;
 
 export class Lfu implements Policy {
   readonly countsReads = true;
-  /** By the uses of their items. */
+  /** One queue for each use count. */
   private readonly lines = Array.from({ length: maxUses + 1 }, () => new Line());
   private usesLeft = usesPerHalving;
 

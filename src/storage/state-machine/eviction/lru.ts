@@ -1,4 +1,4 @@
-/** LRU and FIFO: what was used longest ago goes. To FIFO only a write is a use. */
+/** LRU and FIFO: evicts the least recently used item. For FIFO, only a write counts as a use. */
 import { type Item, Line, type Policy } from './policy.js';
 
 export class Lru implements Policy {

@@ -1,4 +1,4 @@
-/** The policies by their names. */
+/** Creates eviction policies by name. */
 import type { EvictionPolicy } from '../../../protocol/wire/index.js';
 import { Lfu } from './lfu.js';
 import { Lru } from './lru.js';
@@ -16,5 +16,5 @@ const makers: Readonly<Record<EvictionPolicy, () => Policy>> = {
 
 export const newPolicy = (name: EvictionPolicy): Policy => makers[name]();
 
-/** Of the heap, for an item with its place in a map and what a policy remembers of one that went; a generous guess. */
+/** A generous estimate of the heap per item, including its map entry and what a policy remembers of an evicted item. */
 export const itemOverheadBytes = 256;

@@ -1,20 +1,21 @@
 /**
- * What a policy of eviction is: an order of items, from which the next to go is taken. Pure, and without randomness. Hot: items are plain
- * and mutable, and are linked through fields of their own.
+ * The interface of an eviction policy: an order of items from which the next victim is taken. Policies are
+ * deterministic and do no I/O. Hot path: items are plain, mutable, and linked through their own fields.
  *
- * A policy knows no capacity. It is asked for a victim when there is no room, so what it holds then is what there is room for.
+ * A policy has no capacity setting. It is asked for a victim when space runs out, so its size at that moment is the
+ * capacity.
  */
 import { crc32 } from 'node:zlib';
 import { assert } from '../../../base/index.js';
 
 export class Item {
-  /** These four are the policy's. */
+  /** The policy owns these four fields. */
   line: Line | undefined;
   older: Item | undefined;
   newer: Item | undefined;
   uses = 0;
 
-  /** `hash`: of its key, by which a policy may remember it after it went. */
+  /** `hash` is the hash of the key, by which a policy may remember the item after its eviction. */
   constructor(
     readonly hash: number,
     public bytes: number,
@@ -26,17 +27,17 @@ export class Item {
   }
 }
 
-/** The same in every process, and a small integer to V8. */
+/** The hash is the same in every process, and fits into a V8 small integer. */
 export const itemHash = (key: Buffer): number => crc32(key) >>> 2;
 
-/** Items in the order in which they came here. An item is in one line at most. */
+/** A doubly linked FIFO queue of items. An item is in at most one queue. */
 export class Line {
   oldest: Item | undefined;
   private newest: Item | undefined;
   size = 0;
   bytes = 0;
 
-  /** Out of the line that it is in, and to the end of this one. */
+  /** Moves the item from its current queue, if any, to the end of this one. */
   push(item: Item): void {
     item.line?.remove(item);
     item.line = this;
@@ -61,7 +62,7 @@ export class Line {
     this.bytes -= item.bytes;
   }
 
-  /** Takes the oldest out. */
+  /** Removes and returns the oldest item. */
   shift(): Item | undefined {
     const { oldest } = this;
     if (oldest !== undefined) this.remove(oldest);
@@ -69,14 +70,14 @@ export class Line {
   }
 }
 
-/** An item that goes for another reason leaves its `line`, and the policy has it no more. */
+/** To remove an item other than by eviction, remove it from its `line`. */
 export type Policy = {
-  /** False: it goes by writes alone, and is not to be told of reads. */
+  /** If false, the policy considers only writes and must not be notified of reads. */
   readonly countsReads: boolean;
-  /** One that it does not have. */
+  /** Adds an item that the policy does not track yet. */
   add(item: Item): void;
-  /** One that it has was read, or written again. */
+  /** Notes a read or a rewrite of a tracked item. */
   use(item: Item): void;
-  /** Takes out the one that is to go next; undefined: it has none. */
+  /** Removes and returns the next victim, or undefined if the policy is empty. */
   takeVictim(): Item | undefined;
 };

@@ -1,19 +1,20 @@
 /**
- * S3-FIFO: three queues. What is new waits in a small one, and goes from there unless it was used again. So keys that are asked for once
- * pass through a tenth of the room. What was used enters the main queue, and goes round once more for each use, three at most. The third
- * queue has the hashes of what went from the small one: a key that comes back from there enters the main one at once.
+ * S3-FIFO, which uses three queues. New items enter the small queue, and are evicted from it unless they are used
+ * again, so keys that are used once take only a tenth of the space. Reused items move to the main queue, where they are
+ * reinserted once per use, up to three times. The ghost queue holds the hashes of items evicted from the small queue: a
+ * key that is found there enters the main queue directly.
  */
 import { type Item, Line, type Policy } from './policy.js';
 
 const smallPart = 0.1;
 const maxUses = 3;
 
-/** Hashes in the order in which they came. */
+/** The ghost queue: a FIFO set of hashes. */
 class Ghosts {
-  /** When each came last, by the count of all that came. */
+  /** The sequence number of the latest insertion of each hash. */
   private readonly numbers = new Map<number, number>();
   private hashes: number[] = [];
-  /** The number of `hashes[0]`, and of the oldest that is remembered. */
+  /** The sequence numbers of `hashes[0]` and of the oldest hash that is still remembered. */
   private first = 0;
   private oldest = 0;
 
@@ -29,7 +30,7 @@ class Ghosts {
     this.first = this.oldest;
   }
 
-  /** Whether it was there. */
+  /** Removes the hash, and returns whether it was present. */
   take(hash: number): boolean {
     return this.numbers.delete(hash);
   }

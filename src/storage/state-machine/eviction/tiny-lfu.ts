@@ -1,20 +1,20 @@
 /**
- * W-TinyLFU: what is new waits in a small window. When it leaves that, it takes the place of the next to go only if its key was used more
- * often, by a count-min sketch that also knows keys which went. Behind the window is a segmented LRU: what is used while on probation is
- * protected. The window does not adapt.
+ * W-TinyLFU. New items enter a small window. An item that leaves the window replaces the next victim only if its key
+ * was used more often, according to a count-min sketch that also covers evicted keys. The main area is a segmented LRU:
+ * an item that is used while on probation becomes protected. The window size is fixed.
  */
 import { type Item, Line, type Policy } from './policy.js';
 
 const windowPart = 0.01;
 const protectedPart = 0.8;
 const maxCount = 15;
-/** Counts are halved after so many uses for each item that is there. */
+/** Counts are halved after this many uses per tracked item. */
 const usesPerHalving = 10;
 const countersPerItem = 16;
-/** One for each counter of a key; odd. */
+/** One odd hash multiplier for each of a key's counters. */
 const multipliers = [0x9e37_79b1, 0x85eb_ca6b, 0xc2b2_ae35, 0x27d4_eb2f];
 
-/** How often keys were used lately, or more than that. */
+/** A count-min sketch of recent uses per key. It may overestimate. */
 class Sketch {
   private counters = new Uint8Array(64);
   private uses = 0;
@@ -30,7 +30,7 @@ class Sketch {
     return count;
   }
 
-  /** `items`: how many there are. */
+  /** Counts a use. `items` is the number of tracked items. */
   note(hash: number, items: number): void {
     if (items * countersPerItem > this.counters.length) this.grow();
     const { counters } = this;
@@ -44,7 +44,7 @@ class Sketch {
     for (let at = 0; at < counters.length; at++) counters[at] = (counters[at] as number) >> 1;
   }
 
-  /** A key finds its counts in either half. */
+  /** Doubles the sketch. Both halves start as copies, so every key keeps its counts. */
   private grow(): void {
     const counters = new Uint8Array(2 * this.counters.length);
     counters.set(this.counters);
@@ -72,7 +72,7 @@ export class TinyLfu implements Policy {
     const { window } = this;
     window.push(item);
     this.count(item);
-    // There was room, so nobody has to go for these.
+    // There was free space, so items leave the window without displacing any other.
     while (window.size > 1 && window.bytes > windowPart * this.bytes) this.probation.push(window.oldest as Item);
   }
 

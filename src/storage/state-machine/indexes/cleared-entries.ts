@@ -1,6 +1,6 @@
 /**
- * Which entries go with data that are removed. A value that does not read does not say it: then every entry of its bucket is looked at, and
- * those go that are of keys on the arc.
+ * Finds the secondary index entries to delete together with cleared data. They cannot be derived from a damaged value.
+ * In that case all entries of the bucket are scanned, and those of keys on the arc are deleted.
  */
 import type { BackgroundWork, BucketId } from '../../../base/index.js';
 import { keyOfPlace } from '../../../protocol/indexes/index.js';
@@ -22,7 +22,7 @@ export class ClearedEntries {
     private readonly work: BackgroundWork,
   ) {}
 
-  /** Keys of the engine that go with these data, which are of one bucket. */
+  /** The engine keys of the index entries of these data pairs, which must be of one bucket. */
   async of(pairs: readonly EnginePair[]): Promise<readonly Buffer[]> {
     const keys: Buffer[] = [];
     for (const [key, encoded] of pairs) {

@@ -1,23 +1,23 @@
-/** Which entries a key has in the indexes of its bucket, as they stand in the engine: names of keys, and what is under them. */
+/** Computes a key's entries in the secondary indexes of its bucket, as engine keys and records. */
 import { mapKey } from '../../../base/index.js';
 import { entriesOf } from '../../../protocol/indexes/index.js';
 import { type StoredValue, valueIn } from '../records/stored-values.js';
 import { isRemoved } from '../records/versions.js';
 import { type FieldIndex, fieldKey, fieldRecord } from './field-keys.js';
 
-/** What is under a key. */
+/** The value and the expiry time of a key. */
 export type Held = { readonly value: Buffer; readonly expiresAtMs: number };
 
-/** Of a key that is there. One whose time is over is, until it is removed. */
+/** Undefined for a missing or removed key. An expired key counts as present until it is removed. */
 export const heldIn = (stored: StoredValue | undefined): Held | undefined =>
   stored === undefined || isRemoved(stored) ? undefined : { value: valueIn(stored), expiresAtMs: stored.expiresAtMs };
 
-/** By the keys of the engine as map keys. */
+/** Index records by engine key as a string. */
 export type FieldEntries = ReadonlyMap<string, Buffer>;
 
 const noEntries: FieldEntries = new Map();
 
-/** In the order of the indexes. */
+/** Returns the key's entries for each index, in the order of `indexes`. */
 export function fieldEntries(
   indexes: readonly FieldIndex[],
   key: Buffer,

@@ -1,12 +1,12 @@
 /**
- * Entries of users' indexes in the engine (docs/data-format.md). An index is one for all shards of the node, as the ordered index is: whoever
- * looks for a value looks once.
+ * The engine format of secondary index entries (docs/data-format.md). Like the ordered index, a secondary index is
+ * shared by all shards of the node, so a query for a value needs only one seek.
  *
- *   field key = "f" bucket:u16 index:u48 [place]       places as in `src/protocol/indexes/entries.ts`; without one: what the index is over
+ *   field key = "f" bucket:u16 index:u48 [place]       places as in `src/protocol/indexes/entries.ts`; without one: the index definition
  *   value     = flags:u8 [expires:u48] [length:u16 entry-before entry-behind]
  *
- * The value says what a query would have to ask the key's value for: when that ends, and which entries of the same key stand before and
- * behind this one, so that a key is shown once however many of its entries are met.
+ * The value holds what a query would otherwise have to read the key's value for: its expiry time, and the previous and
+ * next entry of the same key. The latter let a query return a key once, however many of its entries match.
  */
 import { type BucketId, emptyBytes } from '../../../base/index.js';
 import type { Places, Source } from '../../../protocol/indexes/index.js';
@@ -19,9 +19,9 @@ const neighboursFlag = 4;
 
 export type FieldIndex = {
   readonly bucketId: BucketId;
-  /** Never given twice in the life of a cluster. */
+  /** Never reused in the lifetime of a cluster. */
   readonly id: number;
-  /** As its author wrote it. */
+  /** The indexed expression, as the user wrote it. */
   readonly on: string;
   readonly source: Source;
 };
@@ -37,7 +37,7 @@ export function fieldKey({ bucketId, id }: IndexName, place: Buffer = emptyBytes
   return bytes;
 }
 
-/** Of all indexes. */
+/** The key range of all secondary indexes. */
 export const allFieldKeys = { gte: Buffer.from([fieldTag]), lt: Buffer.from([fieldTag + 1]) };
 
 export const indexOfFieldKey = (key: Buffer): IndexName => ({
@@ -45,7 +45,7 @@ export const indexOfFieldKey = (key: Buffer): IndexName => ({
   id: key.readUIntBE(3, 6),
 });
 
-/** Everything of an index but what it is over. */
+/** The range of an index's entries, without its definition record. */
 export const fieldRange = (index: IndexName): Places => ({
   gte: fieldKey(index, Buffer.alloc(1)),
   lt: fieldKey(index, Buffer.alloc(1, 0xff)),
@@ -53,7 +53,7 @@ export const fieldRange = (index: IndexName): Places => ({
 
 const plainRecord = Buffer.from([plainFlag]);
 
-/** What stands under one entry of a key whose entries are these, in order. */
+/** The record for entry `at` of a key's sorted entries. */
 export function fieldRecord(entries: readonly Buffer[], at: number, expiresAtMs: number): Buffer {
   if (entries.length === 1 && expiresAtMs === 0) return plainRecord;
   const flags = plainFlag | (expiresAtMs > 0 ? expiresFlag : 0) | (entries.length > 1 ? neighboursFlag : 0);
@@ -72,11 +72,11 @@ export function fieldRecord(entries: readonly Buffer[], at: number, expiresAtMs:
   return Buffer.concat(pieces);
 }
 
-/** Whether the key is still there at that time. */
+/** Whether the entry's key has not expired at `nowMs`. */
 export const isRecordLive = (record: Buffer, nowMs: number): boolean =>
   ((record[0] as number) & expiresFlag) === 0 || record.readUIntBE(1, 6) > nowMs;
 
-/** Whether it is the first entry of its key within these places, or the last in reverse. */
+/** Whether this is the first entry of its key within the range, or the last one if `reverse` is set. */
 export function isFirstWithin(record: Buffer, { gte, lt }: Places, reverse: boolean): boolean {
   const flags = record[0] as number;
   if ((flags & neighboursFlag) === 0) return true;

@@ -1,14 +1,14 @@
 /**
- * What a shard's mutations did to the indexes of its buckets and the engine does not show yet: queries lay it over what that shows. Names
- * are keys of the engine as map keys, whose order is that of the bytes.
+ * A shard's changes to secondary indexes that are not in the engine yet. Queries overlay them on what the engine
+ * returns. A *name* is an engine key as a Latin-1 string, which sorts like its bytes.
  */
 import { lowerBound } from '../../../base/index.js';
 import type { EngineBatch } from '../../engine/index.js';
 
-/** null: the entry goes. */
+/** A null record deletes the entry. */
 export type EntryChange = readonly [name: string, record: Buffer | null];
 
-/** What a change takes beside its bytes; rough. */
+/** The approximate memory of a change, besides its bytes. */
 const overheadBytes = 96;
 
 export class IndexChanges {
@@ -32,7 +32,7 @@ export class IndexChanges {
     this.bytes += record?.length ?? 0;
   }
 
-  /** From `gte` to before `lt`, in order. */
+  /** The changes in [`gte`, `lt`), in order. */
   within(gte: string, lt: string): readonly EntryChange[] {
     if (!this.isSorted) this.names.sort();
     this.isSorted = true;
@@ -41,14 +41,14 @@ export class IndexChanges {
     return this.names.slice(start, end).map((name) => [name, this.records.get(name) as Buffer | null]);
   }
 
-  /** Nothing changes here any more, and all of it is going into the batch. */
+  /** Starts writing the changes to the batch. No change may be added afterwards. */
   beginWriting(batch: EngineBatch): void {
     if (!this.isSorted) this.names.sort();
     this.isSorted = true;
     this.writing = { batch, next: 0 };
   }
 
-  /** Puts at most `count` more into the batch; how many fewer there were. */
+  /** Puts up to `count` more changes into the batch, and returns the unused part of `count`. */
   write(count: number): number {
     const { names, records } = this;
     const writing = this.writing;

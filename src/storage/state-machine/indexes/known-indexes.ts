@@ -1,4 +1,7 @@
-/** The indexes that have entries in the engine of this node, or may get some: shards that come are to have theirs, and those that go leave none. */
+/**
+ * The secondary indexes that have or may get entries in this node's engine. An arriving shard must add its entries to
+ * them, and a leaving shard must remove its entries.
+ */
 import type { BucketId } from '../../../base/index.js';
 import { bucketOfDataKey, isDataKey, userKeyOfDataKey } from '../records/keys.js';
 import { decodeValue } from '../records/stored-values.js';
@@ -34,12 +37,12 @@ export class KnownIndexes {
     else this.buckets.set(bucketId, left);
   }
 
-  /** As they are at this moment. */
+  /** A copy of the current set. */
   now(): KnownIndexes {
     return new KnownIndexes(this.buckets);
   }
 
-  /** The entries of a pair of the engine, by their keys there as map keys. */
+  /** The index entries of an engine pair, each with its engine key as a string. */
   *entriesOf(key: Buffer, encoded: Buffer): Generator<readonly [string, Buffer]> {
     if (!isDataKey(key)) return;
     const indexes = this.of(bucketOfDataKey(key));

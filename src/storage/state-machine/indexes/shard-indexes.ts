@@ -1,11 +1,11 @@
 /**
- * The indexes of one shard's buckets, on this replica. Each replica derives its entries from its own data: nothing of them is in the log, or
- * in a snapshot.
+ * The secondary indexes of one shard's buckets on this replica. Each replica derives the entries from its own data;
+ * they are in neither the log nor snapshots.
  *
  * Invariants:
- * 1. An index has exactly the entries of the keys up to `upTo`, in the order of the ring, as they are after the last entry of the log that
- *    was applied; and none of the keys behind that.
- * 2. How far it is built is in the batch that has the entries up to there.
+ * 1. An index has exactly the entries of the keys up to `upTo` in ring order, as of the last applied log entry, and
+ *    none of later keys.
+ * 2. The build progress is written in the same batch as the entries that it covers.
  */
 import { type BucketId, emptyBytes } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
@@ -16,13 +16,15 @@ import type { IndexChanges } from './index-changes.js';
 
 export type ShardIndex = {
   readonly index: FieldIndex;
-  /** undefined: it has all keys. Empty: none. */
+  /** The build progress. Undefined if the index is complete, and empty if the build has not started. */
   upTo: Buffer | undefined;
-  /** While the next keys are read: what became of those that were written meanwhile, by their data keys as map keys. */
+  /**
+   * While the builder reads the next keys: the entries of keys that were written meanwhile, by data key as a string.
+   */
   meanwhile: Map<string, FieldEntries> | undefined;
 };
 
-/** Bucket, id, and how far it is built: base64, or null where it is. */
+/** The bucket, the index id, and the build progress in base64, or null if the index is complete. */
 type Recorded = readonly [BucketId, number, string | null];
 
 export const encodeShardIndexes = (built: Iterable<Pick<ShardIndex, 'index' | 'upTo'>>): Buffer =>
@@ -34,10 +36,10 @@ export const encodeShardIndexes = (built: Iterable<Pick<ShardIndex, 'index' | 'u
 
 export class ShardIndexes {
   private readonly buckets = new Map<BucketId, ShardIndex[]>();
-  /** It has to be written how far they are built. */
+  /** Whether the record of the build progress must be rewritten. */
   isChanged = false;
 
-  /** `known`: those that the node has. Another one was dropped. */
+  /** `known` returns the node's indexes. A recorded index that is not among them was dropped. */
   static decode(record: Buffer, known: (bucketId: BucketId) => readonly FieldIndex[]): ShardIndexes {
     const indexes = new ShardIndexes();
     let hasDropped = false;
@@ -54,7 +56,7 @@ export class ShardIndexes {
     for (const indexes of this.buckets.values()) yield* indexes;
   }
 
-  /** Whether what a key held before has to be known when it is written. */
+  /** Whether the bucket has an index, so that a write needs the key's old value. */
   has(bucketId: BucketId): boolean {
     return this.buckets.has(bucketId);
   }
@@ -76,7 +78,10 @@ export class ShardIndexes {
     this.isChanged = true;
   }
 
-  /** The keys from this position on are another shard's. Gives how far its indexes are built. What is being read for one counts no more. */
+  /**
+   * For a split that moves the keys from `position` on to another shard: returns the build progress of that shard's
+   * indexes. Build steps in flight are invalidated.
+   */
   giveAway(position: number): readonly Pick<ShardIndex, 'index' | 'upTo'>[] {
     const all = [...this.all()];
     const isBeyond = (upTo: Buffer | undefined): boolean =>
@@ -90,7 +95,7 @@ export class ShardIndexes {
     if (this.buckets.delete(bucketId)) this.isChanged = true;
   }
 
-  /** A key of an indexed bucket is given another value, or goes. */
+  /** Updates the entries of a key in an indexed bucket that is written or removed. */
   note(
     changes: IndexChanges,
     bucketId: BucketId,
@@ -117,5 +122,5 @@ function replace(changes: IndexChanges, old: FieldEntries, fresh: FieldEntries):
   for (const [name, record] of fresh) if (old.get(name)?.equals(record) !== true) changes.set(name, record);
 }
 
-/** Nothing is built yet. */
+/** The value of `upTo` before the build starts. */
 export const notBegun = emptyBytes;

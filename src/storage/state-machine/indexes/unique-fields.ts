@@ -1,6 +1,7 @@
 /**
- * Which values may exist once in a bucket. The log says it, so that every replica refuses the same writes from the same entry on: those that
- * bring in such a value unlooked for. Whether another key has it only other shards know, and whoever writes asks them (`src/client/direct/unique`).
+ * The unique indexes of a shard's buckets. They are declared in the log, so that from the same entry on every replica
+ * refuses the same writes: those that add a unique value without a uniqueness check. Only other shards know whether
+ * another key has the value, so the writer checks with them (`src/client/direct/unique`).
  */
 import { type BucketId, emptyBytes, mapKey } from '../../../base/index.js';
 import {
@@ -14,7 +15,7 @@ import { type BucketIndex, gateOf, hasIndexId, type KeyName, type UniqueRule } f
 import type { Held } from './field-entries.js';
 
 type Known = UniqueRule & {
-  /** Log time of the entry that said it. */
+  /** The log time of the entry that declared the rule. */
   readonly sinceMs: number;
   readonly sources: readonly Source[];
 };
@@ -42,7 +43,7 @@ export class UniqueFields {
     this.buckets.set(bucketId, { ...rule, sinceMs, sources: rule.indexes.map(({ on }) => parseSource(on)) });
   }
 
-  /** False: there is a newer one. */
+  /** Sets the bucket's rule. Returns false if it already has one of the same or a later epoch. */
   take(bucketId: BucketId, rule: UniqueRule, nowMs: number): boolean {
     if (rule.epoch <= (this.buckets.get(bucketId)?.epoch ?? 0)) return false;
     this.set(bucketId, rule, nowMs);
@@ -57,7 +58,7 @@ export class UniqueFields {
     return this.buckets.size === 0;
   }
 
-  /** Whether it matters what a key of the bucket held before. */
+  /** Whether the bucket has a unique index, so that a write needs the key's old value. */
   has(bucketId: BucketId): boolean {
     return !this.isEmpty && (this.buckets.get(bucketId)?.sources.length ?? 0) > 0;
   }
@@ -70,7 +71,7 @@ export class UniqueFields {
     return this.buckets;
   }
 
-  /** What a write would add to the unique indexes of its bucket. `checked`: the ids of indexes to leave out. */
+  /** What a write would add to the unique indexes of its bucket. `checked` holds the ids of indexes to leave out. */
   additionsOf({ bucketId, key }: KeyName, before: Held | undefined, value: Buffer, checked = emptyBytes): Additions {
     const { sources: all = [], indexes = [] } = this.buckets.get(bucketId) ?? {};
     const sources = checked.length === 0 ? all : all.filter((_, at) => !hasIndexId(checked, indexes[at]?.id ?? 0));
@@ -87,7 +88,7 @@ export class UniqueFields {
 export type Additions = {
   /** The key gets an entry that it did not have. */
   readonly hasNewValue: boolean;
-  /** The key gets a new element, and has more than an index holds. */
+  /** The key gets a new list element, and has more elements than an index holds. */
   readonly isTooLong: boolean;
 };
 
@@ -99,18 +100,21 @@ function hasNew(entries: readonly Buffer[], known: readonly Buffer[]): boolean {
   return entries.some((entry) => !names.has(mapKey(entry)));
 }
 
-/** A key that got too long a list before that was refused may keep it. */
+/** A key that got an overlong list before such lists were refused may keep it, if it adds no element. */
 const isKept = (source: Source, before: Buffer | undefined, value: Buffer): boolean =>
   before !== undefined && addsNoElement(source, before, value);
 
-/** The gates that a put of this value passes. */
+/** The gate keys (`gateOf`) that a put of this value must pass for its uniqueness check. */
 export function gatesOfValue(indexes: UniqueRule['indexes'], key: Buffer, value: Buffer): readonly Buffer[] {
   const sources = indexes.map(({ on }) => parseSource(on));
   const values = uniqueValuesOf(sources, key, value);
   return indexes.flatMap(({ id }, at) => values[at]?.entries.map((entry) => gateOf(id, entry)) ?? []);
 }
 
-/** Why one of these unique indexes cannot take the value; undefined: all can. `before` gives what the key holds, if that is known. */
+/**
+ * Explains why one of these unique indexes cannot take the value, or returns undefined if all can. `before` returns the
+ * key's old value, if it is known.
+ */
 export function faultOfLists(
   indexes: readonly BucketIndex[],
   key: Buffer,

@@ -1,17 +1,18 @@
 /**
- * Leases as records of their shard (docs/data-format.md).
+ * The record formats of leases and leased keys (docs/data-format.md).
  *
- *   lease       = time to live:u48 flags:u8 bucket:u16 name      under the revision of its grant
- *   hanging key = revision of its lease:u48 bucket:u16 key       under the revision of its write, its bucket:u16 and its key
+ *   lease      = ttl:u48 flags:u8 bucket:u16 name               under the revision of its grant
+ *   leased key = revision of its lease:u48 bucket:u16 key       under the revision of its write, its bucket:u16 and its key
  *
- * A legacy record is one from before feature level 15. That of a key is under the revision alone, which recurs after a restore.
+ * A legacy record is one from before feature level 15. A leased key's legacy record is stored under the revision alone,
+ * which is not unique after a restore.
  */
 import type { BucketId, ShardId } from '../../../base/index.js';
 import { copyBytes, SystemKind, systemKey } from '../records/keys.js';
 import { u16At, u48At, writeU16, writeU48 } from '../records/numbers.js';
 import type { HangingKey, Lease } from './lease-table.js';
 
-/** Of a record's key. */
+/** The offset of the revision in a record's key. */
 const revisionAt = 4;
 const leaseHeaderBytes = 9;
 const keyHeaderBytes = 8;

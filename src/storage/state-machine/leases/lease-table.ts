@@ -1,11 +1,13 @@
 /**
- * The leases of a shard, and the keys that hang on them: in memory as a whole, and as a record each in the engine.
+ * A shard's leases and the keys attached to them. All of them are in memory, and each has a record in the engine.
  *
  * Invariants:
- * 1. Entries of the log alone change anything here, so all replicas have the same. How long a lease has left is for the leader to know.
- * 2. A key hangs on one lease at most, by the write that left its value. Any other write lets go of it.
- * 3. From the entry on that ends a lease nothing more can hang on it. It stays until the last key has let go; its name is free at once.
- * 4. An orphan is a lease of a bucket that was replaced. It has no keys, and stays until it ends: its holder may still rely on it.
+ * 1. Only log entries change this table, so all replicas agree. Lease expiry is timed by the leader alone.
+ * 2. A key is attached to at most one lease, by the write of its current value. Any other write detaches it.
+ * 3. Once an entry has ended a lease, no key can be attached to it. The lease stays until its last key is detached, but
+ *    its name is free at once.
+ * 4. An orphan is a lease of a bucket that was replaced. It has no keys, and stays until it ends, because its holder
+ *    may still rely on it.
  */
 import type { BucketId, ShardId } from '../../../base/index.js';
 import { placementBytes, ringHash } from '../../../protocol/ring/index.js';
@@ -19,39 +21,39 @@ import {
   hangingRecordKey,
 } from './lease-records.js';
 
-/** Of one shard: all of them are in memory. */
+/** Limits per shard, because all leases and leased keys are in memory. */
 export const maxLeases = 100_000;
 export const maxHangingKeys = 100_000;
-/** The memory of a lease and of a leased key, without the name. That is kept as bytes and as the key of a map. */
+/** The memory of a lease and of a leased key, without the name. The name is held twice: as bytes and as a map key. */
 const leaseBytes = 900;
 const keyBytes = 600;
 
 export type Lease = {
   readonly bucketId: BucketId;
   readonly name: Buffer;
-  /** Of its grant: no other lease of the shard ever has the same. */
+  /** The revision of the grant, which identifies the lease within the shard. */
   readonly revision: number;
   readonly ttlMs: number;
   readonly isOver: boolean;
-  /** It was granted before feature level 15, and is not migrated yet. */
+  /** Whether the lease was granted before feature level 15 and is not migrated yet. */
   readonly isLegacy: boolean;
-  /** In the order in which they were written. */
+  /** The attached keys, in write order. */
   readonly keys: ReadonlySet<HangingKey>;
 };
 
 export type HangingKey = {
   readonly bucketId: BucketId;
   readonly key: Buffer;
-  /** Of the write by which it hangs. */
+  /** The revision of the write that attached the key. */
   readonly revision: number;
-  /** It was written before feature level 15, and is not migrated yet. */
+  /** Whether the key was written before feature level 15 and is not migrated yet. */
   readonly isLegacy: boolean;
 };
 
-/** `ring`: the position of its name, and so of its keys, which have the same {tag}. */
+/** `ring` is the ring position of the lease's name, and so of its keys, which have the same {tag}. */
 type Held = Lease & { isOver: boolean; isLegacy: boolean; readonly keys: Set<HangingKey>; readonly ring: number };
 type Hanging = HangingKey & { readonly lease: Held };
-/** What goes to the engine with the rest of what the shard applies. */
+/** Receives record changes, which are written to the engine together with the shard's other changes. */
 type Records = { put(key: Buffer, value: Buffer): void; delete(key: Buffer): void };
 
 const nameOf = (bucketId: BucketId, key: Buffer): string => String.fromCharCode(bucketId) + key.toString('latin1');
@@ -81,12 +83,12 @@ function move<Key, Value>(from: Map<Key, Value>, to: Map<Key, Value>, isMoved: (
 }
 
 export class LeaseTable implements Iterable<Lease> {
-  /** By the revision of their grants. */
+  /** All leases, by the revision of their grant. */
   private readonly leases = new Map<number, Held>();
-  /** Those that are not over. */
+  /** The leases that have not ended. */
   private readonly byName = new Map<string, Held>();
   private readonly hanging = new Map<string, Hanging>();
-  /** By bucket and {tag}. */
+  /** Orphaned leases, by bucket and {tag}. */
   private readonly orphans = new Map<string, Set<Lease>>();
   private readonly legacyLeases = new Set<Lease>();
   private readonly legacyKeys = new Set<Hanging>();
@@ -98,12 +100,12 @@ export class LeaseTable implements Iterable<Lease> {
 
   constructor(private readonly shardId: ShardId) {}
 
-  /** In the order of the revisions. */
+  /** Iterates in revision order. */
   [Symbol.iterator](): Iterator<Lease> {
     return this.leases.values();
   }
 
-  /** With those that are over and still hold keys. */
+  /** Includes ended leases that still have keys. */
   get size(): number {
     return this.leases.size;
   }
@@ -124,14 +126,14 @@ export class LeaseTable implements Iterable<Lease> {
     return this.leases.get(revision);
   }
 
-  /** One that is not over; `revision` 0: whichever has the name. */
+  /** Finds a lease that has not ended. A `revision` of 0 matches any lease with this name. */
   find(bucketId: BucketId, name: Buffer, revision = 0): Lease | undefined {
     if (this.leases.size === 0) return undefined;
     const lease = this.byName.get(nameOf(bucketId, name));
     return lease === undefined || (revision > 0 && lease.revision !== revision) ? undefined : lease;
   }
 
-  /** By which write the key hangs on a lease, and on which; undefined: it does not. */
+  /** The key's attachment and its lease, or undefined if the key is not leased. */
   holding(bucketId: BucketId, key: Buffer): (HangingKey & { readonly lease: Lease }) | undefined {
     return this.hanging.get(nameOf(bucketId, key));
   }
@@ -141,7 +143,7 @@ export class LeaseTable implements Iterable<Lease> {
     return (this.orphans.size > 0 && this.orphans.get(tagOf(bucketId, key))) || [];
   }
 
-  /** What is left to migrate. */
+  /** The leases and keys that are not migrated yet. */
   get legacy(): {
     readonly leases: ReadonlySet<Lease>;
     readonly keys: ReadonlySet<HangingKey & { readonly lease: Lease }>;
@@ -157,7 +159,7 @@ export class LeaseTable implements Iterable<Lease> {
     return hangingRecordKey(this.shardId, key);
   }
 
-  /** Nobody has the name. */
+  /** The name must not be in use. */
   grant(records: Records, granted: Omit<Lease, 'isOver' | 'keys'>): void {
     const lease = heldOf(granted, false);
     this.add(lease);
@@ -201,7 +203,7 @@ export class LeaseTable implements Iterable<Lease> {
     records.put(this.recordKey(lease), encodeLeaseRecord(lease));
   }
 
-  /** The key, which hangs on nothing, was written with this lease. */
+  /** Attaches a key, which must not be attached yet, to the lease. */
   hang(records: Records, { revision: of }: Lease, { bucketId, key, revision, isLegacy }: HangingKey): void {
     const lease = this.leases.get(of);
     if (lease === undefined) return;
@@ -217,7 +219,7 @@ export class LeaseTable implements Iterable<Lease> {
     if (hanging.isLegacy) this.legacyKeys.add(hanging);
   }
 
-  /** The key was written, or went: it hangs on nothing. */
+  /** Detaches a key that was rewritten or removed from its lease, if it has one. */
   letGo(records: Records, bucketId: BucketId, key: Buffer): void {
     const name = nameOf(bucketId, key);
     const hanging = this.hanging.get(name);
@@ -231,12 +233,12 @@ export class LeaseTable implements Iterable<Lease> {
     if (lease.isOver && lease.keys.size === 0) this.remove(records, lease);
   }
 
-  /** The bucket was removed, with all its keys. */
+  /** Removes the leases and the leased keys of a removed bucket. */
   dropBucket(records: Records, bucketId: BucketId): void {
     for (const lease of [...this.leases.values()]) if (lease.bucketId === bucketId) this.forget(records, lease);
   }
 
-  /** The bucket was replaced: its keys go, and its leases become orphans. */
+  /** For a bucket that was replaced: detaches its keys, and makes its leases orphans. */
   orphanBucket(records: Records, bucketId: BucketId): void {
     for (const lease of [...this.leases.values()]) {
       if (lease.bucketId !== bucketId) continue;
@@ -251,7 +253,7 @@ export class LeaseTable implements Iterable<Lease> {
     this.legacyLeases.delete(lease);
   }
 
-  /** The records of the leases on an arc, and of their keys, as this shard has them. */
+  /** The records of the leases on an arc and of their keys, under this shard's id. */
   *recordsOn(arc: Arc): Generator<EnginePair> {
     for (const lease of this.leases.values()) {
       if (!isOnArc(lease.ring, arc)) continue;
@@ -287,7 +289,7 @@ export class LeaseTable implements Iterable<Lease> {
     this.remove(records, lease);
   }
 
-  /** Once, into an empty table: all records of both kinds. */
+  /** Loads all lease records and leased key records into an empty table. */
   load(leases: readonly EnginePair[], keys: readonly EnginePair[], isDropped: (bucketId: BucketId) => boolean): void {
     for (const [key, record] of leases) {
       const lease = decodeLeaseRecord(key, record);

@@ -1,11 +1,11 @@
 /**
- * Keeps deleted keys from costing those who look for others: where they are many beside few that are there, it has the engine
- * compact the range.
+ * Triggers engine compactions of ranges in which tombstones far outnumber live keys, because tombstones slow down
+ * iterators.
  *
  * Invariants:
- * 1. One compaction is under way at a time, of a bounded range, and the engine has most of the time for others.
- * 2. None begins without room on the disk for what it writes before it gives any back.
- * 3. What is known of deletions outlives the process, but for the last seconds before a crash.
+ * 1. Only one compaction runs at a time, over a bounded range, and most of the engine's time is left for other work.
+ * 2. A compaction starts only if the disk has space for what it writes before it frees any.
+ * 3. The deletion samples survive a restart, except for the last seconds before a crash.
  */
 import { append, type Clock, systemShardId, type Timer } from '../../../base/index.js';
 import type { DeletionSample, Deletions, Engine, EngineRange } from '../../engine/index.js';
@@ -14,13 +14,16 @@ import { firstKey, pages, writeBatch } from '../records/ranges.js';
 import { readAllSoundly } from '../records/sound-reads.js';
 
 const lookEveryMs = 500;
-/** Fewer cost less than the rest of a request. */
+/** Skipping fewer tombstones costs less than the rest of a request. */
 const minDeletions = 512;
-/** So many wait this long, and twice as many half of it. */
+/** The delay before `minDeletions` deletions are examined. Twice as many wait half as long. */
 const patienceMs = 30_000;
-/** With more keys for each deleted one it is these that take time. */
+/** With more live keys per deleted key than this, the live keys dominate the time of a scan. */
 const maxKeysForDeleted = 0.25;
-/** Rests so many times as long as it worked; longer where fewer were deleted, since whole files are written anew, with whatever they hold. */
+/**
+ * The pause after a compaction, as a multiple of its duration. It is longer after few deletions, because a compaction
+ * rewrites whole files regardless.
+ */
 const restTimes = 9;
 const manyDeletions = 20_000;
 const maxRestTimes = 54;
@@ -35,13 +38,13 @@ export type CompactorParts = {
   readonly engine: Engine;
   readonly deletions: Deletions;
   readonly clock: Clock;
-  /** What the disk has left. */
+  /** Returns the free disk space. */
   readonly freeBytes: () => Promise<number>;
 };
 
 const countIn = (samples: readonly DeletionSample[]): number => samples.reduce((sum, { count }) => sum + count, 0);
 
-/** From the first key to behind the last, of which a sample may have the beginning alone. */
+/** The range from the first sample to past the last one, which may be only a key prefix. */
 const rangeOf = (samples: readonly DeletionSample[]): EngineRange => ({
   gte: (samples[0] as DeletionSample).key,
   lt: Buffer.concat([(samples.at(-1) as DeletionSample).key, Buffer.alloc(8, 0xff)]),
@@ -52,11 +55,11 @@ export class Compactor {
   private timer: Timer | undefined;
   private stopped = false;
   private running: Promise<void> = Promise.resolve();
-  /** Found to be worth it, and not compacted yet. */
+  /** The ranges that were found worth compacting and are not compacted yet. */
   private ranges: (readonly DeletionSample[])[] = [];
   private lookedMs: number;
   private restsUntilMs = 0;
-  /** For how long it compacted what was found last. */
+  /** The time spent compacting the ranges of the last search. */
   private workedMs = 0;
   private savedCount = 0;
 
@@ -72,12 +75,12 @@ export class Compactor {
     this.schedule();
   }
 
-  /** Resolves once it does not touch the engine any more. */
+  /** Resolves once the compactor no longer uses the engine. */
   async stop(): Promise<void> {
     this.stopped = true;
     this.timer?.cancel();
     await this.running;
-    // Without room for it the next start knows a little less.
+    // If the disk is full, the next start merely lacks some samples.
     await this.saveChanged(1).catch(() => {});
   }
 
@@ -86,7 +89,7 @@ export class Compactor {
     this.timer = this.parts.clock.after(lookEveryMs, () => {
       this.running = this.look().then(
         () => this.schedule(),
-        // Who reads what does not read tells of it; a compaction is never needed.
+        // Errors are ignored: compaction is optional, and reads report damaged data.
         () => {
           this.restsUntilMs = this.parts.clock.nowMs() + restAfterFailureMs;
           this.schedule();
@@ -95,7 +98,10 @@ export class Compactor {
     });
   }
 
-  /** What the next start is to know: no key, deleted long ago, is kept on the disk for the sake of a few. */
+  /**
+   * The samples to store for the next start. A few samples are not stored, so that long-deleted keys do not stay on
+   * disk for no gain.
+   */
   private get lasting(): readonly DeletionSample[] {
     const { deletions } = this.parts;
     const waiting = this.ranges.flat();
@@ -126,7 +132,10 @@ export class Compactor {
     );
   }
 
-  /** Neighbouring samples that stand for enough are looked at together; the ranges that are to be compacted are as long as they may be. */
+  /**
+   * Examines neighbouring samples in groups of at least `minDeletions` deletions, and merges the groups worth
+   * compacting into ranges of up to `maxRangeBytes`.
+   */
   private async findRanges(): Promise<void> {
     const { deletions, clock } = this.parts;
     const samples = onceDeleted(deletions.take());
@@ -174,7 +183,7 @@ export class Compactor {
     const range = rangeOf(samples);
     await engine.compactRange(range.gte, range.lt);
     this.ranges.shift();
-    // As the engine asks for: a batch, and the end of an iterator.
+    // RocksDB drops the tombstones only after another batch and the end of an iterator (`Engine.compactRange`).
     await this.save();
     await firstKey(engine, range);
     const endedMs = clock.nowMs();
@@ -182,7 +191,7 @@ export class Compactor {
     this.restsUntilMs = endedMs + Math.min(maxRestMs, restTimes * (endedMs - beganMs));
   }
 
-  /** Files are written anew as a whole, and the old ones go afterwards. */
+  /** The free space that a compaction needs. It rewrites whole files, and removes the old ones only afterwards. */
   private async neededBytes(samples: readonly DeletionSample[]): Promise<number> {
     const { gte, lt } = rangeOf(samples);
     let known = 0;
@@ -204,13 +213,16 @@ export class Compactor {
   }
 }
 
-/** A key that is met twice comes and goes: it leaves one mark, not many. */
+/**
+ * Drops keys that were sampled more than once. A key that is repeatedly written and deleted leaves one tombstone, not
+ * many.
+ */
 const onceDeleted = (samples: readonly DeletionSample[]): readonly DeletionSample[] =>
   samples.filter(
     ({ key }, at) => samples[at - 1]?.key.equals(key) !== true && samples[at + 1]?.key.equals(key) !== true,
   );
 
-/** In order; each stands for enough deletions, and what is left over at the end belongs to the last. */
+/** Divides sorted samples into groups of at least `minDeletions` deletions. The remainder joins the last group. */
 function groupsOf(samples: readonly DeletionSample[]): readonly (readonly DeletionSample[])[] {
   const groups: DeletionSample[][] = [];
   let group: DeletionSample[] = [];
@@ -227,7 +239,7 @@ function groupsOf(samples: readonly DeletionSample[]): readonly (readonly Deleti
   return groups;
 }
 
-/** `(count:u32 length:u8 key)*` */
+/** The format is `version:u8 (count:u32 length:u8 key)*`. */
 function encodeSamples(samples: readonly DeletionSample[]): Buffer {
   const parts: Buffer[] = [Buffer.from([recordVersion])];
   for (const { key, count } of samples) {
@@ -241,7 +253,7 @@ function encodeSamples(samples: readonly DeletionSample[]): Buffer {
 
 const recordVersion = 1;
 
-/** Of another version: none, which costs time alone. */
+/** A record of another version yields no samples, which costs only performance. */
 function decodeSamples(record: Buffer): readonly DeletionSample[] {
   const samples: DeletionSample[] = [];
   if (record[0] !== recordVersion) return samples;

@@ -1,4 +1,4 @@
-/** Finds keys whose time is over, by the hints that say when keys expire. */
+/** Finds keys whose TTL has expired, using the expiry hints. */
 import { type BucketId, mapKey } from '../../../base/index.js';
 import { KeyChange } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
@@ -13,7 +13,7 @@ import type { Reader } from '../values/reader.js';
 
 const maxOverdueHints = 100_000;
 
-/** What had expired at `nowMs`, by what is written; at most so many, in order, after the hint `after`. */
+/** Reads from the engine up to `count` hints that are due at `nowMs`, in order, starting after the hint `after`. */
 export async function expiredKeys(
   engine: Engine,
   nowMs: number,
@@ -28,7 +28,10 @@ export async function expiredKeys(
   return keys.slice(0, count);
 }
 
-/** Keys of a bucket that were written after a revision, and whose time is over: still there, and shown to nobody. Reads only their heads. */
+/**
+ * The keys of a bucket that were written after `revision` and have expired but are not reclaimed yet. Reads only their
+ * heads.
+ */
 export async function keysOver(
   { engine, reader }: { readonly engine: Engine; readonly reader: Reader },
   shard: ShardState,

@@ -1,12 +1,12 @@
 /**
- * The expiry hints of a node, and their upkeep. A write removes the hint of the value that it replaces or removes, if it knows that value.
- * A put of a key that is not in memory does not, and neither does the removal of a bucket. So whenever the number of hints has doubled, a
- * pass in the background removes those that are stale.
+ * Maintains a node's expiry hints, the index of keys by expiry time. A write deletes the hint of the value that it
+ * replaces or removes, if it knows that value. A put of a key that is not in memory does not, and neither does the
+ * removal of a bucket. So whenever the number of hints has doubled, a background pass deletes the stale ones.
  *
  * Invariants:
- * 1. Hints are a node's own: removing a stale one needs no log entry.
- * 2. A pass reads the values of a sample of each page, and all of them only where the sample has stale hints. Keys that are never
- *    overwritten thus cost next to nothing.
+ * 1. Hints are local to a node: deleting a stale one needs no log entry.
+ * 2. A pass reads the values of a sample of each page of hints, and reads all of them only if the sample has stale
+ *    hints. Keys that are never overwritten thus cost almost nothing.
  */
 import { BackgroundWork, type BucketId, type Clock, type ShardId } from '../../../base/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
@@ -28,13 +28,13 @@ export const defaultMinHintsPerPass = 16_384;
 const hintsPerPage = 1024;
 const samplesPerPage = 16;
 const minStaleSamples = 2;
-/** Of the values that are read at a time, going by the largest so far. */
+/** The target size of one read of values, estimated from the largest value seen so far. */
 const maxReadBytes = 4 * 1024 * 1024;
 const maxReadValues = 128;
 const firstReadValues = 16;
 const lastTimeMs = 2 ** 48 - 2;
 
-/** undefined: one of them does not read. */
+/** Undefined if one of the values is unreadable. */
 type FoundValues = readonly (StoredValue | undefined)[] | undefined;
 
 export type ExpiryHintsParts = {
@@ -48,9 +48,9 @@ export type ExpiryHintsParts = {
 
 export class ExpiryHints {
   private bucketTtlsMs: ReadonlyMap<BucketId, number> = new Map();
-  /** What the last pass left. */
+  /** The number of hints that the last pass kept. */
   private keptHints = 0;
-  /** Hints that were added since the last pass began, less those that were removed. */
+  /** The hints added since the last pass began, minus those deleted. */
   private growth = 0;
   private passes = 0;
   private running: Promise<void> | undefined;
@@ -62,7 +62,7 @@ export class ExpiryHints {
     this.waits = new PipelineWaits(parts.pipeline);
   }
 
-  /** The versions of a removed key stay for the TTL of its bucket. */
+  /** Sets the buckets' TTLs. The history of a removed key is kept for the TTL of its bucket. */
   useBuckets(buckets: readonly Pick<MapBucket, 'id' | 'ttlMs'>[]): void {
     this.bucketTtlsMs = new Map(buckets.flatMap(({ id, ttlMs = 0 }) => (ttlMs > 0 ? [[id, ttlMs]] : [])));
   }
@@ -104,13 +104,14 @@ export class ExpiryHints {
       if (endMs !== hint.expiresAtMs) ofRemovedKeys.push({ hint, proper: expiryKey(endMs, storedKeyOf(hint)) });
     }
     if (ofRemovedKeys.length === 0) return stale;
-    // A removed key needs one hint. After a change of the bucket's TTL, that may have any time.
+    // A removed key needs one hint. After a change of the bucket's TTL that hint may have any time, so it is stale only
+    // if the proper one exists.
     const keys = ofRemovedKeys.map(({ proper }) => proper);
     const found = await readAllSoundly(this.parts.engine, keys).catch(() => []);
     return [...stale, ...ofRemovedKeys.filter((_, at) => found[at] !== undefined).map(({ hint }) => hint)];
   }
 
-  /** Past the cache, where they would displace values that clients read. */
+  /** Bypasses the cache, where these values would displace those that clients read. */
   private async valuesOf(hints: readonly ExpiredKey[]): Promise<FoundValues> {
     const { engine, reader } = this.parts;
     const keys = hints.map(storedKeyOf);
@@ -123,12 +124,15 @@ export class ExpiryHints {
     });
   }
 
-  /** Removes hints that no leader will ask this node to remove. */
+  /** Deletes hints that no log entry will delete on this node. */
   drop(hints: readonly ExpiredKey[]): void {
     for (const { hint } of hints) this.parts.pipeline.deleteStray(hint);
   }
 
-  /** So many hints were added, or may have become stale; negative: so many were removed. Hot. */
+  /**
+   * Notes that this many hints were added or may have become stale. A negative number means that hints were deleted.
+   * Hot path.
+   */
   noteGrowth(hints: number): void {
     this.growth = Math.max(-this.keptHints, this.growth + hints);
     if (this.running === undefined && this.isPassDue) this.running = this.run();
@@ -138,27 +142,27 @@ export class ExpiryHints {
     return this.growth >= Math.max(this.parts.minHintsPerPass, this.keptHints) && !this.waits.isStopped;
   }
 
-  /** While a state is replaced its keys are missing, and come back with their hints. */
+  /** While a shard's state is being replaced, its keys are missing, so valid hints would look stale. */
   private get isStateReplaced(): boolean {
     for (const { isLeaving } of this.parts.shards.values()) if (isLeaving) return true;
     return false;
   }
 
-  /** Resolves once no pass is under way. */
+  /** Resolves once no pass is running. */
   async untilIdle(): Promise<void> {
     await this.running;
   }
 
-  /** Resolves once nothing of it touches the engine any more. */
+  /** Resolves once no pass uses the engine any more. */
   stop(): Promise<void> {
     this.waits.stop();
     return this.untilIdle();
   }
 
   private async run(): Promise<void> {
-    // The caller is in the middle of an entry.
+    // Deferred, because the caller is in the middle of applying an entry.
     await new Promise<void>((resolve) => this.parts.clock.defer(resolve));
-    // Damage is for reads and comparisons to report, and a pass is never needed.
+    // Errors are ignored: a pass is optional, and reads and digests report damage.
     while (this.isPassDue) await this.pass().catch(() => {});
     this.running = undefined;
   }
@@ -176,7 +180,7 @@ export class ExpiryHints {
       const pruned = await this.prune(pairs.map(([hint]) => hint));
       if (this.waits.isStopped) return;
       kept += pairs.length - pruned;
-      // A pass that the writes have overtaken does not rest.
+      // A pass that has fallen behind the writes does not pause.
       if (!this.isPassDue) await work.rest();
     }
     this.keptHints = kept;

@@ -1,7 +1,8 @@
 /**
- * Brings the keys that a shard has already into an index, a stretch of the ring at a time, beside the operations of users.
+ * Backfills a secondary index with a shard's existing keys, one range of the ring at a time, while the shard keeps
+ * serving.
  *
- * Invariant: what is applied while a stretch is read counts, not what was read (`ShardIndex.meanwhile`).
+ * Invariant: a write that is applied while a range is being read overrides what was read (`ShardIndex.meanwhile`).
  */
 import { BackgroundWork, type Clock, emptyBytes } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
@@ -15,7 +16,7 @@ import type { WritePipeline } from '../shards/write-pipeline.js';
 import { type FoundStretch, readStretch, type StretchPair } from '../values/shard-stretch.js';
 
 const stretchBytes = 256 * 1024;
-/** Whose entries are found out before the event loop gets a turn. */
+/** The number of pairs that are indexed before yielding to the event loop. */
 const pairsPerSlice = 64;
 
 export type IndexBuilderParts = {
@@ -24,7 +25,7 @@ export type IndexBuilderParts = {
   readonly pipeline: WritePipeline;
 };
 
-/** How much of the shard is in the index, from 0 to 1. */
+/** The share of the shard that the index covers, from 0 to 1. */
 export function builtPart({ upTo }: Pick<ShardIndex, 'upTo'>, { start, end }: Arc): number {
   if (upTo === undefined) return 1;
   return upTo.length === 0 ? 0 : (upTo.readUInt32BE(0) - start) / (end - start);
@@ -38,12 +39,15 @@ export class IndexBuilder {
     this.work = new BackgroundWork(parts.clock);
   }
 
-  /** Nobody waits for the engine any more to take what was applied. */
+  /** Abandons a build step that is waiting for the write pipeline. */
   stop(): void {
     this.giveUp();
   }
 
-  /** Does the next stretch. `goesOn` says whether the shard still has the index, and is written to. Rejects with CORRUPT. */
+  /**
+   * Indexes the next range. `goesOn` tells whether the shard still has the index and may be written to. Rejects with
+   * CORRUPT on damage.
+   */
   async buildNext(shard: ShardState, building: ShardIndex, goesOn: () => boolean): Promise<void> {
     const { pipeline } = this.parts;
     const meanwhile = new Map<string, FieldEntries>();
@@ -66,7 +70,10 @@ export class IndexBuilder {
     await this.work.rest();
   }
 
-  /** The engine is asked in the moment in which it has all that was applied by now. undefined: that does not come. */
+  /**
+   * Reads the next range at the moment when the engine has everything applied so far. Resolves to undefined if the
+   * build is stopped first.
+   */
   private read(shard: ShardState, building: ShardIndex, goesOn: () => boolean): Promise<FoundStretch | undefined> {
     const { engine, clock, pipeline } = this.parts;
     const query = { after: building.upTo ?? notBegun, upTo: emptyBytes, maxBytes: stretchBytes };
@@ -91,6 +98,8 @@ export class IndexBuilder {
   }
 }
 
-/** Whether a data key, as a map key, lies up to a place on the ring; undefined: that is the end. */
+/**
+ * Whether a data key, as a string, is at or before the place `upTo` in ring order. An undefined `upTo` means the end.
+ */
 const isUpTo = (name: string, upTo: Buffer | undefined): boolean =>
   upTo === undefined || name.slice(ringPlaceAt) <= upTo.toString('latin1');

@@ -1,11 +1,12 @@
 /**
- * Sees to it that the shards of this node have the indexes that the cluster map wants: new ones are built in the background, and dropped ones
- * give their space back there.
+ * Reconciles the secondary indexes of this node's shards with the cluster map. It builds new indexes and deletes the
+ * entries of dropped ones, both in the background.
  *
  * Invariants:
- * 1. What an index is over is in the engine before its first entry, and until its last one is gone.
- * 2. That an index was dropped is durable before any shard stops to keep it: what is left of it is never taken for an index again.
- * 3. No shard has it on record that it keeps the index, once nothing says any more that it was dropped.
+ * 1. An index's definition record is in the engine before its first entry, and until its last entry is deleted.
+ * 2. The drop of an index is durable before any shard stops maintaining it, so leftover entries are never mistaken for
+ *    an index.
+ * 3. By the time the drop marker is deleted, no shard's record lists the index any more.
  */
 import {
   BackgroundWork,
@@ -35,7 +36,7 @@ export type IndexKeeperParts = {
   readonly clock: Clock;
   readonly pipeline: WritePipeline;
   readonly damage: DamagedShards;
-  /** Those that are open. */
+  /** The open shards. */
   readonly shards: ReadonlyMap<ShardId, ShardState>;
   readonly known: KnownIndexes;
   /** Makes everything applied durable. */
@@ -43,23 +44,23 @@ export type IndexKeeperParts = {
   readonly onFailure: (error: Error) => void;
 };
 
-/** What stands under the name of an index: what it is over, or that it was dropped. */
+/** The definition record of an index is `kept` followed by the indexed expression, or the marker `dropped`. */
 const kept = '+';
 const dropped = Buffer.from('-');
 
 type Building = { readonly shard: ShardState; readonly building: ShardIndex };
 
 export class IndexKeeper {
-  /** By the cluster map; undefined: nobody has said it yet. */
+  /** The indexes in the cluster map. Undefined until `use` is called. */
   private wanted: ReadonlyMap<number, FieldIndex> | undefined;
   private epoch = 0;
-  /** Of these something is left in the engine. */
+  /** Dropped indexes that still have entries in the engine. */
   private readonly leaving = new Map<number, Pick<FieldIndex, 'bucketId' | 'id'>>();
   private readonly builder: IndexBuilder;
   private running: Promise<void> | undefined;
-  /** Their shards are going to be replaced. */
+  /** Indexes whose build hit damaged data. Their shards are going to be replaced. */
   private readonly unreadable = new WeakSet<ShardIndex>();
-  /** What was left to build at the last search; the next one is at the end. */
+  /** The builds that were outstanding at the last search. The next one is at the end. */
   private readonly due: Building[] = [];
   private stopped = false;
 
@@ -67,7 +68,7 @@ export class IndexKeeper {
     this.builder = new IndexBuilder(parts);
   }
 
-  /** Finds out what is in the engine. */
+  /** Discovers the indexes that are in the engine. */
   async find(): Promise<void> {
     const { engine, known, damage } = this.parts;
     try {
@@ -87,7 +88,7 @@ export class IndexKeeper {
     }
   }
 
-  /** Those of the cluster map of this epoch. Returns at once. */
+  /** Sets the indexes of the cluster map of this epoch. Returns at once. */
   use(indexes: readonly FieldIndex[], epoch: number): void {
     if (epoch < this.epoch || this.parts.damage.index !== undefined) return;
     this.epoch = epoch;
@@ -96,26 +97,29 @@ export class IndexKeeper {
     this.wake();
   }
 
-  /** The shard is open, with what it had. */
+  /** Called when a shard has been opened and its stored indexes are loaded. */
   adopt(shard: ShardState): void {
     if (this.wanted !== undefined && this.parts.damage.index === undefined) this.complete(shard);
     if (shard.indexes?.isChanged === true) this.record(shard);
     this.wake();
   }
 
-  /** How much of a shard is in an index, from 0 to 1; undefined: it does not keep the index. */
+  /** The share of a shard that an index covers, from 0 to 1. Undefined if the shard does not maintain the index. */
   builtPartOf(shardId: ShardId, index: Pick<FieldIndex, 'bucketId' | 'id'>): number | undefined {
     const shard = this.parts.shards.get(shardId);
     const found = shard?.indexes?.find(index);
     return shard === undefined || found === undefined ? undefined : builtPart(found, shard.arc);
   }
 
-  /** Which values may exist once, as the log of the shard has said it. */
+  /** The unique indexes that the shard's log has declared. */
   uniqueFieldsIn(shardId: ShardId): UniqueFields {
     return this.parts.shards.get(shardId)?.uniqueFields ?? noUniqueFields;
   }
 
-  /** How much of its shards, from 0 to 1, each index has that this node keeps; and whether all of them refuse what would not be unique. */
+  /**
+   * For each index on this node: its average build progress over the shards, from 0 to 1, and whether all shards
+   * enforce its uniqueness.
+   */
   get progress(): readonly IndexState[] {
     const shards = [...this.parts.shards.values()].filter(({ shardId }) => shardId !== systemShardId);
     const partOf = (index: FieldIndex): number =>
@@ -127,7 +131,7 @@ export class IndexKeeper {
     }));
   }
 
-  /** Resolves once nothing of it touches the engine any more; what is left is done later. */
+  /** Resolves once the keeper no longer uses the engine. Remaining work resumes after the next start. */
   async stop(): Promise<void> {
     this.stopped = true;
     this.builder.stop();
@@ -165,7 +169,10 @@ export class IndexKeeper {
     }
   }
 
-  /** An index that is newer than the map is one of a map to come. */
+  /**
+   * An index that is missing from the cluster map. One whose id is above the map's epoch belongs to a later map, and is
+   * kept.
+   */
   private get unwanted(): FieldIndex | undefined {
     const { wanted, epoch } = this;
     if (wanted === undefined) return undefined;
@@ -209,7 +216,9 @@ export class IndexKeeper {
     for (const shard of shards.values()) this.complete(shard);
   }
 
-  /** Between two applications: what is being looked up for one was found out without the index. */
+  /**
+   * Adds the missing indexes to a shard. It waits for an apply in progress, whose prefetch did not account for them.
+   */
   private complete(shard: ShardState): void {
     if (shard.shardId === systemShardId) return;
     const add = (): void => {
@@ -257,7 +266,9 @@ export class IndexKeeper {
     await sync();
   }
 
-  /** What the shard keeps is written with the next batch. One that has applied nothing has nothing on record. */
+  /**
+   * Has the shard's list of indexes written with the next batch. A shard that has applied nothing has no such record.
+   */
   private record(shard: ShardState): void {
     if (shard.appliedIndex > 0 && !shard.isLeaving) this.parts.pipeline.touch(shard);
   }
@@ -280,7 +291,10 @@ export class IndexKeeper {
 
 type IndexState = { readonly id: number; readonly part: number; readonly isUnique?: boolean };
 
-/** A transaction that had begun before the log said it was not asked. */
+/**
+ * Whether the shard enforces the index's uniqueness. A transaction that locked keys before the rule was logged was not
+ * checked against it.
+ */
 function keepsUnique({ uniqueFields, transactions }: ShardState, { bucketId, id }: FieldIndex): boolean {
   const rule = uniqueFields.find(bucketId);
   if (rule?.indexes.some((index) => index.id === id) !== true) return false;
@@ -288,7 +302,7 @@ function keepsUnique({ uniqueFields, transactions }: ShardState, { bucketId, id 
   return true;
 }
 
-/** What the buckets of a cluster map want. */
+/** The secondary indexes of the buckets of a cluster map. */
 export const wantedIndexes = (
   buckets: readonly {
     readonly id: BucketId;

@@ -1,11 +1,12 @@
 /**
- * Keeps the removal records of each shard within their limits, and copies them to the new half of a split. Both happen in the background,
- * on each replica by itself: the records decide no command, and digests leave them out.
+ * Trims each shard's removal records to their limits, and copies them to the new half of a split. Each replica does
+ * both independently, in the background, because no command depends on the records and digests exclude them.
  *
  * Invariants:
- * 1. `removalsFrom` rises before a record goes, and falls only once the engine has every record after it. So a crash costs a watcher a
- *    reset at most, and never an event.
- * 2. Changes go through the shard's pending writes, and none is made to a state that is being replaced. So they are ordered with snapshots.
+ * 1. `removalsFrom` rises before a record is deleted, and falls only once the engine has every record after it. So a
+ *    crash can cost a watcher a reset, but never an event.
+ * 2. Changes go through the shard's pending writes, and none is made while its state is being replaced. So they are
+ *    ordered with snapshots.
  */
 import { BackgroundWork, type Clock, messageOf, RingraftError, type ShardId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
@@ -33,7 +34,7 @@ import type { WritePipeline } from '../shards/write-pipeline.js';
 
 const recordsPerPage = 1024;
 const readAheadBytes = 256 * 1024;
-/** With more than this pending for the shard, the work waits for the engine. */
+/** If the shard has more pending bytes than this, the work waits until they are written. */
 const maxPendingBytes = 1024 * 1024;
 
 export type RemovalKeeperParts = {
@@ -57,22 +58,25 @@ export class RemovalKeeper {
   private trimming: Promise<void> | undefined;
   private readonly copying = new Set<Promise<void>>();
   private readonly waits: PipelineWaits;
-  /** Records that a limit removed before their time. */
+  /** The number of records that were deleted early because of a limit. */
   droppedRecords = 0;
 
   constructor(private readonly parts: RemovalKeeperParts) {
     this.waits = new PipelineWaits(parts.pipeline);
   }
 
-  /** Has the oldest records removed: those that no watcher or backup is promised any more, and those beyond the limits. Returns at once. */
+  /**
+   * Schedules the deletion of the oldest records: those that watchers and backups are no longer promised, and those
+   * beyond the limits. Returns at once.
+   */
   trim(shard: ShardState): void {
     this.due.add(shard);
     this.trimming ??= this.trimAll();
   }
 
   /**
-   * Gives the new half of a split its part of the records of the whole. Returns at once. Until that is done the half says that it knows
-   * no removal from before the split.
+   * Starts copying to the new half of a split its share of the original shard's records, and returns at once. Until
+   * that is done, the half reports that it knows no removal from before the split.
    */
   inherit(whole: ShardState, half: ShardState): void {
     const copying: Promise<void> = this.copy(whole, half)
@@ -86,7 +90,10 @@ export class RemovalKeeper {
     this.copying.add(copying);
   }
 
-  /** See `Store.removalsSince`. Rejects where the state is replaced or removed meanwhile: the engine then lacks records that it had. */
+  /**
+   * See `StateMachine.removalsSince`. Rejects if the state is replaced or removed meanwhile, because records may then
+   * be missing.
+   */
   async since(shard: ShardState, revision: number, count: number): Promise<readonly Removal[] | undefined> {
     await shard.removals.inheriting;
     await this.waits.written(shard);
@@ -96,12 +103,12 @@ export class RemovalKeeper {
     return revision < shard.removalsFrom ? undefined : removals;
   }
 
-  /** Resolves once no copy and no trim is under way. */
+  /** Resolves once no copy or trim is running. */
   async untilIdle(): Promise<void> {
     while (this.trimming !== undefined || this.copying.size > 0) await Promise.all([this.trimming, ...this.copying]);
   }
 
-  /** Resolves once nothing of it touches the engine any more. */
+  /** Resolves once the keeper no longer uses the engine. */
   stop(): Promise<void> {
     this.waits.stop();
     return this.untilIdle();
@@ -119,7 +126,7 @@ export class RemovalKeeper {
   }
 
   private async trimAll(): Promise<void> {
-    // The caller is in the middle of an entry.
+    // Deferred, because the caller is in the middle of applying an entry.
     await new Promise<void>((resolve) => this.parts.clock.defer(resolve));
     for (const shard of this.due) {
       this.due.delete(shard);
@@ -129,7 +136,7 @@ export class RemovalKeeper {
     this.trimming = undefined;
   }
 
-  /** It never rests: a trim costs a fraction of the removals that made it due, and has to keep up with them. */
+  /** A trim never pauses: it costs a fraction of the removals that made it due, and must keep up with them. */
   private async trimNow(shard: ShardState): Promise<void> {
     const { removals, shardId } = shard;
     if (!this.isOpen(shard)) return;
@@ -196,10 +203,10 @@ export class RemovalKeeper {
 
   private async copy(whole: ShardState, half: ShardState): Promise<void> {
     const { engine, pipeline, clock } = this.parts;
-    // The half may be split again meanwhile, and its new half then copies from it.
+    // Captured now, because the half may be split again meanwhile. Its new half then copies from it.
     const { arc, removalsFrom: splitRevision } = half;
     if (!Number.isFinite(splitRevision)) return;
-    // The whole may itself be the new half of a split a moment ago.
+    // The original shard may itself be the new half of a recent split.
     await whole.removals.inheriting;
     if (!this.isOpen(whole)) return;
     const range = { ...rangeFrom(whole.shardId, 0), lt: removalKey(whole.shardId, splitRevision + 1) };
@@ -213,7 +220,7 @@ export class RemovalKeeper {
       for (const [key, record] of pairs) {
         const revision = revisionOfRemoval(key);
         if (revision === 0) from = Math.min(from, decodeRemovalsFrom(record));
-        // Only backups ask for forgotten versions, and none builds on a backup from before the split.
+        // Only backups need records of dropped history, and no backup builds on one from before the split.
         else if (!isForgotten(key) && isOnArc(ringHash(decodeRemoval(key, record).key), arc))
           pending.put(removalKey(half.shardId, revision), record);
       }

@@ -1,11 +1,12 @@
 /**
- * Gives back the space of what shards need no more, a little at a time, beside the operations of users: data of buckets that were
- * dropped, and what was remembered of writes for long enough.
+ * Frees space in the background, in small steps: it deletes the data of dropped buckets, and expired deduplication
+ * records.
  *
  * Invariants:
- * 1. That a shard needs it no more is durable before anything of it is removed: a replay of the log never finds missing what it still
- *    asks about.
- * 2. What a shard was given after it was replaced is left alone: a cleaning is of one `ShardState`.
+ * 1. The state that makes data obsolete is durable before any of the data is deleted, so a log replay never misses
+ *    something that it reads.
+ * 2. A task belongs to one `ShardState`, so it does not touch data that the shard received after its state was
+ *    replaced.
  */
 import { BackgroundWork, type BucketId, type Clock, systemShardId } from '../../../base/index.js';
 import type { Engine } from '../../engine/index.js';
@@ -25,11 +26,11 @@ export type ShardCleanerParts = {
   readonly isOpen: (shard: ShardState) => boolean;
   readonly onFailure: (error: Error) => void;
   readonly hints: Pick<ExpiryHints, 'noteGrowth'>;
-  /** The shard holds nothing more of the bucket. */
+  /** Called once the shard holds no data of the bucket any more. */
   readonly onRemoved: (bucketId: BucketId) => Promise<void>;
 };
 
-/** `bucketId` undefined: what is remembered of writes. */
+/** A task without a `bucketId` deletes expired deduplication records. */
 type Task = { readonly shard: ShardState; readonly bucketId: BucketId | undefined };
 
 export class ShardCleaner {
@@ -39,12 +40,12 @@ export class ShardCleaner {
 
   constructor(private readonly parts: ShardCleanerParts) {}
 
-  /** The shard has dropped the bucket. Returns at once. */
+  /** Schedules the deletion of a dropped bucket's data. */
   removeBucket(shard: ShardState, bucketId: BucketId): void {
     this.add({ shard, bucketId });
   }
 
-  /** A slot of the shard's session time is over. Returns at once. */
+  /** Schedules the deletion of expired deduplication records. Called when a slot of the shard's session time ends. */
   forgetWrites(shard: ShardState): void {
     this.add({ shard, bucketId: undefined });
   }
@@ -56,7 +57,7 @@ export class ShardCleaner {
     });
   }
 
-  /** Resolves once nothing of it touches the engine any more; what is left is found later. */
+  /** Resolves once the cleaner no longer uses the engine. Remaining work is found again later. */
   async stop(): Promise<void> {
     this.stopped = true;
     await this.running;
@@ -64,7 +65,7 @@ export class ShardCleaner {
 
   private async run(): Promise<void> {
     const { clock, sync, onFailure } = this.parts;
-    // Not within the turn that applied the command: others wait for that one.
+    // Deferred, so that the turn of the event loop that applied the command is not delayed.
     await new Promise<void>((resolve) => clock.defer(resolve));
     const work = new BackgroundWork(clock);
     try {
@@ -109,7 +110,8 @@ export class ShardCleaner {
 
   private async forgetNow(shard: ShardState, work: BackgroundWork): Promise<void> {
     const { engine } = this.parts;
-    // The system shard has no clients. Its arc is the whole ring, where the records of other shards count by their own slots.
+    // The system shard has no clients. Its arc is the whole ring, where the records of other shards expire by their own
+    // slots.
     if (shard.shardId === systemShardId) return;
     const oldestThatCounts = shard.slot - 1;
     for (const range of [requestRange(shard.arc), systemRange(shard.shardId, SystemKind.ParkedSession)]) {

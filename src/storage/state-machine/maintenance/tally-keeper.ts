@@ -1,4 +1,4 @@
-/** Begins the tallies of buckets that have a bound, by reading what a shard holds of them, and finds keys there for whoever evicts. */
+/** Starts the tallies of buckets with a quota by scanning a shard's data, and finds candidate keys for eviction. */
 import { BackgroundWork, type BucketId, type Clock, keyBehind, pause, type ShardId } from '../../../base/index.js';
 import type { Engine, EngineRange } from '../../engine/index.js';
 import { type KeyOrder, memoryOfKey, type SizedKey } from '../eviction/key-order.js';
@@ -10,9 +10,9 @@ import { BucketTally, countedBytes } from '../shards/bucket-tally.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
 
-/** A count that the engine could not finish begins anew after this. */
+/** The delay before a count that failed in the engine may start again. */
 const retryMs = 5000;
-/** A search that has found something reads no more than this. */
+/** A search for cold keys stops after reading this much, once it has found at least one. */
 const maxSearchedBytes = 16 * 1024 * 1024;
 
 export type TallyKeeperParts = {
@@ -20,16 +20,16 @@ export type TallyKeeperParts = {
   readonly clock: Clock;
   readonly pipeline: WritePipeline;
   readonly shards: ReadonlyMap<ShardId, ShardState>;
-  /** What the orders of keys may take together, of all shards and buckets. */
+  /** The memory budget of the eviction orders of all shards and buckets together. */
   readonly orderMemoryBytes: number;
 };
 
-/** `next`: where the next search goes on; undefined: at the beginning of the arc. */
+/** `next` is where the next search continues. Undefined means the start of the arc. */
 export type ColdKeys = { readonly keys: readonly SizedKey[]; readonly next: Buffer | undefined };
 
 type FoundKey = SizedKey & { readonly ring: number; readonly isRemoved: boolean };
 
-/** Damage is for reads and comparisons to find. Here it counts for what it takes. */
+/** A malformed value counts with its raw size. Reporting damage is left to reads and digests. */
 function sized(dataKey: Buffer, encoded: Buffer): FoundKey {
   const key = userKeyOfDataKey(dataKey);
   const ring = ringOfDataKey(dataKey);
@@ -48,14 +48,17 @@ export class TallyKeeper {
     return this.parts.orderMemoryBytes;
   }
 
-  /** It begins where there is none, or the shard's arc is another one by now. undefined: the shard has no state to count. */
+  /**
+   * Returns the bucket's tally, and starts one if there is none or the shard's arc has changed. Undefined if the shard
+   * has no state to count.
+   */
   of(shardId: ShardId, bucketId: BucketId): BucketTally | undefined {
     const shard = this.parts.shards.get(shardId);
     if (shard === undefined || !this.isCountable(shard)) return undefined;
     const { arc } = shard;
     const known = shard.tallies?.get(bucketId);
     if (known?.arc.start === arc.start && known.arc.end === arc.end && known.state !== 'over') {
-      // A tally that came of a split has yet to learn its own upper half.
+      // A tally that came from a split has not counted its own upper half yet.
       const lacksUpper = known.state === 'counted' && (known.upper?.state ?? 'over') === 'over';
       if (lacksUpper) this.beginInTurn(shard, bucketId, known.renewUpper());
       return known;
@@ -70,7 +73,7 @@ export class TallyKeeper {
   }
 
   private beginInTurn(shard: ShardState, bucketId: BucketId, tally: BucketTally): void {
-    // Entries that wait for old values have not asked for those of this bucket.
+    // Waits for an apply in progress, whose prefetch did not request this bucket's old values.
     if (shard.isApplying) shard.queue.push(() => this.begin(shard, bucketId, tally));
     else this.begin(shard, bucketId, tally);
   }
@@ -119,7 +122,10 @@ export class TallyKeeper {
     if (upper !== undefined) upper.state = tally.state;
   }
 
-  /** Keys that the order does not know, from a place on and as many as it has room for. Rejects with CORRUPT. */
+  /**
+   * Finds keys that `order` does not know, starting at `from`, as many as its memory allows. Rejects with CORRUPT on
+   * damage.
+   */
   async coldKeys(
     shardId: ShardId,
     bucketId: BucketId,
@@ -145,7 +151,10 @@ export class TallyKeeper {
     return { keys, next };
   }
 
-  /** The range as it is at the call, until `take` says false. Gives where the rest begins; undefined: all was read. */
+  /**
+   * Scans a snapshot of the range until `take` returns false. Returns the key to continue from, or undefined if the
+   * whole range was read.
+   */
   private read(range: EngineRange & { gte: Buffer }, take: (key: FoundKey) => boolean): Promise<Buffer | undefined> {
     if (this.isStopped) return Promise.resolve(range.gte);
     const iterator = this.parts.engine.iterate(range);
@@ -162,7 +171,7 @@ export class TallyKeeper {
     return reading;
   }
 
-  /** Resolves once nothing reads the engine any more. */
+  /** Resolves once no scan uses the engine any more. */
   async stop(): Promise<void> {
     this.isStopped = true;
     if (this.readings.size > 0) await Promise.allSettled(this.readings);

@@ -1,28 +1,28 @@
 /**
- * What the ordered index says about the stored value of a key, so that listing and counting keys need not read large values. These
- * bytes are on disk (docs/data-format.md).
+ * The entries of the ordered index. They describe a key's stored value, so that listing and counting keys need not read
+ * large values. These bytes are on disk (docs/data-format.md).
  *
- *   entry = 1                                         nothing is known: written below feature level 15 (empty in the first release)
+ *   entry = 1                                         nothing is known: written below feature level 15 (empty in release 0.1)
  *         | 2                                         the stored value is small
  *         | 3 revision:u48 expires:u48 bytes:u32      the head of a large stored value
  *
- * Invariant: an entry is written in the batch of every write that would make it untrue.
+ * Invariant: an entry is rewritten in the same batch as every write that would make it wrong.
  */
 import { supports } from '../../../base/index.js';
 import { indexValue } from './keys.js';
 import { u32At, u48At, writeU32, writeU48 } from './numbers.js';
 import { expiryOfValueAt, revisionOfValueAt } from './stored-values.js';
 
-/** All that is known of a stored value without its bytes. */
+/** The head of a stored value: its metadata without its bytes. */
 export type ValueHead = {
   readonly revision: number;
-  /** Milliseconds since 1970; 0: never. */
+  /** Milliseconds since 1970, or 0 for no expiry. */
   readonly expiresAtMs: number;
-  /** As it is stored, with its older versions. */
+  /** The stored size, including history. */
   readonly bytes: number;
 };
 
-/** A stored value of this size is large. No smaller one is kept in a value file. */
+/** A stored value of at least this size is large and gets a head. No smaller value is kept in a value file. */
 export const minHeadedBytes = 512;
 
 const smallKind = 2;
@@ -42,7 +42,7 @@ export function indexEntryOf(encoded: Buffer, featureLevel: number): Buffer {
   return entry;
 }
 
-/** `unknown`: the value may have any size. */
+/** `unknown` means that the value may have any size. */
 export type IndexEntry = ValueHead | 'small' | 'unknown';
 
 export function decodeIndexEntry(entry: Buffer): IndexEntry {

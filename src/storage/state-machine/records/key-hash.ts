@@ -1,12 +1,12 @@
-/** Chooses the slots of keys in tables of this process. */
+/** The hash function for keys in this process's hash tables. */
 import { randomInt } from 'node:crypto';
 import type { BucketId } from '../../../base/index.js';
 
 /** The greatest prime below 2^26: a product of two numbers below it is an integer that a double holds exactly. */
 const prime = 67_108_859;
 /**
- * Where keys lie on the ring is no secret, and keys that lie at one place are soon made. So that nobody can make keys that all meet
- * in one slot, what chooses the slot is a polynomial in the key's bytes, at a place that this process alone knows.
+ * The ring hash is public, and collisions are easy to construct. To prevent hash flooding, this hash is a polynomial in
+ * the key's bytes, evaluated at a secret random point.
  */
 const secret = randomInt(2 ** 24, prime);
 

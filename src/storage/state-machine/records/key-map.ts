@@ -1,10 +1,13 @@
-/** A map from keys in their buckets. Hot: no string is made of a key. Its bytes are not copied, and must stay as they are. */
+/**
+ * A map keyed by bucket and key. Hot path: it makes no string of a key. The key's bytes are not copied, and must not
+ * change.
+ */
 import type { BucketId } from '../../../base/index.js';
 import { hashOf } from './key-hash.js';
 
 type Slot<T> = { readonly bucketId: BucketId; key: Buffer; value: T; next: Slot<T> | undefined };
 
-/** V8 keeps numbers up to this one without an object. */
+/** V8 stores integers up to this value without allocating. */
 const smallMask = 2 ** 30 - 1;
 
 function isOf<T>(slot: Slot<T>, bucketId: BucketId, key: Buffer): boolean {
@@ -21,7 +24,7 @@ function slotIn<T>(first: Slot<T> | undefined, bucketId: BucketId, key: Buffer):
 }
 
 export class KeyMap<T> {
-  /** By their hashes; those that have the same one stand behind each other. */
+  /** Entries by hash. Colliding entries are chained. */
   private readonly slots = new Map<number, Slot<T>>();
 
   constructor(private readonly hash: (bucketId: BucketId, key: Buffer) => number = hashOf) {}
@@ -35,7 +38,7 @@ export class KeyMap<T> {
     return slotIn(this.slots.get(this.hash(bucketId, key) & smallMask), bucketId, key)?.value;
   }
 
-  /** From here on it holds on to these bytes of the key, and to no others. */
+  /** The map retains this `key` buffer, and releases any earlier buffer of the same key. */
   set(bucketId: BucketId, key: Buffer, value: T): void {
     const hash = this.hash(bucketId, key) & smallMask;
     const first = this.slots.get(hash);
@@ -48,7 +51,7 @@ export class KeyMap<T> {
     slot.value = value;
   }
 
-  /** Gives what it had. */
+  /** Returns the removed value. */
   delete(bucketId: BucketId, key: Buffer): T | undefined {
     const hash = this.hash(bucketId, key) & smallMask;
     let before: Slot<T> | undefined;

@@ -1,6 +1,5 @@
 /**
- * Keys as bytes in the engine, and what stands under them (docs/data-format.md). Numbers are big-endian, so that byte order is number
- * order.
+ * The key layout of the engine (docs/data-format.md). Numbers are big-endian, so that byte order is numeric order.
  *
  *   data key    = "d" bucket:u16 ring:u32 user-key       value = see `stored-values.ts`
  *   index key   = "i" bucket:u16 user-key                value = see `index-entries.ts`
@@ -10,17 +9,17 @@
  *   field key   = "f" ...                                 see `../indexes/field-keys.ts`
  *   file record = "v" ...                                 see `src/storage/value-files/format.ts`
  *
- * A shard is an arc of the ring, so its data are one contiguous range a bucket. These constants are on disk: changing
+ * A shard is an arc of the ring, so its data is one contiguous range per bucket. These constants are on disk: changing
  * one loses data.
  */
 import { type BucketId, emptyBytes, type ShardId } from '../../../base/index.js';
 import { u32At, writeU16, writeU32, writeU48 } from './numbers.js';
 
-/** A part of the ring. */
+/** A contiguous range of the hash ring. */
 export type Arc = {
-  /** First ring position. */
+  /** The first ring position. */
   readonly start: number;
-  /** Past the last; at most 2^32. */
+  /** The exclusive end, at most 2^32. */
   readonly end: number;
 };
 
@@ -33,7 +32,7 @@ const indexTag = 0x69;
 const systemTag = 0x73;
 const expiryTag = 0x78;
 const expiryHeaderBytes = 7;
-/** Of a data key, before the user's. */
+/** The bytes of a data key that precede the user's key. */
 export const dataHeaderBytes = 7;
 const indexHeaderBytes = 3;
 const ringEnd = 0x1_0000_0000;
@@ -63,7 +62,9 @@ export const SystemKind = {
 } as const;
 export type SystemKind = (typeof SystemKind)[keyof typeof SystemKind];
 
-/** What a shard's state is beside its data: goes with snapshots, and is removed with it. */
+/**
+ * The records that form a shard's state besides its data. They are included in snapshots, and removed with the shard.
+ */
 export const shardRecords = [
   SystemKind.Position,
   SystemKind.SessionTable,
@@ -81,13 +82,13 @@ export const shardRecords = [
   SystemKind.FailoverLog,
 ] as const;
 
-/** What this replica alone has: removed with the shard, and in no snapshot. */
+/** The records that are local to a replica. They are removed with the shard, but are not in snapshots. */
 export const replicaRecords = [SystemKind.FieldIndexes] as const;
 
-/** What the node keeps of itself (`NodeMetadata`), one each, under the system shard's id. */
+/** The node's own records (`NodeMetadata`): one of each kind, under the system shard's id. */
 export const nodeRecords = [SystemKind.Started, SystemKind.Incarnation, SystemKind.ClusterMap] as const;
 
-/** Of these a shard has one each. */
+/** A shard has at most one record of each of these kinds. */
 export const singleRecords: readonly SystemKind[] = [
   SystemKind.Position,
   SystemKind.SessionTable,
@@ -98,7 +99,7 @@ export const singleRecords: readonly SystemKind[] = [
 
 export const lastBucketId = 0xffff as BucketId;
 
-/** Up to here a loop is quicker than a call of `copy`. */
+/** Up to this length, a loop is faster than a call of `copy`. */
 const shortBytes = 48;
 
 export function copyBytes(key: Buffer, to: Buffer, at: number): void {
@@ -109,7 +110,7 @@ export function copyBytes(key: Buffer, to: Buffer, at: number): void {
 
 export const dataKeyBytes = (key: Buffer): number => dataHeaderBytes + key.length;
 
-/** Writes a data key; gives where it ends. */
+/** Writes a data key, and returns the offset after it. */
 export function writeDataKey(bytes: Buffer, at: number, bucketId: BucketId, ring: number, key: Buffer): number {
   bytes[at] = dataTag;
   writeU16(bytes, bucketId, at + 1);
@@ -118,7 +119,7 @@ export function writeDataKey(bytes: Buffer, at: number, bucketId: BucketId, ring
   return at + dataHeaderBytes + key.length;
 }
 
-/** Whether the data key of so many bytes that is there is the one of this key. */
+/** Whether the data key of `length` bytes at `at` is that of this bucket and key. */
 export function isDataKeyOf(bytes: Buffer, at: number, length: number, bucketId: BucketId, key: Buffer): boolean {
   if (length !== dataHeaderBytes + key.length || bucketOfDataKey(bytes, at) !== bucketId) return false;
   const from = at + dataHeaderBytes;
@@ -135,7 +136,7 @@ export function dataKey(bucketId: BucketId, ring: number, key: Buffer): Buffer {
 
 const scratch = Buffer.allocUnsafeSlow(1024);
 
-/** The data key as a map key, for whoever does not need its bytes. */
+/** The data key as a string (see `mapKey`), built without allocating a buffer. */
 export function dataName(bucketId: BucketId, ring: number, key: Buffer): string {
   const length = dataHeaderBytes + key.length;
   const bytes = length > scratch.length ? Buffer.allocUnsafe(length) : scratch;
@@ -143,16 +144,16 @@ export function dataName(bucketId: BucketId, ring: number, key: Buffer): string 
   return bytes.toString('latin1', 0, length);
 }
 
-/** Of a data key that begins there; so below. */
+/** Accessors for the data key that starts at `at`. */
 export const ringOfDataKey = (bytes: Buffer, at = 0): number => u32At(bytes, at + 3);
 export const bucketOfDataKey = (bytes: Buffer, at = 0): BucketId =>
   (((bytes[at + 1] as number) << 8) | (bytes[at + 2] as number)) as BucketId;
-/** Of a data key as a map key. */
+/** The bucket of a data key that is given as a string. */
 export const bucketOfName = (name: string): BucketId => ((name.charCodeAt(1) << 8) | name.charCodeAt(2)) as BucketId;
 export const userKeyOfDataKey = (bytes: Buffer): Buffer => bytes.subarray(dataHeaderBytes);
-/** The user's key, of a data key as a map key; such strings are in the order of their bytes. */
+/** The user's key of a data key that is given as a string. Such strings sort like their bytes. */
 export const userKeyOfName = (name: string): string => name.slice(dataHeaderBytes);
-/** In data keys: from here on it is a place on the ring, and the key there. */
+/** The offset in a data key at which its *place* begins: the ring position followed by the user's key. */
 export const ringPlaceAt = 3;
 export const isSystemKey = (bytes: Buffer): boolean => bytes[0] === systemTag;
 export const isDataKey = (bytes: Buffer): boolean => bytes[0] === dataTag;
@@ -167,7 +168,7 @@ export function dataRange(
   return { gte: dataKey(bucketId, start, emptyBytes), lt };
 }
 
-/** Tag and u16; past the last u16 the next tag. */
+/** A tag followed by a u16. A number above 0xffff yields the next tag. */
 function tagged(tag: number, number: number): Buffer {
   if (number > 0xffff) return Buffer.from([tag + 1]);
   const bytes = Buffer.from([tag, 0, 0]);
@@ -184,14 +185,16 @@ export function indexKey(bucketId: BucketId, key: Buffer): Buffer {
 }
 
 /**
- * The value of keys that have nothing to say beside that they are there: in the ordered index, and of times to live. Not empty:
- * RocksDB's binding copies each value, and never frees the copy of an empty one (32 bytes a put).
+ * The value of records whose key is all that matters, in the ordered index and in expiry hints. It is not empty,
+ * because RocksDB's binding copies each value and leaks the copy of an empty one (32 bytes per put).
  */
 export const indexValue = Buffer.from([1]);
 
 export const userKeyOfIndexKey = (bytes: Buffer): Buffer => bytes.subarray(indexHeaderBytes);
 
-/** The index of a bucket from `gte` (a user key) to before `lt`; an undefined end: to the end of the bucket. */
+/**
+ * The range of a bucket's ordered index for the user keys [`gte`, `lt`). An undefined `lt` means the end of the bucket.
+ */
 export const indexRange = (bucketId: BucketId, gte: Buffer, lt: Buffer | undefined): { gte: Buffer; lt: Buffer } => ({
   gte: indexKey(bucketId, gte),
   lt: lt === undefined ? tagged(indexTag, bucketId + 1) : indexKey(bucketId, lt),
@@ -207,15 +210,15 @@ export function systemKey(shardId: ShardId, kind: SystemKind, index?: number, mo
   return bytes;
 }
 
-/** Everything the system keeps of one kind for a shard. */
+/** The range of a shard's system records of one kind. */
 export const systemRange = (shardId: ShardId, kind: SystemKind): { readonly gte: Buffer; readonly lt: Buffer } => ({
   gte: systemKey(shardId, kind),
   lt: systemKey(shardId, (kind + 1) as SystemKind),
 });
 
 /**
- * Says that a key expires at a time: found again in the order of time. A hint alone: what the key's value says holds, and
- * a hint may outlive it.
+ * The key of an expiry hint. Hints sort by time, so expired keys can be found by a scan. The stored value's expiry time
+ * is authoritative, and a hint may be stale.
  */
 export function expiryKey(expiresAtMs: number, storedKey: Buffer): Buffer {
   const bytes = Buffer.allocUnsafe(expiryHeaderBytes + storedKey.length);
@@ -225,22 +228,22 @@ export function expiryKey(expiresAtMs: number, storedKey: Buffer): Buffer {
   return bytes;
 }
 
-/** Of everything that expires up to `nowMs`, after the hint `after`. */
+/** The range of the hints that are due at `nowMs`, starting after the hint `after`. */
 export function expiryRange(nowMs: number, after: Buffer | undefined): { readonly gte: Buffer; readonly lt: Buffer } {
   const gte = after === undefined ? expiryKey(0, emptyBytes) : Buffer.concat([after, Buffer.from([0])]);
   return { gte, lt: expiryKey(nowMs + 1, emptyBytes) };
 }
 
-/** A key whose time was over when the hint was found. */
+/** A decoded expiry hint that was due when it was found. */
 export type ExpiredKey = {
   readonly bucketId: BucketId;
   readonly key: Buffer;
   readonly expiresAtMs: number;
-  /** As it stands in the engine. */
+  /** The engine key of the hint. */
   readonly hint: Buffer;
 };
 
-/** The data key of an expired one. */
+/** The data key that a hint refers to. */
 export const storedKeyOf = ({ hint }: Pick<ExpiredKey, 'hint'>): Buffer => hint.subarray(expiryHeaderBytes);
 
 export function decodeExpiryKey(hint: Buffer): ExpiredKey {

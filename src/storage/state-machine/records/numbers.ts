@@ -1,4 +1,6 @@
-/** Numbers as bytes, big-endian, quicker than the methods of Buffer: there are several in each record. */
+/**
+ * Big-endian integer access that is faster than Buffer's methods. It matters because every record has several integers.
+ */
 import { assert } from '../../../base/index.js';
 
 export function writeU16(bytes: Buffer, value: number, at: number): void {
@@ -25,7 +27,7 @@ export const u32At = (bytes: Buffer, at: number): number =>
 export const u48At = (bytes: Buffer, at: number): number =>
   (((bytes[at] as number) << 8) | (bytes[at + 1] as number)) * 0x1_0000_0000 + u32At(bytes, at + 2);
 
-/** What `writeUIntBE` does of 6 bytes, at a third of its price; gives where it ends. */
+/** Equivalent to a 6-byte `writeUIntBE`, at a third of the cost. Returns the offset after the number. */
 export function writeU48(bytes: Buffer, value: number, at: number): number {
   assert(value >= 0 && value < 0x1_0000_0000_0000, 'a number of 48 bits');
   writeU16(bytes, Math.floor(value / 0x1_0000_0000), at);

@@ -1,15 +1,14 @@
 /**
- * Checks pairs that come from an iterator. The engine reads in order without comparing the checksums of its blocks, and compares them
- * where it is asked for a key. So:
+ * Verifies pairs that come from an iterator. The engine verifies block checksums only for lookups, not for iterators.
+ * So:
+ * 1. A value that has its own checksum is verified against it.
+ * 2. Any other pair is also looked up by its key, and must equal what the iterator returned.
+ * 3. A damaged block may also hide keys, so one key per block is looked up. This relies on blocks holding adjacent
+ *    keys, which they do after compaction.
  *
- * 1. A value with a checksum of its own is compared with that.
- * 2. Anything else is asked for by its key as well, and must be what the iterator showed.
- * 3. A damaged block may also hide keys. One key of each block is therefore asked for, as far as blocks hold keys that are next to one
- *    another, which they do once the engine has tidied up.
- *
- * What was written since the iterator was made is not what it showed, and need not be damage: then it counts what the engine says of
- * the key at one moment in both ways. An old value without a checksum is taken as the iterator showed it there; whoever installs it
- * applies next what replaced it.
+ * A key that was written since the iterator was created differs without being damaged. It is then read again both ways
+ * at a single moment, and only those results must agree. An old value without a checksum is then accepted as the
+ * iterator returned it; a replica that installs it goes on to apply the write that replaced it.
  */
 import { keyBehind } from '../../../base/index.js';
 import type { Engine, EngineIterator, EnginePair } from '../../engine/index.js';
@@ -18,7 +17,7 @@ import { isDataKey } from './keys.js';
 import { readAllSoundly, unreadable } from './sound-reads.js';
 import { isWellFormed } from './stored-values.js';
 
-/** A block has twice that, before it is compressed. */
+/** Half the uncompressed size of a block. */
 const bytesPerLook = 2048;
 
 export class PairCheck {
@@ -26,7 +25,7 @@ export class PairCheck {
 
   constructor(private readonly engine: Engine) {}
 
-  /** Rejects with CORRUPT unless the pairs, which are next to one another, are what was written. */
+  /** Rejects with CORRUPT unless the pairs, which must be consecutive, are intact. */
   async check(pairs: readonly EnginePair[]): Promise<void> {
     const unsure: EnginePair[] = [];
     const looks: Buffer[] = [];
@@ -43,7 +42,8 @@ export class PairCheck {
       this.passedBytes = 0;
     }
     if (unsure.length + looks.length === 0) return;
-    // Values in files have been read once, and it is the blocks of the tree that are looked at.
+    // Probes only the tree. Values in value files were already read once, and it is the tree's blocks that need the
+    // check.
     const { apart } = this.engine;
     if (apart?.hasFiles() === true) await readAllSoundly({ getMany: apart.probe }, looks.splice(0));
     const values = await readAllSoundly(this.engine, [...unsure.map(([key]) => key), ...looks]);
@@ -55,7 +55,10 @@ export class PairCheck {
     }
   }
 
-  /** Removal records are trimmed by the thousand while a snapshot or a backup reads them. One look then serves for all that are gone. */
+  /**
+   * Whether the range of these pairs is empty now. Removal records are trimmed by the thousand while a snapshot or a
+   * backup reads them, and one seek then covers all of them.
+   */
   private async isEmptyAcross(pairs: readonly EnginePair[]): Promise<boolean> {
     const [[first], [last]] = [pairs[0] as EnginePair, pairs.at(-1) as EnginePair];
     const iterator = this.engine.iterate({ gte: first, lt: keyBehind(last), keysOnly: true });
@@ -72,9 +75,9 @@ const firstPair = (iterator: EngineIterator): Promise<EnginePair | undefined> =>
     iterator.next(1, (error, pairs) => (error === undefined ? resolve(pairs[0]) : reject(unreadable(error))));
   });
 
-/** Rejects with CORRUPT unless the engine says the same of a key, as of now, in order and when it is asked for it. */
+/** Rejects with CORRUPT unless an iterator and a lookup agree on the key's current value. */
 export async function checkKey(engine: Engine, key: Buffer): Promise<void> {
-  // Both are of the moment of the call.
+  // Both reads see the state at the time of this call.
   const iterator = engine.iterate({ gte: key, lt: keyBehind(key) });
   const asked = readAllSoundly(engine, [key]);
   const inOrder = firstPair(iterator).then((pair) => pair?.[1]);

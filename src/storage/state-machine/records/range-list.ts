@@ -1,13 +1,13 @@
 /**
- * Many ranges of the engine in one iterator, as it is now. A node of which a key does not read may have data of any bucket there can be: an
- * iterator for each of 65,000 would take its memory.
+ * Reads many key ranges through one iterator, and so from one snapshot. After damage, a node must assume that any of
+ * 65,000 buckets has data, and an iterator for each would exhaust its memory.
  */
 import type { Engine, EngineCallback, EngineIterator, EnginePair, EngineRange } from '../../engine/index.js';
 
-/** What gives pairs, and is closed. */
+/** An iterator without `seek`. */
 export type PairSource = Pick<EngineIterator, 'next' | 'close'>;
 
-/** The ranges are apart, and in order. */
+/** The ranges must be disjoint and sorted. */
 export function iterateAll(engine: Engine, ranges: readonly EngineRange[]): PairSource {
   const [first] = ranges;
   const last = ranges.at(-1);
@@ -26,7 +26,7 @@ export function iterateAll(engine: Engine, ranges: readonly EngineRange[]): Pair
       }
       while (at < ranges.length - 1 && Buffer.compare((ranges[at] as EngineRange).lt, beyond) <= 0) at++;
       const { gte } = ranges[at] as EngineRange;
-      // What was read of this range is read again: the iterator may be ahead of it.
+      // Seeks even if `beyond` is within the next range, because the iterator may have read past it.
       iterator.seek(Buffer.compare(beyond, gte) < 0 ? gte : Buffer.from(beyond));
       if (end > 0) callback(undefined, pairs.slice(0, end));
       else next(count, callback);

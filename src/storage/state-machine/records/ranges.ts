@@ -1,4 +1,4 @@
-/** Ranges of the engine, a slice at a time. */
+/** Helpers that read and clear key ranges of the engine in slices. */
 import { append, type BackgroundWork, type BucketId, type ShardId, systemShardId } from '../../../base/index.js';
 import type { Engine, EngineBatch, EnginePair, EngineRange } from '../../engine/index.js';
 import {
@@ -18,34 +18,37 @@ import { requestRange } from './remembered-keys.js';
 import { unreadable } from './sound-reads.js';
 import { transactionRange } from './transaction-records.js';
 
-/** What is done between two rests. */
+/** The number of pairs that background work handles between two pauses. */
 export const pairsPerSlice = 128;
-/** Each batch waits for the disk, so long work gathers many slices for one. */
+/** Every batch waits for the disk, so long-running work collects many slices into one. */
 const mutationsPerBatch = 2048;
 const bytesPerBatch = 1024 * 1024;
 
-/** Whether what has gathered in a batch of long work is to be written. */
+/** Whether a batch of long-running work is large enough to be written. */
 export const isEnough = ({ size }: EngineBatch, bytes: number): boolean =>
   size >= mutationsPerBatch || bytes >= bytesPerBatch;
 
 export const writeBatch = (batch: EngineBatch, sync: boolean): Promise<void> =>
   new Promise((resolve, reject) => batch.write(sync, (error) => (error === undefined ? resolve() : reject(error))));
 
-/** In their order, whatever that of the buckets is. */
+/** The data ranges of these buckets on the arc, in key order. */
 export const dataRanges = (arc: Arc, bucketIds: readonly BucketId[]): readonly EngineRange[] =>
   [...bucketIds].sort((one, other) => one - other).map((bucketId) => dataRange(bucketId, arc.start, arc.end));
 
-/** Everything that a shard has in the engine, but for what follows from it: the ordered index, and hints of what expires. */
+/**
+ * The ranges of everything that a shard has in the engine, except derived data such as the ordered index and expiry
+ * hints.
+ */
 export function rangesOfShard(shardId: ShardId, arc: Arc, bucketIds: readonly BucketId[]): readonly EngineRange[] {
   return [
     ...shardRecords.map((kind) => systemRange(shardId, kind)),
     ...dataRanges(arc, bucketIds),
-    // The system shard has no part of the ring.
+    // The system shard owns no part of the ring.
     ...(shardId === systemShardId ? [] : [requestRange(arc), transactionRange(arc)]),
   ];
 }
 
-/** Every pair of a range, which must be small. Rejects with CORRUPT unless they are as they were written. */
+/** Reads all pairs of a range, which must be small. Rejects with CORRUPT unless they are intact. */
 export async function readAll(engine: Engine, range: EngineRange): Promise<readonly EnginePair[]> {
   const found: EnginePair[] = [];
   const pairCheck = new PairCheck(engine);
@@ -64,7 +67,7 @@ export async function* pages(
   yield* pagesOf([engine.iterate(range)], perPage);
 }
 
-/** What the iterators have, one after another. All are closed at the end, wherever that is. */
+/** Yields the pages of the iterators, one after another. All iterators are closed at the end, even on an early exit. */
 export async function* pagesOf(
   iterators: readonly PairSource[],
   perPage = pairsPerSlice,
@@ -90,15 +93,15 @@ export const closed = (iterator: PairSource | undefined): Promise<void> =>
 
 export type Clearing = {
   readonly work: BackgroundWork;
-  /** Told of every data key that is removed. */
+  /** Called for every data key that is removed. */
   readonly onCleared: (dataKey: Buffer) => void;
-  /** False: the rest is left as it is. */
+  /** Clearing stops when this returns false. */
   readonly goesOn?: () => boolean;
-  /** What else goes with data, by their values; absent: nothing. */
+  /** Returns further keys to delete with these pairs, derived from their values. */
   readonly alsoOf?: ((pairs: readonly EnginePair[]) => Promise<readonly Buffer[]>) | undefined;
 };
 
-/** Removes what the engine holds of a range, and of data the ordered index. */
+/** Deletes all keys of a range and, for data keys, their entries in the ordered index. */
 export async function clearRange(engine: Engine, range: EngineRange, clearing: Clearing): Promise<void> {
   const { work, onCleared, goesOn = () => true, alsoOf } = clearing;
   let batch = engine.batch();
@@ -121,8 +124,8 @@ export async function clearRange(engine: Engine, range: EngineRange, clearing: C
 }
 
 /**
- * Every bucket of users that has data in the engine: one look a bucket, however much it holds. With `isChecked` it rejects with CORRUPT
- * when it comes upon a key that is not one that was written: the bucket of the true one may be any.
+ * Lists the user buckets that have data in the engine, with one seek per bucket. With `isChecked` it rejects with
+ * CORRUPT on a damaged key, because the true key could be of any bucket.
  */
 export async function bucketsIn(engine: Engine, isChecked: boolean): Promise<readonly BucketId[]> {
   const found: BucketId[] = [];
@@ -144,7 +147,7 @@ export async function firstKey(engine: Engine, range: EngineRange): Promise<Buff
   return undefined;
 }
 
-/** Roughly, in the tree and beside it; undefined where the engine cannot tell. */
+/** The approximate size of a range, in the tree and in value files. Undefined if the engine cannot estimate it. */
 export async function bytesOfRange(engine: Engine, { gte, lt }: EngineRange): Promise<number | undefined> {
   const inTree = await engine.approximateBytes(gte, lt);
   return inTree === undefined ? undefined : inTree + (engine.apart?.liveBytesIn(gte, lt) ?? 0);

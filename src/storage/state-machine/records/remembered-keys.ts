@@ -1,10 +1,10 @@
 /**
- * Keys of what a shard remembers of writes that may be asked for again (`write-memory.ts` has what stands under them).
+ * The keys of a shard's deduplication records. `request-records.ts` describes their values.
  *
  *   request key = "q" ring:u32 bucket:u16 crc-32 of the user's key:u32 client id:8 bytes slot:u32
  *   parked key  = system key of kind `ParkedSession`, client id:8 bytes slot:u32
  *
- * A slot is one of the shard's session time.
+ * `slot` is a slot of the shard's session time (`ShardState.slot`).
  */
 import { crc32 } from 'node:zlib';
 import type { BucketId, ShardId } from '../../../base/index.js';
@@ -17,7 +17,7 @@ const ringEnd = 0x1_0000_0000;
 const clientAt = 11;
 const requestKeyBytes = clientAt + clientIdBytes + 4;
 
-/** The shard's own, where it has an arc of the ring. */
+/** The range of the request records on a shard's arc. */
 export function requestRange({ start, end }: Arc): { readonly gte: Buffer; readonly lt: Buffer } {
   return { gte: requestPrefix(start), lt: end >= ringEnd ? Buffer.from([requestTag + 1]) : requestPrefix(end) };
 }
@@ -51,5 +51,5 @@ export function parkedKey(shardId: ShardId, clientId: string, slot: number): Buf
   return Buffer.concat([systemKey(shardId, SystemKind.ParkedSession), bytes]);
 }
 
-/** Of either key. */
+/** The slot of a request key or a parked key. */
 export const slotOf = (key: Buffer): number => key.readUInt32BE(key.length - 4);

@@ -1,11 +1,11 @@
 /**
- * Look-ups in the engine that say which keys do not read. The engine fails as a whole when one of the keys it is asked for lies in a
- * damaged block; the others are good, and whoever asked for them gets them.
+ * Engine lookups that isolate damaged keys. The engine fails a whole multi-key lookup if one key is in a damaged block.
+ * These functions still return the values of the other keys.
  */
 import { isRingraftError, messageOf, RingraftError } from '../../../base/index.js';
 import type { Engine, Skipping } from '../../engine/index.js';
 
-/** `damaged`: what is wrong, by the place of the key; those values are undefined. */
+/** `damaged` maps the index of each unreadable key to its error. The values of those keys are undefined. */
 export type SoundReads = {
   readonly values: readonly (Buffer | undefined)[];
   readonly damaged: ReadonlyMap<number, Error>;
@@ -26,11 +26,13 @@ export function readSoundly(
   engine.getMany(keys, onFound, skipping);
 }
 
-/** For a look-up of some of the keys: `placeOf` gives a key's place among all. */
+/**
+ * Adapts `skipping` to a lookup of a subset of the keys. `placeOf` maps an index in the subset to the original index.
+ */
 export const skippingAt = (skipping: Skipping | undefined, placeOf: (at: number) => number): Skipping | undefined =>
   skipping && { maxBytes: skipping.maxBytes, onSkipped: (at, bytes) => skipping.onSkipped(placeOf(at), bytes) };
 
-/** Finds out by halves: those that read are many, those that do not are few. */
+/** Finds the damaged keys by bisection, on the assumption that they are few. */
 class Search {
   private readonly values: (Buffer | undefined)[];
   private readonly damaged = new Map<number, Error>();
@@ -73,7 +75,7 @@ class Search {
   }
 }
 
-/** The same where each of the keys is needed: rejects with CORRUPT when one does not read. */
+/** Looks up keys that are all required. Rejects with CORRUPT if any is unreadable. */
 export const readAllSoundly = (
   engine: Pick<Engine, 'getMany'>,
   keys: readonly Buffer[],
@@ -82,7 +84,10 @@ export const readAllSoundly = (
     engine.getMany(keys, (error, values) => (error === undefined ? resolve(values) : reject(unreadable(error))));
   });
 
-/** The engine does not hold what was written to it. Other errors of code CORRUPT are of data that read well and make no sense. */
+/**
+ * The error for data that the engine does not return as it was written. Other CORRUPT errors are for data that is
+ * readable but invalid.
+ */
 export const unreadable = (cause: Error | string): RingraftError =>
   new RingraftError('CORRUPT', `the state does not read as it was written: ${messageOf(cause)}`, {
     cause,

@@ -1,28 +1,28 @@
 /**
- * Values as bytes in the engine (docs/data-format.md); what is said here is on disk.
+ * The on-disk format of values in the engine (docs/data-format.md).
  *
  *   value = flags:u8 revision:u48 [expires:u48] [length of versions:u32] bytes [versions] [crc:u32]
  */
 import { assert, emptyBytes } from '../../../base/index.js';
 import { u32At, u48At, writeU32, writeU48 } from './numbers.js';
 
-/** A value with what the state machine knows of it. */
+/** A value with its metadata. */
 export type StoredValue = {
   readonly revision: number;
-  /** Milliseconds since 1970; 0: never. */
+  /** Milliseconds since 1970, or 0 for no expiry. */
   readonly expiresAtMs: number;
-  /** As it stands in the engine. */
+  /** The value as it is stored in the engine. */
   readonly encoded: Buffer;
 };
 
-/** What memory knows of a key: null, that there is none; undefined: nothing, only the engine can tell. */
+/** What memory knows of a key: its value, null if it does not exist, or undefined if only the engine can tell. */
 export type Known = StoredValue | null | undefined;
 
-/** Where a stored value says what: flags first. */
+/** The value has an expiry time. */
 const expiresFlag = 1;
-/** Its last four bytes are a checksum (`checksums.ts`). */
+/** The last four bytes are a checksum (`checksums.ts`). */
 const checksumFlag = 2;
-/** Older versions stand behind the user's bytes (`versions.ts`). */
+/** Older versions follow the user's bytes (`versions.ts`). */
 const versionsFlag = 4;
 const versionsLengthBytes = 4;
 const revisionAt = 1;
@@ -32,15 +32,15 @@ const headerBytesOf = (flags: number): number =>
   ((flags & expiresFlag) === 0 ? 7 : 13) + ((flags & versionsFlag) === 0 ? 0 : versionsLengthBytes);
 const checksumBytesOf = (flags: number): number => ((flags & checksumFlag) === 0 ? 0 : checksumBytes);
 
-/** What the older versions of a stored value take there. */
+/** The size of the history of the stored value at `at`. */
 function versionsBytesAt(bytes: Buffer, at: number): number {
   const flags = bytes[at] as number;
   return (flags & versionsFlag) === 0 ? 0 : u32At(bytes, at + headerBytesOf(flags) - versionsLengthBytes);
 }
 
-/** How many bytes before the user's a stored value has there. */
+/** The number of bytes before the user's bytes in the stored value at `at`. */
 export const valueHeaderBytesAt = (bytes: Buffer, at: number): number => headerBytesOf(bytes[at] as number);
-/** And behind them. */
+/** The number of bytes after the user's bytes in the stored value at `at`. */
 export const valueTrailerBytesAt = (bytes: Buffer, at: number): number =>
   versionsBytesAt(bytes, at) + checksumBytesOf(bytes[at] as number);
 export const hasChecksumAt = (bytes: Buffer, at: number): boolean => ((bytes[at] as number) & checksumFlag) !== 0;
@@ -51,7 +51,7 @@ export const expiryOfValueAt = (bytes: Buffer, at: number): number =>
 const flagsOf = (expiresAtMs: number, isChecked: boolean, versions: Buffer): number =>
   (expiresAtMs > 0 ? expiresFlag : 0) | (isChecked ? checksumFlag : 0) | (versions.length > 0 ? versionsFlag : 0);
 
-/** `isChecked`: with room for a checksum. */
+/** The encoded size of a value. `isChecked` reserves space for a checksum. */
 export function encodedValueBytes(
   expiresAtMs: number,
   value: Buffer,
@@ -62,7 +62,7 @@ export function encodedValueBytes(
   return headerBytesOf(flags) + value.length + versions.length + checksumBytesOf(flags);
 }
 
-/** Writes a value as it stands in the engine; the checksum is the caller's, who has the key. */
+/** Encodes a value. The caller writes the checksum, because it also covers the key. */
 export function writeValue(
   bytes: Buffer,
   at: number,
@@ -83,7 +83,7 @@ export function writeValue(
   bytes.set(versions, valueAt + value.length);
 }
 
-/** Whether it can be a stored value at all: damaged bytes may be anything. */
+/** Whether the bytes have the structure of a stored value. Damaged bytes may be anything. */
 export function isWellFormed(encoded: Buffer): boolean {
   const flags = encoded[0] ?? 0xff;
   if (flags > (expiresFlag | checksumFlag | versionsFlag) || encoded.length < headerBytesOf(flags)) return false;
@@ -96,11 +96,11 @@ export const decodeValue = (encoded: Buffer): StoredValue => ({
   encoded,
 });
 
-/** The user's bytes: a view. */
+/** A view of the user's bytes. */
 export const valueIn = ({ encoded }: StoredValue): Buffer =>
   encoded.subarray(valueHeaderBytesAt(encoded, 0), encoded.length - valueTrailerBytesAt(encoded, 0));
 
-/** The older versions that go with it (`versions.ts`): a view; empty where the bucket keeps none. */
+/** A view of the value's history (`versions.ts`). It is empty if the bucket keeps none. */
 export function versionsIn({ encoded }: StoredValue): Buffer {
   const bytes = versionsBytesAt(encoded, 0);
   if (bytes === 0) return emptyBytes;
@@ -111,14 +111,17 @@ export function versionsIn({ encoded }: StoredValue): Buffer {
 export const isLive = (stored: Pick<StoredValue, 'expiresAtMs'>, nowMs: number): boolean =>
   stored.expiresAtMs === 0 || stored.expiresAtMs > nowMs;
 
-/** The user's bytes and the older versions together. */
+/** The size of the user's bytes plus the history. */
 export const contentBytesOf = (stored: StoredValue): number =>
   stored instanceof ValueOutline ? stored.contentBytes : valueIn(stored).length + versionsIn(stored).length;
 
 export const storedBytesOf = (stored: Partial<StoredValue>): number | undefined =>
   stored instanceof ValueOutline ? stored.storedBytes : stored.encoded?.length;
 
-/** A stored value without its bytes, for commands that do not need them. A command that reads them stops the node: it must not guess. */
+/**
+ * A stored value without its bytes, for commands that do not need them. Reading the bytes fails an assertion and stops
+ * the node, because apply must never guess.
+ */
 export class ValueOutline implements StoredValue {
   readonly revision: number;
   readonly expiresAtMs: number;

@@ -1,10 +1,10 @@
 /**
- * Keys of what a shard keeps of transactions over several shards (docs/data-format.md). They lie under a ring position, as the keys do
- * that they are about.
+ * The keys of a shard's two-phase commit records (docs/data-format.md). They are stored under a ring position, like the
+ * keys that they refer to. The `home` key of a transaction determines its primary shard.
  *
  *   lock key     = "t" ring:u32 1 bucket:u16 user-key      value = a KeyLock
  *   decision key = "t" ring:u32 2 attempt:8 bytes          value = a Decision; the position is that of the home key
- *   given up     = "t" ring:u32 3 attempt:8 bytes          value = log time:u48 when it was; the same position
+ *   aborted      = "t" ring:u32 3 attempt:8 bytes          value = session time:u48 of the abort; the same position
  */
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { KeyName } from '../../../protocol/wire/index.js';
@@ -45,7 +45,7 @@ export const givenUpKey = (home: KeyName, attempt: Buffer): Buffer => attemptKey
 
 export const ringOfTransactionKey = (key: Buffer): number => key.readUInt32BE(1);
 
-/** What a record is about, by its key. */
+/** The decoded key of a transaction record. */
 export type TransactionRecordKey =
   | { readonly lock: KeyName }
   | { readonly attempt: Buffer; readonly isGivenUp: boolean };
@@ -55,7 +55,7 @@ export const readTransactionKey = (key: Buffer): TransactionRecordKey =>
     ? { lock: { bucketId: key.readUInt16BE(headBytes) as KeyName['bucketId'], key: key.subarray(headBytes + 2) } }
     : { attempt: key.subarray(headBytes), isGivenUp: key[kindAt] === givenUpKind };
 
-/** The shard's own, where it has an arc of the ring. */
+/** The range of the transaction records on a shard's arc. */
 export const transactionRange = ({ start, end }: Arc): { readonly gte: Buffer; readonly lt: Buffer } => ({
   gte: headOf(start, 0, 0),
   lt: end >= ringEnd ? Buffer.from([transactionTag + 1]) : headOf(end, 0, 0),

@@ -1,31 +1,34 @@
 /**
- * The older versions of a value, inside its record: they go wherever the value goes, and nothing else has to know of them. What is said
- * here is on disk (docs/data-format.md).
+ * The on-disk format of a key's history (docs/data-format.md). Older versions are stored inside the value's record, so
+ * they move with it and no other code has to know about them.
  *
- *   versions = written:u48 kind:u8 older*                                   of the value itself, then the older ones, the newest first
+ *   versions = written:u48 kind:u8 older*                                   of the value itself, then the older ones, newest first
  *   older    = revision:u48 written:u48 kind:u8 length:u32 bytes
  *
- * A key that was removed and keeps its versions is a record without a value, whose time to live was over in 1970: no read sees it.
+ * A removed key that keeps its history is a record without a value whose TTL expired in 1970, so no read sees it.
  */
 import { emptyBytes } from '../../../base/index.js';
 import { KeyChange, type Version } from '../../../protocol/wire/index.js';
 import { u48At, writeU48 } from './numbers.js';
 import { type StoredValue, valueIn, versionsIn } from './stored-values.js';
 
-/** When keys expire that were removed and keep their versions. No time to live ends then. */
+/** The expiry time that marks a removed key with history. No real TTL ends at this time. */
 export const removedAtMs = 1;
 
 const headBytes = 7;
 const olderBytes = 17;
-/** Of a value and its older versions together. What does not fit goes, the oldest first; the value itself always fits. */
+/**
+ * The maximum size of a value and its history together. The oldest versions are dropped to fit; the value itself is
+ * always kept.
+ */
 export const maxVersionsBytes = 900_000;
 
 export const isRemoved = ({ expiresAtMs }: Pick<StoredValue, 'expiresAtMs'>): boolean => expiresAtMs === removedAtMs;
 
-/** When a key was removed whose versions are left. */
+/** The time at which a key that has only its history left was removed. */
 export const endedAtMs = (left: StoredValue): number => headOf(versionsIn(left)).writtenAtMs;
 
-/** Where the older versions end that still count: `left` at most, in so many bytes. */
+/** The end offset of the older versions to keep: at most `left` of them, within `maxBytes`. */
 function endOf(older: Buffer, left: number, maxBytes: number): number {
   let end = 0;
   for (let count = 0; count < left && end < older.length; count++) {
@@ -41,15 +44,15 @@ function writeHead(bytes: Buffer, at: number, { writtenAtMs, kind }: Pick<Versio
   return at + headBytes;
 }
 
-/** What stands before the older versions of a value: of one that has none nothing but the value is known. */
+/** The write time and the kind of the newest version. A value without history counts as a put at an unknown time. */
 const headOf = (versions: Buffer): Pick<Version, 'writtenAtMs' | 'kind'> =>
   versions.length === 0
     ? { writtenAtMs: 0, kind: KeyChange.Put }
     : { writtenAtMs: u48At(versions, 0), kind: versions[headBytes - 1] as KeyChange };
 
 /**
- * The versions that go with a new one, of `valueBytes`, which replaces `before`. `maxVersions`: with the new one. `ended`: the time to
- * live of `before` was over, and this is the revision of that.
+ * Encodes the history for a new version of `valueBytes` that replaces `before`. `maxVersions` includes the new version.
+ * If `before` had expired, `ended` is the revision of that expiry.
  */
 export function versionsAfter(
   written: Pick<Version, 'writtenAtMs' | 'kind'>,
@@ -86,7 +89,7 @@ function writeOlder(
   return at + value.copy(bytes, at);
 }
 
-/** Those that go with the first of them, which is the newest. */
+/** Encodes the history that is stored with the first of these versions, which is the newest. */
 export function versionsBehind([newest, ...older]: readonly [Version, ...Version[]]): Buffer {
   if (older.length === 0 && newest.writtenAtMs === 0 && newest.kind === KeyChange.Put) return emptyBytes;
   const bytes = Buffer.allocUnsafe(older.reduce((sum, { value }) => sum + olderBytes + value.length, headBytes));
@@ -95,7 +98,7 @@ export function versionsBehind([newest, ...older]: readonly [Version, ...Version
   return bytes;
 }
 
-/** All versions of a key, the newest first; views. */
+/** Yields all versions of a key, newest first. The values are views. */
 export function* versionsOf(stored: StoredValue): Generator<Version> {
   const versions = versionsIn(stored);
   yield { revision: stored.revision, ...headOf(versions), value: valueIn(stored) };

@@ -1,6 +1,7 @@
 /**
- * Leaderless keys have no revisions. From the level of `objectHeads` on, the revision field of a stored object has this bit and the time
- * until which its key is visible, so that the head in the ordered index is enough to list the key. On disk.
+ * Leaderless keys have no revisions. From the feature level of `objectHeads` on, the revision field of a stored object
+ * holds this bit plus the time until which its key is visible, so that the head in the ordered index is enough to list
+ * the key. This format is on disk.
  */
 const visibilityBit = 2 ** 47;
 

@@ -1,11 +1,11 @@
 /**
- * What the entries that gather for one batch of the engine did to a shard's sessions: one record, the entries' parts one
- * after another (docs/data-format.md). Hot: bytes are written as commands are applied, and nothing else is kept.
+ * The outcome record: the changes to a shard's sessions made by the entries of one engine batch, entry by entry
+ * (docs/data-format.md). Hot path: bytes are written as commands are applied, and nothing else is kept.
  *
  *   record = entry*
  *   entry  = session time:u48 count:u16 (client id, ackedBelow:u48)* count:u32 (client id, outcome)*
  *
- * Invariant: bytes that were taken are not written to any more: they are the engine's.
+ * Invariant: bytes returned by `take` belong to the engine, and are never written again.
  */
 import { emptyBytes } from '../../../base/index.js';
 import { writeU48 } from '../records/numbers.js';
@@ -22,18 +22,20 @@ export type SessionTouch = { readonly clientId: string; readonly ackedBelow: num
 export class OutcomeRecord {
   private bytes = emptyBytes;
   private end = 0;
-  /** Of the entry that is being written. */
+  /** Offsets within the entry that is being written. */
   private touchesAt = 0;
   private countAt = 0;
   private count = 0;
-  /** For the outcomes of that entry. */
+  /** The space reserved for the outcomes of that entry. */
   private roomKept = 0;
-  /** The last entry in it. */
+  /** The index of the last entry in the record. */
   private lastIndex = 0;
-  /** What the record before came to: the next one is begun with as much room. */
+  /** The size of the previous record, which is the initial capacity of the next one. */
   private usualBytes = 0;
 
-  /** An entry begins: its session time, the sessions it speaks for, and how many outcomes may follow. */
+  /**
+   * Starts an entry with its session time, the sessions that it touches, and the maximum number of outcomes to follow.
+   */
   begin(timeMs: number, touched: readonly SessionTouch[], maxOutcomes: number): void {
     const headEnd = headBytes + touched.length * touchBytes + countBytes;
     this.roomKept = maxOutcomes * (clientIdBytes + maxOutcomeBytes);
@@ -50,9 +52,9 @@ export class OutcomeRecord {
     this.end = at + countBytes;
   }
 
-  /** What a write came to, of the session at this place of those the entry speaks for. */
+  /** Adds the outcome of a write. `place` is the index of its session among those passed to `begin`. */
   add(place: number, sequence: number, outcome: Outcome): void {
-    // There is room for what most outcomes are.
+    // `begin` reserved space only for outcomes without an old value.
     const { oldValue } = outcome;
     if (oldValue !== undefined) this.makeRoomFor(clientIdBytes + outcomeBytesOf(outcome) + this.roomKept);
     const { bytes } = this;
@@ -74,7 +76,7 @@ export class OutcomeRecord {
     this.bytes = larger;
   }
 
-  /** The record, with the index of its last entry; undefined when no entry was written. It is empty afterwards. */
+  /** Returns the record and the index of its last entry, and starts an empty one. Undefined if no entry was written. */
   take(): { readonly index: number; readonly bytes: Buffer } | undefined {
     if (this.end === 0) return undefined;
     const taken = { index: this.lastIndex, bytes: this.bytes.subarray(0, this.end) };
@@ -89,7 +91,7 @@ export class OutcomeRecord {
   }
 }
 
-/** Does to the table again what the entries of a record did, one after another (`OutcomeRecord`). */
+/** Replays the entries of an `OutcomeRecord` on the session table, in order. */
 export function replayOutcomes(table: SessionTable, record: Buffer): void {
   for (let at = 0; at < record.length; ) at = replayEntry(table, record, at);
 }

@@ -1,37 +1,46 @@
-/** What became of one command, and its bytes where it is remembered. */
+/** The outcome of a command, and its encoding for deduplication. */
 import { codeNumber } from '../../../protocol/wire/index.js';
 import { writeU48 } from '../records/numbers.js';
 
-/** The same on every replica, and the same again when the command is repeated. */
+/** An outcome is the same on every replica, and for every retry of the command. */
 export type Outcome = {
-  /** 0 ok, or the number of CONFLICT, BAD_REQUEST, TOO_LARGE or SESSION_EXPIRED (src/protocol/wire/codes.ts). */
+  /** 0 for success, or the number of an error code such as CONFLICT (src/protocol/wire/codes.ts). */
   readonly code: number;
-  /** Written revision; in a CONFLICT the revision found (0: no such key). For a delete: the revision of the deletion. */
+  /**
+   * The revision of the write or the deletion. For a CONFLICT it is the key's current revision, or 0 if the key does
+   * not exist.
+   */
   readonly revision: number;
-  /** For a delete or a touch: whether the key was there. Otherwise true when the mutation took effect. */
+  /** For a delete or a touch, whether the key existed. Otherwise true if the mutation took effect. */
   readonly found: boolean;
-  /** What an increment came to, or the bytes a value has after an append. */
+  /** The result of an increment, or the length of the value after an append. */
   readonly number?: number;
-  /** What the key held before, where the command tells it and did something. */
+  /** The key's old value, if the command returns it and took effect. */
   readonly oldValue?: Buffer;
 };
 
-/** A transaction has the key: nothing was done, and the command is to be proposed again. Nobody remembers or sends it. */
+/**
+ * A transaction has locked the key. Nothing was done, and the command must be proposed again. This outcome is neither
+ * remembered nor sent.
+ */
 export const lockedOutcome: Outcome = { code: codeNumber('LOCKED'), revision: 0, found: false };
 
-/** A split has given the key to another shard: nothing was done, and nobody remembers it. */
+/** A split has moved the key to another shard. Nothing was done, and this outcome is not remembered. */
 export const elsewhereOutcome: Outcome = { code: codeNumber('WRONG_SHARD'), revision: 0, found: false };
 
-/** The request id has the outcome of another kind of write on this key: nothing was done, and that outcome stays. */
+/**
+ * The request id was already used for another kind of write on this key. Nothing was done, and the earlier outcome
+ * stays.
+ */
 export const reusedIdOutcome: Outcome = { code: codeNumber('BAD_REQUEST'), revision: 0, found: false };
 
 const outcomeBytes = 14;
 const numberBytes = 8;
-/** Of an outcome with a number, and without an old value. */
+/** The encoded size of an outcome with a number and without an old value. */
 export const maxOutcomeBytes = outcomeBytes + numberBytes;
 const foundFlag = 1;
 const numberFlag = 2;
-/** 4 and the upper four bits are those of `write-memory.ts`. */
+/** The flag 4 and the upper four bits are used by `request-records.ts`. */
 const toldFlag = 8;
 const toldLengthBytes = 4;
 
@@ -41,8 +50,10 @@ export const outcomeBytesOf = ({ number, oldValue }: Outcome): number =>
   (oldValue === undefined ? 0 : toldLengthBytes + oldValue.length);
 
 /**
- * sequence:u48 code:u8 flags:u8 revision:u48 [number:f64] [length:u32 old value]; flags: 1 found, 2 a number follows, 8 an old value does.
- * Gives where it ends.
+ * Encodes an outcome, and returns the offset after it.
+ *
+ *   sequence:u48 code:u8 flags:u8 revision:u48 [number:f64] [length:u32 old value]
+ *   flags: 1 found, 2 a number follows, 8 an old value follows
  */
 export function writeOutcome(bytes: Buffer, at: number, sequence: number, outcome: Outcome): number {
   const { code, found, revision, number, oldValue } = outcome;

@@ -1,34 +1,39 @@
 /**
- * What a shard remembers on disk of writes that may be asked for again, from the second feature level on: outcomes by request id,
- * beside the data they changed, and sessions that memory has no room for. Both are looked up when somebody asks again.
+ * The on-disk deduplication records that make retries idempotent, from the second feature level on. They are outcomes
+ * by request id, stored under the ring position of the changed key, and *parked* sessions, which were evicted from
+ * memory. Both are looked up when a write may be a retry.
  *
- *   under a request key: sequence and outcome (`writeOutcome`) [old value]      under a parked key: a session (`Session.encodeTo`)
+ *   under a request key: sequence and outcome (`writeOutcome`) [old value]
+ *   under a parked key:  a session (`Session.encodeTo`)
  *
- * A further flag of the outcome, 4, says that an old value follows, to the end of the record. The upper four bits of the flags are the
- * kind of the write (`requestKindOf`).
+ * The outcome flag 4 means that an old value follows, up to the end of the record. The upper four bits of the flags are
+ * the kind of the write (`requestKindOf`).
  *
  * Invariants:
- * 1. Time alone makes the shard forget, never number: a record counts in the slot of session time it was written in and in the next
- *    one. So each is remembered for as long as a slot takes, at least.
- * 2. Whether a record counts follows from the log and from its key, not from whether it was deleted already. A key of a slot that is
- *    over is never written again, so it may be deleted at any time.
+ * 1. Records expire by time, never by count. A record is valid in the slot of session time in which it was written and
+ *    in the next one, so it is kept for at least one full slot.
+ * 2. Whether a record is valid follows from the log and its key, not from whether it has been deleted yet. A key of a
+ *    past slot is never written again, so an expired record may be deleted at any time.
  */
 
 import { type Command, CommandKind } from '../../../protocol/wire/index.js';
 import { type Outcome, outcomeBytesOf, readOutcome, writeOutcome } from './outcome.js';
 import { decodeSession, type Session } from './sessions.js';
 
-/** Who asks for one write by its request id acknowledges nothing; who numbers its writes has acknowledged what is below the first. */
+/**
+ * Whether a caller is a single request with its own id. Such a caller acknowledges nothing, whereas a client that
+ * numbers its writes has an `ackedBelow` of at least 1.
+ */
 export const isRequest = ({ ackedBelow }: { readonly ackedBelow: number }): boolean => ackedBelow === 0;
 
-/** The slots whose records count, the newest first. */
+/** The slots whose records are valid, newest first. */
 export const slotsThatCount = (slot: number): readonly number[] => (slot === 0 ? [0] : [slot, slot - 1]);
 
 const flagsAt = 7;
 const oldValueFlag = 4;
 const kindShift = 4;
 
-/** Of records from before feature level 15, and of commands that are not listed below. */
+/** The kind of records from before feature level 15, and of commands that are not listed below. */
 export const unknownRequestKind = 0;
 /** Stored on disk: add to the end, up to 14, and never reorder. */
 const requestKinds: readonly CommandKind[] = [
@@ -44,7 +49,7 @@ const requestKinds: readonly CommandKind[] = [
 ];
 const getdelKind = 15;
 
-/** Writes of one kind have outcomes of one shape, so that the outcome of one can answer another. */
+/** Writes of one kind have outcomes of the same shape, so that the outcome of one can answer another. */
 export function requestKindOf({ kind, maxOldValueBytes, expectedRevision }: Command): number {
   if (kind === CommandKind.Delete && maxOldValueBytes > 0) return getdelKind;
   // A refusal counts as the write that it replaces.
@@ -63,7 +68,7 @@ export function encodeOutcome(sequence: number, outcome: Outcome, requestKind: n
   return bytes;
 }
 
-/** undefined: it is that of another request, whose id begins alike. */
+/** Returns undefined if the record belongs to another request whose id has the same prefix. */
 export function decodeOutcome(bytes: Buffer, sequence: number): Outcome | undefined {
   if (bytes.readUIntBE(0, 6) !== sequence) return undefined;
   const outcome = readOutcome(bytes, 0);

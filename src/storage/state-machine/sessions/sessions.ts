@@ -1,15 +1,16 @@
 /**
- * Client sessions: what became of each client's writes, so that a repeated one takes effect once (thesis §6.3).
+ * Client sessions: the outcomes of each client's writes, so that a retried write takes effect exactly once (Raft thesis
+ * §6.3).
  *
  * Invariants:
- * 1. Everything here follows from the log alone (its order, its time stamps), so replicas agree. Time here is the shard's
- *    session time, which a leader's wrong clock cannot drive ahead.
- * 2. A sequence below the session's `ackedBelow` is never applied: its client has its answer and will not ask again, so
- *    it is a stale copy of a message.
- * 3. Bounded: sessions by number and idle time, remembered outcomes by number a session. An outcome that must go takes
- *    `ackedBelow` with it: its repetition is refused, never applied again.
- * 4. Who is told of sessions that go for want of room keeps them (`write-memory.ts`); by the rules of the first feature level they
- *    are forgotten.
+ * 1. Everything here follows from the log alone (its order and timestamps), so replicas agree. Time here is the shard's
+ *    session time, which a leader's wrong clock cannot make jump ahead.
+ * 2. A sequence number below the session's `ackedBelow` is never applied. Its client has the response and will not
+ *    retry, so it is a stale duplicate of a message.
+ * 3. Sessions are bounded by count and idle time, and outcomes by count per session. Dropping an outcome raises
+ *    `ackedBelow` past it, so a retry is refused and never applied again.
+ * 4. A session that is evicted for capacity is passed to a callback that parks it on disk (`request-records.ts`). At
+ *    the first feature level it is forgotten.
  */
 import { lowerBound } from '../../../base/index.js';
 import { codeNumber } from '../../../protocol/wire/index.js';
@@ -23,13 +24,16 @@ export const defaultSessionLimits: SessionLimits = { maxSessions: 10_000, maxOut
 
 export const expiredOutcome: Outcome = { code: codeNumber('SESSION_EXPIRED'), revision: 0, found: false };
 
-/** Apart from its caller, which then makes no closure for what it almost always finds at the end. */
+/** A separate function, so that its caller allocates no closure in the common case of a sequence at the end. */
 const firstFrom = (sequences: readonly number[], sequence: number): number =>
   lowerBound(sequences, (other) => other < sequence);
 
 const sessionHeadBytes = clientIdBytes + 16;
 
-/** What became of one client's writes. Hot: arrays in the order of sequences, which is nearly that of arrival. */
+/**
+ * The outcomes of one client's writes. Hot path: the arrays are sorted by sequence number, which is nearly the order of
+ * arrival.
+ */
 export class Session {
   ackedBelow = 0;
   private readonly sequences: number[] = [];
@@ -40,14 +44,14 @@ export class Session {
     public lastUsedMs: number,
   ) {}
 
-  /** The client has its answers to what is below. */
+  /** Notes that the client has the responses to all writes below `ackedBelow`. */
   acknowledge(ackedBelow: number): void {
     if (ackedBelow <= this.ackedBelow) return;
     this.ackedBelow = ackedBelow;
     this.dropFirst(this.placeOf(ackedBelow));
   }
 
-  /** The answer this write got before, or SESSION_EXPIRED for a stale copy; undefined: it is new. */
+  /** The earlier outcome of this write, or SESSION_EXPIRED for a stale duplicate. Undefined if the write is new. */
   recall(sequence: number): Outcome | undefined {
     if (sequence < this.ackedBelow) return expiredOutcome;
     const at = this.placeOf(sequence);
@@ -71,7 +75,7 @@ export class Session {
     }
   }
 
-  /** Where the sequence is, or would be. */
+  /** The index at which the sequence number is, or would be inserted. */
   private placeOf(sequence: number): number {
     const { sequences } = this;
     const last = sequences[sequences.length - 1];
@@ -85,7 +89,7 @@ export class Session {
     this.outcomes.splice(0, count);
   }
 
-  /** What is remembered, in the order of sequences. */
+  /** The remembered outcomes, in sequence order. */
   *remembered(): Generator<readonly [sequence: number, outcome: Outcome]> {
     for (const [at, outcome] of this.outcomes.entries()) yield [this.sequences[at] as number, outcome];
   }
@@ -100,7 +104,7 @@ export class Session {
     return bytes;
   }
 
-  /** Client id, ackedBelow:u48, lastUsed:u48, count:u32, outcomes. */
+  /** The format is client id, ackedBelow:u48, lastUsed:u48, count:u32, outcomes. */
   encodeTo(bytes: Buffer, start: number): number {
     let at = start + bytes.write(this.clientId, start, clientIdBytes, 'latin1');
     at = writeU48(bytes, this.ackedBelow, at);
@@ -116,9 +120,9 @@ export class Session {
 export class SessionTable {
   /** Least recently used first. */
   private sessions = new Map<string, Session>();
-  /** The last of them: most entries speak for the client that the one before spoke for. */
+  /** The most recently used session. Most entries are from the same client as the previous one. */
   private newest: Session | undefined;
-  /** No session is idle for too long before session time passes this. */
+  /** No session can time out before session time passes this value. */
   private noneIdleUntilMs = 0;
 
   constructor(private readonly limits: SessionLimits = defaultSessionLimits) {}
@@ -132,8 +136,8 @@ export class SessionTable {
   }
 
   /**
-   * An entry speaks for this client at session time `nowMs`, which never falls. `known`: its session, which had gone for want of room.
-   * The caller makes room afterwards.
+   * Notes that an entry has commands of this client at session time `nowMs`, which never decreases. `known` is the
+   * client's parked session, if any. The caller must call `makeRoom` afterwards.
    */
   touch(clientId: string, ackedBelow: number, nowMs: number, known?: Session): void {
     const session = this.find(clientId) ?? known ?? new Session(clientId, nowMs);
@@ -146,7 +150,7 @@ export class SessionTable {
     session.acknowledge(ackedBelow);
   }
 
-  /** Lets sessions go that were idle for too long, and those that are too many: `park` is told of these. */
+  /** Drops sessions that have timed out, and evicts those beyond the limit. `park` is called for the evicted ones. */
   makeRoom(nowMs: number, park?: (session: Session) => void): void {
     const { maxSessions, idleMs } = this.limits;
     if (nowMs <= this.noneIdleUntilMs && this.sessions.size <= maxSessions) return;
@@ -159,12 +163,12 @@ export class SessionTable {
     }
   }
 
-  /** Of a session that is in the table. */
+  /** The session must be in the table. */
   remember(session: Session, sequence: number, outcome: Outcome): void {
     session.remember(sequence, outcome, this.limits.maxOutcomes);
   }
 
-  /** count, then the sessions in order of use. */
+  /** The format is the count, then the sessions in order of use. */
   encode(): Buffer {
     let bytes = 4;
     for (const session of this.sessions.values()) bytes += session.encodedBytes;
@@ -189,7 +193,7 @@ export class SessionTable {
   }
 }
 
-/** What `Session.encodeTo` wrote there, and where it ends. */
+/** Decodes what `Session.encodeTo` wrote at `start`, and returns it with its end offset. */
 export function decodeSession(encoded: Buffer, start: number): { readonly session: Session; readonly end: number } {
   const clientId = encoded.toString('latin1', start, start + clientIdBytes);
   const session = new Session(clientId, encoded.readUIntBE(start + 14, 6));
@@ -204,7 +208,7 @@ export function decodeSession(encoded: Buffer, start: number): { readonly sessio
   return { session, end: at };
 }
 
-/** The table as it is after the entry of this index. */
+/** Encodes the session table as of the entry at this index. */
 export function encodeSessionRecord(index: number, sessions: SessionTable): Buffer {
   const head = Buffer.allocUnsafe(6);
   writeU48(head, index, 0);

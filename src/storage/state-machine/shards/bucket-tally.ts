@@ -1,21 +1,22 @@
 /**
- * What one shard holds of one bucket that has a bound. Every replica derives it, and it is in no log and on no disk.
+ * The size and the key count of one bucket with a quota in one shard. Every replica derives it; it is neither logged
+ * nor stored.
  *
- * Invariant: once it is counted it is exact after every call that applies entries. It is what the engine held at one moment, and what
- * entries changed since.
+ * Invariant: once counted, the tally is exact after every call that applies entries. It is the engine's content at one
+ * moment plus the changes of later entries.
  */
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { Arc } from '../records/keys.js';
 import { contentBytesOf, type StoredValue } from '../records/stored-values.js';
 import { isRemoved } from '../records/versions.js';
 
-/** What a key counts for: its bytes, those of its value, and its older versions as they are stored. */
+/** What a key counts towards the quota: the size of the key, its value and its stored history. */
 export const countedBytes = (key: Buffer, stored: StoredValue | undefined): number =>
   stored === undefined ? 0 : key.length + contentBytesOf(stored);
 
-/** Told of each key that entries changed. */
+/** Is notified of each key that entries change. */
 export type TallyFollower = {
-  /** `isRemoved`: only its versions are left. */
+  /** `isRemoved` means that only the key's history is left. */
   noteWritten(
     written: { readonly key: Buffer; readonly revision: number; readonly bytes: number },
     isRemoved: boolean,
@@ -26,25 +27,28 @@ export type TallyFollower = {
 export class BucketTally {
   bytes = 0;
   keys = 0;
-  /** The part of both that belongs to removed keys, of which only versions are left. */
+  /** The part of `bytes` and `keys` that belongs to removed keys, of which only the history is left. */
   removedBytes = 0;
   removedKeys = 0;
-  /** `waiting`: changes are not counted yet, since the engine is going to show them. `over`: it is kept no more. */
+  /**
+   * While `waiting`, changes are not counted, because the scan of the engine will include them. `over` means that the
+   * tally is no longer maintained.
+   */
   state: 'waiting' | 'counting' | 'counted' | 'over' = 'waiting';
   follower: TallyFollower | undefined;
-  /** The same of the upper half of the arc, so that writes need not wait for a count after a split in the middle. */
+  /** The tally of the upper half of the arc, so that writes need not wait for a recount after a split in the middle. */
   upper: BucketTally | undefined;
 
   constructor(readonly arc: Arc) {}
 
-  /** Gives it a new tally of the upper half of its arc, which the caller has to count. */
+  /** Creates a new tally for the upper half of the arc, which the caller must count. */
   renewUpper(): BucketTally {
     const { start, end } = this.arc;
     this.upper = new BucketTally({ start: Math.floor((start + end) / 2), end });
     return this.upper;
   }
 
-  /** The tallies of both halves of a split; undefined where they have to be counted. */
+  /** The tallies of both halves of a split at `position`. Undefined if they must be recounted. */
   halvesAt(position: number): readonly [lower: BucketTally, upper: BucketTally] | undefined {
     const { upper } = this;
     if (this.state !== 'counted' || upper?.state !== 'counted' || upper.arc.start !== position) return undefined;
@@ -60,7 +64,7 @@ export class BucketTally {
     this.upper?.end();
   }
 
-  /** undefined: there was no such key, or there is none. */
+  /** An undefined `before` or `after` means that the key did not or does not exist. */
   noteChange(key: Buffer, before: StoredValue | undefined, after: StoredValue | undefined): void {
     const bytes = countedBytes(key, after);
     const bytesBefore = countedBytes(key, before);
@@ -74,7 +78,7 @@ export class BucketTally {
     }
   }
 
-  /** Adds one key, or takes it away. */
+  /** Adds or subtracts one key. */
   count(bytes: number, isRemovedKey: boolean, sign: 1 | -1 = 1): void {
     this.bytes += sign * bytes;
     this.keys += sign;

@@ -1,19 +1,18 @@
 /**
- * Of which shards the engine no longer holds what was written to it, as far as anybody noticed. What is wrong stays wrong until the
- * shard's state is replaced as a whole.
+ * Tracks the shards in which damaged data has been found. A shard counts as damaged until its whole state is replaced.
  */
 import type { ShardId } from '../../../base/index.js';
 
 export class DamagedShards {
   private readonly reasons = new Map<ShardId, string>();
-  /** What is wrong with the ordered index, which is one for all shards of the node and follows from their data; undefined: nothing. */
+  /** Describes the damage to the node's indexes, if any. They are shared by all shards, and derived from their data. */
   index: string | undefined;
-  /** What did not read as it was written, since the start. */
+  /** How often damage was found since the start. */
   found = 0;
-  /** Told of each shard once, in the middle of whatever found it. */
+  /** Called once per shard, synchronously from the code that found the damage. */
   onDamaged: (shardId: ShardId, reason: string) => void = () => {};
 
-  /** Told once. */
+  /** Called once. */
   onDamagedIndex: (reason: string) => void = () => {};
 
   noteIndex(reason: string): void {
@@ -34,12 +33,12 @@ export class DamagedShards {
     return this.reasons;
   }
 
-  /** What was found first; undefined: nothing is known to be wrong. */
+  /** The first damage found in the shard, or undefined if none is known. */
   reasonOf(shardId: ShardId): string | undefined {
     return this.reasons.get(shardId);
   }
 
-  /** The shard's state is another one now. */
+  /** Called when the shard's state has been replaced. */
   forget(shardId: ShardId): void {
     this.reasons.delete(shardId);
   }

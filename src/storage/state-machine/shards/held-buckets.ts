@@ -1,8 +1,8 @@
 /**
- * Which buckets have data on this node, and which of them its shards have dropped.
+ * Tracks which buckets have data on this node, and which buckets its shards have dropped.
  *
- * Invariant: that a bucket has data is known from the data themselves, never from a map: a node may be given entries of a bucket before it
- * hears of it, and snapshots and removals leave nothing out.
+ * Invariant: that a bucket has data is learned from the data itself, never from the cluster map. A node may receive
+ * entries of a bucket before its map has the bucket, and snapshots and removals must not miss any data.
  */
 import {
   type BucketId,
@@ -21,31 +21,34 @@ import type { DamagedShards } from './damaged-shards.js';
 import type { ShardState } from './shard-state.js';
 
 export class HeldBuckets {
-  /** Buckets of users that may have data here. */
+  /** The user buckets that may have data here. */
   private ids = new Set<BucketId>();
-  /** Those that data have come for since `damageOfAll`. */
+  /** The buckets that were written since `damageOfAll` was set. */
   private readonly written = new Set<BucketId>();
-  /** How often these were looked for. */
+  /** The number of calls of `find`. */
   private searches = 0;
   /** Buckets that some shard here has dropped. */
   private dropped = new IdRanges<BucketId>();
-  /** A key does not read, and nobody can say which shard it is of: every shard is going to be replaced. */
+  /** Set when a damaged key cannot be attributed to a shard. Every shard is then going to be replaced. */
   private damageOfAll: string | undefined;
 
   constructor(
     private readonly engine: Engine,
-    /** Those that are open. */
+    /** The open shards. */
     private readonly shards: ReadonlyMap<ShardId, ShardState>,
     private readonly damage: DamagedShards,
   ) {}
 
-  /** `isChecked`: what is there is from an earlier life. */
+  /**
+   * Discovers the buckets that have data in the engine. `isChecked` verifies the keys found, for data from before a
+   * restart.
+   */
   async find(isChecked = false): Promise<void> {
     this.searches++;
     const wasDamaged = this.damageOfAll !== undefined;
     try {
       const found = await bucketsIn(this.engine, isChecked || wasDamaged);
-      // The key that did not read went with the state it was in.
+      // The damaged key is gone, together with the state that contained it.
       if (wasDamaged && this.damageOfAll !== undefined) {
         this.ids = new Set(this.written);
         this.damageOfAll = undefined;
@@ -56,31 +59,31 @@ export class HeldBuckets {
       if (this.damageOfAll !== undefined) return;
       this.damageOfAll = messageOf(error);
       for (const shardId of this.shards.keys()) this.damage.note(shardId, this.damageOfAll);
-      // The key may be of any bucket there can be, also of that which keeps unique values.
+      // The key may be of any possible bucket, including the internal one for unique values.
       for (let id = 1; id <= lastBucketId; id++) this.ids.add(id as BucketId);
     }
   }
 
-  /** Data of the bucket come into the engine. Hot. */
+  /** Notes that data of the bucket is being written. Hot path. */
   noteWritten(bucketId: BucketId): void {
     if (bucketId === systemBucketId) return;
     this.ids.add(bucketId);
     if (this.damageOfAll !== undefined) this.written.add(bucketId);
   }
 
-  /** The shard is being opened: what is wrong with all of them is wrong with it. */
+  /** Marks a shard that is being opened as damaged if all shards are. */
   noteOpened(shardId: ShardId): void {
     if (this.damageOfAll !== undefined) this.damage.note(shardId, this.damageOfAll);
   }
 
-  /** The shard has its state. Gives the buckets it has dropped of which it may have data that are to be removed. */
+  /** Called when a shard's state is loaded. Returns its dropped buckets that may still have data to delete. */
   noteLoaded({ droppedBuckets }: ShardState): readonly BucketId[] {
     this.dropped = this.dropped.and(droppedBuckets);
-    // With such damage all may have data here, and the shard is going to be replaced.
+    // With such damage every bucket may have data here, and the shard is going to be replaced anyway.
     return this.damageOfAll === undefined ? [...this.ids].filter((id) => droppedBuckets.has(id)) : [];
   }
 
-  /** A shard has dropped the bucket. Gives whether it may have data here. */
+  /** Notes that a shard has dropped the bucket. Returns whether the bucket may have data here. */
   noteDropped(bucketId: BucketId): boolean {
     this.dropped = this.dropped.with(bucketId);
     return this.ids.has(bucketId);
@@ -91,7 +94,7 @@ export class HeldBuckets {
     return this.dropped.has(bucketId);
   }
 
-  /** Those that the shard may have data of. The system shard has a bucket of its own, and no part of the others. */
+  /** The buckets of which the shard may have data. The system shard holds only the system bucket. */
   of({
     shardId,
     droppedBuckets,
@@ -103,7 +106,10 @@ export class HeldBuckets {
     return [...this.ids].filter((id) => droppedBuckets?.has(id) !== true);
   }
 
-  /** Those that the shard has data of, as far as the engine shows any: quick where every bucket there can be may have some. */
+  /**
+   * Like `of`, but after `damageOfAll` it returns only the buckets that the engine shows, which is faster than visiting
+   * every possible one.
+   */
   async seen({ shardId }: { readonly shardId: ShardId }): Promise<readonly BucketId[]> {
     const all = this.of({ shardId });
     if (this.damageOfAll === undefined || shardId === systemShardId) return all;
@@ -115,7 +121,10 @@ export class HeldBuckets {
     }
   }
 
-  /** Of a removed bucket, once no shard has anything of it: of all there ever were a node would know too many. */
+  /**
+   * Forgets a removed bucket once no shard has data of it, so that the set does not grow with every bucket that ever
+   * existed.
+   */
   async forget(bucketId: BucketId): Promise<void> {
     const { searches } = this;
     const isGone = (): boolean =>

@@ -1,31 +1,31 @@
 /**
- * What a shard has applied since its state was last written to the engine: it goes there as a whole, with the position it leads to,
- * so that the engine always has the state of a shard as it was after one entry of the log.
+ * The changes that a shard has applied since it was last written to the engine. They are written atomically with the
+ * applied position, so the engine always holds a shard's state as of exactly one log entry.
  */
 import { mapKey } from '../../../base/index.js';
 import type { EngineBatch } from '../../engine/index.js';
 import { IndexChanges } from '../indexes/index-changes.js';
 import type { GatheredValues } from '../values/value-table.js';
 
-/** What a key-value pair costs on its way beside its bytes; rough. */
+/** The approximate memory of a pending pair, besides its bytes. */
 const mutationOverheadBytes = 64;
 
 export class PendingWrites {
-  /** Keys and values that are not of user data, one after another, in order; undefined: the key is deleted. */
+  /** Changes other than user data, in order, as alternating keys and values. An undefined value deletes the key. */
   private readonly others: (Buffer | undefined)[] = [];
   private otherBytes = 0;
-  /** Of these, what may be asked for before the engine shows it. */
+  /** The records among `others` that may be read before they are in the engine. */
   private readonly recallable = new Map<string, Buffer>();
-  /** Of indexes of users; undefined: none of their entries changed. */
+  /** The changes to secondary indexes, if any. */
   indexed: IndexChanges | undefined;
-  /** What the pipeline has counted of these so far. */
+  /** The values of `bytes` and `added` that the pipeline has accounted for so far. */
   countedBytes = 0;
   countedAdded = 0;
-  /** Whoever waits for them to be written. */
+  /** Callbacks to run once the changes are written. */
   readonly actions: (() => void)[] = [];
 
   constructor(
-    /** User data. */
+    /** The changes to user data. */
     readonly values: GatheredValues,
     readonly beganMs: number,
   ) {}
@@ -34,7 +34,7 @@ export class PendingWrites {
     return this.values.bytes + this.otherBytes + (this.indexed?.bytes ?? 0);
   }
 
-  /** Keys and entries that the engine's indexes may not show. */
+  /** The number of keys and index entries that the engine's indexes may not contain yet. */
   get added(): number {
     return this.values.added + (this.indexed?.size ?? 0);
   }
@@ -49,13 +49,13 @@ export class PendingWrites {
     this.otherBytes += key.length + value.length + mutationOverheadBytes;
   }
 
-  /** The same, for `recall` to find. */
+  /** Like `put`, but `recall` can read the record before it is written. */
   putRecallable(key: Buffer, value: Buffer): void {
     this.put(key, value);
     this.recallable.set(mapKey(key), value);
   }
 
-  /** By the key as a map key. */
+  /** `name` is the engine key as a string. */
   recall(name: string): Buffer | undefined {
     return this.recallable.get(name);
   }
@@ -65,7 +65,10 @@ export class PendingWrites {
     this.otherBytes += key.length + mutationOverheadBytes;
   }
 
-  /** All but the user data, and but what follows from them in indexes of users: that begins to be written. */
+  /**
+   * Writes everything except user data and secondary index entries to the batch. For the index entries it only starts
+   * the incremental write.
+   */
   writeTo(batch: EngineBatch): void {
     const { others } = this;
     this.indexed?.beginWriting(batch);

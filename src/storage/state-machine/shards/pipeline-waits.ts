@@ -1,4 +1,7 @@
-/** Waits for the write pipeline that end when the store closes: an engine without free space never writes. */
+/**
+ * Waits on the write pipeline that are cancelled when the store closes. On a full disk, the engine might otherwise
+ * never write.
+ */
 import type { ShardState } from './shard-state.js';
 import type { WritePipeline } from './write-pipeline.js';
 
@@ -8,12 +11,12 @@ export class PipelineWaits {
 
   constructor(private readonly pipeline: WritePipeline) {}
 
-  /** Resolves once the engine has what the shard has applied by now. */
+  /** Resolves once the engine has everything that the shard has applied so far. */
   written(shard: ShardState): Promise<void> {
     return this.until((end) => this.pipeline.whenWritten(shard, end));
   }
 
-  /** Resolves when the callback that `begin` is given is called. */
+  /** Resolves when the callback passed to `begin` is called, or on `stop`. */
   until(begin: (end: () => void) => void): Promise<void> {
     if (this.isStopped) return Promise.resolve();
     return new Promise((resolve) => {

@@ -1,4 +1,4 @@
-/** Queries of an index of users, over the shards that somebody asks for. */
+/** Runs a secondary index query over a set of shards. */
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { IndexChanges } from '../indexes/index-changes.js';
 import { isOnArc } from '../records/keys.js';
@@ -7,7 +7,7 @@ import { type EntryQuery, findEntries } from '../values/find-entries.js';
 import type { ScanCallback, ScanParts } from '../values/page.js';
 import type { ShardState } from './shard-state.js';
 
-/** On its way into the engine, and behind it what has gathered since. */
+/** Yields the shard's unwritten index changes, oldest first: those being written, then the pending ones. */
 function* changesOf({ writing, pending }: ShardState): Generator<IndexChanges> {
   for (const { indexed } of writing) if (indexed !== undefined) yield indexed;
   if (pending?.indexed !== undefined) yield pending.indexed;

@@ -1,4 +1,4 @@
-/** Reads back what a shard's state is beside its data. */
+/** Loads a shard's state other than its data. */
 import { systemShardId } from '../../../base/index.js';
 import { FailoverLog } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
@@ -17,8 +17,8 @@ import { decodeDroppedBuckets, decodeKeptArc } from './shard-records.js';
 import type { ShardState } from './shard-state.js';
 
 /**
- * `shard` is a new one, and stays so where this gives false: there is nothing of it here. Rejects with CORRUPT. `leases`: memory has them
- * already, as after a split.
+ * Fills the new `shard`. Resolves to false, and leaves it empty, if the engine has no state of it. Rejects with CORRUPT
+ * on damage. `leases` is given when they are already in memory, as after a split.
  */
 export async function loadShard(
   engine: Engine,
@@ -71,7 +71,7 @@ async function loadLeases(engine: Engine, shard: ShardState): Promise<void> {
 }
 
 async function loadTransactions(engine: Engine, { arc, transactions }: ShardState): Promise<void> {
-  // Copies: what an iterator gives is part of more.
+  // Copied, because an iterator returns views of a larger buffer.
   for (const [key, value] of await readAll(engine, transactionRange(arc))) {
     const record = Buffer.from(value);
     const about = readTransactionKey(Buffer.from(key));

@@ -1,4 +1,7 @@
-/** Where the states of the open shards lie on the ring, and how far they are: the cluster map may be ahead of them. */
+/**
+ * The arcs and applied positions of the open shards, according to their own state. The cluster map may be ahead of
+ * them.
+ */
 import { mapKey, RingraftError, type ShardId } from '../../../base/index.js';
 import type { FailoverLog } from '../../../protocol/wire/index.js';
 import type { Arc } from '../records/keys.js';
@@ -11,18 +14,18 @@ export class ShardPlaces {
     return this.shards.has(shardId);
   }
 
-  /** undefined: it is not open. */
+  /** Returns undefined if the shard is not open. */
   arcOf(shardId: ShardId): Arc | undefined {
     return this.shards.get(shardId)?.arc;
   }
 
-  /** `dataKey`: as the engine has it. */
+  /** The open shards that hold this engine data key. */
   holdersOf(dataKey: Buffer): readonly ShardId[] {
     const name = mapKey(dataKey);
     return [...this.shards.values()].filter((shard) => isOfShard(name, shard)).map(({ shardId }) => shardId);
   }
 
-  /** What the shard has applied, whether the engine has it or not. */
+  /** The shard's applied position, whether or not the engine has it yet. */
   positionOf(shardId: ShardId): ShardPosition {
     return this.openShard(shardId).position;
   }
@@ -42,7 +45,7 @@ export class ShardPlaces {
     return shard;
   }
 
-  /** Whether a split has given the key to another shard. Hot. */
+  /** Whether a split has moved the key to another shard. Hot path. */
   hasLost(shardId: ShardId, key: Buffer): boolean {
     return this.shards.get(shardId)?.hasLost(key) === true;
   }

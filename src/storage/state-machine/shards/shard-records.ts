@@ -1,4 +1,7 @@
-/** The records that a shard's state begins with, as bytes (docs/data-format.md): where it stands and lies, and the buckets it has dropped. */
+/**
+ * The formats of a shard's basic records (docs/data-format.md): its applied position, its arc, and the buckets that it
+ * has dropped.
+ */
 import {
   type BucketId,
   firstFeatureLevel,
@@ -12,11 +15,11 @@ import { type Configuration, decodeConfiguration, encodeConfiguration } from '..
 import type { Arc } from '../records/keys.js';
 import { writeU48 } from '../records/numbers.js';
 
-/** As 3, and the feature level behind the version. Written from the second level on. */
+/** Like version 3, with the feature level after the version byte. Written from the second feature level on. */
 const positionWithLevelByte = 4;
-/** The layout of 2; from here on records of outcomes hold those of many entries. */
+/** The same layout as version 2. From this version on, an outcome record may cover many entries. */
 const positionVersion = 3;
-/** Before session time was kept. */
+/** The version from before session time existed. */
 const positionWithoutSessionTime = 1;
 const numbersBytes = 30;
 const oldNumbersBytes = 24;
@@ -60,13 +63,13 @@ export function decodePosition(shardId: ShardId, bytes: Buffer): PositionRecord 
     appliedTerm: bytes.readUIntBE(start + 6, 6),
     revision: bytes.readUIntBE(start + 12, 6),
     timeMs: bytes.readUIntBE(start + 18, 6),
-    // What sessions were last used at was log time then.
+    // In the old version, sessions were timed by log time.
     sessionTimeMs: bytes.readUIntBE(start + (isOld ? 18 : 24), 6),
     configuration: decodeConfiguration(bytes.subarray(start + (isOld ? oldNumbersBytes : numbersBytes))),
   };
 }
 
-/** u16s, in order: the ids; or 0, which is none, and then first and last id of each range. */
+/** Sorted u16s: either the bucket ids, or a 0 (which is no id) followed by the first and last id of each range. */
 export function encodeDroppedBuckets(dropped: IdRanges<BucketId>, featureLevel: number): Buffer {
   const numbers = supports(featureLevel, 'bucketIdRanges') ? [0, ...dropped.ranges.flat()] : [...dropped];
   const bytes = Buffer.alloc(2 * numbers.length);
@@ -82,9 +85,9 @@ export function decodeDroppedBuckets(bytes: Buffer): IdRanges<BucketId> {
   return new IdRanges(ranges);
 }
 
-/** Where a shard lies that came of a split, or was split. */
+/** The stored arc of a shard that was split or created by a split. */
 export type KeptArc = Arc & {
-  /** Session time. Until then nothing is forgotten of a session on its client's word. */
+  /** Until this session time, clients' acknowledgements do not release their outcomes. */
   readonly keepsOutcomesUntilMs: number;
 };
 

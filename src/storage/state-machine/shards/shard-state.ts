@@ -1,4 +1,4 @@
-/** What the state machine keeps in memory of one shard, beside the data themselves. */
+/** The in-memory state of one shard, other than its data. */
 import {
   assert,
   type BucketId,
@@ -37,28 +37,33 @@ import type { PendingWrites } from './pending-writes.js';
 import { decodePosition, encodePosition, type KeptArc } from './shard-records.js';
 import { TransactionTable } from './transaction-table.js';
 
-/** A stamp that is behind by more than this is believed: whoever was ahead had a wrong clock. */
+/**
+ * If a timestamp is behind log time by more than this, log time is reset to it: the earlier leader's clock was wrong.
+ */
 const maxSkewMs = 60_000;
-/** What one entry adds to session time, at most, whatever its stamp says. */
+/** The maximum that one entry advances session time, whatever its timestamp. */
 const maxSessionStepMs = 10_000;
 
-/** Where a shard's state machine stands. */
+/** The applied position of a shard's state machine. */
 export type ShardPosition = {
   readonly shardId: ShardId;
   readonly appliedIndex: number;
   readonly appliedTerm: number;
   readonly configuration: Configuration;
-  /** An installation was interrupted and cannot be finished: the state here is not to be used. */
+  /**
+   * The state must not be used, because a snapshot installation was interrupted and cannot be finished, or the state is
+   * unreadable.
+   */
   readonly needsSnapshot: boolean;
-  /** Removed buckets: the shard holds nothing of them, or soon nothing. */
+  /** The removed buckets. Their data is deleted, or is being deleted. */
   readonly droppedBuckets: IdRanges<BucketId>;
-  /** Absent: no split has cut it. */
+  /** Absent if the shard has never been part of a split. */
   readonly keptArc?: Arc;
 };
 
 const emptyConfiguration: Configuration = { voters: [], outgoing: [], learners: [], learnersNext: [] };
 
-/** Where a shard lies on the ring whose state does not say so. */
+/** Returns the arc of a shard that has none stored in its state. */
 export type ArcOf = (shardId: ShardId) => Arc;
 
 export class ShardState {
@@ -66,71 +71,82 @@ export class ShardState {
   appliedTerm = 0;
   configuration: Configuration = emptyConfiguration;
   /**
-   * Whose rules apply the next entry: the greatest that an entry has named. A leader that has not heard of the newest map yet
-   * must not bring back rules that know nothing of what was written since.
+   * The feature level under which the next entry is applied: the highest that any entry has named. It never decreases,
+   * so that a leader with a stale cluster map cannot bring back rules that do not understand newer records.
    */
   featureLevel = firstFeatureLevel;
-  /** The newest revision given; one a mutation, never used twice. */
+  /** The newest revision. Each mutation gets its own, and none is reused. */
   revision = 0;
-  /** Under which leadership each revision was given. */
+  /** Records under which leadership each revision was assigned. */
   failoverLog = FailoverLog.initial;
-  /** See `ChangeHead`. A state that is replaced begins anew: memory knows nothing of how it came to be. */
+  /**
+   * See `ChangeHead`. It restarts at 0 when the state is replaced, because the change ring does not know that state's
+   * history.
+   */
   lastChange = 0;
-  /** Every removal after this revision has left its record. */
+  /** Every removal after this revision has a removal record. */
   removalsFrom = Number.POSITIVE_INFINITY;
   readonly removals: RemovalTally;
   /**
-   * Log time: "now" for every decision of the state machine. It follows the stamps of the entries, and stands still where
-   * one is behind: leaders' clocks differ a little. Where it is far behind, a clock had been wrong, and time goes back:
-   * standing still for hours, it would end times to live that have just begun.
+   * Log time, which is "now" for every decision of the state machine. It follows the timestamps of the entries, and
+   * stands still when one is slightly behind, because leaders' clocks differ. If a timestamp is far behind, an earlier
+   * clock was wrong, and log time goes back: standing still for hours would expire TTLs that have just begun.
    */
   timeMs = 0;
-  /** By how much log time is ahead of the stamp of the entry that is applied. */
+  /** How far log time is ahead of the timestamp of the entry being applied. */
   aheadMs = 0;
   /**
-   * What sessions age by: never falls, and runs no faster than `maxSessionStepMs` an entry. A leader's clock that jumps
-   * ahead must not make the shard forget what it answered, or a retry would take effect twice.
+   * Session time, by which sessions age. It never decreases, and advances by at most `maxSessionStepMs` per entry. A
+   * leader's clock that jumps ahead must not make the shard forget outcomes, or a retry would take effect twice.
    */
   sessionTimeMs = 0;
   sessions: SessionTable;
-  /** The session table in the engine covers the log up to here. */
+  /** The log index up to which the session table in the engine is current. */
   sessionTableIndex = 0;
-  /** What the entries since the last batch did to the sessions. */
+  /** The session changes of the entries since the last batch. */
   readonly outcomes = new OutcomeRecord();
-  /** The records of outcomes that are in the engine, or in a batch under write, by the index in their keys. */
+  /** The log indexes of the outcome records that are in the engine or being written. */
   private outcomeRecords: number[] = [];
   needsSnapshot = false;
-  /** As of the log; undefined: no split has cut it. */
+  /** The arc that the log has assigned. Undefined if the shard has never been part of a split. */
   keptArc: KeptArc | undefined;
-  /** Resolves when the entry that splits it is applied, or given up. */
+  /** Resolves when the split entry in progress is applied or abandoned. */
   splitting: Promise<void> | undefined;
-  /** Buckets that were removed, as of the log: commands on them do nothing any more. Replaced, never changed. */
+  /**
+   * The buckets that the log has dropped. Commands on them do nothing. The object is immutable, and is replaced on
+   * change.
+   */
   droppedBuckets = new IdRanges<BucketId>();
-  /** Of its buckets; undefined: no bucket has had one since the shard was opened. */
+  /** The secondary indexes. Undefined if no bucket has had one since the shard was opened. */
   indexes: ShardIndexes | undefined;
   uniqueFields = new UniqueFields();
-  /** Of its buckets that have a bound; undefined: none has. Derived here, and decides nothing. */
+  /**
+   * The tallies of the buckets with a quota, if any. They are derived locally, and do not affect how entries are
+   * applied.
+   */
   tallies: Map<BucketId, BucketTally> | undefined;
-  /** At which backups had it. Replaced, never changed. */
+  /** The backup cuts that the shard remembers. The object is immutable, and is replaced on change. */
   cuts = new RememberedCuts();
-  /** Its state is being loaded, or going to be replaced or removed: nobody else writes anything of it. */
+  /** Set while the state is being loaded, replaced or removed. Background work must not write to the shard. */
   isLeaving = false;
   leases: LeaseTable;
   readonly transactions = new TransactionTable();
-  /** Work of one apply that waits for old values; the next ones queue behind it. */
+  /** Work that is queued behind an apply that waits for old values. */
   readonly queue: (() => void)[] = [];
-  /** Told of every batch that has mutations of the shard: what it puts there is of the same moment. */
+  /** Called for every batch with changes of this shard, to add records atomically with them. */
   onWriting: ((batch: EngineBatch) => void) | undefined;
-  /** What it applied that is not on its way to the engine yet. The pipeline's. */
+  /** Applied changes that are not being written yet. Owned by the write pipeline. */
   pending: PendingWrites | undefined;
-  /** What is on its way to the engine, which does not show it yet, the oldest first. The pipeline's. */
+  /**
+   * Changes that are being written and are not visible in the engine yet, oldest first. Owned by the write pipeline.
+   */
   readonly writing: PendingWrites[] = [];
   isApplying = false;
-  /** An entry wants a digest of the state after it (`Digests`). */
+  /** Set by an entry that requests a digest of the state after it (`Digests`). */
   wantsDigest = false;
-  /** An entry wants a copy of the state after it (`Checkpoints`). */
+  /** Set by an entry that requests a checkpoint of the state after it (`Checkpoints`). */
   barrier: Barrier | undefined;
-  /** The next entry needs a value that the engine cannot give. */
+  /** Set when the next entry needs a value that the engine cannot read. */
   isStuck = false;
 
   constructor(
@@ -144,27 +160,27 @@ export class ShardState {
     this.leases = new LeaseTable(shardId);
   }
 
-  /** Work that takes a while goes on with the arc it began with. */
+  /** A split changes the arc. Long-running work continues with the arc that it started with. */
   get arc(): Arc {
     return this.keptArc ?? this.arcOf(this.shardId);
   }
 
-  /** Whether a split has given the key to another shard. */
+  /** Whether a split has moved the key to another shard. */
   hasLost(key: Buffer): boolean {
     return this.keptArc !== undefined && !isOnArc(ringHash(key), this.keptArc);
   }
 
-  /** For so long, at least, what was answered is remembered. */
+  /** The minimum time for which outcomes are remembered. */
   get rememberedMs(): number {
     return this.limits.idleMs;
   }
 
-  /** Slots of session time, by which writes are remembered on disk (`write-memory.ts`). */
+  /** The current slot of session time. Deduplication records on disk expire by slot (`request-records.ts`). */
   get slot(): number {
     return Math.floor(this.sessionTimeMs / this.limits.idleMs);
   }
 
-  /** A record that the engine does not show yet, by its key as a map key. */
+  /** Reads a record that is not in the engine yet. `name` is its engine key as a string. */
   recall(name: string): Buffer | undefined {
     let found = this.pending?.recall(name);
     for (let at = this.writing.length - 1; found === undefined && at >= 0; at--) found = this.writing[at]?.recall(name);
@@ -177,17 +193,17 @@ export class ShardState {
     return this.keptArc === undefined ? position : { ...position, keptArc: this.keptArc };
   }
 
-  /** Whether values get a checksum: the first release would take it for a part of them. */
+  /** Whether values get a checksum. Release 0.1 would take it for part of the value. */
   get hasChecksums(): boolean {
     return supports(this.featureLevel, 'valueChecksums');
   }
 
-  /** Removals are to leave records from now on. */
+  /** Whether the feature level calls for removal records, but the shard has not started keeping them. */
   get lacksRemovals(): boolean {
     return this.removalsFrom === Number.POSITIVE_INFINITY && supports(this.featureLevel, 'removalRecords');
   }
 
-  /** An entry that names this level is going to be applied. */
+  /** Called before an entry of this feature level is applied. */
   raiseFeatureLevel(named: number): void {
     assert(
       named <= newestFeatureLevel,
@@ -196,7 +212,7 @@ export class ShardState {
     if (named > this.featureLevel) this.featureLevel = named;
   }
 
-  /** An entry with this time stamp is going to be applied. */
+  /** Called before an entry with this timestamp is applied. */
   advanceTime(stampMs: number): void {
     const before = this.timeMs;
     this.timeMs = stampMs < before - maxSkewMs ? stampMs : Math.max(before, stampMs);
@@ -204,7 +220,7 @@ export class ShardState {
     this.sessionTimeMs += Math.min(Math.max(0, this.timeMs - before), maxSessionStepMs);
   }
 
-  /** Resolves once no entry is on its way. */
+  /** Resolves once no apply is in progress. */
   async untilApplied(clock: Pick<Clock, 'defer'>): Promise<void> {
     while (this.isApplying) await (this.splitting ?? new Promise<void>((resolve) => clock.defer(resolve)));
   }
@@ -215,12 +231,15 @@ export class ShardState {
     this.queue.length = 0;
   }
 
-  /** When a time to live is over that began at the stamp of the entry: it is counted from log time. 0: never. */
+  /**
+   * Converts an expiry time that is based on the entry's timestamp to log time, so that the TTL keeps its length. 0
+   * means no expiry.
+   */
   expiryOf(expiresAtMs: number): number {
     return expiresAtMs > 0 ? expiresAtMs + this.aheadMs : 0;
   }
 
-  /** How long a time to live is that began at the stamp of the entry. */
+  /** The TTL of an expiry time that is based on the entry's timestamp. */
   ttlOf(expiresAtMs: number): number {
     return expiresAtMs + this.aheadMs - this.timeMs;
   }
@@ -229,17 +248,17 @@ export class ShardState {
     return this.droppedBuckets.size > 0 && this.droppedBuckets.has(bucketId);
   }
 
-  /** Whether it matters for an index what a key of the bucket held before. */
+  /** Whether the bucket has a secondary index, which needs the old value of a written key. */
   hasIndexOf(bucketId: BucketId): boolean {
     return this.indexes?.has(bucketId) === true;
   }
 
-  /** Whether a put in the bucket has to know what its key held. */
+  /** Whether a put in the bucket needs the key's old value. */
   needsBefore(bucketId: BucketId): boolean {
     return this.hasIndexOf(bucketId) || this.uniqueFields.has(bucketId);
   }
 
-  /** False: it had done so. */
+  /** Returns false if the bucket was already dropped. */
   drop(bucketId: BucketId): boolean {
     if (this.hasDropped(bucketId)) return false;
     this.droppedBuckets = this.droppedBuckets.with(bucketId);
@@ -247,7 +266,7 @@ export class ShardState {
     return true;
   }
 
-  /** What goes with every batch that has mutations of the shard. */
+  /** Adds the records that accompany every batch with changes of this shard. */
   writeTo(batch: EngineBatch): void {
     const record = this.outcomes.take();
     if (record !== undefined) {
@@ -263,12 +282,15 @@ export class ShardState {
     this.onWriting?.(batch);
   }
 
-  /** The engine has a record of outcomes. */
+  /** Registers an outcome record that was found in the engine. */
   noteOutcomeRecord(index: number): void {
     this.outcomeRecords.push(index);
   }
 
-  /** The session table of now is going to be written: what it covers need not be, and what was may go. Gives their indexes. */
+  /**
+   * Called when the whole session table is written, which supersedes all outcome records. Discards the unwritten one,
+   * and returns the indexes of the stored ones for deletion.
+   */
   coverOutcomes(): readonly number[] {
     const covered = this.outcomeRecords;
     this.outcomeRecords = [];
@@ -293,7 +315,7 @@ export class ShardState {
   }
 }
 
-/** Whether a data key, as a map key, belongs to the shard. */
+/** Whether a data key, given as a string, belongs to the shard. */
 export function isOfShard(name: string, { shardId, arc }: ShardPlace): boolean {
   const bytes = Buffer.from(name.slice(0, 7), 'latin1');
   if (!isDataKey(bytes)) return false;

@@ -1,9 +1,10 @@
 /**
- * What a shard knows of transactions over several shards: keys that one of them has locked, and what was decided here for one. All of it
- * is in memory. The engine gets what is still there when the shard's state goes to it (`transaction-records.ts`): nearly all has come and
- * gone by then.
+ * A shard's two-phase commit state: the keys that transactions have locked, and the decisions that it has made as a
+ * primary shard. All of it is in memory. Only what still exists when the shard is flushed is written to the engine
+ * (`transaction-records.ts`); nearly all transactions have finished by then.
  *
- * Invariant: what is in the engine, or in a batch on its way there, is marked so, and is deleted there once it is over.
+ * Invariant: a record that is in the engine, or in a batch being written, is marked as such, and is deleted from the
+ * engine when it ends.
  */
 import { assert, mapKey } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
@@ -24,26 +25,31 @@ import { decisionKey, lockKey, ringOfTransactionKey } from '../records/transacti
 export type LockedKey = KeyName & { readonly lock: KeyLock };
 export type KnownDecision = Decision & { readonly attempt: Buffer };
 
-/** An attempt that home was told not to decide for any more, under its record's key. */
+/**
+ * An attempt that was aborted at its primary shard, which must never commit it. `key` is the engine key of its record.
+ */
 export type GivenUp = { readonly key: Buffer; readonly atMs: number };
 
 export class TransactionTable {
   private readonly locked = new KeyMap<LockedKey & { readonly isInEngine: boolean }>();
-  /** Made when it is asked for, and dropped by the next lock. It may name keys that were unlocked since. */
+  /**
+   * The locked keys by attempt. Built on demand, and invalidated by the next lock. It may list keys that were unlocked
+   * since.
+   */
   private byAttempt: Map<string, KeyName[]> | undefined;
   private readonly decided = new Map<string, KnownDecision>();
-  /** Of these, what the engine does not have. */
+  /** The decisions that are not in the engine yet. */
   private readonly newDecisions = new Set<string>();
-  /** What it has, and is to have no more. */
+  /** The engine keys to delete with the next batch. */
   private over: Buffer[] = [];
 
-  /** Messages about them may be on their way. */
+  /** Aborted attempts. They are remembered because messages about them may still be in flight. */
   private givenUp = new Map<string, GivenUp>();
-  /** The greatest time among them, and whether they stand in the order of their times. A start loads them in another order. */
+  /** The latest time in `givenUp`, and whether that map is in time order. Startup loads it in key order. */
   private lastGivenUpMs = 0;
   private isGivenUpInOrder = true;
 
-  /** Whether nothing is under way. */
+  /** Whether no transaction is in flight. */
   get isEmpty(): boolean {
     return this.locked.isEmpty && this.decided.size === 0;
   }
@@ -56,7 +62,10 @@ export class TransactionTable {
     return this.locked.get(bucketId, key)?.lock;
   }
 
-  /** The one that has locked a key is the only one until it lets go. Bytes may be views of an entry, until the engine has the lock. */
+  /**
+   * Locks a key exclusively until `unlock`. The bytes may be views of a log entry until the lock is written to the
+   * engine.
+   */
   lock({ bucketId, key }: KeyName, lock: KeyLock): void {
     this.byAttempt = undefined;
     this.locked.set(bucketId, key, { bucketId, key, lock, isInEngine: false });
@@ -102,18 +111,21 @@ export class TransactionTable {
     if (!this.newDecisions.delete(name)) this.over.push(decisionKey(decision.home, attempt));
   }
 
-  /** The engine had this record of a lock. */
+  /** Adds a lock from its engine record. */
   loadLock({ bucketId, key }: KeyName, record: Buffer): void {
     this.byAttempt = undefined;
     this.locked.set(bucketId, key, { bucketId, key, lock: decodeKeyLock(record), isInEngine: true });
   }
 
-  /** The same of a decision. */
+  /** Adds a decision from its engine record. */
   loadDecision(attempt: Buffer, record: Buffer): void {
     this.decided.set(mapKey(attempt), { ...decodeDecision(record), attempt });
   }
 
-  /** The shard's state goes to the engine as it is now. What stays here keeps no entry alive from then on. */
+  /**
+   * Writes the current state to the batch. Remaining locks and decisions are copied, so that they no longer keep log
+   * entries alive.
+   */
   writeTo(batch: EngineBatch): void {
     for (const key of this.over) batch.delete(key);
     this.over = [];
@@ -133,7 +145,10 @@ export class TransactionTable {
     this.newDecisions.clear();
   }
 
-  /** The engine has all of it. What lies on the arc is another shard's from now on, and stays there. */
+  /**
+   * Forgets everything on the arc, which a split has moved to another shard. All of it must be in the engine, where it
+   * stays.
+   */
   giveAway(arc: Arc): void {
     assert(this.newDecisions.size === 0 && this.over.length === 0, 'a shard is written before it is split');
     for (const { bucketId, key, isInEngine } of [...this.locked.values()]) {
@@ -154,7 +169,7 @@ export class TransactionTable {
     else this.lastGivenUpMs = record.atMs;
   }
 
-  /** Forgets those that were given up before; gives the keys of their records. */
+  /** Forgets the attempts that were aborted before `beforeMs`, and returns the keys of their records. */
   forgetGivenUp(beforeMs: number): readonly Buffer[] {
     if (!this.isGivenUpInOrder)
       this.givenUp = new Map([...this.givenUp].sort(([, one], [, other]) => one.atMs - other.atMs));

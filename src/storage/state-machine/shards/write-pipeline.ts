@@ -1,17 +1,20 @@
 /**
- * Mutations on their way into the engine. What a shard applies gathers in memory, where a key that is written again takes no more
- * room and is written once, and goes to the engine as a whole: a few shards a batch, the one that has waited longest first. One batch
- * is under way at a time. Nobody waits for the engine but who asks: what is applied is durable in the log already.
+ * The write-behind pipeline from applied entries to the engine. A shard's changes accumulate in memory, where repeated
+ * writes of a key coalesce, and are flushed as a whole. A batch holds a few shards, the longest waiting first, and one
+ * batch is in flight at a time. Apply never waits for the engine, because applied entries are already durable in the
+ * log.
  *
- * What it costs: a start applies again what had not reached the engine, 3 s of the log at most. That much log stays on the disk, and
- * expired keys are found as much later. More room for what waits saves more writes, and leaves less for values that are read.
+ * The cost: a restart reapplies what had not reached the engine, at most 3 s of the log. That much log stays on disk,
+ * and expired keys are found that much later. A larger buffer saves more writes, but leaves less memory for the read
+ * cache.
  *
  * Invariants:
- * 1. In the engine each shard is as it was after one entry of the log: its applied position, and what that did to its sessions, are in
- *    the batch that has all it applied up to there, and nothing of what came later.
- * 2. A mutation is in memory (`ValueTable`, `AddedKeys`) until the engine shows it.
- * 3. `whenWritten` and `betweenWrites` actions run when the engine holds exactly what `writtenPosition` says, nothing under way.
- * 4. What waits is bounded, in bytes, in keys that the ordered index does not show, and in time.
+ * 1. The engine holds each shard as of exactly one log entry. The applied position and the session changes are in the
+ *    batch that has all changes up to that entry, and none after it.
+ * 2. A mutation stays in memory (`ValueTable`, `AddedKeys`) until it is visible in the engine.
+ * 3. `whenWritten` and `betweenWrites` actions run while no write is in flight, so the engine holds exactly
+ *    `writtenPosition`.
+ * 4. Pending changes are bounded in bytes, in keys that are missing from the ordered index, and in age.
  */
 import {
   type BucketId,
@@ -30,30 +33,33 @@ import type { GatheredValues, ValueTable } from '../values/value-table.js';
 import { PendingWrites } from './pending-writes.js';
 import type { ShardPosition, ShardState } from './shard-state.js';
 
-/** What may wait for the engine. Beyond it something goes: that of the shard, or what has waited longest. */
+/** Limits on pending changes. Exceeding one flushes that shard, or the shards that have waited longest. */
 export type PendingLimits = {
-  /** Of one shard; and about as much is in a batch. */
+  /** The limit for one shard, which is also about the size of a batch. */
   readonly bytesOfShard: number;
   readonly bytes: number;
-  /** Keys that the ordered index does not show: they are in the way of every scan, and not written over as a rule. */
+  /**
+   * The limit on keys that are missing from the ordered index. Every scan must merge them, and they are rarely
+   * overwritten.
+   */
   readonly added: number;
   readonly ageMs: number;
-  /** Records that are put into a batch before the event loop gets a turn. */
+  /** The number of records that are put into a batch before yielding to the event loop. */
   readonly recordsATurn: number;
 };
 
 const bytesOfShard = 1024 * 1024;
 const maxBytes = 32 * 1024 * 1024;
-/** Of the memory for keys and values. */
+/** The share of the cache that pending changes may take. */
 const pendingShare = 0.25;
 
-/** What may wait where memory keeps so much of keys and values; it takes its room there. */
+/** The limits for a cache of this size. Pending changes take their memory from the cache. */
 export const pendingLimits = (cacheBytes: number): PendingLimits => ({
   bytesOfShard,
   bytes: Math.min(maxBytes, Math.max(bytesOfShard, cacheBytes * pendingShare)),
   added: 8192,
   ageMs: 3000,
-  // A fraction of a millisecond.
+  // This many take a fraction of a millisecond.
   recordsATurn: 256,
 });
 
@@ -62,31 +68,34 @@ const markerKey = systemKey(0 as ShardId, SystemKind.Marker);
 export type PipelineStatistics = { batches: number; mutations: number };
 
 type Sync = {
-  /** What is to be written before. */
+  /** The changes that must be written before the sync. */
   readonly waitsFor: Set<PendingWrites>;
   readonly done: (error: Error | undefined) => void;
 };
 
-/** A shard's part of a batch: closed, so that nothing that it applies later gets there. */
+/** A shard's part of a batch. It is closed: changes that the shard applies later are not added to it. */
 type Writing = { readonly shard: ShardState; readonly position: ShardPosition; readonly pending: PendingWrites };
 
-/** One part with a batch of its own. */
+/** A shard's part that has a batch to itself. */
 type Alone = { readonly batch: EngineBatch; readonly part: Writing };
 
 export class WritePipeline {
-  /** That have applied something since they were last written, the oldest first. */
+  /** The shards with pending changes, longest waiting first. */
   private readonly waiting = new Set<ShardState>();
-  /** Of these, those somebody waits for, or that have enough for a batch. */
+  /** The waiting shards that a caller waits for, or that have a full batch. */
   private readonly hurried = new Set<ShardState>();
   private waitingBytes = 0;
   private waitingAdded = 0;
-  /** Closed, and not in the engine yet. */
+  /** The size of the parts that are closed but not in the engine yet. */
   private writingBytes = 0;
-  /** Closed, and next in turn, the oldest first. */
+  /** Closed single-shard batches, oldest first. They are written before anything else. */
   private readonly alone: Alone[] = [];
-  /** Keys to delete that are of no shard here. */
+  /** Keys to delete that belong to no shard on this node. */
   private strays: Buffer[] = [];
-  /** What the ordered index may not show: `older` until all is written that had gathered when it was closed. */
+  /**
+   * Keys that the ordered index may lack, in two generations. `older` is dropped once everything that was pending when
+   * it was closed is written.
+   */
   private newer = new AddedKeys();
   private older = new AddedKeys();
   private olderWrites = new Set<PendingWrites>();
@@ -107,27 +116,27 @@ export class WritePipeline {
     private readonly onFailure: (error: Error) => void,
   ) {}
 
-  /** Applied and not yet in the engine. */
+  /** The bytes that are applied but not in the engine yet. */
   get pendingBytes(): number {
     return this.waitingBytes + this.writingBytes;
   }
 
-  /** Whether several batches more wait than the limits intend. */
+  /** Whether the pending bytes exceed the limit by several batches. */
   get isBehind(): boolean {
     return this.pendingBytes > this.limits.bytes + 4 * bytesOfShard;
   }
 
-  /** Whether the shard has enough for a batch that is not in the engine yet. */
+  /** Whether the shard has at least a full batch of changes that are not in the engine yet. */
   hasFullBatch({ pending, writing }: ShardState): boolean {
     return writing.reduce((sum, { countedBytes }) => sum + countedBytes, pending?.countedBytes ?? 0) >= bytesOfShard;
   }
 
-  /** What the ordered index may not show yet. */
+  /** The keys that the ordered index may lack. */
   get addedKeys(): readonly AddedKeys[] {
     return [this.newer, this.older];
   }
 
-  /** Where what the shard applies now is gathered; it ends with the `touch` after it. */
+  /** The buffer for the shard's current changes. The caller must call `touch` after adding to it. */
   pendingOf(shard: ShardState): PendingWrites {
     if (shard.pending === undefined) {
       shard.pending = new PendingWrites(this.values.gathering(), this.clock.nowMs());
@@ -136,12 +145,12 @@ export class WritePipeline {
     return shard.pending;
   }
 
-  /** The key of user data is put where the ordered index may not show it. */
+  /** Notes a put of a user key that the ordered index may lack. */
   noteAdded(bucketId: BucketId, key: Buffer): void {
     this.newer.add(bucketId, mapKey(key));
   }
 
-  /** A key that is of no shard here goes. */
+  /** Schedules the deletion of a key that belongs to no shard on this node. */
   deleteStray(key: Buffer): void {
     this.strays.push(key);
     this.schedule();
@@ -152,13 +161,13 @@ export class WritePipeline {
     this.strays = [];
   }
 
-  /** The shard applied something: its position goes with it. */
+  /** Accounts for the shard's new changes, and schedules a write, which includes its applied position. */
   touch(shard: ShardState): void {
     if (this.count(this.pendingOf(shard)) >= this.limits.bytesOfShard) this.hurried.add(shard);
     this.schedule();
   }
 
-  /** Gives the bytes of it. */
+  /** Updates the totals, and returns the size of `pending`. */
   private count(pending: PendingWrites): number {
     const { bytes, added } = pending;
     this.waitingBytes += bytes - pending.countedBytes;
@@ -174,15 +183,15 @@ export class WritePipeline {
     return isTooMuch || this.alone.length > 0 || this.hurried.size > 0 || this.syncs.length > 0;
   }
 
-  /** When what has waited longest is to be written; undefined: nothing waits. */
+  /** When the oldest pending change must be written. Undefined if there is none. */
   private nextDueMs(): number | undefined {
     for (const { pending } of this.waiting) return (pending as PendingWrites).beganMs + this.limits.ageMs;
     return this.strays.length > 0 ? this.clock.nowMs() + this.limits.ageMs : undefined;
   }
 
-  /** Makes sure that what waits is written in time. */
+  /** Starts a write if one is due, and otherwise sets a timer for it. */
   private schedule(): void {
-    // The end of a write looks again.
+    // The write in flight calls `schedule` again when it completes.
     if (this.writing) return;
     if (this.isDue) {
       this.pump();
@@ -197,7 +206,7 @@ export class WritePipeline {
     });
   }
 
-  /** Where the shard stands in the engine, as written (not necessarily synced). */
+  /** The shard's position in the engine. It is written, but not necessarily synced. */
   writtenPosition(shardId: ShardId): ShardPosition | undefined {
     return this.written.get(shardId);
   }
@@ -211,8 +220,8 @@ export class WritePipeline {
   }
 
   /**
-   * Makes durable what is written, with `applied` all that is applied so far; then calls back with where each shard stands in the
-   * engine.
+   * Makes durable what is written or, with `applied`, everything applied so far. Then calls back with each shard's
+   * position in the engine.
    */
   sync(
     what: 'applied' | 'written',
@@ -229,13 +238,13 @@ export class WritePipeline {
     this.pump();
   }
 
-  /** Runs the action when nothing is under way: the engine holds exactly what `writtenPosition` says. */
+  /** Runs the action when no write is in flight, so that the engine holds exactly `writtenPosition`. */
   betweenWrites(action: () => void): void {
     this.betweenActions.push(action);
     if (!this.writing) this.runBetween();
   }
 
-  /** Runs the action once all is written that the shard has applied by now, and nothing is under way. */
+  /** Runs the action once everything that the shard has applied so far is written, and no write is in flight. */
   whenWritten(shard: ShardState, action: () => void): void {
     const last = shard.pending ?? shard.writing.at(-1);
     if (last === undefined) {
@@ -248,8 +257,9 @@ export class WritePipeline {
   }
 
   /**
-   * Runs the action when the engine holds the shard exactly as it is now: nothing is under way, and what the shard applies from now on is
-   * not there yet. So what has gathered of it goes by itself, before everything that waits. Nobody has to wait for that.
+   * Runs the action when the engine holds exactly the shard's current state, without later changes, and no write is in
+   * flight. For that, the shard's pending changes get a batch of their own, ahead of all other waiting shards. The
+   * shard continues to apply meanwhile.
    */
   whenWrittenAlone(shard: ShardState, action: () => void): void {
     const pending = this.pendingOf(shard);
@@ -277,7 +287,7 @@ export class WritePipeline {
     else if (this.waiting.size > 0 || this.strays.length > 0 || this.syncs.length > 0) this.write();
   }
 
-  /** Those whose turn it is: the hurried, then the oldest, until it is enough for a batch. */
+  /** Picks the shards for the next batch: hurried ones first, then the longest waiting, until the batch is full. */
   private takeShards(): ShardState[] {
     const taken: ShardState[] = [];
     let bytes = 0;
@@ -291,7 +301,7 @@ export class WritePipeline {
     return taken.sort((one, other) => one.arc.start - other.arc.start);
   }
 
-  /** The shard's turn has come. Gives the bytes that have gathered. */
+  /** Removes the shard from the waiting sets, and returns the size of its pending changes. */
   private takeOut(shard: ShardState): number {
     const { countedBytes, countedAdded } = shard.pending as PendingWrites;
     this.waitingBytes -= countedBytes;
@@ -302,7 +312,7 @@ export class WritePipeline {
     return countedBytes;
   }
 
-  /** What has gathered of the shard belongs to the batch, as it is now; what it applies from now on gathers anew. */
+  /** Assigns the shard's pending changes to the batch. Later changes go into a new buffer. */
   private close(shard: ShardState, batch: EngineBatch): Writing {
     const pending = shard.pending as PendingWrites;
     shard.pending = undefined;
@@ -314,7 +324,7 @@ export class WritePipeline {
     return { shard, position: shard.position, pending };
   }
 
-  /** Strays go first: what a shard has applied since may put the same key again. */
+  /** Stray keys are deleted first, because a shard's later changes may put the same key again. */
   private newBatch(): EngineBatch {
     const batch = this.engine.batch();
     for (const key of this.strays.splice(0)) batch.delete(key);
@@ -339,7 +349,10 @@ export class WritePipeline {
     this.fill(parts, 0, () => this.submit(batch, parts, syncs));
   }
 
-  /** Brings what has gathered in the parts from `next` on into their batch, some records a turn: others wait for this thread. */
+  /**
+   * Copies the changes of the parts from `next` on into their batch, a few records per turn, so as not to block the
+   * event loop.
+   */
   private fill(parts: readonly Writing[], next: number, done: () => void): void {
     let left = this.limits.recordsATurn;
     let at = next;
@@ -380,7 +393,10 @@ export class WritePipeline {
     this.schedule();
   }
 
-  /** The ordered index shows what `older` has once all is written that had gathered when it was closed. */
+  /**
+   * Rotates the generations of added keys. The ordered index has the keys of `older` once everything that was pending
+   * when it was closed is written.
+   */
   private forgetAdded(parts: readonly Writing[]): void {
     for (const { pending } of parts) this.olderWrites.delete(pending);
     if (this.olderWrites.size > 0) return;

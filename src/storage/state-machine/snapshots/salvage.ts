@@ -1,10 +1,10 @@
 /**
- * Brings what reads well of a damaged engine into a new one, shard by shard, as a snapshot would.
+ * Salvages a damaged engine: copies its readable shards into a new engine, one by one, as a snapshot would.
  *
  * Invariants:
- * 1. A shard is copied as a whole or not at all: with a part of it missing it would answer wrongly.
- * 2. Nothing is read that stands between keys where the engine's files are damaged: iterators pass over blocks that were zeroed, show
- *    what was there before, and LevelDB ends the process over some.
+ * 1. A shard is copied completely or not at all, because a partial shard would give wrong responses.
+ * 2. Nothing is read from key ranges in which the engine's files are damaged. Iterators skip zeroed blocks and return
+ *    stale data instead, and some damage makes LevelDB abort the process.
  * 3. The damaged engine is only read.
  */
 import {
@@ -48,31 +48,36 @@ const chunkBytes = 256 * 1024;
 export type SalvageParts = {
   readonly clock: Clock;
   readonly from: Engine;
-  /** Empty. */
+  /** The new engine, which must be empty. */
   readonly to: Engine;
-  /** Where the files of `from` do not read (`unreadableRanges`). */
+  /** The damaged key ranges of `from` (`unreadableRanges`). */
   readonly damaged: readonly KeyRange[];
-  /** Every shard of the cluster, the system shard among them, with the arc that it has as long as no split has cut it. */
+  /**
+   * Every shard of the cluster, including the system shard, with the arc that applies unless a split has stored
+   * another.
+   */
   readonly shards: readonly ShardPlace[];
-  /** Throws when the work is to end. */
+  /** Throws when the work must stop. */
   readonly goesOn: () => void;
 };
 
 const isWithin = (key: Buffer, { gte, lte }: KeyRange): boolean =>
   Buffer.compare(key, gte) >= 0 && Buffer.compare(key, lte) <= 0;
 
-/** undefined as well where it does not read. */
+/** Returns undefined if the record is missing or unreadable. */
 async function recordIn(engine: Engine, damaged: readonly KeyRange[], key: Buffer): Promise<Buffer | undefined> {
   if (damaged.some((range) => isWithin(key, range))) return undefined;
   const [value] = await readAllSoundly(engine, [key]).catch(() => []);
   return value;
 }
 
-/** The copy of the cluster map, as `NodeMetadata.savedMap` has it; undefined as well where it does not read. */
+/** The saved cluster map (`NodeMetadata.savedMap`). Undefined if it is missing or unreadable. */
 export const savedMapIn = (engine: Engine, damaged: readonly KeyRange[]): Promise<Buffer | undefined> =>
   recordIn(engine, damaged, systemKey(systemShardId, SystemKind.ClusterMap));
 
-/** Resolves with the shards that were left out, and what of them did not read. Rejects when `to` takes no more. */
+/**
+ * Resolves to the shards that were left out, each with a description of its damage. Rejects if a write to `to` fails.
+ */
 export async function copyReadable(parts: SalvageParts): Promise<ReadonlyMap<ShardId, string>> {
   const { from, to, damaged, shards } = parts;
   const buckets = await readableBuckets(from, damaged).catch(() => undefined);
@@ -87,7 +92,8 @@ export async function copyReadable(parts: SalvageParts): Promise<ReadonlyMap<Sha
   const copied = shards.filter(({ shardId }) => !leftOut.has(shardId));
   const last = to.batch();
   for (const key of [
-    // The node's own go over one by one. These can be done without: the others tell the map, and the log that this is no first start.
+    // The node's own records are copied individually. Unreadable ones are dispensable: other nodes supply the cluster
+    // map, and the log shows that this is not a first start.
     ...nodeRecords.map((kind) => systemKey(systemShardId, kind)),
     ...copied.map(({ shardId }) => systemKey(shardId, SystemKind.Installing)),
   ]) {
@@ -99,7 +105,7 @@ export async function copyReadable(parts: SalvageParts): Promise<ReadonlyMap<Sha
   return leftOut;
 }
 
-/** Buckets of users that have data outside the damage; whatever is within it is of shards that are left out. */
+/** The user buckets with data outside the damaged ranges. Data inside them belongs to shards that are left out. */
 async function readableBuckets(engine: Engine, damaged: readonly KeyRange[]): Promise<readonly BucketId[]> {
   const found: BucketId[] = [];
   const { lt } = dataRange(lastBucketId, 0, ringSize);
@@ -119,7 +125,7 @@ async function readableBuckets(engine: Engine, damaged: readonly KeyRange[]): Pr
   return found;
 }
 
-/** Resolves with what does not read; nothing of the shard is in the new engine then. */
+/** Resolves to a description of the damage, if any. In that case nothing of the shard is left in the new engine. */
 async function copyShard(
   { from, to, goesOn, clock }: SalvageParts,
   { shardId, arc }: ShardPlace,
@@ -153,8 +159,9 @@ async function copyShard(
 }
 
 /**
- * A text: what does not read. undefined: there is nothing of the shard here, or half of one state and half of another, which staged
- * bytes replace. Rejects where a record reads well and is of a format that this version does not know: that is no damage.
+ * Resolves to a string that describes the damage if the shard is unreadable. Resolves to undefined if the engine has no
+ * state of the shard, or a half-installed one that the staged snapshot will replace. Rejects if a record is readable
+ * but of an unknown format, which is not damage.
  */
 async function sourceOf(
   engine: Engine,
@@ -171,11 +178,11 @@ async function sourceOf(
   const droppedBuckets = dropped === undefined ? new IdRanges<BucketId>() : decodeDroppedBuckets(dropped);
   const held = bucketIds.filter((id) => !droppedBuckets.has(id));
   const stands = { shardId, appliedIndex, appliedTerm, configuration, needsSnapshot: false, droppedBuckets };
-  // To read far ahead would be to meet the damage of other shards.
+  // No large read-ahead, which could run into the damage of other shards.
   return { source: openSnapshotSource(engine, stands, arc, held, () => {}, {}), featureLevel };
 }
 
-/** Whether something of the shard may stand between two keys; of users' data in any bucket, known or not. */
+/** Whether the key range may contain anything of the shard, including user data of any bucket, known or not. */
 function mayHold({ shardId, arc }: ShardPlace, { gte, lte }: KeyRange): boolean {
   const isSystem = shardId === systemShardId;
   const ranges = [
@@ -190,7 +197,9 @@ function mayHold({ shardId, arc }: ShardPlace, { gte, lte }: KeyRange): boolean 
   return bucket <= lastBucketId && bucket * ringSize + arc.start <= to;
 }
 
-/** Where a key stands among those of data, as one number: bucket, then ring. What it lacks is filled up. */
+/**
+ * The position of a key among data keys as one number: bucket, then ring position. A short key is padded with `filler`.
+ */
 function placeOf(key: Buffer, filler: number): number {
   const head = Buffer.alloc(dataHeaderBytes, filler);
   key.copy(head);

@@ -1,4 +1,4 @@
-/** Where received snapshots are staged: files of their own, apart from everything in use. */
+/** Staging files for received snapshots, kept apart from all data in use. */
 import { mkdir, open, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type ShardId, syncDirectory } from '../../../base/index.js';
@@ -7,7 +7,7 @@ export type StagedSnapshot = { readonly path: string };
 
 export type StagingFile = {
   append(bytes: Buffer): Promise<void>;
-  /** Durable, name included. */
+  /** Makes the file durable, including its directory entry. */
   finish(): Promise<StagedSnapshot>;
   abandon(): Promise<void>;
 };
@@ -15,14 +15,14 @@ export type StagingFile = {
 export type SnapshotFiles = {
   /** A new, empty staging file for this shard. */
   create(shardId: ShardId): Promise<StagingFile>;
-  /** The bytes of a staged snapshot, a piece at a time; undefined when it is not there. */
+  /** Streams the bytes of a staged snapshot. Undefined if the file does not exist. */
   read(path: string): Promise<AsyncIterable<Buffer> | undefined>;
   remove(path: string): Promise<void>;
 };
 
 const readBytes = 256 * 1024;
 
-/** Real files in one directory, which is emptied of what no installation refers to by its name pattern only. */
+/** Stages snapshots as real files in one directory. */
 export function nodeSnapshotFiles(directory: string): SnapshotFiles {
   let number = 0;
   return {

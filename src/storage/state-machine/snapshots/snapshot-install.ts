@@ -1,11 +1,11 @@
 /**
- * Replaces a shard's state by a staged snapshot.
+ * Installs a staged snapshot, replacing a shard's state.
  *
  * Invariants:
- * 1. Nothing in use is touched before the staged bytes were read through once and found whole, and the intent to install
- *    them is durable.
- * 2. Every step may be done again: a crash at any point is made good by `resumeInstall`.
- * 3. The shard's position appears with the last batch, which also removes the intent, synced.
+ * 1. No data in use is touched until the staged file has been read through and verified, and an intent record is
+ *    durable.
+ * 2. Every step is idempotent, so `resumeInstall` recovers from a crash at any point.
+ * 3. The shard's position is written with the last batch, which is synced and also deletes the intent record.
  */
 import {
   type BackgroundWork,
@@ -48,11 +48,11 @@ export type InstallParts = {
   readonly bucketIds: readonly BucketId[];
   readonly indexes: KnownIndexes;
   readonly work: BackgroundWork;
-  /** Told of every data key that is removed. */
+  /** Called for every data key that is removed. */
   readonly onCleared: (dataKey: Buffer) => void;
 };
 
-/** Reads the staged bytes through; throws CORRUPT unless they are whole and what is expected. */
+/** Reads the whole staged file. Throws CORRUPT unless it is intact and is the expected snapshot. */
 async function verify(
   { files, shardId, work }: InstallParts,
   path: string,
@@ -79,7 +79,10 @@ export async function installSnapshot(parts: InstallParts, path: string, expecte
   await replace(parts, path);
 }
 
-/** Finishes an interrupted installation. false: there was one and its bytes are gone; the state cannot be used. */
+/**
+ * Finishes an interrupted installation, if any. Resolves to false if its staged file is missing or damaged, in which
+ * case the state must not be used.
+ */
 export async function resumeInstall(parts: InstallParts): Promise<boolean> {
   const [intent] = await readAll(parts.engine, systemRange(parts.shardId, SystemKind.Installing));
   if (intent === undefined) return true;
@@ -102,7 +105,7 @@ async function replace(parts: InstallParts, path: string): Promise<void> {
   if (bytes === undefined) throw new RingraftError('CORRUPT', `the staged snapshot ${path} has gone`);
   const positionKey = systemKey(shardId, SystemKind.Position);
   let position: EnginePair | undefined;
-  // The position comes before the data.
+  // Taken from the position record, which precedes the data in the snapshot.
   let featureLevel = firstFeatureLevel;
   let batch = engine.batch();
   let batchBytes = 0;
@@ -141,18 +144,20 @@ async function replace(parts: InstallParts, path: string): Promise<void> {
   await files.remove(path);
 }
 
-/** A pair of the snapshot with what follows from it: the index, and the hint of when it ends. */
+/**
+ * Puts a pair of the snapshot into the batch, with its derived records: the ordered index entry and the expiry hint.
+ */
 export function putPair(batch: EngineBatch, key: Buffer, value: Buffer, featureLevel: number): void {
   batch.put(Buffer.from(key), Buffer.from(value));
   if (!isDataKey(key)) return;
   batch.put(indexKey(bucketOfDataKey(key), userKeyOfDataKey(key)), indexEntryOf(value, featureLevel));
   const stored = decodeValue(value);
-  // Of what is left of a key whoever leads finds out when it goes.
+  // For a removed key with history the hint is due at once. The leader then determines when the history expires.
   const expiresAtMs = isRemoved(stored) ? endedAtMs(stored) : stored.expiresAtMs;
   if (expiresAtMs > 0) batch.put(expiryKey(expiresAtMs, key), indexValue);
 }
 
-/** Removes what the shard holds: data, indexes, sessions, dropped buckets; the intent stays. */
+/** Removes the shard's data, index entries and system records. The intent record stays. */
 export async function clearShard(parts: Omit<InstallParts, 'files'>): Promise<void> {
   const { engine, shardId, arc, bucketIds, indexes, work, onCleared } = parts;
   const entries = new ClearedEntries(engine, indexes, arc, work);

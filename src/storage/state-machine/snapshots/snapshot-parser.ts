@@ -1,8 +1,10 @@
 /**
- * Takes the bytes of a snapshot apart again (layout: `snapshot-source.ts`), as they come.
+ * A streaming parser for snapshots. The layout is in `snapshot-source.ts`.
  *
- * Invariants: 1. every byte is covered: by the checksum, the count of pairs, or being where nothing else may be. 2. At most
- * one record is held, of at most `maxRecordBytes`: a damaged length must not fill the memory.
+ * Invariants:
+ * 1. Every byte is verified: by the checksum, by the count of pairs, or by its position, at which nothing else is
+ *    valid.
+ * 2. At most one record is buffered, of at most `maxRecordBytes`, so that a damaged length cannot exhaust memory.
  */
 import { crc32 } from 'node:zlib';
 import { RingraftError, type ShardId } from '../../../base/index.js';
@@ -17,14 +19,14 @@ export type SnapshotHeader = {
   readonly shardId: number;
   readonly index: number;
   readonly term: number;
-  /** Base64. */
+  /** The encoded Raft configuration, in base64. */
   readonly configuration: string;
 };
 
 export type SnapshotRecord = { readonly header: SnapshotHeader } | { readonly pair: EnginePair };
 
 const headerHeadBytes = 5;
-/** Values are under 1 MB; the outcomes remembered for clients of a shard are one record, and more. */
+/** Values are under 1 MB, but a shard's session table is a single record and can be much larger. */
 const maxRecordBytes = 512 * 1024 * 1024;
 
 const corrupt = (what: string): RingraftError => new RingraftError('CORRUPT', `the staged snapshot ${what}`);
@@ -32,13 +34,13 @@ const corrupt = (what: string): RingraftError => new RingraftError('CORRUPT', `t
 export class SnapshotParser {
   private pieces: Buffer[] = [];
   private held = 0;
-  /** Bytes that must be there before it is worth looking again. */
+  /** The number of buffered bytes needed before parsing can continue. */
   private wanted = 1;
   private crc = 0;
   private pairs = 0;
   private isEnded = false;
 
-  /** The records that are whole with these bytes, which are views of them where they can be. Throws CORRUPT. */
+  /** Yields the records that these bytes complete, as views where possible. Throws CORRUPT on damage. */
   *records(piece: Buffer): Generator<SnapshotRecord> {
     if (piece.length === 0) return;
     this.pieces.push(piece);
@@ -59,7 +61,7 @@ export class SnapshotParser {
     this.held = rest.length;
   }
 
-  /** Throws CORRUPT unless the snapshot's end has come. */
+  /** Throws CORRUPT unless the trailer was parsed. */
   end(): void {
     if (!this.isEnded) throw corrupt('has no end');
   }
@@ -74,7 +76,7 @@ export class SnapshotParser {
     return { pair };
   }
 
-  /** The checksum of the snapshot says what was sent; that of a value, what was written. */
+  /** The snapshot's checksum covers only the transfer. A value's own checksum also detects damage at the sender. */
   private checkPair([key, value]: EnginePair): void {
     if (isDataKey(key) && !isIntact(key, value)) throw corrupt('holds a value that is not as it was written');
   }
@@ -86,7 +88,7 @@ export class SnapshotParser {
   }
 }
 
-/** Of the record that begins here; what its head needs while that is not there. */
+/** The size of the record that starts here or, while its header is incomplete, the size of the header. */
 function recordBytes(bytes: Buffer): number {
   if (bytes.length === 0) return 1;
   const size = wholeRecordBytes(bytes);
@@ -116,14 +118,14 @@ function parseHeader(record: Buffer): SnapshotHeader {
   }
 }
 
-/** Looks at a snapshot that goes by; keeps nothing of it. */
+/** Verifies a snapshot as it streams by, without keeping its data. */
 export class SnapshotCheck {
   private readonly parser = new SnapshotParser();
   private header: SnapshotHeader | undefined;
-  /** So far. */
+  /** The number of pairs seen so far. */
   pairs = 0;
 
-  /** Throws CORRUPT. */
+  /** Throws CORRUPT on damage. */
   add(piece: Buffer): void {
     for (const record of this.parser.records(piece)) {
       if ('header' in record) this.header = record.header;
@@ -131,7 +133,7 @@ export class SnapshotCheck {
     }
   }
 
-  /** Throws CORRUPT unless what went by is a whole snapshot of this shard, and the one expected. */
+  /** Throws CORRUPT unless the stream was a complete snapshot of this shard, and matches `expected`. */
   end(shardId: ShardId, expected?: SnapshotMetadata): void {
     this.parser.end();
     const { header } = this;

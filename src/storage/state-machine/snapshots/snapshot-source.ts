@@ -1,5 +1,5 @@
 /**
- * A shard's state as a stream of bytes (docs/data-format.md).
+ * Serializes a shard's state as a snapshot stream (docs/data-format.md).
  *
  *   snapshot = header pair* trailer
  *   header   = "H" length:u32 JSON {version, shardId, index, term, configuration (base64)}
@@ -29,12 +29,18 @@ export const trailerBytes = 11;
 
 export type SnapshotSource = {
   readonly position: ShardPosition;
-  /** The next bytes, about `maxBytes` or one pair; undefined at the end. Rejects with CORRUPT where the state is damaged. */
+  /**
+   * Returns about `maxBytes` more bytes, and at least one pair, or undefined at the end. Rejects with CORRUPT if the
+   * state is damaged.
+   */
   nextChunk(maxBytes: number): Promise<Buffer | undefined>;
   close(): Promise<void>;
 };
 
-/** Each read, and each check of one, waits for a thread: on a node that compacts for longer than it takes. */
+/**
+ * Reads are large, because each read and each check waits for a pool thread. During compactions that wait is longer
+ * than the read.
+ */
 const pairsPerRead = 1024;
 const usualReadAhead = { readAheadBytes: 256 * 1024 };
 
@@ -70,7 +76,7 @@ export type SnapshotParts = {
   readonly damage: DamagedShards;
 };
 
-/** Opens a snapshot once the engine has what the shard has applied by now. */
+/** Opens a snapshot once the engine has everything that the shard has applied so far. */
 export function snapshotOf(parts: SnapshotParts, shard: ShardState): Promise<SnapshotSource> {
   const { engine, pipeline, buckets, damage } = parts;
   const { shardId, arc: uncut } = shard;
@@ -87,7 +93,10 @@ export function snapshotOf(parts: SnapshotParts, shard: ShardState): Promise<Sna
   });
 }
 
-/** Call while the engine holds exactly `position`: everything is read as of this call. The pairs are checked as they are taken. */
+/**
+ * Must be called while the engine holds exactly `position`, because everything is read as of this call. Pairs are
+ * verified as they are read.
+ */
 export function openSnapshotSource(
   engine: Engine,
   position: ShardPosition,
@@ -98,7 +107,7 @@ export function openSnapshotSource(
 ): SnapshotSource {
   const { shardId } = position;
   const keys = singleRecords.map((kind) => systemKey(shardId, kind));
-  // They change with every batch: asked for later they would be those of another position.
+  // Read now, because these records change with every batch and would later belong to another position.
   const records = readAllSoundly(engine, keys);
   records.catch(() => {});
   const others = rangesOfShard(shardId, arc, []).filter(({ gte }) => !keys.some((key) => key.equals(gte)));
@@ -120,7 +129,7 @@ class RangeSource implements SnapshotSource {
 
   constructor(
     readonly position: ShardPosition,
-    /** The pairs before those of the iterators. */
+    /** Returns the pairs that precede those of the iterators. */
     private readonly begin: () => Promise<EnginePair[]>,
     private readonly iterators: PairSource[],
     private readonly pairCheck: PairCheck,

@@ -1,8 +1,8 @@
 /**
- * Replaces what the engine holds of a shard, as a whole: by a staged snapshot, or by nothing.
+ * Replaces a shard's whole state in the engine, with a staged snapshot or with nothing.
  *
- * Invariant: nothing that was read of the shard before the end is in memory afterwards, and whichever buckets came with its new state are
- * known.
+ * Invariant: afterwards the cache holds nothing that was read from the shard before the replacement ended, and all
+ * buckets of the new state are known.
  */
 import { BackgroundWork, type Clock, emptyBytes, firstFeatureLevel, type ShardId } from '../../../base/index.js';
 import type { SnapshotMetadata } from '../../../raft/index.js';
@@ -42,8 +42,8 @@ export class StateReplacer {
   }
 
   /**
-   * Marks a shard that is going to be cleared for good, as an installation of no snapshot. Its position goes first, so after a crash only this
-   * mark shows that something is left.
+   * Marks a shard that is about to be removed, with an intent record that names no snapshot. Its position is deleted
+   * first, so after a crash only this record shows that data is left.
    */
   markRemoval(shardId: ShardId): Promise<void> {
     const batch = this.parts.engine.batch();
@@ -51,7 +51,7 @@ export class StateReplacer {
     return writeBatch(batch, false);
   }
 
-  /** Nothing of the shard is left, durably; an installation that a crash interrupted is given up, too. */
+  /** Durably removes everything of the shard, and abandons an installation that a crash interrupted. */
   async clear(shard: Place): Promise<void> {
     await this.replacing(shard, clearShard);
     const batch = this.parts.engine.batch();
@@ -59,7 +59,10 @@ export class StateReplacer {
     await writeBatch(batch, true);
   }
 
-  /** Durably gives a shard that is not open a state without keys, as if `snapshot` were installed. `isCut`: a split has given it its arc. */
+  /**
+   * Durably gives a shard that is not open an empty state, as if `snapshot` had been installed. `isCut` means that its
+   * arc comes from a split.
+   */
   async beginEmpty(shard: Place, { index, term, configuration }: SnapshotMetadata, isCut: boolean): Promise<void> {
     await this.clear(shard);
     const position = {

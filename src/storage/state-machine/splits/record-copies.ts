@@ -1,13 +1,13 @@
 /**
- * Writes copies of a shard's system records under the id of its new half. The shard waits for all of them, and each batch waits for the
- * disk. So batches are large, and the next one is filled while the engine writes the last.
+ * Copies a shard's system records to the id of its new half in a split. The shard waits for all copies, and each batch
+ * waits for the disk. So batches are large, and the next one is filled while the engine writes the previous one.
  */
 import type { ShardId } from '../../../base/index.js';
 import type { Engine, EngineBatch } from '../../engine/index.js';
 import { u16At, writeU16 } from '../records/numbers.js';
 import { writeBatch } from '../records/ranges.js';
 
-/** Other shards get a turn after so much. */
+/** Batches are limited so that other shards get to write in between. */
 const maxBatchRecords = 8192;
 const maxBatchBytes = 1024 * 1024;
 const shardIdAt = 1;
@@ -33,7 +33,7 @@ export class RecordCopies {
     return this.batch.size >= maxBatchRecords || this.bytes >= maxBatchBytes;
   }
 
-  /** Waits for the previous batch, and begins to write this one. */
+  /** Waits for the previous batch, and starts writing the current one. */
   async flush(): Promise<void> {
     await this.writing;
     this.writing = this.batch && writeBatch(this.batch, false);

@@ -1,12 +1,13 @@
 /**
- * Applies the entry that splits a shard. No key moves: what belongs to a key lies under its position on the ring. The new half gets a copy
- * of what belongs to the shard as a whole, and its log goes on from the same entry.
+ * Applies the log entry that splits a shard. No data moves, because everything that belongs to a key is stored under
+ * its ring position. The new half gets a copy of the shard-wide records, and its log continues from the same entry.
  *
  * Invariants:
  * 1. The shard applies nothing else meanwhile.
- * 2. One batch of the engine has the arcs and positions of both halves. Before it nothing counts of the new one, and all may be done again.
- * 3. That batch is durable before the new half is open.
- * 4. Removal records decide nothing, so they are copied afterwards, while both halves serve (`RemovalKeeper`).
+ * 2. One engine batch holds the arcs and positions of both halves. Until it is written, the new half does not exist,
+ *    and every step can be repeated.
+ * 3. That batch is durable before the new half is opened.
+ * 4. No command depends on removal records, so they are copied afterwards, while both halves serve (`RemovalKeeper`).
  */
 import { BackgroundWork, type Clock, messageOf, type ShardId } from '../../../base/index.js';
 import { FailoverLog, type SplitOrder } from '../../../protocol/wire/index.js';
@@ -36,7 +37,10 @@ import { RecordCopies } from './record-copies.js';
 const recordsPerPage = 4096;
 const readAheadBytes = 256 * 1024;
 
-/** Leaves the shard the tallies of its lower half, and returns those of the upper one. The others are counted anew. */
+/**
+ * Keeps the tallies of the lower half in the shard, and returns those of the upper half. Tallies that cannot be divided
+ * are recounted.
+ */
 function partTallies(shard: ShardState, position: number): ShardState['tallies'] {
   let given: ShardState['tallies'];
   for (const [bucketId, tally] of shard.tallies ?? []) {
@@ -49,13 +53,15 @@ function partTallies(shard: ShardState, position: number): ShardState['tallies']
   return given;
 }
 
-/** Whoever keeps the logs of the shards. */
+/** The callbacks through which the owner of the shards' Raft logs takes part in a split. */
 export type SplitFollower = {
-  /** Resolves once the split may be made; false: the replica has gone. `voters`: those of both halves. */
+  /**
+   * Resolves once the split may proceed, or to false if the replica is gone. `voters` are the voters of both halves.
+   */
   prepare(shardId: ShardId, order: SplitOrder, voters: Configuration['voters']): Promise<boolean>;
-  /** From this moment on the shard has nothing of the other half. */
+  /** Called at the moment from which the shard no longer owns the other half. */
   onCut(shardId: ShardId, order: SplitOrder): void;
-  /** Both halves are durable, and open; or the split was given up. */
+  /** Called once both halves are durable and open, or the split was abandoned. */
   onEnded(shardId: ShardId, order: SplitOrder): void;
 };
 
@@ -86,13 +92,13 @@ export class Splitter {
     return this.waits.isStopped;
   }
 
-  /** Resolves once nothing of it touches the engine any more. */
+  /** Resolves once no split uses the engine any more. */
   async stop(): Promise<void> {
     this.waits.stop();
     await Promise.all(this.running);
   }
 
-  /** `done` is told nothing where the entry cannot be applied. */
+  /** `done` is called without entries if the entry cannot be applied. */
   apply(
     shard: ShardState,
     entry: PreparedEntry,
@@ -140,7 +146,7 @@ export class Splitter {
     this.follower.onCut(shardId, order);
     await sync();
     const opened = await open(order.into, leases);
-    // What memory has of the last changes of the whole is of both halves.
+    // The original shard's changes in the change ring serve both halves.
     opened.lastChange = lastChange;
     opened.tallies = tallies;
     removals.inherit(shard, opened);
@@ -149,14 +155,17 @@ export class Splitter {
     return applied;
   }
 
-  /** Removes what an interrupted split has left. One range for all kinds: each iterator may walk over the marks of deleted keys behind it. */
+  /**
+   * Removes what an interrupted split has left. It uses one range for all record kinds, because each iterator may have
+   * to skip the tombstones after its range.
+   */
   private clearHalf(shardId: ShardId): Promise<void> {
     const { engine, clock } = this.parts;
     const range = { gte: systemKey(shardId, SystemKind.Position), lt: systemKey(shardId, 0xff as SystemKind) };
     return clearRange(engine, range, { work: new BackgroundWork(clock), onCleared: () => {} });
   }
 
-  /** The old half keeps all of them: a session is of no key. */
+  /** The old half keeps all parked sessions too, because a session does not belong to a key. */
   private async copyParkedSessions({ shardId, slot }: ShardState, copies: RecordCopies): Promise<void> {
     const { engine } = this.parts;
     const range = { ...systemRange(shardId, SystemKind.ParkedSession), readAheadBytes };
@@ -169,7 +178,7 @@ export class Splitter {
     }
   }
 
-  /** Returns the keys of the records in the old half. */
+  /** Copies the records of the new half's leases, and returns their keys in the old half. */
   private async copyLeases({ leases }: ShardState, half: Arc, copies: RecordCopies): Promise<readonly Buffer[]> {
     const keys: Buffer[] = [];
     for (const [key, record] of leases.recordsOn(half)) {
@@ -179,7 +188,7 @@ export class Splitter {
     return keys;
   }
 
-  /** Returns the leases of the new half. */
+  /** Divides the shard's state between the halves. Returns the leases of the new half. */
   private cut(shard: ShardState, into: ShardId, half: Arc, leaseRecords: readonly Buffer[]): ShardState['leases'] {
     const { pipeline } = this.parts;
     const pending = pipeline.pendingOf(shard);
@@ -196,7 +205,7 @@ export class Splitter {
     for (const key of leaseRecords) pending.delete(key);
     const leases = shard.leases.giveAway(half, into);
     shard.transactions.giveAway(half);
-    // The next backup has all of both halves.
+    // The next backup of both halves is a full one.
     shard.cuts = new RememberedCuts();
     pending.delete(systemKey(shard.shardId, SystemKind.Cuts));
     const { keepsOutcomesUntilMs = 0 } = shard.keptArc ?? {};
@@ -206,7 +215,7 @@ export class Splitter {
     return leases;
   }
 
-  /** Learners stay with the old half: each is about to follow one replica of it. */
+  /** Learners stay with the old half, because each is about to replace one of its replicas. */
   private positionOfHalf(shard: ShardState): PositionRecord {
     const { featureLevel, appliedIndex, appliedTerm, revision, timeMs, sessionTimeMs } = shard;
     const { voters, nodes = {} } = shard.configuration;

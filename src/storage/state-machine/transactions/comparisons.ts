@@ -1,10 +1,10 @@
-/** Whether what a transaction asks of a key is so. */
+/** Evaluates the comparisons of a transaction. */
 import { assertNever } from '../../../base/index.js';
 import { ComparedPart, type Comparison, ComparisonOperator } from '../../../protocol/wire/index.js';
 import { numberIn } from '../commands/increment.js';
 import { type StoredValue, valueIn } from '../records/stored-values.js';
 
-/** Below 0: the key has less than was named; undefined: it has nothing of the kind. */
+/** Negative if the key's side is less than the operand. Undefined if the key has nothing comparable. */
 function differenceOf({ part, revision, value }: Comparison, current: StoredValue | undefined): number | undefined {
   if (part === ComparedPart.Revision) return (current?.revision ?? 0) - revision;
   if (current === undefined) return undefined;
@@ -14,7 +14,7 @@ function differenceOf({ part, revision, value }: Comparison, current: StoredValu
   return Number.isNaN(difference) ? undefined : difference;
 }
 
-/** `current`: what the key holds while its time is not over. Of a key that is not there no value holds, not even another one. */
+/** `current` is the key's unexpired value. Comparisons of a missing key's value are false, even `!=`. */
 export function comparisonHolds(comparison: Comparison, current: StoredValue | undefined): boolean {
   const difference = differenceOf(comparison, current);
   if (difference === undefined) return false;

@@ -5,7 +5,7 @@
  */
 import { isUtf8 } from 'node:buffer';
 
-/** `\u0001` */
+/** The length of an escape such as `\u0001`. */
 const longEscapeBytes = 6;
 const firstPrintable = 0x20;
 /** Characters that are escaped with a backslash and one more character (RFC 8259 §7). */
@@ -16,7 +16,7 @@ const encodedBytes = Uint8Array.from({ length: 256 }, (_, byte) => {
   return byte < firstPrintable ? longEscapeBytes : 1;
 });
 
-/** Without the quotes. */
+/** The size excludes the quotes. */
 export function jsonBytesOf(value: Buffer): number {
   if (!isUtf8(value)) return 4 * Math.ceil(value.length / 3);
   let bytes = 0;

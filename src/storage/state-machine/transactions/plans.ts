@@ -1,6 +1,6 @@
 /**
- * What the operations of one branch come to, before anything is changed: the same code decides it that carries out single writes, and
- * its changes are noted instead of made.
+ * Plans one branch of a transaction without changing anything. It runs the code that executes single writes, but
+ * records the changes instead of making them.
  */
 import { emptyBytes } from '../../../base/index.js';
 import {
@@ -29,14 +29,14 @@ import { isUnlookedFor } from '../commands/unique-guard.js';
 import { isLive, type StoredValue, valueIn } from '../records/stored-values.js';
 import type { ShardState } from '../shards/shard-state.js';
 
-/** What a key held, whether its time is over or not. */
+/** Returns a key's stored value, even if it has expired. */
 export type Before = (name: KeyName) => StoredValue | undefined;
 
 export type PlannedChange = KeyName & {
   readonly plan: KeyPlan;
-  /** What the key held, where that matters. */
+  /** The key's old value, if the operation needs it. */
   readonly held: StoredValue | undefined;
-  /** Gets its revision when the change is made. */
+  /** Its revision is filled in when the change is made. */
   readonly outcome: PlannedOutcome;
 };
 
@@ -46,7 +46,7 @@ export type BranchPlan = {
   /** In the order of the operations. */
   readonly outcomes: readonly OperationOutcome[];
   readonly changes: readonly PlannedChange[];
-  /** When the first of the values ends that matter. */
+  /** The earliest expiry time of the values that the plan depends on. */
   readonly endMs: number;
 };
 
@@ -61,7 +61,7 @@ const effects: Readonly<Partial<Record<OperationKind, KeyEffect>>> = {
   [OperationKind.Touch]: touch,
 };
 
-/** Whether an operation of a transaction writes; undefined: no transaction has such an operation. */
+/** Whether an operation of a transaction writes. Undefined if transactions do not support the operation. */
 export function isWriteInTransaction(kind: OperationKind): boolean | undefined {
   if (kind === OperationKind.Get) return false;
   return effects[kind] === undefined ? undefined : true;
@@ -79,19 +79,19 @@ const readOutcome = (place: number, current: StoredValue | undefined): Operation
   expiresAtMs: current?.expiresAtMs ?? 0,
 });
 
-/** What a command would say that does the same alone. */
+/** Converts an operation to the fields of the equivalent single write. */
 function writeOf(shard: ShardState, operation: TransactionOperation): KeyWrite {
   const { bucketId, key, value, ttlMs, maxVersions, maxValueBytes } = operation;
   const expiresAtMs = ttlMs > 0 ? shard.timeMs - shard.aheadMs + ttlMs : 0;
   return { bucketId, key, value, expiresAtMs, maxVersions, maxValueBytes, versionsTtlMs: 0 };
 }
 
-/** When a value ends, in log time. */
+/** The expiry time of a value in log time, or infinity if it has none. */
 export const endOf = (current: StoredValue | undefined): number => current?.expiresAtMs || Number.POSITIVE_INFINITY;
 
 const noPlan: BranchPlan = { outcomes: [], changes: [], endMs: Number.POSITIVE_INFINITY };
 
-/** `command`: the one that has the step. */
+/** `command` is the command that carries the step. */
 export function planBranch(
   shard: ShardState,
   operations: readonly TransactionOperation[],
@@ -122,7 +122,7 @@ export function planBranch(
   return { outcomes, changes, endMs };
 }
 
-/** Does to a key what was planned. Gives the revision, 0 where nothing was left to do. */
+/** Applies a planned change to a key. Returns its revision, or 0 if nothing was left to do. */
 export function carryOut(
   writer: ChangeTaker,
   shard: ShardState,

@@ -1,11 +1,14 @@
 /**
- * Steps of transactions, as a shard applies them (docs/protocol.md, "Transactions").
+ * The participant side of two-phase commit: applies the steps of transactions to a shard (docs/protocol.md,
+ * "Transactions"). The primary shard (`home`) of a transaction records its decision.
  *
  * Invariants:
- * 1. A step first finds out what all of it comes to, and then changes all of it or nothing.
- * 2. Home decides for no attempt that it was told to give up. It remembers those for longer than a message lasts.
- * 3. A request that has a name is decided by one attempt at most: that is remembered under the name in the entry that decides.
- * 4. While a key is locked nothing changes it but `Finish` of the attempt that has it.
+ * 1. A step first plans all its changes, and then makes all of them or none.
+ * 2. The primary shard never commits an attempt that it was asked to abort. It remembers such attempts for longer than
+ *    a message can be in flight.
+ * 3. A request with an id is decided by at most one attempt. The entry that decides it also records the outcome under
+ *    that id.
+ * 4. A locked key is changed only by the `Finish` step of the attempt that locked it.
  */
 import { assert, assertNever, emptyBytes, mapKey, supports } from '../../../base/index.js';
 import {
@@ -39,20 +42,20 @@ import { fitAsJson } from './json-bytes.js';
 import { type Before, type BranchPlan, carryOut, endOf, liveIn, planBranch } from './plans.js';
 
 const tooLarge = codeNumber('TOO_LARGE');
-/** Coordinators give up far sooner (`maxAttemptMs`). */
+/** How long aborted attempts are remembered. Coordinators give up much sooner (`maxAttemptMs`). */
 const rememberedMs = 7_200_000;
-/** Longer than any there will be: an answer is measured before its revisions are known. */
+/** An upper bound for any revision, because a response is measured before its revisions are known. */
 const longestRevision = 2 ** 48;
 const noOutcomes: readonly OperationOutcome[] = [];
 const done: Outcome = { code: okCode, revision: 0, found: true };
 
-/** What was remembered of a request that other attempts may have been made for. */
+/** The remembered outcomes of requests, which are shared by all attempts of a request. */
 export type RequestMemory = {
   recallFor(command: Command, clientId: string, sequence: number): Outcome | undefined;
   rememberFor(command: Command, clientId: string, sequence: number, outcome: Outcome): void;
 };
 
-/** A step with what it is decided by. */
+/** A step, with everything needed to apply it. */
 export type StepCase = {
   readonly shard: ShardState;
   readonly command: Command;
@@ -151,10 +154,14 @@ export class TransactionParticipant {
     return outcome;
   }
 
-  /** Unless it has decided by then, home never will. What it has decided for others to do is there until they have done it. */
+  /**
+   * Aborts an attempt unless it is already decided; the primary shard then never commits it. A decision is kept until
+   * the other shards have applied it.
+   */
   private abort({ shard, command, step }: StepCase): Outcome {
     const { attempt } = step;
-    // Log time follows a clock that jumps ahead, and the attempt may still be decided once that is back.
+    // Uses session time. Log time follows a clock that jumps ahead, and the attempt could still commit once that clock
+    // is set back.
     const { transactions, sessionTimeMs: timeMs } = shard;
     const decision = transactions.decisionFor(attempt);
     if (decision !== undefined) return answered(TransactionStatus.Done, attempt, decision.branch);
@@ -170,7 +177,7 @@ export class TransactionParticipant {
     return answered(TransactionStatus.Aborted, attempt);
   }
 
-  /** `others`: what was found out elsewhere, and is done there once it is decided here. */
+  /** `others` are the outcomes that other shards have prepared, and that they apply once the decision is made here. */
   private carryOutAll(
     { shard, command, step }: StepCase,
     branch: Branch,
@@ -183,7 +190,7 @@ export class TransactionParticipant {
     if (impossible !== undefined) {
       return answered(TransactionStatus.Impossible, attempt, branch, [impossible]);
     }
-    // Only values make it long.
+    // Only values can make the response too large.
     if (all.some(({ value }) => value.length > 0)) {
       const longest = all.map((outcome) => ({ ...outcome, revision: longestRevision }));
       if (!fits(answered(TransactionStatus.Done, attempt, branch, longest), command))
@@ -198,7 +205,10 @@ export class TransactionParticipant {
     return answered(TransactionStatus.Done, attempt, branch, all);
   }
 
-  /** Keys that another attempt has, or none, stay as they are: so it may come late, and twice. */
+  /**
+   * Applies the decision and unlocks the keys. Keys that this attempt has not locked stay unchanged, so the step is
+   * idempotent and may arrive late.
+   */
   private finish({ shard, step, before }: StepCase): Outcome {
     const { transactions } = shard;
     for (const name of step.keys) {
@@ -211,7 +221,7 @@ export class TransactionParticipant {
       }
       transactions.unlock(name);
     }
-    // Home must not forget its decision while the other half has keys to let go of.
+    // After a split, the primary shard must not forget its decision while the other half still has keys to unlock.
     return isScattered(shard, step) ? elsewhereOutcome : done;
   }
 
@@ -226,7 +236,7 @@ function keepDecision(shard: ShardState, command: Command, { attempt, keys }: Tr
   shard.transactions.decide({ attempt, branch, atMs: shard.timeMs, keys, home });
 }
 
-/** What the outcome tells is its old value: it is remembered, and sent, as one. */
+/** Wraps a transaction's response as the old value of an outcome, so that it is remembered and sent like one. */
 const telling = (answer: TransactionAnswer): Outcome => ({
   code: okCode,
   revision: 0,
@@ -257,14 +267,17 @@ const holds = ({ shard, before }: StepCase, comparison: Comparison): boolean =>
 const allHold = (asked: StepCase): boolean =>
   asked.step.comparisons.every((comparison) => comparison.isNeeded === true || holds(asked, comparison));
 
-/** What whoever coordinates has found out before is not so any more. */
+/** Whether a precondition that the coordinator read earlier no longer holds. */
 const isOutdated = (asked: StepCase): boolean =>
   asked.step.comparisons.some((comparison) => comparison.isNeeded === true && !holds(asked, comparison));
 
-/** What the leader's clock said: log time of a shard may be ahead, where one was wrong once, and is not comparable with another's. */
+/**
+ * The leader's clock at this entry. A shard's log time may be ahead after a wrong clock, so it cannot be compared
+ * between shards.
+ */
 const clockOf = ({ timeMs, aheadMs }: ShardState): number => timeMs - aheadMs;
 
-/** Every key of the step, with what becomes of it in either branch. None of them is locked yet. */
+/** Locks every key of the step, with its planned change for each branch. None of the keys may be locked yet. */
 function lockAll(shard: ShardState, step: TransactionStep, home: KeyName, then: BranchPlan, other: BranchPlan): void {
   const { transactions, timeMs: sinceMs } = shard;
   const { attempt } = step;

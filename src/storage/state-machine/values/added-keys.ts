@@ -1,12 +1,13 @@
 /**
- * Keys whose entry in the ordered index is on its way into the engine, for scans to merge with what its index shows. Of what is
- * on its way these are few: a key that was there before, and one that was deleted, the index shows, and its value tells the rest.
+ * The keys whose ordered index entries are not in the engine yet, for scans to merge with the index. They are a small
+ * part of the pending changes: a key that is overwritten or deleted is already in the index, and its value tells the
+ * rest.
  *
- * Keys are strings of one character a byte, whose order is that of the bytes.
+ * Keys are Latin-1 strings, which sort like their bytes.
  */
 import { type BucketId, lowerBound } from '../../../base/index.js';
 
-/** Each sorted when it is asked for; most of it is then sorted already, which the engine's sort makes use of. */
+/** A bucket's keys are sorted on demand. Most of them are already in order by then, which V8's sort exploits. */
 export class AddedKeys {
   private readonly buckets = new Map<BucketId, { readonly keys: string[]; isSorted: boolean }>();
 
@@ -23,7 +24,10 @@ export class AddedKeys {
     }
   }
 
-  /** In order, some of them perhaps more than once. Not to be kept: what is added later comes into the same array. */
+  /**
+   * The bucket's keys in order, possibly with duplicates. The caller must not keep the array, because later keys are
+   * added to it.
+   */
   sorted(bucketId: BucketId): readonly string[] {
     const bucket = this.buckets.get(bucketId);
     if (bucket === undefined) return none;
@@ -35,14 +39,17 @@ export class AddedKeys {
 
 const none: readonly string[] = [];
 
-/** Where the first key is that is not below `bound`. */
+/** The index of the first key that is not below `bound`. */
 const firstFrom = (keys: readonly string[], bound: string): number => lowerBound(keys, (key) => key < bound);
 
-/** The keys of an interval in several sorted arrays, each once, in order or in reverse. They are taken from a copy. */
+/**
+ * Merges the keys of a range from several sorted arrays, without duplicates, in either direction. It works on copies of
+ * the arrays.
+ */
 export class AddedCursor {
   private readonly lists: readonly string[][];
 
-  /** `end` is exclusive; undefined: to the last one. */
+  /** `end` is exclusive. If it is undefined, the range has no upper bound. */
   constructor(
     sources: readonly (readonly string[])[],
     first: string,
@@ -52,7 +59,7 @@ export class AddedCursor {
     this.lists = sources
       .map((keys) => keys.slice(firstFrom(keys, first), end === undefined ? keys.length : firstFrom(keys, end)))
       .filter((keys) => keys.length > 0);
-    // The next one is at the end of each.
+    // The next key is at the end of each list.
     if (!reverse) for (const keys of this.lists) keys.reverse();
   }
 
@@ -61,7 +68,7 @@ export class AddedCursor {
     return this.reverse ? one > other : one < other;
   }
 
-  /** The next key; undefined: there is none. */
+  /** The next key, or undefined at the end. */
   peek(): string | undefined {
     let next: string | undefined;
     for (const keys of this.lists) {
@@ -71,7 +78,7 @@ export class AddedCursor {
     return next;
   }
 
-  /** Leaves the next key behind, wherever it is. */
+  /** Advances past the next key in all lists. */
   skip(key: string): void {
     for (const keys of this.lists) while (keys[keys.length - 1] === key) keys.pop();
   }

@@ -1,8 +1,8 @@
 /**
- * A query of an index for many entries at once: which keys have them. It reads no values, and one seek serves all entries that lie
- * between two neighbouring places of the index.
+ * A secondary index query for many entries at once, which returns the keys that have them. It reads no values, and one
+ * seek serves all requested entries that fall between two neighbouring entries of the index.
  *
- * Invariant: all iterators and the changes that the engine does not show yet are of one instant.
+ * Invariant: all iterators and the unwritten index changes are taken at one instant.
  */
 import { emptyBytes, mapKey } from '../../../base/index.js';
 import { keyOfPlace } from '../../../protocol/indexes/index.js';
@@ -12,21 +12,23 @@ import type { IndexChanges } from '../indexes/index-changes.js';
 import type { FindQuery } from './find.js';
 import type { ScanCallback, ScanPageResult, ScanParts } from './page.js';
 
-/** Always forwards, from `gte` on. */
+/** The query always runs forwards, starting at `gte`. */
 export type EntryQuery = Pick<FindQuery, 'index' | 'gte' | 'limit' | 'maxBytes' | 'accept'> & {
   readonly entries: readonly Buffer[];
 };
 
-/** Keys of the engine as map keys. */
+/** A range of engine keys, as strings. */
 type Range = { readonly gte: string; readonly lt: string };
 
-/** The keys of the engine within some ranges. `isCut`: more may follow the last of them. */
+/** The engine keys found in some ranges. `isCut` means that more may follow the last one. */
 type Found = { readonly names: readonly string[]; readonly isCut: boolean };
 
-/** Each step of an iterator waits for a thread, so several iterators share the entries. */
+/** Each step of an iterator waits for a pool thread, so the entries are divided among several iterators. */
 const maxIterators = 4;
 const minRangesOfIterator = 8;
-/** What an iterator may read beyond the limit of a page: the keys of other shards count against neither. */
+/**
+ * How many keys an iterator may read beyond the page limit, because keys of other shards do not count towards the page.
+ */
 const spareNames = 256;
 const pairOverheadBytes = 32;
 
@@ -34,7 +36,7 @@ const none: ScanPageResult = { pairs: [], more: false, resumeAfter: emptyBytes }
 
 const bytesOf = (name: string): Buffer => Buffer.from(name, 'latin1');
 
-/** `changes`: as for `find`. */
+/** For `changes`, see `find`. */
 export function findEntries(
   parts: ScanParts,
   changes: readonly IndexChanges[],
@@ -58,7 +60,7 @@ export function findEntries(
   );
 }
 
-/** In order, and without overlaps. */
+/** The key ranges of the requested entries, sorted and disjoint. */
 function rangesOf({ index, entries, gte }: EntryQuery): readonly Range[] {
   const head = mapKey(fieldKey(index));
   const ranges: Range[] = [];
@@ -86,7 +88,7 @@ const nextName = (iterator: EngineIterator): Promise<string | undefined> =>
     }),
   );
 
-/** Opens its iterator before it returns. */
+/** Opens its iterator synchronously, before the first `await`. */
 async function readRanges(engine: Engine, ranges: readonly Range[], maxNames: number): Promise<Found> {
   const bounds = { gte: bytesOf((ranges[0] as Range).gte), lt: bytesOf((ranges.at(-1) as Range).lt) };
   const iterator = engine.iterate({ ...bounds, keysOnly: true, readAheadBytes: 1 });
@@ -112,7 +114,7 @@ function pageOf(
   newest: ReadonlyMap<string, Buffer | null>,
   { limit, maxBytes, accept }: EntryQuery,
 ): ScanPageResult {
-  // Nothing is known beyond the first iterator that was cut short.
+  // Nothing is known beyond the last key of the first iterator that stopped early.
   const end = found.find(({ isCut }) => isCut)?.names.at(-1);
   const names = new Set([...found.flatMap((some) => some.names), ...newest.keys()]);
   const pairs: ScanPageResult['pairs'][number][] = [];

@@ -1,8 +1,9 @@
 /**
- * Queries of an index of users: places in its order (`src/protocol/indexes/entries.ts`), and what is under the keys there.
+ * Range queries on a secondary index. They return *places*, the positions in the index's order
+ * (`src/protocol/indexes/entries.ts`), with the values of their keys.
  *
- * Invariant: the iterator and what the engine does not show yet are of one instant, in which the index has exactly the entries of the data.
- * Values are read afterwards. One that is newer is shown at the place where its key was, as long as it still meets the query.
+ * Invariant: the iterator and the unwritten index changes are taken at one instant, at which the index matches the data
+ * exactly. Values are read afterwards. A newer value is returned at its key's old place, if it still matches the query.
  */
 import { emptyBytes, mapKey } from '../../../base/index.js';
 import { entriesOf, keyOfPlace, type Places } from '../../../protocol/indexes/index.js';
@@ -26,24 +27,24 @@ import { type ScanQuery, slicesFor } from './scan.js';
 export type FindQuery = PageQuery &
   Pick<ScanQuery, 'reverse' | 'accept' | 'share'> & {
     readonly index: FieldIndex;
-    /** What is asked for. */
+    /** The range of the whole query. */
     readonly wanted: Places;
-    /** Which part of that this page is of. */
+    /** The part of that range that this page covers. */
     readonly gte: Buffer;
     readonly lt: Buffer;
-    /** How many there are, and none of them. */
+    /** If set, returns the number of matches instead of the matches. */
     readonly counts: boolean;
-    /** A key that has several of the places is shown at each, and not at the first alone. */
+    /** If set, a key with several matching entries is returned for each of them, not only for the first. */
     readonly everyPlace?: boolean;
     /** Whether anything was applied since the query began. */
     readonly isChanged: () => boolean;
-    /** Whether the key's shard gave this revision after the query began. */
+    /** Whether the key's shard assigned this revision after the query began. */
     readonly isNewer: (key: Buffer, revision: number) => boolean;
   };
 
 const none: ScanPageResult = { pairs: [], more: false, resumeAfter: emptyBytes };
 
-/** `changes`: what each shard applied that the engine does not show yet, the oldest of a shard first. */
+/** `changes` are the shards' index changes that are not in the engine yet, oldest first for each shard. */
 export function find(
   parts: ScanParts,
   changes: readonly IndexChanges[],
@@ -65,7 +66,7 @@ export function find(
   else readPage(parts, names, index.bucketId, query, callback);
 }
 
-/** In the order of the query, each place once, with what became of it last. */
+/** The latest change of each entry in the range, in the order of the query. */
 function changed(changes: readonly IndexChanges[], { gte, lt }: Places, reverse: boolean): readonly EntryChange[] {
   const newest = new Map<string, EntryChange>();
   for (const some of changes) for (const change of some.within(mapKey(gte), mapKey(lt))) newest.set(change[0], change);
@@ -108,7 +109,7 @@ class PlaceNames implements Names {
     this.iterator.close();
   }
 
-  /** Changes that the engine does not show, and that stand before this name; undefined: all. */
+  /** Takes the unwritten changes that come before `name`, or all remaining ones if it is undefined. */
   private takeBefore(name: string | undefined, into: Candidate[]): void {
     for (; this.nextChange < this.changes.length; this.nextChange++) {
       const change = this.changes[this.nextChange] as EntryChange;
@@ -146,7 +147,7 @@ class PlaceNames implements Names {
   }
 }
 
-/** One pair for the page: how many there are, up to its place. */
+/** Returns a page with a single pair, which holds the number of matches up to and including its place. */
 function count(parts: ScanParts, names: PlaceNames, { budget }: FindQuery, callback: ScanCallback): void {
   let total = 0;
   let lastCounted = emptyBytes;

@@ -1,9 +1,11 @@
 /**
- * Reads of a key's revision and expiry time that leave a large value where it is: from memory, else from the ordered index.
+ * Reads a key's head (its revision and expiry time) without reading a large value: from memory, or else from the
+ * ordered index.
  *
  * Invariants:
- * 1. A head is as new as the state was when it was asked for: memory is asked first, and the engine has all that memory has forgotten.
- * 2. Of values whose size the index does not tell, at most `maxUnsizedValues` are being read for `exists` at a time.
+ * 1. A head is at least as new as the state at the time of the request, because memory is checked first, and the engine
+ *    has everything that memory has dropped.
+ * 2. Of values whose size is not in the index, at most `maxUnsizedValues` are being read for `exists` at a time.
  */
 import type { BucketId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
@@ -19,7 +21,7 @@ export const maxUnsizedValues = 8;
 
 export type BucketKey = { readonly bucketId: BucketId; readonly key: Buffer };
 
-/** undefined: the key has no value. An error: its value does not read. */
+/** Undefined if the key has no value, and an error if its value is unreadable. */
 export type FoundHead = Pick<ValueHead, 'revision' | 'expiresAtMs'> | Error | undefined;
 
 type Fetch = (
@@ -40,7 +42,10 @@ export class HeadReads {
     private readonly fetch: Fetch,
   ) {}
 
-  /** What memory knows, without a copy of the value. null: the key was deleted. undefined: only the engine can tell. */
+  /**
+   * The head from memory, without copying the value. Null if the key was deleted, and undefined if only the engine can
+   * tell.
+   */
   peek(bucketId: BucketId, key: Buffer): ValueHead | null | undefined {
     const reference = this.values.find(bucketId, key);
     if (reference === 0) return undefined;
@@ -49,7 +54,10 @@ export class HeadReads {
     return { revision: this.values.revision(reference), expiresAtMs: this.values.expiresAtMs(reference), bytes };
   }
 
-  /** For keys that `peek` did not know in this turn. A key without an entry counts as small: a look-up of its value decides. */
+  /**
+   * Reads the index entries of keys that `peek` did not know in this turn. A key without an entry counts as small, so a
+   * lookup of its value decides.
+   */
   entries(keys: readonly BucketKey[], callback: (entries: readonly IndexEntry[]) => void): void {
     const indexKeys = keys.map(({ bucketId, key }) => indexKey(bucketId, key));
     readSoundly(this.engine, indexKeys, ({ values, damaged }) => {

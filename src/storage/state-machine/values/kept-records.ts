@@ -1,9 +1,10 @@
 /**
- * The policies of buckets that have asked for one in their part of the cache. A record that a policy holds has `RecordFlag.Kept`, and is
- * moved when its segment is given up. A victim loses the flag alone: it can be read until its segment goes. A policy that ends is
- * dropped as a whole and leaves its flags behind, since clearing millions would stall the node: only `holds` is certain.
+ * The cache eviction policies of the buckets that have chosen one for their share of the cache. A record that a policy
+ * retains has `RecordFlag.Kept`, and is moved when its segment is recycled. A victim only loses the flag, and stays
+ * readable until its segment is recycled. A discarded policy leaves its flags set, since clearing millions would stall
+ * the node, so only `holds` is authoritative.
  *
- * Invariant: what a policy holds is no more than `keptPart` of its bucket's part, so that giving up segments makes room.
+ * Invariant: a policy retains at most `keptPart` of its bucket's share, so that recycling segments frees space.
  */
 import type { BucketId } from '../../../base/index.js';
 import type { EvictionPolicy } from '../../../protocol/wire/index.js';
@@ -13,7 +14,7 @@ import { bucketOfDataKey } from '../records/keys.js';
 import { RecordFlag, type ValueArena, wordOf } from './value-arena.js';
 
 const keptPart = 0.75;
-/** A policy whose part has shrunk by more items than this begins anew instead. */
+/** If a share shrinks by more items than this, its policy is reset instead of evicting them. */
 const maxVictimsAtOnce = 16_384;
 
 class KeptRecord extends Item {
@@ -27,10 +28,10 @@ class KeptRecord extends Item {
   }
 }
 
-/** The policy of one bucket, and what it holds. */
+/** The policy of one bucket, and the records that it retains. */
 class Keeping {
   readonly policy: Policy;
-  /** By their references. */
+  /** The records by reference. */
   readonly records = new Map<number, KeptRecord>();
   bytes = 0;
   heapBytes = 0;
@@ -43,7 +44,7 @@ class Keeping {
 export class KeptRecords {
   private readonly buckets = new Map<BucketId, Keeping>();
 
-  /** `heapShare`: what a policy's items may take of the heap, as a fraction of its part's capacity. */
+  /** `heapShare` is the heap that a policy's items may take, as a fraction of the capacity of its bucket's share. */
   constructor(
     private readonly arena: ValueArena,
     private readonly heapShare: number,
@@ -53,7 +54,7 @@ export class KeptRecords {
     return [...this.buckets.values()].reduce((sum, { records }) => sum + records.size, 0);
   }
 
-  /** A bucket whose policy is another one than before begins anew. */
+  /** A bucket whose policy has changed starts with an empty one. */
   usePolicies(policies: ReadonlyMap<BucketId, EvictionPolicy>): void {
     for (const [id, { name }] of this.buckets) if (policies.get(id) !== name) this.buckets.delete(id);
     for (const [id, name] of policies) if (!this.buckets.has(id)) this.buckets.set(id, new Keeping(name));
@@ -67,7 +68,7 @@ export class KeptRecords {
     return this.keepingOf(reference)?.records.has(reference) === true;
   }
 
-  /** The parts may have other sizes now. */
+  /** Shrinks the policies to the current capacities of their shares. */
   fit(): void {
     for (const [id, keeping] of this.buckets) {
       const fits = this.shrink(keeping, this.arena.capacityOf(id), maxVictimsAtOnce);
@@ -75,7 +76,7 @@ export class KeptRecords {
     }
   }
 
-  /** The record is new, or was written again, or read. False: its bucket has no policy. */
+  /** Notes that a record was added, rewritten or read. Returns false if its bucket has no policy. */
   note(reference: number, isRead: boolean): boolean {
     const segment = this.arena.segmentOf(reference);
     const word = wordOf(reference);
@@ -111,7 +112,7 @@ export class KeptRecords {
     records.set(to, record);
   }
 
-  /** The record is of no use any more. */
+  /** Called when the record was removed from the value table. */
   onDropped(reference: number): void {
     const keeping = this.keepingOf(reference);
     const record = keeping?.records.get(reference);
@@ -123,7 +124,7 @@ export class KeptRecords {
     return this.buckets.get(bucketOfDataKey(segment.bytes, segment.keyAt(wordOf(reference))));
   }
 
-  /** False: so many victims were not enough. */
+  /** Evicts until the policy fits. Returns false if `maxVictims` were not enough. */
   private shrink(keeping: Keeping, capacity: number, maxVictims: number): boolean {
     for (
       let victims = 0;

@@ -1,8 +1,9 @@
 /**
- * Finds the records of the value arena by their keys: hash tables of references, with linear probing. Hot: every read and every write
- * looks here first. A large cache has many tables, chosen by the top bits of the hash, so that resizing one does not stall the node.
+ * The hash index of the value arena: hash tables of record references, with linear probing. Hot path: every read and
+ * write looks here first. A large cache has many tables, chosen by the top bits of the hash, so that resizing one does
+ * not stall the node.
  *
- * Invariant: every record of the arena that is not superseded has one slot.
+ * Invariant: every record of the arena that is not superseded has exactly one slot.
  */
 import { assert, type BucketId } from '../../../base/index.js';
 import { hashOf } from '../records/key-hash.js';
@@ -10,13 +11,13 @@ import { bucketOfDataKey, dataHeaderBytes, isDataKeyOf } from '../records/keys.j
 import { referenceTo, segmentNumberOf, type ValueArena, wordOf } from './value-arena.js';
 
 const minSlots = 64;
-/** In eighths. */
+/** The load factors, in eighths, at which a table grows and shrinks. */
 const maxFilled = 5;
 const minFilled = 2;
 const cacheBytesOfTable = 32 * 1024 * 1024;
 const tableBits = 10;
 
-/** A slot is the key's hash, the number of its segment (0: the slot is free), and the word in it. */
+/** A slot holds the key's hash, the record's segment number (0 for a free slot), and its word offset in the segment. */
 const slotWords = 3;
 const segmentAt = 1;
 const wordAt = 2;
@@ -50,7 +51,7 @@ class Table {
     }
   }
 
-  /** Frees a slot; those after it that it kept from theirs move up. */
+  /** Frees a slot by backward-shift deletion: later entries that it displaced move up. */
   free(slot: number): void {
     const { slots, mask } = this;
     let hole = slot;
@@ -90,7 +91,7 @@ class Table {
 }
 
 export class KeySlots {
-  /** A power of two of them. */
+  /** The number of tables is a power of two. */
   private readonly tables = [new Table()];
 
   constructor(
@@ -102,17 +103,17 @@ export class KeySlots {
     while (this.tables.length < count) this.tables.push(new Table());
   }
 
-  /** How many keys there are. */
+  /** The number of keys. */
   get size(): number {
     return this.tables.reduce((sum, { count }) => sum + count, 0);
   }
 
-  /** Of each table. */
+  /** The size of each table. */
   get tableBytes(): readonly number[] {
     return this.tables.map(({ slots }) => slots.byteLength);
   }
 
-  /** How many slots are looked at for the key that takes the most. */
+  /** The longest probe sequence of any key. */
   get longestProbe(): number {
     return this.tables.reduce((longest, table) => Math.max(longest, table.longestProbe), 0);
   }
@@ -122,7 +123,7 @@ export class KeySlots {
     return tables[(hash >>> (32 - tableBits)) & (tables.length - 1)] as Table;
   }
 
-  /** The reference of the key's record; 0: there is none. */
+  /** The reference of the key's record, or 0 if there is none. */
   find(bucketId: BucketId, key: Buffer): number {
     const hash = hashOf(bucketId, key);
     const { slots, mask } = this.tableOf(hash);
@@ -138,20 +139,20 @@ export class KeySlots {
     }
   }
 
-  /** Of a key that has none. */
+  /** The key must not have a slot yet. */
   add(bucketId: BucketId, key: Buffer, reference: number): void {
     const hash = hashOf(bucketId, key);
     this.tableOf(hash).insert(hash, segmentNumberOf(reference), wordOf(reference));
   }
 
-  /** The record is at another place. It is at both for the moment. */
+  /** Points the slot of a moved record to its new location. The old copy must still be readable. */
   move(from: number, to: number): void {
     const hash = this.hashOfRecord(from);
     const table = this.tableOf(hash);
     table.point(table.slotOf(hash, segmentNumberOf(from), wordOf(from)), segmentNumberOf(to), wordOf(to));
   }
 
-  /** The record is still there. */
+  /** The record must still be readable. */
   remove(reference: number): void {
     const hash = this.hashOfRecord(reference);
     const table = this.tableOf(hash);

@@ -1,15 +1,15 @@
-/** How much work one page of a scan or find may do, however little it finds. */
+/** Limits the work for one page of a scan or find, however few results it yields. */
 import type { WorkTurn } from '../../../base/index.js';
 
-/** Names that are worked on before the event loop gets a turn. */
+/** The number of index entries that are processed before yielding to the event loop. */
 export const maxSliceKeys = 256;
-/** The same while other pages wait: every point operation then waits for a slice. */
+/** The slice size while other pages are waiting, because every point operation then waits for a slice. */
 const maxSharedSliceKeys = 64;
 
 export type PageLimits = {
-  /** Entries of an index that are looked at, wanted or not. */
+  /** The maximum number of index entries examined, whether or not they match. */
   readonly maxEntries: number;
-  /** Stored values that are read, with their older versions. */
+  /** The maximum size of the stored values read, including their history. */
   readonly maxReadBytes: number;
 };
 
@@ -20,7 +20,7 @@ export class PageBudget {
   private entries = 0;
   private readBytes = 0;
 
-  /** `turn` says when the page's time is over. */
+  /** `turn` tells when the page's time slice is used up. */
   constructor(
     private readonly limits: PageLimits = usualPageLimits,
     private readonly turn?: Pick<WorkTurn, 'isSpent' | 'isShared'>,

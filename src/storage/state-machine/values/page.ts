@@ -1,11 +1,15 @@
 /**
- * One page of a scan or find: the names that an index gives, a slice at a time, with what is stored under them.
+ * Builds one page of a scan or find. It takes *names* (keys, or places in a secondary index) from an index one slice at
+ * a time, and reads their values.
  *
  * Invariants:
- * 1. Values and heads are read after the names were taken, from memory first, and may be newer. A key that is deleted by then is left out.
- * 2. The engine does not compare checksums where it reads in order. So a name without a value is looked up, and so is a name that is only
- *    the place to resume from: a damaged one would hide true ones. An entry from an iterator only estimates a size.
- * 3. One look-up reads about `maxSliceBytes` of values, or a single value. A page of keys alone reads no value that has a head.
+ * 1. Values and heads are read after the names, from memory first, and may be newer. A key that is deleted by then is
+ *    left out.
+ * 2. Iterators do not verify checksums, and a damaged name would hide real ones. So a name without a value is verified
+ *    by a lookup, and so is a name that serves only as the resume position. An index entry from an iterator is used
+ *    only to estimate a size.
+ * 3. One lookup reads about `maxSliceBytes` of values, or a single value. A keys-only page reads no value that has a
+ *    head.
  * 4. Large values do not enter the cache.
  */
 import { type BucketId, emptyBytes } from '../../../base/index.js';
@@ -20,22 +24,24 @@ import { maxUnsizedValues } from './head-reads.js';
 import { maxSliceKeys, type PageBudget } from './page-budget.js';
 import type { Reader } from './reader.js';
 
-/** `revision` is that of the write that attached the key. */
+/** A key's lease. `revision` is that of the write that attached the key. */
 type Holding = { readonly revision: number; readonly lease: LeaseReference } | undefined;
 
-/** What a page is to hold, whatever its names are. */
+/** The page options that scans and finds have in common. */
 export type PageQuery = {
   readonly keysOnly: boolean;
-  /** With `keysOnly`: whether a key of this revision is given with its value all the same. */
+  /** With `keysOnly`, tells whether a key with this revision is returned with its value anyway. */
   readonly needsValue?: (revision: number) => boolean;
   readonly limit: number;
   readonly maxBytes: number;
   readonly nowMs: number;
-  /** A key whose value does not read is given, with an empty one. Else the scan ends with an error. */
+  /** If set, a key with an unreadable value is returned with an empty one. Otherwise the scan fails. */
   readonly takesDamaged?: boolean;
-  /** The lease that a key is attached to now. Absent: the pairs name no leases. */
+  /** Returns the lease that a key is attached to now. If absent, the pairs carry no leases. */
   readonly holding?: (key: Buffer) => Holding;
-  /** Once it is spent the page ends, perhaps without any pair. Absent: it ends only when it is full. */
+  /**
+   * The page ends once the budget is spent, possibly without any pair. Without a budget, it ends only when it is full.
+   */
   readonly budget?: PageBudget | undefined;
 };
 
@@ -51,47 +57,47 @@ export type ScanCallback = (error: Error | undefined, page: ScanPageResult) => v
 export type ScanParts = {
   readonly engine: Engine;
   readonly reader: Reader;
-  /** The index does not read as it was written. */
+  /** Called when the index is damaged. */
   readonly onDamagedIndex: (error: Error) => void;
 };
 
-/** `entry` is what the ordered index showed for the key, if the name comes from there. */
+/** `entry` is the key's entry in the ordered index, if the name comes from there. */
 export type Candidate = { readonly name: Buffer; readonly key: Buffer; readonly entry?: IndexEntry };
 
 export type NameSlice = {
-  /** The names that are wanted, in order. */
+  /** The matching names, in order. */
   readonly wanted: readonly Candidate[];
-  /** How many entries of the index were looked at. */
+  /** The number of index entries examined. */
   readonly entries: number;
-  /** The last name that was looked at, wanted or not. undefined: the index has no more. */
+  /** The last name examined, whether or not it matched. Undefined if the index is exhausted. */
   readonly last: Buffer | undefined;
 };
 
-/** What a scan goes through. */
+/** The source of a page's names: a cursor over an index. */
 export type Names = {
   next(callback: (error: Error | undefined, slice: NameSlice) => void): void;
   close(): void;
-  /** As it stands in the engine. */
+  /** The engine key of a name. */
   storedNameOf(name: Buffer): Buffer;
-  /** Whether the write of this revision may be newer than the key's name, so that only `holds` can tell. */
+  /** Whether the write with this revision may be newer than the key's name, in which case `holds` must decide. */
   mayHaveMoved(key: Buffer, revision: number): boolean;
-  /** Whether a value still belongs there, which may be newer than the name. */
+  /** Whether a value, which may be newer than the name, still matches it. */
   holds(name: Buffer, value: StoredValue): boolean;
 };
 
 const maxSliceBytes = 256 * 1024;
-/** A larger value would push many small ones out of the cache, for a reader that has moved on. */
+/** Larger values are not cached. They would displace many small ones, and a scan does not read them again. */
 const maxCachedBytes = 16 * 1024;
 const pairOverheadBytes = 32;
 
-/** Revision 0, and nothing. */
+/** The placeholder for an unreadable value: empty, with revision 0. */
 const unreadValue: StoredValue = { revision: 0, expiresAtMs: 0, encoded: Buffer.alloc(7) };
 
-/** A name on its way into the page. Mutable, since a page makes thousands. */
+/** A name that is being added to the page. It is mutable, since a page creates thousands. */
 type Item = {
   readonly name: Buffer;
   readonly key: Buffer;
-  /** null: the key was deleted. */
+  /** Null if the key was deleted. */
   entry: IndexEntry | null;
   /** The key's lease just before its head or value was read. */
   held: Holding;
@@ -110,7 +116,7 @@ export function readPage(
   new Page(parts, names, bucketId, query, callback).step();
 }
 
-/** Runs one of the callbacks once the names are found as the iterator showed them, or not. */
+/** Verifies names from an iterator by lookups, and then calls `onSound` or `onDamage`. */
 export function checkNames(
   parts: ScanParts,
   storedNames: readonly Buffer[],
@@ -129,7 +135,7 @@ export function checkNames(
 class Page {
   private readonly pairs: ScanPair[] = [];
   private bytes = 0;
-  /** What is left of the names' current slice: `unplanned` follows `planned`. */
+  /** The rest of the current slice of names: `planned`, whose sizes are known, followed by `unplanned`. */
   private planned: Item[] = [];
   private unplanned: readonly Candidate[] = [];
   private lastOfSlice: Buffer | undefined;
@@ -156,7 +162,7 @@ class Page {
     });
   }
 
-  /** `done`: the last name of this slice that was dealt with. */
+  /** `done` is the last name of this slice that was handled. */
   private goOn(done: Buffer | undefined): void {
     const isSliceDone = this.planned.length + this.unplanned.length === 0;
     const reached = isSliceDone ? this.lastOfSlice : done;
@@ -172,7 +178,7 @@ class Page {
     else this.check([name], () => this.end(undefined, name));
   }
 
-  /** Finds the sizes of no more values than the page has room for, and of one that says whether there is more. */
+  /** Finds the sizes of as many values as the page can still take, plus one to tell whether there are more. */
   private plan(): void {
     const { bucketId, query, parts } = this;
     const count = Math.min(maxSliceKeys, query.limit - this.pairs.length + 1);
@@ -195,7 +201,7 @@ class Page {
     });
   }
 
-  /** About how many bytes must be read for the item. 0: its head says enough. */
+  /** The approximate bytes that must be read for the item, or 0 if its head is enough. */
   private bytesToRead({ key, entry }: Item): number {
     if (entry === null) return 0;
     if (entry === 'small') return minHeadedBytes;
@@ -240,7 +246,7 @@ class Page {
     this.parts.reader.fetch(dataKeys, onValues, keysOnly ? minHeadedBytes - 1 : maxCachedBytes);
   }
 
-  /** Memory does not say either that the key was deleted. */
+  /** Whether memory knows nothing of the key, not even that it was deleted. */
   private isUnknown(key: Buffer): boolean {
     return !this.parts.reader.knows(this.bucketId, key);
   }
@@ -251,7 +257,7 @@ class Page {
     else checkNames(this.parts, storedNames, onSound, (damage) => this.end(damage));
   }
 
-  /** `fetched` are those of the items whose values are `stored`, in the same order. */
+  /** `fetched` are the items whose values were read, and `stored` are those values in the same order. */
   private addAll(items: readonly Item[], fetched: readonly Item[], stored: readonly (StoredValue | undefined)[]): void {
     let next = 0;
     for (const item of items) {
@@ -265,7 +271,7 @@ class Page {
     else this.goOn(done);
   }
 
-  /** Whether the next value is known to be there, and too large for what is left of the page. It is not read then. */
+  /** Whether the next value is known to exist and not to fit into the page. If so, it need not be read. */
   private isFullBeforeNext(): boolean {
     const { keysOnly, limit, maxBytes, nowMs } = this.query;
     const entry = this.planned[0]?.entry;
@@ -283,7 +289,7 @@ class Page {
     return head === null || !isLive(head, this.query.nowMs) || this.add(item, head, emptyBytes);
   }
 
-  /** False: the page is full, and there may be more. */
+  /** Returns false if the page is full, in which case there may be more. */
   private add(item: Item, { revision, expiresAtMs }: Omit<ValueHead, 'bytes'>, value: Buffer): boolean {
     const { limit, maxBytes } = this.query;
     const lease = this.leaseOf(item, revision);
@@ -296,13 +302,13 @@ class Page {
     return true;
   }
 
-  /** The key may have been written while it was read: the value is that of `held`, or a newer one. */
+  /** The key may have been written during the read, so the value is either that of `held` or a newer one. */
   private leaseOf({ key, held: before }: Item, revision: number): Buffer | undefined {
     const held = before?.revision === revision ? before : this.query.holding?.(key);
     return held?.revision === revision ? encodeLease(held.lease) : undefined;
   }
 
-  /** Without `resumeAfter` there is no more. */
+  /** Ends the page. Without `resumeAfter`, it is the last one. */
   private end(error: Error | undefined, resumeAfter?: Buffer): void {
     this.names.close();
     this.callback(error, {

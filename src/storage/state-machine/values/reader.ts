@@ -1,10 +1,10 @@
 /**
- * Reads of single keys: from memory (`ValueTable`), and what that does not know from the engine.
+ * Point reads: from memory (`ValueTable`), and on a miss from the engine.
  *
  * Invariants:
- * 1. A value read from the engine enters memory only if no mutation of its key, and no replacement of its arc, came in between.
- * 2. What comes from the engine was compared with its checksum, and so was what comes from memory and decides what is written. A plain
- *    read that memory answers is not: that would cost more than 2 % of it.
+ * 1. A value read from the engine is cached only if its key was not mutated, and its arc not replaced, during the read.
+ * 2. Checksums are verified for every value from the engine, and for values from memory that decide a write. A plain
+ *    read from memory is not verified, because that would cost more than 2 % of its time.
  */
 import { type BucketId, emptyBytes, mapKey } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
@@ -20,36 +20,37 @@ import { type AskedVersions, shownVersions } from './version-reads.js';
 export type ReadKey = {
   readonly bucketId: BucketId;
   readonly key: Buffer;
-  /** Absent: its value. */
+  /** If absent, the current value is read. */
   readonly versions?: AskedVersions;
 };
 
 export type ReadValue = { readonly value: Buffer; readonly revision: number; readonly expiresAtMs: number } | undefined;
 
-/** Each makes mutations a little slower. */
+/** The size of the negative cache. Each entry makes mutations a little slower. */
 const maxAbsent = 1024;
 
-/** Data that are replaced as a whole. */
+/** A handle for data that is being replaced as a whole. */
 export type Replacement = {
-  /** The engine holds the key no more, or soon. */
+  /** Drops a key from the cache, because it is being deleted from the engine. */
   forget(dataKey: Buffer): void;
   end(): void;
 };
 
 /**
- * `damaged`: what is wrong with single keys, by their places; the first of it is the error. The values of the others are good.
+ * `damaged` maps the index of each unreadable key to its error, and `error` is the first of them. The other values are
+ * valid.
  */
 type Callback<T> = (error: Error | undefined, values: readonly T[], damaged: ReadonlyMap<number, Error>) => void;
 
-/** A value, or the size of one that is larger than was asked for. */
+/** A value, or the size of a value that exceeds the requested maximum, or undefined on a cache miss. */
 export type FoundNow = { readonly value: ReadValue } | number | undefined;
 
 export class Reader {
-  /** Keys being read from the engine; false once a mutation came in between. */
+  /** The keys that are being read from the engine. `valid` becomes false if the key is mutated meanwhile. */
   private readonly filling = new Map<string, { valid: boolean; readers: number }>();
-  /** Of these it is known that the engine does not have them; the longest known first. */
+  /** The negative cache: keys known to be absent from the engine, oldest first. */
   private readonly absent = new Set<string>();
-  /** Arcs whose data are being replaced. */
+  /** Predicates for the keys whose data is being replaced. */
   private readonly replacing = new Set<(name: string) => boolean>();
   readonly statistics = { hits: 0, misses: 0 };
   readonly heads: HeadReads;
@@ -57,13 +58,13 @@ export class Reader {
   constructor(
     private readonly engine: Engine,
     private readonly values: ValueTable,
-    /** Told of every key whose value the engine does not give as it was written. */
+    /** Called for every key whose value in the engine is damaged. */
     private readonly onDamage: (dataKey: Buffer, error: Error) => void = () => {},
   ) {
     this.heads = new HeadReads(engine, values, (keys, callback, maxBytes) => this.fetch(keys, callback, maxBytes));
   }
 
-  /** The state machine mutated this key. */
+  /** Must be called for every mutation of a key, to invalidate reads in flight. */
   noteMutation(bucketId: BucketId, key: Buffer): void {
     if (this.filling.size === 0) return;
     const name = dataName(bucketId, ringHash(key), key);
@@ -74,8 +75,8 @@ export class Reader {
   }
 
   /**
-   * The data of an arc are going to be replaced, key by key: to look for them in memory would keep everything else
-   * waiting. What is read of the arc before the end does not enter it.
+   * Starts replacing the data of an arc. The caller invalidates keys one by one, because searching the cache for them
+   * would stall the node. Until `end`, reads of the arc are not cached.
    */
   beginReplacing(isOnArc: (name: string) => boolean): Replacement {
     this.replacing.add(isOnArc);
@@ -90,7 +91,10 @@ export class Reader {
     };
   }
 
-  /** What memory knows, for whoever is going to mutate the key: to look is no use of it. `held`: what it had earlier, and may still have. */
+  /**
+   * Reads a key from memory before a mutation, without counting as a use. `held` is an earlier copy, which is returned
+   * if it is still current.
+   */
   peek(bucketId: BucketId, key: Buffer, held?: StoredValue): Known {
     const reference = this.values.find(bucketId, key);
     const isWhole = held !== undefined && !(held instanceof ValueOutline);
@@ -99,7 +103,7 @@ export class Reader {
     return known === undefined && this.isAbsent(bucketId, key) ? null : known;
   }
 
-  /** Whether the engine need not be asked. */
+  /** Whether memory knows the key's state, so that the engine need not be read. */
   knows(bucketId: BucketId, key: Buffer): boolean {
     return this.values.find(bucketId, key) !== 0 || this.isAbsent(bucketId, key);
   }
@@ -114,7 +118,7 @@ export class Reader {
     return this.values.isIntact(reference) ? this.values.stored(reference) : undefined;
   }
 
-  /** What memory knows, for a reader: the key stays longer. A skipped value counts as absent. */
+  /** Reads a key from memory and counts it as used, which keeps it cached longer. A skipped value counts as absent. */
   private use(key: Buffer, at: number, skipping: Skipping | undefined): Known {
     const { values } = this;
     const reference = values.findDataKey(key);
@@ -127,7 +131,10 @@ export class Reader {
     return this.known(reference);
   }
 
-  /** Served from memory, or undefined. Of a value that is larger than `maxBytes` about its size, and no copy is made. */
+  /**
+   * Reads a key from memory, or returns undefined on a miss. For a value larger than `maxBytes` it returns the size,
+   * without copying.
+   */
   getNow({ bucketId, key }: ReadKey, nowMs: number, maxBytes = Number.POSITIVE_INFINITY): FoundNow {
     const { values } = this;
     const reference = values.find(bucketId, key);
@@ -145,20 +152,20 @@ export class Reader {
     return { value: { value: values.value(reference), revision: values.revision(reference), expiresAtMs } };
   }
 
-  /** `getNow` with an empty value in place of the key's. */
+  /** Like `getNow`, but returns an empty value. */
   getHeadNow({ bucketId, key }: BucketKey, nowMs: number): { readonly value: ReadValue } | undefined {
     const found = this.getNow({ bucketId, key }, nowMs, -1);
     if (typeof found !== 'number') return found;
     return { value: withoutValue(this.heads.peek(bucketId, key), nowMs) };
   }
 
-  /** The size of the key's stored value, 0 if it was deleted. undefined: memory does not know the key. */
+  /** The size of the key's stored value: 0 if it was deleted, and undefined if the key is not in memory. */
   storedBytesNow({ bucketId, key }: BucketKey): number | undefined {
     const head = this.heads.peek(bucketId, key);
     return head === null ? 0 : head?.bytes;
   }
 
-  /** `getMany` with empty values in place of the keys'. */
+  /** Like `getMany`, but returns empty values. */
   getHeads(keys: readonly BucketKey[], nowMs: number, callback: Callback<ReadValue>): void {
     this.heads.read(keys, (found) => {
       const damaged = new Map<number, Error>();
@@ -171,7 +178,7 @@ export class Reader {
     });
   }
 
-  /** Values in the keys' order; those memory does not know in one look-up of the engine. */
+  /** Returns the values in the order of `keys`. All cache misses are read in one engine lookup. */
   getMany(keys: readonly ReadKey[], nowMs: number, callback: Callback<ReadValue>, skipping?: Skipping): void {
     const dataKeys = keys.map(({ bucketId, key }) => dataKey(bucketId, ringHash(key), key));
     const show: Callback<StoredValue | undefined> = (error, found, damaged) => {
@@ -184,7 +191,7 @@ export class Reader {
     this.fetch(dataKeys, show, Number.POSITIVE_INFINITY, skipping);
   }
 
-  /** Stored values by data key, expired ones too. Those larger than `maxCachedBytes` do not enter memory. */
+  /** Reads stored values by data key, including expired ones. Values larger than `maxCachedBytes` are not cached. */
   fetch(
     dataKeys: readonly Buffer[],
     callback: Callback<StoredValue | undefined>,
@@ -225,9 +232,9 @@ export class Reader {
     );
   }
 
-  /** Reads what will be peeked at soon. Also that a key is absent is known then, for a while. */
+  /** Prefetches keys for a later `peek`. Absent keys enter the negative cache for a while. */
   foresee(dataKeys: readonly Buffer[], done?: () => void): void {
-    // From here on a mutation is noticed.
+    // Registered first, so that any mutation from here on is noticed.
     for (const key of dataKeys) this.beginFill(key);
     this.fetch(dataKeys, (_, stored, damaged) => {
       dataKeys.forEach((key, at) => {

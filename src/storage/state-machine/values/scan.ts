@@ -1,7 +1,8 @@
 /**
- * Scans in key order: the keys of the ordered index of the bucket, merged with the keys that it does not show yet.
+ * Scans a bucket in key order, by merging its ordered index with the keys that are not in the index yet.
  *
- * Invariant: the iterator and the added keys are taken at one instant, so no key that was there throughout is missed.
+ * Invariant: the iterator and the added keys are taken at one instant, so no key that exists throughout the scan is
+ * missed.
  */
 import { type BucketId, emptyBytes, mapKey } from '../../../base/index.js';
 import type { EnginePair } from '../../engine/index.js';
@@ -13,30 +14,35 @@ import { maxSliceKeys } from './page-budget.js';
 
 export type ScanQuery = PageQuery & {
   readonly gte: Buffer;
-  /** Exclusive; undefined: to the end of the bucket. */
+  /** The exclusive end. Undefined means the end of the bucket. */
   readonly lt: Buffer | undefined;
   readonly reverse: boolean;
-  /** Which keys are wanted at all. */
+  /** Filters the keys. */
   readonly accept: (key: Buffer) => boolean;
-  /** Which part of the keys in the interval that are, above 0, at most 1; a guess. */
+  /** The estimated fraction of the keys in the range that `accept` passes, in (0, 1]. */
   readonly share: number;
 };
 
 const minSliceKeys = 16;
-/** Of a key of an index, by and large. */
+/** The typical size of an index key. */
 const usualKeyBytes = 32;
 
-/** How many names a query reads at a time, and about how many bytes that are. Some are of shards that are not asked for. */
+/**
+ * How many index entries a query reads at a time, and about how many bytes that is. Some entries belong to shards that
+ * are not queried.
+ */
 export function slicesFor({ limit, share, budget }: Pick<ScanQuery, 'limit' | 'share' | 'budget'>): {
   readonly sliceKeys: number;
   readonly readAheadBytes: number;
 } {
-  // One more says whether there are more.
+  // One extra key tells whether there are more.
   const sliceKeys = Math.min(budget?.sliceKeys ?? maxSliceKeys, Math.max(minSliceKeys, Math.ceil((limit + 1) / share)));
   return { sliceKeys, readAheadBytes: sliceKeys * usualKeyBytes };
 }
 
-/** Merges entries of the index with keys that it does not show yet, up to the last entry; without any, to the end. */
+/**
+ * Merges index entries with the added keys up to the last entry. Without entries, it returns all remaining added keys.
+ */
 function merge(entries: readonly EnginePair[], added: AddedCursor): Candidate[] {
   const merged: Candidate[] = [];
   let next = added.peek();

@@ -1,17 +1,22 @@
 /**
- * The memory of the value arena's segments. Segments of the usual size are pieces of slabs, and are reused: the system may give so large
- * an allocation in huge pages, and lookups go all over it (docs/performance.md). Other segments have an allocation of their own.
+ * Allocates the segments of the value arena. Segments of the usual size are pieces of slabs, and are reused. The system
+ * may back so large an allocation with huge pages, which helps because lookups are spread all over it
+ * (docs/performance.md). Other segments are allocated individually.
  *
  * Invariants:
  * 1. The slabs together are no larger than the cache was when the last one was allocated.
- * 2. A piece comes from the oldest slab that has a free one. So the newer slabs drain when fewer pieces are needed, and are released.
- * 3. No new slab takes the place of smaller allocations. The C library keeps their memory when they are freed, in gaps that hold a
- *    segment but not a slab.
+ * 2. A piece comes from the oldest slab that has a free one. So newer slabs drain when fewer pieces are needed, and are
+ *    released.
+ * 3. No new slab takes the place of smaller allocations. The C library keeps their memory when they are freed, in gaps
+ *    that hold a segment but not a slab.
  */
 
 export const usualSegmentBytes = 256 * 1024;
 const slabBytes = 8 * 1024 * 1024;
-/** Free segments that are kept beside the slabs. An empty slab is released only while the others have more free pieces than this. */
+/**
+ * The maximum number of free segments kept outside slabs. Also, an empty slab is released only if the others have more
+ * free pieces than this.
+ */
 const maxSpare = 4;
 
 type Slab = { readonly memory: ArrayBufferLike; readonly pieces: number; readonly free: Buffer[] };
@@ -22,16 +27,16 @@ export class SegmentMemory {
   private slabPieces = 0;
   private freePieces = 0;
   private readonly spare: Buffer[] = [];
-  /** Of the segments that are smaller than the usual size: now, and at most. */
+  /** The current and the peak total size of the segments that are smaller than usual. */
   private smallerBytes = 0;
   private peakSmallerBytes = 0;
 
-  /** Allocated, and in no segment. */
+  /** The bytes that are allocated but not used by any segment. */
   get spareBytes(): number {
     return (this.freePieces + this.spare.length) * usualSegmentBytes;
   }
 
-  /** For a segment of so many bytes, in a cache of `cacheBytes`. */
+  /** Allocates a segment of `bytes` for a cache of `cacheBytes`. */
   take(bytes: number, cacheBytes: number): Buffer {
     if (bytes < usualSegmentBytes) {
       this.smallerBytes += bytes;

@@ -1,8 +1,9 @@
 /**
- * A shard's data of one bucket, a stretch at a time, in the order of the ring: for whoever goes through all of them at leisure. It is what the
- * engine has, so what was applied in the last seconds may be missing.
+ * Reads a shard's data of one bucket in ring order, one range at a time, for background scans. It reads only the
+ * engine, so changes of the last few seconds may be missing.
  *
- * A *place* is where a key stands in that order; the empty one is before the first key, or behind the last.
+ * A *place* is a key's position in that order. The empty place means the start as a lower bound, and the end as an
+ * upper bound.
  */
 import { BackgroundWork, type BucketId, type Clock, emptyBytes } from '../../../base/index.js';
 import type { Engine } from '../../engine/index.js';
@@ -11,27 +12,27 @@ import { PairCheck } from '../records/pair-check.js';
 import { pagesOf } from '../records/ranges.js';
 import { decodeValue, valueIn } from '../records/stored-values.js';
 
-/** Behind `after`, up to and with `upTo`, and no more than so many bytes but for one record. */
+/** The range after `after`, up to and including `upTo`. The result has at most `maxBytes`, but at least one record. */
 export type StretchQuery = { readonly after: Buffer; readonly upTo: Buffer; readonly maxBytes: number };
 
-/** As it is stored: its time may be over. */
+/** A pair as it is stored. It may have expired. */
 export type StretchPair = { readonly key: Buffer; readonly value: Buffer; readonly expiresAtMs: number };
 
 export type FoundStretch = {
   readonly pairs: readonly StretchPair[];
-  /** The place up to which that is all there is: that of the query, unless there was more than fits. */
+  /** The place up to which the result is complete. It is the query's `upTo` unless `maxBytes` was reached first. */
   readonly upTo: Buffer;
-  /** What it counts for. */
+  /** The size of the result, as counted against `maxBytes`. */
   readonly bytes: number;
 };
 
-/** What a record costs beside its bytes, so that many small ones take no more of the processor. */
+/** The fixed cost of a record, so that many small records take no more processor time than a few large ones. */
 const recordOverheadBytes = 128;
-/** The first key behind a place. */
+/** The first engine key after a place. */
 const behind = (start: Buffer, place: Buffer): Buffer =>
   Buffer.concat([start.subarray(0, ringPlaceAt), place, Buffer.alloc(1)]);
 
-/** Rejects with CORRUPT where something is not as it was written. */
+/** Rejects with CORRUPT on damage. */
 export async function readStretch(
   engine: Engine,
   clock: Clock,

@@ -1,25 +1,30 @@
 /**
- * Memory for the records of the value table: segments that are filled one after another and given up oldest first. What is
- * still wanted of a segment that goes is moved to the newest: what the engine does not show yet, and, up to a half of the segment,
- * what was used since it got there (first in, first out, with a second chance). There is nothing here for V8 to collect.
+ * The off-heap memory of the value table: a log of segments that are filled in order and recycled oldest first. When a
+ * segment is recycled, some records move to the newest one: all that are not in the engine yet and, up to half a
+ * segment, those used since they were placed (FIFO with a second chance). V8 has nothing to collect here. A bucket may
+ * have its own share of the cache (a `Part`), with its own segments.
  *
- * Buckets may have a part of the cache that is their own: segments of its own, that is.
+ *   record = encoded bytes:u32, flags and data key bytes:u32, gathering:u32, index in it:u32, data key, value as in the engine
  *
- *   record = encoded bytes:u32, flags and data key bytes:u32, gathering:u32, place in it:u32, data key, value as in the engine
+ * A *gathering* is a set of unwritten mutations (`GatheredValues`).
  *
  * Invariants:
- * 1. A record is moved or forgotten only while another is added, or by `trim` and `useShares`.
- * 2. A record that is unwritten is never forgotten, however much memory that takes.
- * 3. No number of segments is too large for a reference. Every replica caches the same writes, so a limit here would stop them all.
+ * 1. A record is moved or evicted only while another is added, or by `trim` and `useShares`.
+ * 2. An unwritten record is never evicted, however much memory that takes.
+ * 3. References do not limit the number of segments. Every replica caches the same writes, so a limit here would stop
+ *    them all.
  */
 import { assert, type BucketId } from '../../../base/index.js';
 import { bucketOfDataKey } from '../records/keys.js';
 import { SegmentMemory, usualSegmentBytes } from './segment-memory.js';
 
-/** Added: the ordered index may not show the key as it is, and what is written next of it brings its entry there. Kept: see `KeptRecords`. */
+/**
+ * `Added` means that the key's entry in the ordered index may be missing or stale, so the next write must include it.
+ * For `Kept`, see `KeptRecords`.
+ */
 export const RecordFlag = { Used: 1, Deleted: 2, Superseded: 4, Added: 8, Kept: 16 } as const;
 
-/** Beside the bytes of key and value. */
+/** The size of a record's header, which precedes its key and value. */
 const recordHeadBytes = 16;
 const encodedBytesAt = 0;
 const keyBytesAt = 1;
@@ -28,34 +33,40 @@ const placeAt = 3;
 const flagsShift = 24;
 const maxKeyBytes = (1 << flagsShift) - 1;
 
-/** A reference is the segment's number times this, plus the word where the record begins. It may have more than 32 bits. */
+/** A reference is the segment's number times this, plus the word offset of the record. It may exceed 32 bits. */
 const segmentWords = usualSegmentBytes / 4;
 const minSegmentBytes = 512;
-/** A part of the cache has so many segments, where they are not too large for that. */
+/** The number of segments in a part, unless that would make them larger than the usual size. */
 const usualSegments = 16;
-/** A record of more than this part of a segment has one of its own. */
+/** A record larger than 1/`largePart` of a segment gets a segment of its own. */
 const largePart = 8;
-/** The same for a segment of the usual size, whose memory is used again. Up to a third of it may stay empty then. */
+/**
+ * The divisor for segments of the usual size, whose memory is reused. Up to a third of such a segment may then stay
+ * empty.
+ */
 const largePartOfUsual = 2;
-/** Segments given up for one that is new; one is enough unless much of them is moved. */
+/** The maximum number of segments recycled for one new segment. One is enough unless many records are moved. */
 const maxGivenUp = 4;
-/** What a record takes in `KeySlots`, on average. */
+/** The average memory of a record in `KeySlots`. */
 const slotBytesOfRecord = 32;
-/** What the objects of a segment take on the heap. It is charged to a record that has a segment to itself. */
+/** The heap size of a segment's objects. It is charged to a record that has a segment to itself. */
 const heapBytesOfSegment = 512;
-/** Of the cache: the overhead of records beyond this counts against its size. Only tiny records and tiny parts have so much. */
+/**
+ * Record overhead beyond this share of the cache counts against its size. Only tiny records and tiny parts have that
+ * much.
+ */
 const freeOverheadShare = 0.25;
 const minFreeOverheadBytes = 256 * 1024;
-/** One `trim` stops after so many records: a large cache that shrinks must not stall the node. */
+/** One `trim` stops after this many records, so that shrinking a large cache does not stall the node. */
 const maxTrimmedRecords = 65_536;
-/** Of the cache, for all buckets together that have a part of their own. */
+/** The maximum share of the cache for all buckets with their own part together. */
 const maxOwnShare = 0.9;
 
 export class Segment {
   readonly words: Int32Array;
   /** Bytes in use. */
   end = 0;
-  /** With those that are superseded. */
+  /** The number of records, including superseded ones. */
   records = 0;
   /** The next newer segment of its part. */
   next: Segment | undefined;
@@ -68,7 +79,7 @@ export class Segment {
     this.words = new Int32Array(bytes.buffer, bytes.byteOffset, bytes.length >>> 2);
   }
 
-  /** Of the heap, for each of its records. */
+  /** The heap overhead that is charged to each record of this segment. */
   get heapBytesOfRecord(): number {
     return this.isLarge ? heapBytesOfSegment : 0;
   }
@@ -97,12 +108,12 @@ export class Segment {
     this.words[word + keyBytesAt] = (this.words[word + keyBytesAt] as number) & ~(flag << flagsShift);
   }
 
-  /** The number of the gathering that it waits for the engine in; 0: in none, it is what the engine has. */
+  /** The number of the gathering in which the record waits to be written, or 0 if the engine already has it. */
   gathering(word: number): number {
     return this.words[word + gatheringAt] as number;
   }
 
-  /** Where in the gathering. */
+  /** The record's index in its gathering. */
   place(word: number): number {
     return this.words[word + placeAt] as number;
   }
@@ -119,12 +130,12 @@ export class Segment {
     this.setGathering(word, 0, 0);
   }
 
-  /** Where the data key is, in bytes. */
+  /** The byte offset of the data key. */
   keyAt(word: number): number {
     return 4 * word + recordHeadBytes;
   }
 
-  /** Where the encoded value is, in bytes. */
+  /** The byte offset of the encoded value. */
   valueAt(word: number): number {
     return 4 * word + recordHeadBytes + this.keyBytes(word);
   }
@@ -144,7 +155,7 @@ export class Segment {
   }
 }
 
-/** What a record takes. */
+/** The size of a record, rounded up to whole words. */
 export const recordBytes = (keyBytes: number, encodedBytes: number): number =>
   (recordHeadBytes + keyBytes + encodedBytes + 3) & ~3;
 
@@ -156,28 +167,34 @@ export const wordOf = (reference: number): number => reference & (segmentWords -
 class Part {
   oldest: Segment | undefined;
   private last: Segment | undefined;
-  /** What is filled. */
+  /** The segment that is being filled. */
   newest: Segment | undefined;
   segments = 0;
   bytes = 0;
   private overheadBytes = 0;
   capacity = 0;
-  /** Of its segments and the overhead of their records together. */
+  /** The limit for the segments and the overhead of their records together. */
   private maxFootprint = 0;
 
-  /** It gets so many bytes of the whole cache. */
+  /** Sets the part's capacity within a cache of `cacheBytes`. */
   resize(capacity: number, cacheBytes: number): void {
     this.capacity = capacity;
     this.maxFootprint = capacity * (1 + Math.max(freeOverheadShare, minFreeOverheadBytes / Math.max(1, cacheBytes)));
   }
 
-  /** Of the next; a part that has grown far beyond what it may have, since nothing of it is written, gets larger ones. */
+  /**
+   * The size of the next segment. A part that unwritten records have grown far beyond its capacity gets larger
+   * segments.
+   */
   get segmentBytes(): number {
     const bytes = Math.floor(Math.max(this.capacity, this.bytes / usualSegments) / usualSegments);
     return Math.min(usualSegmentBytes, Math.max(minSegmentBytes, bytes)) & ~3;
   }
 
-  /** The records of `newest` count once it is full. Otherwise `trim` would evict between two segments, and it gives no second chance. */
+  /**
+   * The overhead of the records in `newest` counts only once that segment is full. Otherwise `trim`, which gives no
+   * second chance, would evict while a segment is being filled.
+   */
   get isOverfull(): boolean {
     const overheadBytes = this.overheadBytes - (this.newest?.records ?? 0) * slotBytesOfRecord;
     return this.bytes > this.capacity || this.bytes + overheadBytes > this.maxFootprint;
@@ -202,7 +219,7 @@ class Part {
     this.bytes -= segment.bytes.length;
   }
 
-  /** Takes over the segments of a part that ends. They are the first to go. */
+  /** Takes over the segments of a part that is removed. They are recycled first. */
   prepend(other: Part): void {
     if (other.last === undefined) return;
     other.last.next = this.oldest;
@@ -213,7 +230,7 @@ class Part {
     this.bytes += other.bytes;
   }
 
-  /** The reference of a new record at the end of one of its segments. */
+  /** Reserves a record at the end of one of the part's segments, and returns its reference. */
   append(segment: Segment, bytes: number): number {
     const word = segment.end >>> 2;
     segment.end += bytes;
@@ -223,29 +240,29 @@ class Part {
   }
 }
 
-/** Who is told what becomes of records. */
+/** The callbacks through which the arena reports moved and evicted records. */
 type RecordOwner = {
-  /** The record is at the second reference now; at both for the moment. */
+  /** The record was copied to `to`. Both copies are readable during the call. */
   onMoved(from: number, to: number): void;
-  /** The record is about to go. */
+  /** The record is about to be evicted. */
   onForgotten(reference: number): void;
   /** Whether records of the bucket may be `Kept`. */
   hasPolicy?(bucketId: BucketId): boolean;
-  /** Of a record with that flag: whether a policy still holds it. */
+  /** For a record with the `Kept` flag: whether a policy still retains it. */
   isKept?(reference: number): boolean;
 };
 
 export class ValueArena {
   private readonly common = new Part();
   private readonly own = new Map<BucketId, Part>();
-  /** By number; 0 is no segment, so that no reference is 0. */
+  /** The segments by number. Number 0 is unused, so that no reference is 0. */
   private readonly segments: (Segment | undefined)[] = [undefined];
   private readonly freeNumbers: number[] = [];
   private readonly memory = new SegmentMemory();
   private isMoving = false;
-  /** Parts became smaller, and `trim` has not finished with them. */
+  /** Set while `trim` has not caught up with parts that became smaller. */
   private isShrinking = false;
-  /** What is left of the budget of `trim`. */
+  /** The remaining budget of `trim`. */
   private trimmableRecords = 0;
   private shares: ReadonlyMap<BucketId, number> = new Map();
 
@@ -262,7 +279,7 @@ export class ValueArena {
     return bytes;
   }
 
-  /** Allocated, and in no segment. */
+  /** The bytes that are allocated but not used by any segment. */
   get spareBytes(): number {
     return this.memory.spareBytes;
   }
@@ -280,17 +297,17 @@ export class ValueArena {
     return this.own.get(bucketId) ?? this.common;
   }
 
-  /** Whether a record of so many bytes is no more than the cache may have. */
+  /** Whether a record of this size fits into the capacity of the bucket's part. */
   hasRoomFor(bucketId: BucketId, bytes: number): boolean {
     return bytes <= this.partOf(bucketId).capacity;
   }
 
-  /** Of the part that the bucket's records go to. */
+  /** The capacity of the part that holds the bucket's records. */
   capacityOf(bucketId: BucketId): number {
     return this.partOf(bucketId).capacity;
   }
 
-  /** From now on it has so much. */
+  /** Changes the size of the cache. */
   resize(cacheBytes: number): void {
     if (cacheBytes === this.cacheBytes) return;
     this.cacheBytes = cacheBytes;
@@ -298,8 +315,8 @@ export class ValueArena {
   }
 
   /**
-   * The fraction of the cache that is each bucket's own; the others share the rest, a tenth of the whole at least. What is
-   * in memory stays, and goes as if it had been there all along.
+   * Sets the fraction of the cache that each of these buckets has to itself. The other buckets share the rest, which is
+   * at least a tenth. Cached records stay where they are, and age out as usual.
    */
   useShares(shares: ReadonlyMap<BucketId, number>): void {
     this.shares = shares;
@@ -323,9 +340,9 @@ export class ValueArena {
     this.trim();
   }
 
-  /** Room for a record of the bucket: its reference. What it holds is the caller's to write. */
+  /** Reserves a record for the bucket, and returns its reference. The caller writes its content. */
   add(bucketId: BucketId, bytes: number): number {
-    // Reads fill a part, too, and no `trim` follows them.
+    // Reads fill a part too, and no `trim` follows them.
     if (this.isShrinking) this.trim(bytes / recordHeadBytes);
     const part = this.partOf(bucketId);
     const { segmentBytes } = part;
@@ -339,12 +356,15 @@ export class ValueArena {
       const { newest } = part;
       if (newest !== undefined && newest.end + bytes <= newest.bytes.length) return part.append(newest, bytes);
       part.newest = this.newSegment(part, part.segmentBytes, false);
-      // What is moved may fill it: then there is one more, and that is empty.
+      // Moved records may fill the new segment. The next iteration then adds another, empty one.
       if (isFirst) this.giveUp(part, maxGivenUp, part.newest);
     }
   }
 
-  /** Of a large record. What a policy keeps has to fit into its part, and does not with such gaps. */
+  /**
+   * Whether a large record still shares a segment. It does not under a policy, whose records would not fit into the
+   * part with such gaps.
+   */
   private sharesSegment(bucketId: BucketId, bytes: number, segmentBytes: number): boolean {
     const fits = segmentBytes === usualSegmentBytes && bytes * largePartOfUsual <= segmentBytes;
     return fits && this.owner.hasPolicy?.(bucketId) !== true;
@@ -358,16 +378,16 @@ export class ValueArena {
     return segment;
   }
 
-  /** Gives up what is more than the cache may have: some of it was unwritten and is not any more, or a part became smaller. */
+  /** Recycles segments beyond the capacity, after unwritten records were written or a part became smaller. */
   trim(records = maxTrimmedRecords): void {
     if (this.isMoving) return;
-    // A segment goes as a whole, so the last call may have gone beyond its budget.
+    // A segment is recycled as a whole, so the last call may have exceeded its budget.
     this.trimmableRecords = Math.min(0, this.trimmableRecords) + records;
     if (this.trimmableRecords <= 0) return;
     this.giveUp(this.common, this.common.segments);
     let isCutShort = false;
     for (const [id, part] of this.own) {
-      // What a policy keeps is copied, and that may be most of the part.
+      // Limits the work under a policy, whose retained records are copied and may be most of the part.
       const most = this.owner.hasPolicy?.(id) === true ? usualSegments : part.segments;
       this.giveUp(part, Math.min(most, part.segments));
       isCutShort ||= most < part.segments && part.bytes > part.capacity;
@@ -375,9 +395,12 @@ export class ValueArena {
     if (this.trimmableRecords > 0 && !isCutShort) this.isShrinking = false;
   }
 
-  /** To make room for the segment. Without one it trims, and what was used goes too. */
+  /**
+   * Recycles up to `most` segments to make space for `newest`. Without `newest` it trims, and used records get no
+   * second chance.
+   */
   private giveUp(part: Part, most: number, newest?: Segment): void {
-    // What is moved may need a new segment itself.
+    // Moving records may itself need a new segment, which must not recurse.
     if (this.isMoving) return;
     this.isMoving = true;
     for (let left = most; left > 0 && part.isOverfull; left--) {

@@ -1,19 +1,21 @@
 /**
- * What memory knows of user data: values that the engine does not show yet, and behind them a cache of those it does. One
- * hash table (`KeySlots`) over stretches of memory (`ValueArena`), where keys and values are bytes as in the engine: nothing is an object.
+ * The in-memory table of user data: a write buffer for values that are not in the engine yet, and a cache of those that
+ * are. It is a hash table (`KeySlots`) over memory segments (`ValueArena`), which hold keys and values as raw engine
+ * bytes, not as objects.
  *
  * Invariants:
- * 1. Where the table has a key it has the newest value, or knows that the key was deleted.
- * 2. A mutation stays until the engine shows it, which `onWritten` tells. Then a deleted key is forgotten at once: that a key is
- *    absent is not cached, for what puts it back may be a snapshot, of which the table hears nothing.
- * 3. What waits for the engine is gathered, each key once, with its newest mutation; it is in one gathering at most, or read from
- *    the engine and in none. An entry in the ordered index goes with the value it is of.
+ * 1. If the table has a key, it has the newest value, or knows that the key was deleted.
+ * 2. A mutation stays until `onWritten` reports that the engine has it. A deleted key is then dropped at once. Absence
+ *    is not cached, because a snapshot may bring the key back without notifying the table.
+ * 3. Unwritten mutations are collected in *gatherings* (`GatheredValues`), each key once, with its newest mutation. A
+ *    record is in at most one gathering, and in none if the engine has it. An entry of the ordered index is written
+ *    together with its value.
  *
- * A gathering is written in the order of the ring, as the engine's keys are: a key next to the one before it is put into the
- * engine's table of recent writes in fewer steps than a key anywhere. It goes into its batch piece by piece, since thousands of
- * records are milliseconds. What is mutated meanwhile goes there first, so that the batch has all as it was when that began.
+ * A gathering is written in ring order, which is the engine's key order, because inserting adjacent keys into the
+ * memtable takes fewer steps. It is copied into its batch incrementally, since thousands of records take milliseconds.
+ * A record that is mutated meanwhile is copied first, so that the batch has the state at the start of the write.
  *
- * A reference says where a key's record is; 0: nowhere. It holds until the next call that may add a record.
+ * A *reference* locates a key's record, and 0 means none. It is valid until the next call that may add a record.
  */
 import { assert, type BucketId, emptyBytes } from '../../../base/index.js';
 import type { EvictionPolicy } from '../../../protocol/wire/index.js';
@@ -44,32 +46,32 @@ import { KeptRecords } from './kept-records.js';
 import { KeySlots } from './key-slots.js';
 import { copyOf, RecordFlag, recordBytes, type Segment, ValueArena, wordOf } from './value-arena.js';
 
-/** A place on the ring has 32 bits; with a number below this they are an integer that a double holds exactly. */
+/** A 32-bit ring position, combined with an index below this limit, fits exactly into a double. */
 const maxSorted = 2 ** 21;
 const noOrder = new Float64Array(0);
 
-/** A gathering on its way into a batch. */
+/** The progress of copying a gathering into a batch. */
 type Writing = {
   readonly batch: EngineBatch;
-  /** Of the shard. It says what the ordered index may hold. */
+  /** The shard's feature level, which determines the format of the ordered index entries. */
   readonly featureLevel: number;
-  /** By place: it is in the batch. */
+  /** For each record of the gathering, whether it is in the batch. */
   readonly isWritten: Uint8Array;
-  /** Ring and place, in order, of as many as are sorted together. */
+  /** Sorted numbers that combine ring position and record index, for up to `maxSorted` records at a time. */
   order: Float64Array;
-  /** How many were looked at. */
+  /** The number of records visited so far. */
   next: number;
 };
 
-/** Mutations that wait for the engine together, in memory. Made by `ValueTable.gathering`. */
+/** A gathering: mutations in memory that will be written to the engine together. Created by `ValueTable.gathering`. */
 export class GatheredValues {
-  /** Of records; 0: nothing any more. */
+  /** The references of the records. An entry is 0 once its record has left the gathering. */
   readonly references: number[] = [];
-  /** Of all that were gathered: records and all. */
+  /** The total size of all records that were added, including their headers. */
   bytes = 0;
-  /** Keys that the ordered index may not show. */
+  /** The number of keys that the ordered index may lack. */
   added = 0;
-  /** Once that has begun, nothing more gathers here. */
+  /** Set once writing has started. Nothing may be added afterwards. */
   writing: Writing | undefined;
 
   constructor(readonly number: number) {}
@@ -81,13 +83,13 @@ export class ValueTable {
   /** Absent while no bucket has a policy. */
   private kept: KeptRecords | undefined;
   private readonly policyShare: number;
-  /** By number; 0 is none. */
+  /** The gatherings by number. Number 0 is unused. */
   private readonly gatherings: (GatheredValues | undefined)[] = [undefined];
   private readonly freeNumbers: number[] = [];
 
   /**
-   * `ringOf`: where a key lies on the ring; asked of keys that have no record. `policyBytes`: of the heap, for the policies of all
-   * buckets together.
+   * `ringOf` computes the ring position of a key that has no record yet. `policyBytes` is the heap budget for the cache
+   * policies of all buckets together.
    */
   constructor(
     cacheBytes: number,
@@ -104,12 +106,12 @@ export class ValueTable {
     this.keys = new KeySlots(this.arena, cacheBytes);
   }
 
-  /** How many keys it knows. */
+  /** The number of keys in the table. */
   get size(): number {
     return this.keys.size;
   }
 
-  /** Of memory; the hash table apart. */
+  /** The memory of the segments, without the hash table. */
   get bytes(): number {
     return this.arena.bytes;
   }
@@ -133,7 +135,10 @@ export class ValueTable {
     return this.keys.longestProbe;
   }
 
-  /** Mutations that the engine does not show yet. A key that was mutated again while it was being written counts once. */
+  /**
+   * The number of mutations that are not in the engine yet. A key that was mutated again while it was being written
+   * counts once.
+   */
   get unwritten(): number {
     let count = 0;
     for (const gathered of this.gatherings) {
@@ -161,14 +166,14 @@ export class ValueTable {
     this.kept?.fit();
   }
 
-  /** By which records leave the parts that these buckets have to themselves. */
+  /** Sets the eviction policies of buckets that have their own share of the cache. */
   usePolicies(policies: ReadonlyMap<BucketId, EvictionPolicy>): void {
     if (policies.size > 0) this.kept ??= new KeptRecords(this.arena, this.policyShare);
     this.kept?.usePolicies(policies);
     if (policies.size === 0) this.kept = undefined;
   }
 
-  /** The reference of the key's record; 0: there is none. */
+  /** The reference of the key's record, or 0 if there is none. */
   find(bucketId: BucketId, key: Buffer): number {
     return this.keys.find(bucketId, key);
   }
@@ -191,12 +196,12 @@ export class ValueTable {
     return revisionOfValueAt(segment.bytes, segment.valueAt(wordOf(reference)));
   }
 
-  /** Of the value as it stands in the engine. */
+  /** The size of the value as it is stored in the engine. */
   storedBytes(reference: number): number {
     return this.arena.segmentOf(reference).encodedBytes(wordOf(reference));
   }
 
-  /** Of the user's bytes. */
+  /** The size of the user's bytes. */
   valueBytes(reference: number): number {
     const segment = this.arena.segmentOf(reference);
     const at = segment.valueAt(wordOf(reference));
@@ -204,7 +209,7 @@ export class ValueTable {
     return segment.encodedBytes(wordOf(reference)) - around;
   }
 
-  /** The user's bytes: a copy. */
+  /** Returns a copy of the user's bytes. */
   value(reference: number): Buffer {
     const segment = this.arena.segmentOf(reference);
     const word = wordOf(reference);
@@ -213,7 +218,10 @@ export class ValueTable {
     return copyOf(segment.bytes, at + valueHeaderBytesAt(segment.bytes, at), end);
   }
 
-  /** Whether the record is as it was written. If not it is forgotten; where only memory had it the node has to stop. */
+  /**
+   * Verifies the record's checksum, and drops a damaged record. If the record was not in the engine yet, an assertion
+   * stops the node.
+   */
   isIntact(reference: number): boolean {
     const segment = this.arena.segmentOf(reference);
     const word = wordOf(reference);
@@ -224,7 +232,7 @@ export class ValueTable {
     return false;
   }
 
-  /** Whether the record is the one that this is a copy of: by its revision, its length and its checksum. */
+  /** Whether the given copy is still current, judged by revision, length and checksum. */
   isStill(reference: number, { revision, encoded }: StoredValue): boolean {
     const segment = this.arena.segmentOf(reference);
     const word = wordOf(reference);
@@ -235,7 +243,7 @@ export class ValueTable {
     return u32At(segment.bytes, at + length - checksumBytes) === u32At(encoded, length - checksumBytes);
   }
 
-  /** A copy. */
+  /** Returns a copy of the stored value. */
   stored(reference: number): StoredValue {
     const segment = this.arena.segmentOf(reference);
     const word = wordOf(reference);
@@ -247,15 +255,16 @@ export class ValueTable {
     };
   }
 
-  /** Somebody read it: it stays longer. */
+  /** Notes a read of the record, which keeps it cached longer. */
   use(reference: number): void {
     if (this.kept?.note(reference, true) === true) return;
     this.arena.segmentOf(reference).set(wordOf(reference), RecordFlag.Used);
   }
 
   /**
-   * A mutation of the key whose record is there (`find`). `isAdded`: the ordered index may not show the key. `isChecked`: it gets a
-   * checksum. `versions`: the older ones that go with it. `replacedBytes`: the size of the key's value in the engine, if the caller knows it.
+   * Writes a key's value. `reference` is the result of `find` for the key. `isAdded` means that the ordered index may
+   * lack the key, and `isChecked` that the value gets a checksum. `versions` is its encoded history. `replacedBytes` is
+   * the size of the key's value in the engine, if the caller knows it.
    */
   put(
     into: GatheredValues,
@@ -285,7 +294,7 @@ export class ValueTable {
     if (isAdded) into.added++;
   }
 
-  /** A mutation of the key whose record is there (`find`). */
+  /** Deletes a key. `reference` is the result of `find` for the key. */
   delete(into: GatheredValues, reference: number, bucketId: BucketId, key: Buffer): void {
     this.writeBefore(reference);
     const to = reference === 0 ? this.place(0, bucketId, key, 0) : reference;
@@ -293,7 +302,7 @@ export class ValueTable {
     this.gather(to, into);
   }
 
-  /** A value as the engine has it; unless the table knows the key. */
+  /** Caches a value that was read from the engine, unless the table already has the key. */
   fill(dataKey: Buffer, encoded: Buffer): void {
     const bucketId = bucketOfDataKey(dataKey);
     if (!this.arena.hasRoomFor(bucketId, recordBytes(dataKey.length, encoded.length))) return;
@@ -303,13 +312,13 @@ export class ValueTable {
     segment.bytes.set(encoded, segment.valueAt(wordOf(to)));
   }
 
-  /** The engine holds the key no more, or soon; a mutation of it that is not written yet stays. */
+  /** Drops a key that is being deleted from the engine. An unwritten mutation of the key stays. */
   forget(dataKey: Buffer): void {
     const reference = this.findDataKey(dataKey);
     if (reference !== 0 && !this.isUnwritten(reference)) this.drop(reference);
   }
 
-  /** Where the key's record is to be written: where it was, if it is as long. */
+  /** Returns the record to write the key's value into. The old record is reused if it has the same length. */
   private place(reference: number, bucketId: BucketId, key: Buffer, encodedBytes: number): number {
     if (reference === 0) return this.add(bucketId, this.ringOf(key), key, encodedBytes);
     const segment = this.arena.segmentOf(reference);
@@ -319,7 +328,7 @@ export class ValueTable {
       return reference;
     }
     const ring = this.ringOfRecord(reference);
-    // What the index is to be told is of the key, not of the record.
+    // The need for an index entry belongs to the key, so the flag carries over to the new record.
     const isAdded = segment.has(word, RecordFlag.Added);
     this.drop(reference);
     const to = this.add(bucketId, ring, key, encodedBytes);
@@ -327,7 +336,7 @@ export class ValueTable {
     return to;
   }
 
-  /** A record whose value is to be written. */
+  /** Adds a record with its key. The caller writes the value. */
   private add(bucketId: BucketId, ring: number, key: Buffer, encodedBytes: number): number {
     const keyBytes = dataKeyBytes(key);
     const to = this.arena.add(bucketId, recordBytes(keyBytes, encodedBytes));
@@ -349,7 +358,7 @@ export class ValueTable {
     into.bytes += segment.recordBytes(word);
   }
 
-  /** Out of the gathering it is in: nobody waits for that mutation any more. */
+  /** Removes the record from its gathering, because that mutation is superseded. */
   private takeOut(segment: Segment, word: number): void {
     const number = segment.gathering(word);
     if (number !== 0) this.gathered(number).references[segment.place(word)] = 0;
@@ -365,13 +374,13 @@ export class ValueTable {
     return this.arena.segmentOf(reference).gathering(wordOf(reference)) !== 0;
   }
 
-  /** What has gathered is going into the batch, as it is now. What is mutated from now on belongs into another gathering. */
+  /** Starts copying the gathering, as it is now, into the batch. Later mutations must go into another gathering. */
   beginWriting(gathered: GatheredValues, batch: EngineBatch, featureLevel: number): void {
     const isWritten = new Uint8Array(gathered.references.length);
     gathered.writing = { batch, featureLevel, isWritten, order: noOrder, next: 0 };
   }
 
-  /** Puts at most `count` more records into the batch; how many fewer there were. */
+  /** Puts up to `count` more records into the batch, and returns the unused part of `count`. */
   write(gathered: GatheredValues, count: number): number {
     const { references, writing } = gathered;
     assert(writing !== undefined, 'writing has begun');
@@ -416,7 +425,7 @@ export class ValueTable {
     segment.unset(word, RecordFlag.Added);
   }
 
-  /** The record is going to change: if it is on its way into a batch, it goes there as it is. */
+  /** Called before a record changes. If its gathering is being written, the record is first copied into the batch. */
   private writeBefore(reference: number): void {
     if (reference === 0) return;
     const segment = this.arena.segmentOf(reference);
@@ -433,10 +442,10 @@ export class ValueTable {
     return ringOfDataKey(segment.bytes, segment.keyAt(wordOf(reference)));
   }
 
-  /** The engine shows what `write` gave it of these. */
+  /** Called once the engine has the batch that these gatherings were written to. */
   onWritten(written: readonly GatheredValues[]): void {
     for (const { references, number } of written) {
-      // What was mutated again meanwhile is not in here any more.
+      // Records that were mutated again meanwhile have left this gathering.
       for (const reference of references) if (reference !== 0) this.noteWritten(reference);
       this.gatherings[number] = undefined;
       this.freeNumbers.push(number);

@@ -1,22 +1,28 @@
-/** What a reader sees of the versions of a key. */
+/** Reads of a key's history. */
 import { encodeVersions, KeyChange, type Version } from '../../../protocol/wire/index.js';
 import { isLive, type StoredValue, versionsIn } from '../records/stored-values.js';
 import { versionsOf } from '../records/versions.js';
 
 export type AskedVersions =
-  /** The value that the write of this revision left. */
+  /** The value that was written with this revision. */
   | { readonly revision: number }
-  /** All from this one back; 0: from the newest. Beyond so many bytes there is more, but one there is always. */
+  /**
+   * The versions from `upTo` backwards, or from the newest if it is 0. The result has at most `maxBytes`, but at least
+   * one version.
+   */
   | { readonly upTo: number; readonly maxBytes: number };
 
-/** What one costs beside its value. */
+/** The size of a version in a response, besides its value. */
 const versionOverheadBytes = 32;
 
 type Shown = { readonly value: Buffer; readonly revision: number; readonly expiresAtMs: number } | undefined;
 
-/** The value, or a list of versions as `encodeVersions` writes it. undefined: there is nothing of the kind. */
+/**
+ * Returns the value, or a list of versions in the format of `encodeVersions`. Undefined if there is no such value or
+ * history.
+ */
 export function shownVersions(stored: StoredValue | undefined, nowMs: number, asked: AskedVersions): Shown {
-  // Of a value without older ones nothing is left once its time is over.
+  // An expired value without history leaves nothing to read.
   if (stored === undefined || (!isLive(stored, nowMs) && versionsIn(stored).length === 0)) return undefined;
   if ('revision' in asked) return valueOfRevision(stored, asked.revision);
   const versions: Version[] = [];

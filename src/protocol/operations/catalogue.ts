@@ -160,7 +160,7 @@ export const operations = {
     tellsOfMissingKeys: true,
   },
   getdel: {
-    about: 'Read a value and remove the key, in one step',
+    about: 'Atomically get the value of a key and delete the key',
     method: 'getdel',
     kind: OperationKind.Delete,
     access: 'write',
@@ -240,7 +240,7 @@ export const operations = {
     merges: [],
   },
   add: {
-    about: 'Put a member into a set',
+    about: 'Add a member to a set',
     method: 'add',
     kind: OperationKind.Add,
     access: 'write',
@@ -251,7 +251,7 @@ export const operations = {
     isOfLeaderless: true,
   },
   remove: {
-    about: 'Take a member out of a set',
+    about: 'Remove a member from a set',
     method: 'remove',
     kind: OperationKind.Remove,
     access: 'write',
@@ -263,7 +263,7 @@ export const operations = {
     isOfLeaderless: true,
   },
   contains: {
-    about: 'Say whether a member is in a set',
+    about: 'Check whether a set contains a member',
     method: 'contains',
     kind: OperationKind.Contains,
     access: 'read',
@@ -276,7 +276,7 @@ export const operations = {
     isOfLeaderless: true,
   },
   members: {
-    about: 'List the members of a set, or all values that stand side by side',
+    about: 'List the members of a set, or the siblings of a key',
     method: 'members',
     kind: OperationKind.Get,
     access: 'read',

@@ -115,7 +115,9 @@ const withCompletion = (parser: Argv, { argv, commands }: Line, ask: (names: Wan
   );
 
 const exitCodesText =
-  'Every option can be given as KVCTL_<OPTION>. Exit codes: 0 ok, 1 error, 2 usage, 3 not found,\n4 conflict, 5 no leader or quorum, 6 time-out (outcome unknown), 7 not permitted, 8 saved in part.';
+  'Options can also be set as environment variables: KVCTL_<OPTION>.\n' +
+  'Exit codes: 0 success, 1 error, 2 usage error, 3 not found, 4 conflict, 5 no leader or quorum,\n' +
+  '6 timeout (outcome unknown), 7 permission denied, 8 partial export or backup.';
 
 /** Runs one command line and resolves with the exit code. It never throws for a user error. */
 export async function run(given: readonly string[], streams: Io, dependencies: Dependencies): Promise<number> {
@@ -149,7 +151,7 @@ export async function run(given: readonly string[], streams: Io, dependencies: D
     // kvctl's own texts are in English, so yargs must not translate its part of the help.
     .locale('en')
     .scriptName('kvctl')
-    .usage('kvctl - talk to a Ringraft cluster\n\nUsage: $0 <command> [options]')
+    .usage('kvctl - the command-line client for Ringraft\n\nUsage: $0 <command> [options]')
     .parserConfiguration(parserRules);
   const declared = withCompletion(withCommands(empty, line, io.env, execute), line, (names) => {
     wantedNames = names;

@@ -6,14 +6,18 @@ import { valueFor } from '../parts/key-writes.js';
 
 export const append: Command = {
   command: 'append <key> [value]',
-  describe: 'Add to the end of a value (from standard input when it is left out)',
+  describe: 'Append to the value of a key (reads standard input if no value is given)',
   builder: (parser) =>
     withRequestId(parser)
-      .positional('key', { type: 'string', describe: 'The key; one that is not there begins empty' })
-      .positional('value', { type: 'string', describe: 'What is added' })
-      .option('from-file', { type: 'string', requiresArg: true, describe: 'Take it from this file' })
-      .option('ttl', { type: 'string', requiresArg: true, describe: 'Forget the key after this long' })
-      .example('$0 append log "one more line"', 'behind what is there'),
+      .positional('key', { type: 'string', describe: 'The key; a missing key is created' })
+      .positional('value', { type: 'string', describe: 'The data to append' })
+      .option('from-file', { type: 'string', requiresArg: true, describe: 'Read the data from this file' })
+      .option('ttl', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Expire the key after this duration (10s, 5m, 1h)',
+      })
+      .example('$0 append log "one more line"', 'append to the value of log'),
   async run(context, args) {
     const key = context.key(text(args, 'key'));
     const value = await valueFor(context, args);

@@ -164,21 +164,37 @@ const valued = { type: 'string', requiresArg: true } as const;
 
 export const autoscale: Command = {
   command: 'autoscale',
-  describe: 'Add and remove nodes as the load wants: one at a time, until Ctrl-C',
+  describe: 'Add and remove nodes automatically based on load: one node at a time, until Ctrl-C',
   builder: (parser) =>
     targetOptions(parser)
-      .option('min', { ...valued, demandOption: true, describe: 'Never fewer nodes' })
-      .option('max', { ...valued, demandOption: true, describe: 'No node is added to so many' })
+      .option('min', { ...valued, demandOption: true, describe: 'Minimum number of nodes' })
+      .option('max', { ...valued, demandOption: true, describe: 'Maximum number of nodes' })
       .option('add', { ...valued, describe: 'Shell command that starts node $KV_NODE in zone $KV_ZONE' })
-      .option('remove', { ...valued, describe: 'Shell command that ends $KV_NODE, once it is out of the cluster' })
-      .option('prefix', { ...valued, default: 'auto', describe: 'Of the names of new nodes; no others are removed' })
-      .option('zones', { ...valued, describe: 'For new nodes: a,b,c [default: those that nodes are in]' })
-      .option('grow-after', { ...valued, default: '1m', describe: 'How long the load must want more nodes' })
-      .option('shrink-after', { ...valued, default: '10m', describe: 'How long it must want fewer' })
-      .option('step-timeout', { ...valued, default: '10m', describe: 'For a command to end, and for a node to join' })
-      .option('dry-run', { type: 'boolean', describe: 'Say which step is wanted now, and end' })
-      .example('$0 autoscale --min 3 --max 9 --dry-run', 'what it would do')
-      .example('$0 autoscale --min 3 --max 9 --add ./add.sh --remove ./remove.sh', 'and do it'),
+      .option('remove', { ...valued, describe: 'Shell command that shuts down $KV_NODE after it has left the cluster' })
+      .option('prefix', {
+        ...valued,
+        default: 'auto',
+        describe: 'Name prefix for new nodes; only nodes with this prefix are ever removed',
+      })
+      .option('zones', { ...valued, describe: 'Comma-separated zones for new nodes [default: the zones in use]' })
+      .option('grow-after', {
+        ...valued,
+        default: '1m',
+        describe: 'How long the load must stay high before a node is added',
+      })
+      .option('shrink-after', {
+        ...valued,
+        default: '10m',
+        describe: 'How long the load must stay low before a node is removed',
+      })
+      .option('step-timeout', {
+        ...valued,
+        default: '10m',
+        describe: 'Timeout for each shell command, and for a new node to join',
+      })
+      .option('dry-run', { type: 'boolean', describe: 'Print the next scaling step and exit' })
+      .example('$0 autoscale --min 3 --max 9 --dry-run', 'show what it would do')
+      .example('$0 autoscale --min 3 --max 9 --add ./add.sh --remove ./remove.sh', 'scale between 3 and 9 nodes'),
   async run(context, args) {
     const policy = policyOf(args);
     const commands = flag(args, 'dryRun') ? undefined : commandsOf(args);

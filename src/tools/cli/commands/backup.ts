@@ -9,6 +9,6 @@ import { verify } from './backup/verify.js';
 
 export const backup: Group = {
   name: 'backup',
-  describe: 'Take backups of a cluster, and bring back what they have',
+  describe: 'Create, verify, restore and prune backups',
   commands: [create, archive, ls, verify, restore, prune],
 };

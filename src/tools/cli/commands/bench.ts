@@ -22,34 +22,31 @@ const optional = { type: 'string', requiresArg: true } as const;
 
 const builder = (parser: Argv): Argv =>
   parser
-    .option('op', { choices: benchOperations, default: 'put', describe: 'What to do' })
+    .option('op', { choices: benchOperations, default: 'put', describe: 'Operation to benchmark' })
     .option('concurrency', {
       ...optional,
       alias: 'C',
-      describe: `Closed loop: so many in flight, each answer followed by the next operation [default: ${usualConcurrency}]`,
+      describe: `Closed loop: number of operations kept in flight [default: ${usualConcurrency}]`,
     })
     .option('rate', {
       ...optional,
       alias: 'r',
-      describe: 'Open loop: so many operations a second, each counted from when it was due, also during a stall',
+      describe: 'Open loop: operations per second; latency counts from the scheduled start, so it includes stalls',
     })
     .option('max-in-flight', {
       ...optional,
-      describe: `With --rate: what is due beyond so many in flight waits its turn [default: ${usualMaxInFlight}]`,
+      describe: `With --rate: maximum operations in flight; further ones are queued [default: ${usualMaxInFlight}]`,
     })
-    .option('value-size', { ...optional, alias: 'B', default: '256', describe: 'The size of a value: 256, 4KiB' })
-    .option('seconds', { ...optional, alias: 'S', default: '10', describe: 'How long: 30, 90s, 10m' })
-    .option('warmup', { ...optional, default: '2', describe: 'Seconds before counting' })
-    .option('keys', { ...optional, alias: 'N', default: '100000', describe: 'Different keys' })
-    .option('compare-to', { ...optional, describe: 'Show the change against an earlier run, saved with -o json' })
+    .option('value-size', { ...optional, alias: 'B', default: '256', describe: 'Value size: 256, 4KiB' })
+    .option('seconds', { ...optional, alias: 'S', default: '10', describe: 'Duration of the run: 30, 90s, 10m' })
+    .option('warmup', { ...optional, default: '2', describe: 'Warm-up time in seconds, not measured' })
+    .option('keys', { ...optional, alias: 'N', default: '100000', describe: 'Number of distinct keys' })
+    .option('compare-to', { ...optional, describe: 'Compare with an earlier run that was saved with -o json' })
     .example('$0 bench -b bench --op get -C 256', 'linearizable reads, 256 in flight')
     .example('$0 bench --op put -C 1 -o json', 'the latency of a single write')
-    .example(
-      '$0 bench --rate 5000 -S 10m',
-      '5,000 writes a second for ten minutes: does it keep up, how late are answers?',
-    )
+    .example('$0 bench --rate 5000 -S 10m', '5,000 writes per second for ten minutes')
     .example('$0 bench --rate 5000 -o json > before.json', 'save a run ...')
-    .example('$0 bench --rate 5000 --compare-to before.json', '... and see what has changed since');
+    .example('$0 bench --rate 5000 --compare-to before.json', '... and compare a later run with it');
 
 function pressureOf(args: Arguments): Pressure {
   const [rate, concurrency, maxInFlight] = ['rate', 'concurrency', 'maxInFlight'].map((name) =>
@@ -115,7 +112,7 @@ async function show({ io, args }: Context, result: BenchResult, comparison: Comp
 
 export const bench: Command = {
   command: 'bench',
-  describe: 'Measure throughput and latency: in a closed loop, or at a given rate',
+  describe: 'Benchmark throughput and latency: in a closed loop, or at a fixed rate',
   builder,
   async run(context, args) {
     const { io, clock, version } = context;

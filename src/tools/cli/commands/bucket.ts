@@ -9,6 +9,6 @@ import { rm } from './bucket/rm.js';
 
 export const bucket: Group = {
   name: 'bucket',
-  describe: 'Create, look at, change and remove buckets',
+  describe: 'Create, list, configure and delete buckets',
   commands: [ls, info, create, config, index, rm],
 };

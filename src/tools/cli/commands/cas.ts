@@ -7,19 +7,26 @@ import { reportWritten } from '../parts/key-writes.js';
 
 export const cas: Command = {
   command: 'cas <key> <value> [new]',
-  describe: 'Replace a value if nobody changed it meanwhile',
+  describe: 'Compare and swap the value of a key: write only if the value or revision is as expected',
   builder: (parser) =>
     withRequestId(parser)
       .positional('key', { type: 'string', describe: 'The key' })
-      .positional('value', { type: 'string', describe: 'The value expected (the new one with --revision or --absent)' })
+      .positional('value', {
+        type: 'string',
+        describe: 'The expected value (with --revision or --absent: the new value)',
+      })
       .positional('new', { type: 'string', describe: 'The new value' })
       .option('revision', { type: 'string', requiresArg: true, describe: 'Expect this revision instead of a value' })
-      .option('absent', { type: 'boolean', describe: 'Expect that there is no such key' })
-      .option('ttl', { type: 'string', requiresArg: true, describe: 'Forget the key after this long' })
+      .option('absent', { type: 'boolean', describe: 'Write only if the key does not exist' })
+      .option('ttl', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Expire the key after this duration (10s, 5m, 1h)',
+      })
       .conflicts('revision', 'absent')
-      .example('$0 cas state idle busy', 'from idle to busy, or exit code 4')
-      .example('$0 cas state busy --revision 7', 'expects revision 7')
-      .example('$0 cas lock me --absent --ttl 30s', 'a lock'),
+      .example('$0 cas state idle busy', 'change idle to busy; exit code 4 if the value is not idle')
+      .example('$0 cas state busy --revision 7', 'write only if the revision is 7')
+      .example('$0 cas lock me --absent --ttl 30s', 'a simple lock'),
   async run(context, args) {
     const key = context.key(text(args, 'key'));
     const byValue = optionalText(args, 'revision') === undefined && !flag(args, 'absent');

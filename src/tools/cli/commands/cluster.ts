@@ -11,6 +11,6 @@ import { status } from './cluster/status.js';
 
 export const cluster: Group = {
   name: 'cluster',
-  describe: 'Look at and steer the cluster as a whole',
+  describe: 'Inspect and manage the cluster',
   commands: [status, advice, history, settings, set, growShards, rollingRestart, recover],
 };

@@ -9,12 +9,12 @@ import { advisedRead } from '../parts/without-majority.js';
 
 export const count: Command = advisedRead({
   command: 'count [PREFIX]',
-  describe: 'Count keys: all of a bucket, or those that begin with a prefix',
+  describe: 'Count keys: all keys of a bucket, or those with a prefix',
   builder: (parser) =>
     withBounds(withPrefix(parser))
       .option('available', availableOption)
-      .example('$0 count -b cities', 'all of them')
-      .example('$0 count -b cities IS/', 'those of Iceland'),
+      .example('$0 count -b cities', 'count all keys')
+      .example('$0 count -b cities IS/', 'count the keys with the prefix IS/'),
   // `KVCTL_PREFIX`, set for `scan`, must not silently reduce the count.
   typedOnly: ['prefix'],
   async run(context, args) {

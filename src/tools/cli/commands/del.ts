@@ -53,24 +53,27 @@ async function removePrefix(context: Context, args: Arguments, prefix: string): 
 
 export const del: Command = {
   command: ['del [keys..]', 'rm', 'delete'],
-  describe: 'Remove keys: those named, or all that begin with a prefix',
+  describe: 'Delete keys: by name, or all keys with a prefix',
   builder: (parser) =>
     withMergingWrites(withRequestId(takingSeveral(parser)))
       .positional('keys', { ...severalArguments, describe: 'The keys' })
-      .option('revision', { type: 'string', requiresArg: true, describe: 'Only if it still has this revision' })
+      .option('revision', { type: 'string', requiresArg: true, describe: 'Only if the key still has this revision' })
       .option('prefix', {
         alias: 'p',
         type: 'string',
         requiresArg: true,
-        describe: 'Remove every key that begins with this, instead of single ones',
+        describe: 'Delete all keys with this prefix',
       })
-      .option('purge', { type: 'boolean', describe: 'With all older versions, also of a key that was removed before' })
-      .option('dry-run', { type: 'boolean', describe: 'With --prefix: say how many, and remove nothing' })
-      .option('yes', { alias: 'y', type: 'boolean', describe: 'With --prefix: do not ask' })
-      .example('$0 del greeting', 'exit code 3 when there was no such key')
-      .example('$0 del paris rome oslo', 'in one request; exit code 3 when one of them was not there')
-      .example('$0 del --prefix user/17/', 'asks first, and says how many')
-      .example('$0 del -b settings theme --purge', 'and nothing is left of its history'),
+      .option('purge', {
+        type: 'boolean',
+        describe: 'Also delete the history of the key, even if the key is already deleted',
+      })
+      .option('dry-run', { type: 'boolean', describe: 'With --prefix: only print the number of matching keys' })
+      .option('yes', { alias: 'y', type: 'boolean', describe: 'With --prefix: do not ask for confirmation' })
+      .example('$0 del greeting', 'exit code 3 if the key does not exist')
+      .example('$0 del paris rome oslo', 'one request; exit code 3 if any key does not exist')
+      .example('$0 del --prefix user/17/', 'show the count and ask for confirmation')
+      .example('$0 del -b settings theme --purge', 'delete the key and its history'),
   // Environment variables set for other commands must not make this one delete more, or nothing.
   typedOnly: ['prefix', 'dry-run', 'purge', ...typedMerging],
   async run(context, args) {

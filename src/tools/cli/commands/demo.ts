@@ -35,16 +35,16 @@ function untilToldToEnd(interrupted: AbortSignal): { readonly signal: AbortSigna
 
 export const demo: Command = {
   command: 'demo',
-  describe: 'See it store, survive a killed leader and lose nothing: on a cluster of its own, gone afterwards',
+  describe: 'Run a failover demo on a temporary cluster: store records, kill a leader, verify that none is lost',
   builder: (parser) =>
     parser
       .option('records', {
         type: 'string',
         requiresArg: true,
         default: String(usualRecords),
-        describe: 'So many are stored',
+        describe: 'Number of records to store',
       })
-      .option('keep', { type: 'boolean', describe: 'Let the cluster run on, with its data' }),
+      .option('keep', { type: 'boolean', describe: 'Leave the cluster running, with its data' }),
   async run(context, args) {
     const count = parseCount(text(args, 'records'), '--records', 1);
     const keep = flag(args, 'keep');

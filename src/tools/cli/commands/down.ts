@@ -5,7 +5,7 @@ import type { Command } from '../frame/command.js';
 
 export const down: Command = {
   command: 'down',
-  describe: 'Stop the cluster on this machine (its data stay)',
+  describe: 'Stop the local cluster (its data is kept)',
   async run(context) {
     const { io, stateDirectory } = context;
     const stopped = await stopLocalCluster(stateDirectory, context);

@@ -12,14 +12,17 @@ import { writeValue } from '../parts/value-output.js';
 
 export const elect: Command = {
   command: 'elect <name> [value]',
-  describe: 'Stand for an election: lead until Ctrl-C; without a value say who leads',
+  describe: 'Campaign in a leader election, or show the leader; with a value, lead until Ctrl-C',
   builder: (parser) =>
     withHolding(parser)
-      .positional('name', { type: 'string', describe: 'The name of the election' })
-      .positional('value', { type: 'string', describe: 'What others read of the one who leads' })
-      .example('$0 elect primary 10.0.0.7', 'print the number of the office, and lead until Ctrl-C')
-      .example('$0 elect primary', 'who leads; exit code 3: nobody')
-      .example("$0 watch --key '{primary}/leader'", 'each one who leads from now on'),
+      .positional('name', { type: 'string', describe: 'Election name' })
+      .positional('value', {
+        type: 'string',
+        describe: 'The value to publish as leader; omit it to print the current leader',
+      })
+      .example('$0 elect primary 10.0.0.7', 'print the fencing token, and lead until Ctrl-C')
+      .example('$0 elect primary', 'print the leader; exit code 3 if there is none')
+      .example("$0 watch --key '{primary}/leader'", 'observe leader changes'),
   async run(context, args) {
     const name = text(args, 'name');
     const value = optionalText(args, 'value');

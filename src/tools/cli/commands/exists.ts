@@ -7,11 +7,11 @@ import { advisedRead } from '../parts/without-majority.js';
 
 export const exists: Command = advisedRead({
   command: 'exists <key>',
-  describe: 'Say whether there is such a key',
+  describe: 'Check whether a key exists',
   builder: (parser) =>
     withReadOptions(parser.positional('key', { type: 'string', describe: 'The key' }))
-      .example('$0 exists paris', 'true, or false and exit code 3')
-      .example('$0 exists paris -o json', 'with its revision'),
+      .example('$0 exists paris', 'print true, or false with exit code 3')
+      .example('$0 exists paris -o json', 'include the revision'),
   typedOnly: typedMerging,
   async run(context, args) {
     const key = context.key(text(args, 'key'));

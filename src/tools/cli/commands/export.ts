@@ -155,19 +155,25 @@ async function runExport(context: Context, args: Arguments): Promise<number> {
 
 export const exportCommand: Command = {
   command: 'export [file] [PREFIX]',
-  describe: 'Write the keys of a bucket to a file: with their times to live; without a file to standard output',
+  describe: 'Export the keys of a bucket to a file; includes TTLs, and writes to standard output by default',
   builder: (parser) =>
     withPrefix(
-      parser.positional('file', { type: 'string', describe: 'The file; its name tells the format, .gz packs it' }),
+      parser.positional('file', {
+        type: 'string',
+        describe: 'Output file; the extension selects the format, and .gz compresses it',
+      }),
     )
-      .option('format', { choices: exportFormats, describe: 'The format, where the name does not tell' })
-      .option('revisions', { type: 'boolean', describe: 'Write the revision of each key as well' })
-      .option('bare', { type: 'boolean', describe: 'In CSV and TSV, do not encode text that a spreadsheet would run' })
+      .option('format', { choices: exportFormats, describe: 'Output format, overriding the file extension' })
+      .option('revisions', { type: 'boolean', describe: 'Include the revision of each key' })
+      .option('bare', {
+        type: 'boolean',
+        describe: 'In CSV and TSV, do not escape text that a spreadsheet would run as a formula',
+      })
       .option('partial', partialOption)
-      .example('$0 export -b cities cities.csv', 'import reads it back')
-      .example('$0 export -b cities iceland.csv IS/', 'the keys that begin with IS/')
-      .example('$0 export --consistency one saved.ndjson', 'without a majority: what the remaining replicas have')
-      .example('$0 export - | gzip > backup.ndjson.gz', 'or to a file of that name at once'),
+      .example('$0 export -b cities cities.csv', 'write a file that `kvctl import` can read')
+      .example('$0 export -b cities iceland.csv IS/', 'export only the keys with the prefix IS/')
+      .example('$0 export --consistency one saved.ndjson', 'without a majority: export from the surviving replicas')
+      .example('$0 export - | gzip > backup.ndjson.gz', 'write to standard output; a .gz file name also compresses'),
   typedOnly: typedSalvage,
   run: runExport,
 };

@@ -58,17 +58,17 @@ const managerTimeoutMs = 2000;
 
 export const exporter: Command = {
   command: 'exporter',
-  describe: 'Serve the figures of the whole cluster to Prometheus: until Ctrl-C',
+  describe: 'Run a Prometheus exporter for the whole cluster; runs until Ctrl-C',
   builder: (parser) =>
     parser
       .option('http', {
         type: 'string',
         requiresArg: true,
         default: usualAddress,
-        describe: 'Where: a port, or an address and a port',
+        describe: 'Listen address: PORT or HOST:PORT',
       })
-      .example('$0 exporter', `at http://${usualAddress}/metrics`)
-      .example('$0 exporter --http 0.0.0.0:9717', 'for a Prometheus on another machine'),
+      .example('$0 exporter', `serve http://${usualAddress}/metrics`)
+      .example('$0 exporter --http 0.0.0.0:9717', 'allow scraping from other machines'),
   async run(context, args) {
     const client = await context.connect();
     const door = await openHttpEndpoint(text(args, 'http'), {

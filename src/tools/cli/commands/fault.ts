@@ -21,7 +21,7 @@ import { throttle } from './fault/throttle.js';
 
 export const fault: Group = {
   name: 'fault',
-  describe: 'Do harm to the cluster on this machine: partitions, dead nodes, bad disks and clocks',
+  describe: 'Inject faults into the local cluster: partitions, crashes, disk faults and clock skew',
   commands: [
     split,
     isolate,

@@ -44,7 +44,7 @@ function optionsOf(context: Context, args: Arguments): FindOptions {
 
 export const find: Command = advisedRead({
   command: 'find <conditions..>',
-  describe: 'List keys and values by what an index has of them',
+  describe: 'Query a secondary index',
   builder: (parser) =>
     parser
       // Without this, yargs keeps only the last positional argument.
@@ -52,20 +52,29 @@ export const find: Command = advisedRead({
       .positional('conditions', {
         type: 'string',
         array: true,
-        describe: 'email=anna@example.org, age>=18, age=18..30, name=an*; email alone: all, in its order',
+        describe:
+          'email=anna@example.org, age>=18, age=18..30, name=an*; an index name alone lists the whole index in order',
       })
       .option('prefix', prefixOption)
-      .option('limit', { alias: 'n', type: 'string', requiresArg: true, describe: 'At most so many' })
-      .option('after', { type: 'string', requiresArg: true, describe: 'Go on where the last page said' })
-      .option('reverse', { alias: 'r', type: 'boolean', describe: 'From the greatest value to the least' })
-      .option('keys-only', { alias: 'k', type: 'boolean', describe: 'Only the keys' })
-      .option('count', { type: 'boolean', describe: 'How many there are' })
-      .option('rank', { type: 'string', requiresArg: true, describe: 'How many come before this key' })
+      .option('limit', { alias: 'n', type: 'string', requiresArg: true, describe: 'Maximum number of results' })
+      .option('after', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Continue from the cursor that the previous page printed',
+      })
+      .option('reverse', { alias: 'r', type: 'boolean', describe: 'Sort in descending order' })
+      .option('keys-only', { alias: 'k', type: 'boolean', describe: 'Print only the keys' })
+      .option('count', { type: 'boolean', describe: 'Print only the number of matches' })
+      .option('rank', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Print the number of matches that come before this key',
+      })
       .option('available', availableOption)
-      .example('$0 find -b users email=anna@example.org', 'kvctl bucket index makes the index')
-      .example("$0 find -b users 'age>=18' --limit 10", 'in quotes: to a shell > is a file')
+      .example('$0 find -b users email=anna@example.org', 'create the index first with kvctl bucket index')
+      .example("$0 find -b users 'age>=18' --limit 10", 'quote conditions that contain < or >')
       .example('$0 find -b scores points --reverse --limit 10', 'a leaderboard')
-      .example('$0 find -b scores points --reverse --rank anna', 'how many are ahead of anna'),
+      .example('$0 find -b scores points --reverse --rank anna', 'the number of players ahead of anna'),
   typedOnly: ['after', 'count', 'prefix', 'rank'],
   async run(context, args) {
     const { where, asked } = whereOf(args);

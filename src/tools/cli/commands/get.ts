@@ -15,15 +15,15 @@ import { advisedRead } from '../parts/without-majority.js';
 
 export const get: Command = advisedRead({
   command: 'get <key>',
-  describe: 'Print the value of a key',
+  describe: 'Get the value of a key',
   builder: (parser) =>
     withReadOptions(parser.positional('key', { type: 'string', describe: 'The key' }))
-      .option('revision', { ...revisionOption, describe: 'The value that the write of this revision left' })
-      .example('$0 get paris', 'the value, byte for byte')
-      .example('$0 get -b cities FR/11/Paris -o json', 'with its revision and the consistency it was read at')
-      .example('$0 get cart -o json', 'leaderless: all values that stand side by side, and their context')
-      .example('$0 get paris --consistency one --max-staleness 2s', 'from any replica that is recent enough')
-      .example('$0 get -b settings theme --revision 7', 'an older one, as `kvctl history` has it'),
+      .option('revision', { ...revisionOption, describe: 'Read the value written at this revision' })
+      .example('$0 get paris', 'print the raw value')
+      .example('$0 get -b cities FR/11/Paris -o json', 'include the revision and the consistency level')
+      .example('$0 get cart -o json', 'leaderless: print all siblings and their causal context')
+      .example('$0 get paris --consistency one --max-staleness 2s', 'read from any replica that is at most 2s behind')
+      .example('$0 get -b settings theme --revision 7', 'read an older version that `kvctl history` lists'),
   typedOnly: [...typedMerging, 'revision'],
   async run(context, args) {
     const key = context.key(text(args, 'key'));

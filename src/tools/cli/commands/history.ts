@@ -38,13 +38,13 @@ const lineOf = (context: Context, { revision, op, value }: KeptVersion): string 
 
 export const history: Command = advisedRead({
   command: 'history <key>',
-  describe: 'List the versions of a value that are kept, the newest last',
+  describe: 'List the retained versions of a key; oldest first',
   builder: (parser) =>
     withReadOptions(parser.positional('key', { type: 'string', describe: 'The key' }))
-      .option('revision', { ...revisionOption, describe: 'None that is newer than this one' })
-      .example('$0 history -b settings theme', 'with deletions; the bucket says how many are kept')
-      .example('$0 history -b settings theme -o json', 'with whole values')
-      .example('$0 get -b settings theme --revision 7', 'one of them'),
+      .option('revision', { ...revisionOption, describe: 'Only versions up to this revision' })
+      .example('$0 history -b settings theme', 'includes deletions; the bucket sets how many versions are kept')
+      .example('$0 history -b settings theme -o json', 'print the values in full')
+      .example('$0 get -b settings theme --revision 7', 'read one version'),
   typedOnly: [...typedMerging, 'revision'],
   async run(context, args) {
     const key = context.key(text(args, 'key'));

@@ -51,6 +51,6 @@ async function run(context: Context): Promise<number> {
 
 export const hot: Command = {
   command: 'hot',
-  describe: 'Which keys and shards are asked for most: in the last half minute, and what helps',
+  describe: 'Show hot keys and hot shards: over the last 30 seconds, with advice',
   run,
 };

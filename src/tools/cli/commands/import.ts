@@ -336,89 +336,99 @@ async function describe(context: Context, work: Work): Promise<number> {
 
 export const importCommand: Command = {
   command: 'import [file]',
-  describe: 'Store many keys from a file of nearly any kind (standard input without one)',
+  describe: 'Import keys from a file or JetStream bucket (reads standard input by default)',
   builder: (parser) =>
     parser
-      .positional('file', { type: 'string', describe: 'The file, also packed with gzip; - is standard input' })
-      .option('format', { choices: importFormats, describe: 'What it is, where content and name do not tell' })
+      .positional('file', { type: 'string', describe: 'Input file, optionally gzipped; - is standard input' })
+      .option('format', {
+        choices: importFormats,
+        describe: 'Input format [default: detected from the content and the file name]',
+      })
       .option('key', {
         type: 'string',
         requiresArg: true,
-        describe: 'The column (by name or number) or field with the keys',
+        describe: 'Column (name or number) or field that holds the key',
       })
       .option('value', {
         type: 'string',
         requiresArg: true,
-        describe: 'The column or field with the values [default with --key: the whole row as JSON]',
+        describe: 'Column or field that holds the value [default with --key: the whole row as JSON]',
       })
       .option('delimiter', {
         type: 'string',
         requiresArg: true,
-        describe: 'What separates the cells of a table [default: comma, semicolon, tab or |]',
+        describe: 'Column delimiter [default: comma, semicolon, tab or |]',
       })
       .option('quoting', {
         choices: quotings,
         describe:
-          'How a table quotes cells; backslash is PostgreSQL and MySQL [default: csv; with tabs, none unless evident]',
+          'Quoting style; use backslash for PostgreSQL and MySQL dumps [default: csv; with tabs, none unless detected]',
       })
       .option('header', {
         alias: 'heading',
         type: 'boolean',
-        describe: 'The table has a heading; with --no-header its columns are 1, 2, ...',
+        describe: 'The first row is a header; with --no-header the columns are named 1, 2, ...',
       })
       .option('columns', {
         type: 'string',
         requiresArg: true,
-        describe: 'Names for a table without a heading: id,name',
+        describe: 'Column names for a table without a header, such as id,name',
       })
       .option('skip-lines', {
         type: 'string',
         requiresArg: true,
-        describe: 'So many lines above the table are not part of it',
+        describe: 'Number of lines to skip before the table',
       })
       .option('rows', {
         type: 'string',
         requiresArg: true,
-        describe: 'The field of a JSON object with the list of rows',
+        describe: 'Field of a JSON object that holds the array of rows',
       })
       .option('encoding', {
         type: 'string',
         requiresArg: true,
-        describe: 'Of the text, such as windows-1252 [default: UTF-8, or what a byte-order mark says]',
+        describe: 'Character encoding, such as windows-1252 [default: UTF-8, or as the byte-order mark says]',
       })
-      .option('prefix', { alias: 'p', type: 'string', requiresArg: true, describe: 'Only keys that begin with this' })
-      .option('add-prefix', { type: 'string', requiresArg: true, describe: 'Put this before each key' })
-      .option('if-absent', { type: 'boolean', describe: 'Leave keys that are there as they are' })
-      .option('dry-run', { type: 'boolean', describe: 'Say what would be stored, and store nothing' })
+      .option('prefix', { alias: 'p', type: 'string', requiresArg: true, describe: 'Only keys with this prefix' })
+      .option('add-prefix', { type: 'string', requiresArg: true, describe: 'Prepend this prefix to each key' })
+      .option('if-absent', { type: 'boolean', describe: 'Do not overwrite existing keys' })
+      .option('dry-run', { type: 'boolean', describe: 'Show what would be imported, without storing anything' })
       .option('skip-errors', {
         type: 'string',
         requiresArg: true,
-        describe: 'Write records that are wrong to this file, and go on; its earlier content goes to FILE.~1~',
+        describe: 'Write invalid records to this file and continue; its previous content is moved to FILE.~1~',
       })
-      .option('from-line', { type: 'string', requiresArg: true, describe: 'Begin there, as after an interruption' })
-      .option('max-rate', { type: 'string', requiresArg: true, describe: 'Most records in a second' })
+      .option('from-line', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Start at this line, to resume an interrupted import',
+      })
+      .option('max-rate', { type: 'string', requiresArg: true, describe: 'Maximum records per second' })
       .option('redis-database', {
         type: 'string',
         requiresArg: true,
-        describe: 'Of a Redis file [default: the first with keys]',
+        describe: 'Database number in a Redis file [default: the first with keys]',
       })
       .option('redis-left-out', {
         type: 'string',
         requiresArg: true,
-        describe: 'List each key of a Redis file that is left out, with the reason, in this file',
+        describe: 'Write each skipped Redis key, with the reason, to this file',
       })
       .option('from-nats-kv', {
         type: 'string',
         requiresArg: true,
-        describe: 'Instead of a file: a key-value bucket of JetStream',
+        describe: 'Import this JetStream key-value bucket instead of a file',
       })
       .option('from-server', {
         type: 'string',
         requiresArg: true,
-        describe: 'Where that is [default: the NATS of the cluster]',
+        describe: 'NATS URL for --from-nats-kv [default: the servers of the cluster]',
       })
-      .example('$0 import -b cities cities.ndjson', '{"key":"...","value":"..."} a line; keyB64 and valueB64 for bytes')
-      .example('$0 import airports.csv --key iata --value name', 'a table with any columns')
-      .example('$0 import cities.txt --no-header --key 1 --value 2', 'a table without a heading'),
+      .example(
+        '$0 import -b cities cities.ndjson',
+        'one {"key":"...","value":"..."} per line; keyB64 and valueB64 for binary data',
+      )
+      .example('$0 import airports.csv --key iata --value name', 'choose the key and value columns')
+      .example('$0 import cities.txt --no-header --key 1 --value 2', 'import a table without a header'),
   run: runImport,
 };

@@ -34,15 +34,19 @@ async function withValue(context: Context, key: Buffer, refusal: unknown): Promi
 
 export const incr: Command = {
   command: 'incr <key> [by]',
-  describe: 'Add to a number and print what it comes to',
+  describe: 'Increment an integer value and print the result',
   builder: (parser) =>
     withMergingWrites(withRequestId(parser))
-      .positional('key', { type: 'string', describe: 'The key; one that is not there counts from 0' })
-      .positional('by', { type: 'string', describe: 'The amount [default: 1]' })
-      .option('ttl', { type: 'string', requiresArg: true, describe: 'Forget the key after this long (10s, 5m, 1h)' })
-      .example('$0 incr visits', 'one more')
-      .example('$0 incr stock -- -5', 'five less')
-      .example('$0 incr visits --request-id order-17', 'counted once, however often it is run'),
+      .positional('key', { type: 'string', describe: 'The key; a missing key starts at 0' })
+      .positional('by', { type: 'string', describe: 'The increment, which may be negative [default: 1]' })
+      .option('ttl', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Expire the key after this duration (10s, 5m, 1h)',
+      })
+      .example('$0 incr visits', 'increment by 1')
+      .example('$0 incr stock -- -5', 'decrement by 5')
+      .example('$0 incr visits --request-id order-17', 'idempotent: a retry does not count twice'),
   typedOnly: typedMerging,
   async run(context, args) {
     const key = context.key(text(args, 'key'));

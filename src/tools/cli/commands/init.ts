@@ -179,51 +179,57 @@ async function secure(context: Context, args: Arguments, directory: string): Pro
 
 export const init: Command = {
   command: 'init',
-  describe: 'Write a configuration to begin with; with --secure also keys, certificates and permissions',
+  describe: 'Write an initial cluster configuration; --secure adds keys, certificates and permissions',
   builder: (parser) =>
     parser
       .option('secure', {
         type: 'string',
         requiresArg: true,
-        describe: 'Write everything a secured cluster needs here',
+        describe: 'Write the files for a secured cluster to this directory',
       })
       .option('app', {
         type: 'string',
         requiresArg: true,
-        describe: 'An application and what it may use: NAME:bucket[,bucket.prefix.>...] (repeatable)',
+        describe: 'An application and its permissions: NAME:bucket[,bucket.prefix.>...] (repeatable)',
       })
       .option('host', {
         type: 'string',
         requiresArg: true,
-        describe: 'Name or address of nats-server (repeatable) [default: this machine]',
+        describe: 'Host name or address of nats-server (repeatable) [default: this machine]',
       })
       .option('port', { type: 'string', requiresArg: true, describe: `Port of nats-server [default: ${defaultPort}]` })
-      .option('nodes', { type: 'string', requiresArg: true, describe: 'Names of the nodes, or how many' })
+      .option('nodes', { type: 'string', requiresArg: true, describe: 'Node names, or the number of nodes' })
       .option('jetstream-domain', {
         type: 'string',
         requiresArg: true,
-        describe: "JetStream domain under which clients of JetStream's key-value buckets are served",
+        describe: 'JetStream domain under which to serve JetStream key-value clients',
       })
-      .option('force', { type: 'boolean', describe: 'Write it anew: keys there were open nothing any more' })
+      .option('force', { type: 'boolean', describe: 'Overwrite existing files; the old keys stop working' })
       .option('add-app', {
         type: 'string',
         requiresArg: true,
-        describe: 'As --app, for a directory there is: a new application, or other buckets for it (repeatable)',
+        describe: 'Like --app, for an existing directory: add an application or change its buckets (repeatable)',
       })
-      .option('remove-app', { type: 'string', requiresArg: true, describe: 'Take an application out (repeatable)' })
+      .option('remove-app', { type: 'string', requiresArg: true, describe: 'Remove an application (repeatable)' })
       .option('rotate-key', {
         type: 'string',
         requiresArg: true,
-        describe: 'A new key for node, admin or an application (repeatable)',
+        describe: 'Rotate the key of node, admin or an application (repeatable)',
       })
-      .option('renew-certificate', { type: 'boolean', describe: 'A new certificate for the server, by the same CA' })
+      .option('renew-certificate', { type: 'boolean', describe: 'Issue a new server certificate from the same CA' })
       .option('refresh', {
         type: 'boolean',
-        describe: 'Replace the rights that an older version wrote with current ones',
+        describe: 'Update the permissions that an older version wrote',
       })
-      .example('$0 init', 'cluster.config.json for three nodes')
-      .example('$0 init --secure secure --app shop:orders,carts', 'and one application with two buckets')
-      .example('$0 init --secure secure --add-app "web:carts.web.>"', 'one more, for keys that begin with "web."'),
+      .example('$0 init', 'write cluster.config.json for three nodes')
+      .example(
+        '$0 init --secure secure --app shop:orders,carts',
+        'a secured cluster with one application and two buckets',
+      )
+      .example(
+        '$0 init --secure secure --add-app "web:carts.web.>"',
+        'add an application limited to the key prefix "web."',
+      ),
   async run(context, args) {
     const directory = optionalText(args, 'secure');
     if (directory === undefined) {

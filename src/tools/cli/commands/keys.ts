@@ -5,11 +5,11 @@ import { advisedRead } from '../parts/without-majority.js';
 
 export const keys: Command = advisedRead({
   command: 'keys [PREFIX]',
-  describe: 'List keys alone, one a line',
+  describe: 'List keys without their values',
   builder: (parser) =>
     withListing(parser)
-      .example('$0 keys user/', 'those that begin with user/')
-      .example('$0 keys user/ | wc -l', 'nothing else is printed')
-      .example('$0 keys user/ -o json', 'each with its revision'),
+      .example('$0 keys user/', 'list the keys with the prefix user/')
+      .example('$0 keys user/ | wc -l', 'the output is one key per line')
+      .example('$0 keys user/ -o json', 'include the revisions'),
   run: (context, args) => list(context, args, { keysOnly: true, output: context.args.output ?? 'raw' }),
 });

@@ -8,6 +8,6 @@ import { show } from './lease/show.js';
 
 export const lease: Group = {
   name: 'lease',
-  describe: 'Grant, renew, look at and end leases, which keys can hang on',
+  describe: 'Grant, renew, inspect and revoke leases',
   commands: [ls, show, grant, renew, revoke],
 };

@@ -7,14 +7,17 @@ import { severalArguments, takingSeveral } from '../parts/several-keys.js';
 
 export const lock: Command = {
   command: 'lock <name> [words..]',
-  describe: 'Run a command while a lock is held: one at a time, in the order in which they came',
+  describe: 'Run a command while holding a lock; waiters acquire it in arrival order',
   builder: (parser) =>
     withHolding(takingSeveral(parser))
-      .positional('name', { type: 'string', describe: 'The name of the lock' })
-      .positional('words', { ...severalArguments, describe: 'Behind --: the command. None: hold it until Ctrl-C' })
-      .example('$0 lock backup -- ./backup.sh', 'KV_FENCING is greater than that of any holder before')
-      .example('$0 lock backup --wait 5s -- ./backup.sh', 'exit code 6 when others hold it for so long')
-      .example('$0 lock backup', 'print the number, and hold the lock until Ctrl-C'),
+      .positional('name', { type: 'string', describe: 'Lock name' })
+      .positional('words', {
+        ...severalArguments,
+        describe: 'The command, after --; without one, hold the lock until Ctrl-C',
+      })
+      .example('$0 lock backup -- ./backup.sh', 'the command gets an increasing fencing token in KV_FENCING')
+      .example('$0 lock backup --wait 5s -- ./backup.sh', 'exit code 6 if the lock is not acquired within 5s')
+      .example('$0 lock backup', 'print the fencing token, and hold the lock until Ctrl-C'),
   async run(context, args) {
     const held = await take(await lockParts(context), text(args, 'name'), holdOptions(context, args));
     try {

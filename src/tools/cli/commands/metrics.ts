@@ -4,8 +4,8 @@ import { type Command, text } from '../frame/command.js';
 
 export const metrics: Command = {
   command: 'metrics <node>',
-  describe: 'Print the figures of a node as Prometheus text',
-  builder: (parser) => parser.positional('node', { type: 'string', describe: 'The node' }),
+  describe: 'Print the metrics of a node in Prometheus format',
+  builder: (parser) => parser.positional('node', { type: 'string', describe: 'Node name' }),
   async run(context, args) {
     const client = await context.connect();
     await write(context.io.out, await client.metrics(text(args, 'node'), context.timeoutMs));

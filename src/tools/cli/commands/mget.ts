@@ -9,14 +9,14 @@ import { shownKey, shownRevision, shownValue } from '../parts/shown.js';
 
 export const mget: Command = {
   command: 'mget <keys..>',
-  describe: 'Print the values of several keys',
+  describe: 'Get the values of several keys',
   builder: (parser) =>
     withReadOptions(parser)
       // Without this, yargs keeps only the last positional argument.
       .parserConfiguration({ ...parserRules, 'duplicate-arguments-array': true })
       .positional('keys', { type: 'string', array: true, describe: 'The keys' })
-      .example('$0 mget paris rome oslo', 'exit code 3 when one is missing, after the others')
-      .example('$0 mget paris rome -o json', 'each with its revision, or its error'),
+      .example('$0 mget paris rome oslo', 'print the keys that exist; exit code 3 if any is missing')
+      .example('$0 mget paris rome -o json', 'include the revision or error of each key'),
   typedOnly: typedMerging,
   async run(context, args) {
     const names = texts(args, 'keys');

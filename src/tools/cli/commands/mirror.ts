@@ -7,6 +7,6 @@ import { status } from './mirror/status.js';
 
 export const mirror: Group = {
   name: 'mirror',
-  describe: 'Buckets that follow a bucket of another cluster; they can take its place',
+  describe: 'Replicate buckets from another cluster; promote a mirror to fail over',
   commands: [status, create, promote, resync],
 };

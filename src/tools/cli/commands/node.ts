@@ -13,6 +13,6 @@ import { stop } from './node/stop.js';
 
 export const node: Group = {
   name: 'node',
-  describe: 'Look at nodes, add, remove, stop and start them',
+  describe: 'List, add, drain, remove, stop and start nodes',
   commands: [ls, ready, drain, recommission, decommission, set, add, start, stop, restart],
 };

@@ -40,21 +40,29 @@ async function putSeveral(context: Context, args: Arguments, words: readonly str
 
 export const put: Command = {
   command: ['put <key> [value] [more..]', 'set'],
-  describe: 'Store a value, or several: one that is left out comes from standard input',
+  describe: 'Set the value of one or more keys (reads standard input if no value is given)',
   builder: (parser) =>
     withMergingWrites(withRequestId(takingSeveral(parser)))
       .positional('key', { type: 'string', describe: 'The key' })
       .positional('value', { type: 'string', describe: 'The value' })
-      .positional('more', { ...severalArguments, describe: 'Further keys, each with its value' })
-      .option('from-file', { type: 'string', requiresArg: true, describe: 'Take the value from this file' })
-      .option('ttl', { type: 'string', requiresArg: true, describe: 'Forget the key after this long (10s, 5m, 1h)' })
-      .option('lease', { type: 'string', requiresArg: true, describe: 'The key goes when this lease ends' })
-      .example('$0 put greeting hello', 'a value from the command line')
-      .example('$0 put a 1 b 2 c 3', 'several in one request; each is stored or not by itself')
-      .example('$0 set session abc EX 60 NX', 'as in Redis; only `set` takes EX, PX, EXAT, PXAT and NX')
-      .example('$0 put n -- -5', 'a value that begins with a dash')
-      .example('tar c . | $0 put backup', 'a value from standard input')
-      .example('$0 put cart pears --context="$seen"', 'leaderless: in place of what was seen, and of nothing else'),
+      .positional('more', { ...severalArguments, describe: 'More key-value pairs' })
+      .option('from-file', { type: 'string', requiresArg: true, describe: 'Read the value from this file' })
+      .option('ttl', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Expire the key after this duration (10s, 5m, 1h)',
+      })
+      .option('lease', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Attach the key to this lease; it is deleted when the lease ends',
+      })
+      .example('$0 put greeting hello', 'set one key')
+      .example('$0 put a 1 b 2 c 3', 'set several keys in one request (not atomic)')
+      .example('$0 set session abc EX 60 NX', 'as in Redis; only `set` accepts EX, PX, EXAT, PXAT and NX')
+      .example('$0 put n -- -5', 'a value that starts with a dash')
+      .example('tar c . | $0 put backup', 'read the value from standard input')
+      .example('$0 put cart pears --context="$seen"', 'leaderless: replace only the siblings that were read'),
   typedOnly: typedMerging,
   async run(context, args) {
     const more = texts(args, 'more');

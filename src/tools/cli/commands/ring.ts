@@ -61,19 +61,23 @@ async function print({ io, args }: Context, layout: Layout, show: { shards: bool
 
 export const ring: Command = {
   command: 'ring',
-  describe: 'Show which node holds how much of the ring; and what a change of nodes would move',
+  describe: 'Show how the hash ring is divided among the nodes; `ring plan` previews a change of nodes',
   builder: (parser) =>
     parser
-      .option('draw', { type: 'boolean', global: false, describe: 'Draw the ring: a row a node, a cell a shard' })
-      .option('shards', { type: 'boolean', global: false, describe: 'Every shard: its arc, its replicas' })
+      .option('draw', {
+        type: 'boolean',
+        global: false,
+        describe: 'Draw the ring, with one row per node and one cell per shard',
+      })
+      .option('shards', { type: 'boolean', global: false, describe: 'List every shard with its range and replicas' })
       .option('offline', {
         type: 'boolean',
-        describe: 'Ask no cluster: the placement that the configuration gives a fresh one',
+        describe: 'Compute the placement of a new cluster from the configuration, without connecting',
       })
-      .example('$0 ring', 'shares of the ring: wanted by weight, and held')
-      .example('$0 ring --draw', 'and a picture of it')
-      .example('$0 ring --offline -c five.json', 'of a cluster that does not run yet')
-      .example('$0 ring plan --add n4:d', 'what a fourth node would be given'),
+      .example('$0 ring', 'show the target and actual share of each node')
+      .example('$0 ring --draw', 'also draw the ring')
+      .example('$0 ring --offline -c five.json', 'show the placement of a cluster that is not running yet')
+      .example('$0 ring plan --add n4:d', 'preview the effect of a fourth node'),
   async run(context, args) {
     const layout = await readLayout(context, flag(args, 'offline'));
     await print(context, layout, { shards: flag(args, 'shards'), draw: flag(args, 'draw') });

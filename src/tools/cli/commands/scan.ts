@@ -5,13 +5,13 @@ import { advisedRead } from '../parts/without-majority.js';
 
 export const scan: Command = advisedRead({
   command: ['scan [PREFIX]', 'ls'],
-  describe: 'List keys and values, in the order of the keys',
+  describe: 'List keys and values in key order',
   builder: (parser) =>
     withListing(parser)
-      .option('keys-only', { alias: 'k', type: 'boolean', describe: 'Only the keys' })
-      .example('$0 scan -b cities FR/ --limit 10', 'the first ten, and how to go on')
-      .example('$0 scan -b cities --start FR/ --end FS/', 'from FR/ to before FS/')
-      .example('$0 scan -b cities IS/ -o raw', 'key, tab, value'),
+      .option('keys-only', { alias: 'k', type: 'boolean', describe: 'Print only the keys' })
+      .example('$0 scan -b cities FR/ --limit 10', 'print the first ten, and the option for the next page')
+      .example('$0 scan -b cities --start FR/ --end FS/', 'the range from FR/ (inclusive) to FS/ (exclusive)')
+      .example('$0 scan -b cities IS/ -o raw', 'print tab-separated keys and values'),
   run: (context, args) =>
     list(context, args, { keysOnly: flag(args, 'keysOnly'), output: context.args.output ?? 'table' }),
 });

@@ -11,6 +11,6 @@ import { transferLeader } from './shard/transfer-leader.js';
 
 export const shard: Group = {
   name: 'shard',
-  describe: 'Look at and steer single shards',
+  describe: 'Inspect, move, split and rebuild shards',
   commands: [ls, info, check, moves, move, split, transferLeader, rebuild],
 };

@@ -90,7 +90,7 @@ async function run(context: Context): Promise<number> {
 
 export const slow: Command = {
   command: 'slow',
-  describe: 'The slowest operations of the last hour: which, and where their time went',
-  builder: (parser) => parser.option('limit', { type: 'string', default: '20', describe: 'At most so many' }),
+  describe: 'Show the slowest operations of the last hour: with the time spent in each step',
+  builder: (parser) => parser.option('limit', { type: 'string', default: '20', describe: 'Maximum number of results' }),
   run,
 };

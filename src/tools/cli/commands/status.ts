@@ -281,8 +281,10 @@ function drawn(found: Found, withShards: boolean, colors: Colors): string {
 
 export const status: Command = {
   command: 'status',
-  describe: 'What runs, who leads, who lags (exit code 1 when something does not run, is being rebuilt or differs)',
-  builder: (parser) => parser.option('shards', { type: 'boolean', describe: 'Every shard, with its replicas' }),
+  describe:
+    'Show the health of nodes and shards (exit code 1 if a node is down, a shard has no leader, or a replica is rebuilding or has diverged)',
+  builder: (parser) =>
+    parser.option('shards', { type: 'boolean', describe: 'Also list every shard with its replicas' }),
   async run(context, args) {
     const { out, env } = context.io;
     const found = await look(context);

@@ -13,15 +13,15 @@ import {
 
 export const touch: Command = {
   command: 'touch <key>',
-  describe: 'Give a key another time to live',
+  describe: 'Set or remove the TTL of a key',
   builder: (parser) =>
     withMergingWrites(withRequestId(parser))
       .positional('key', { type: 'string', describe: 'The key' })
-      .option('ttl', { type: 'string', requiresArg: true, describe: 'How long from now (10s, 5m, 1h)' })
-      .option('forever', { type: 'boolean', describe: 'Without an end' })
+      .option('ttl', { type: 'string', requiresArg: true, describe: 'New TTL, counted from now (10s, 5m, 1h)' })
+      .option('forever', { type: 'boolean', describe: 'Remove the TTL' })
       .conflicts('ttl', 'forever')
-      .example('$0 touch lock --ttl 30s', 'exit code 3 when there is no such key')
-      .example('$0 touch session --forever', 'it lives until it is deleted'),
+      .example('$0 touch lock --ttl 30s', 'like EXPIRE in Redis; exit code 3 if the key does not exist')
+      .example('$0 touch session --forever', 'like PERSIST in Redis'),
   typedOnly: typedMerging,
   async run(context, args) {
     if (optionalText(args, 'ttl') === undefined && !flag(args, 'forever')) {

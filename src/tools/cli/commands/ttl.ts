@@ -16,11 +16,11 @@ import { advisedRead } from '../parts/without-majority.js';
 
 export const ttl: Command = advisedRead({
   command: 'ttl <key>',
-  describe: 'Print how long a key has to live',
+  describe: 'Get the remaining TTL of a key',
   builder: (parser) =>
     withReadOptions(parser.positional('key', { type: 'string', describe: 'The key' }))
-      .example('$0 ttl lock', 'a duration, or "for ever"')
-      .example('$0 ttl lock -o raw', 'milliseconds, -1: for ever'),
+      .example('$0 ttl lock', 'print a duration, or "for ever" if there is no TTL')
+      .example('$0 ttl lock -o raw', 'print milliseconds, or -1 if there is no TTL'),
   typedOnly: typedMerging,
   async run(context, args) {
     const key = context.key(text(args, 'key'));

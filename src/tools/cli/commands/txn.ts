@@ -55,19 +55,27 @@ async function bytesOf(context: Context, file: string | undefined): Promise<Buff
 
 export const txn: Command = {
   command: 'txn [file]',
-  describe: 'Compare, then change several keys as one step: all or nothing',
+  describe: 'Run an atomic if/then/else transaction',
   builder: (parser) =>
     withRequestId(parser)
-      .positional('file', { type: 'string', describe: 'The transaction, as text or JSON [default: standard input]' })
-      .example("printf 'number(stock) > 0\\n\\nincr stock -1\\nincr sold\\n' | $0 txn", 'sell one, if there is one')
-      .example("printf 'put a 1\\nput b 2\\n' | $0 txn", 'both or neither')
+      .positional('file', {
+        type: 'string',
+        describe: 'File with the transaction, as text or JSON [default: standard input]',
+      })
+      .example(
+        "printf 'number(stock) > 0\\n\\nincr stock -1\\nincr sold\\n' | $0 txn",
+        'sell one item if it is in stock',
+      )
+      .example("printf 'put a 1\\nput b 2\\n' | $0 txn", 'write both keys or neither')
       .epilogue(
-        'Three parts with an empty line between them: comparisons, what is done if all hold, what is done else.\n' +
-          'Comparisons: revision(KEY), value(KEY) or number(KEY), then = != < <= > >=; revision 0: no such key.\n' +
-          'Operations: get KEY, put KEY VALUE, del KEY, incr KEY [BY], append KEY VALUE, touch KEY; put, incr,\n' +
-          'append and touch take --ttl, and every write takes --absent or --revision N. Quote text that has blanks.\n' +
-          'A line `else` may begin the third part. Exit code 4 where a comparison does not hold and there is nothing\n' +
-          'to do else, or where the condition of a write does not hold.',
+        'A transaction has three parts, separated by empty lines: the comparisons, the operations to run\n' +
+          'if all comparisons are true, and the operations to run otherwise. A line `else` may start the third.\n' +
+          'Comparisons: revision(KEY), value(KEY) or number(KEY), then = != < <= > >= and an operand.\n' +
+          'A missing key has revision 0.\n' +
+          'Operations: get KEY, put KEY VALUE, del KEY, incr KEY [BY], append KEY VALUE, touch KEY.\n' +
+          'put, incr, append and touch accept --ttl. Every write accepts --absent or --revision N.\n' +
+          'Quote text that contains spaces.\n' +
+          'Exit code 4 if a comparison fails and there is no else part, or if the condition of a write fails.',
       ),
   async run(context, args) {
     const text = decodedText(await bytesOf(context, optionalText(args, 'file')));

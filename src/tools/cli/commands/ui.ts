@@ -7,11 +7,16 @@ import { openConsole } from '../parts/web-console.js';
 
 export const ui: Command = {
   command: 'ui',
-  describe: 'Serve a web console on this machine, until Ctrl-C: health, nodes, the ring, traffic, keys, buckets',
+  describe: 'Serve the web console on localhost: health, nodes, ring, traffic, keys and buckets, until Ctrl-C',
   builder: (parser) =>
     parser
-      .option('port', { type: 'string', requiresArg: true, default: '0', describe: 'Its port; 0: any free one' })
-      .example('$0 ui', 'prints the address to open; whoever has it has your rights'),
+      .option('port', {
+        type: 'string',
+        requiresArg: true,
+        default: '0',
+        describe: 'Port to listen on; 0 picks a free one',
+      })
+      .example('$0 ui', 'print the URL to open; anyone who has it has your permissions'),
   async run(context, args) {
     const { io, clock, timeoutMs } = context;
     const port = parseId(text(args, 'port'), '--port');

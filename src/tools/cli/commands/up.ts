@@ -225,40 +225,40 @@ async function startFresh(
 
 export const up: Command = {
   command: 'up',
-  describe: 'Start a cluster on this machine: a nats-server and three nodes, or those of the configuration',
+  describe: 'Start a local cluster: a nats-server and three nodes, or the nodes of the configuration',
   builder: (parser) =>
     parser
-      .option('port', { type: 'string', requiresArg: true, describe: 'Port of nats-server [default: any free one]' })
-      .option('nodes', { type: 'string', requiresArg: true, describe: 'So many nodes instead of the configured ones' })
+      .option('port', { type: 'string', requiresArg: true, describe: 'Port of nats-server [default: any free port]' })
+      .option('nodes', { type: 'string', requiresArg: true, describe: 'Number of nodes, overriding the configuration' })
       .option('shards', {
         type: 'string',
         requiresArg: true,
-        describe: 'So many shards instead of the configured number',
+        describe: 'Number of shards, overriding the configuration',
       })
       .option('secure', {
         type: 'string',
         requiresArg: true,
-        describe: 'With the keys and permissions that `kvctl init --secure` wrote here',
+        describe: 'Use the keys and permissions that `kvctl init --secure` wrote to this directory',
       })
       .option('topology', {
         choices: topologies,
         defaultDescription: '"single"',
-        describe: 'One nats-server, or one for each node: then `kvctl fault` can cut them off',
+        describe: 'One shared nats-server, or one per node so that `kvctl fault` can partition them',
       })
       .option('backend', {
         choices: backends,
         defaultDescription: '"proxy"',
-        describe: 'What cuts them off: proxies, or network namespaces (root)',
+        describe: 'How partitions are injected: proxies, or network namespaces (needs root)',
       })
       .option('install-nats', {
         type: 'boolean',
-        describe: 'Install nats-server first where it is missing (apt, brew)',
+        describe: 'Install nats-server first if it is missing (apt, brew)',
       })
-      .option('fresh', { type: 'boolean', describe: 'Delete the data of an earlier cluster first' })
-      .option('foreground', { type: 'boolean', describe: 'Stay until Ctrl-C, then stop it all' })
-      .example('$0 up', 'three nodes, in the background; beside a cluster that runs: those that do not')
-      .example('$0 up --nodes 5 --shards 64 --fresh', 'larger, and empty')
-      .example('$0 up --topology clustered --nodes 5', 'to see what partitions do to it'),
+      .option('fresh', { type: 'boolean', describe: 'Delete the data of the previous cluster first' })
+      .option('foreground', { type: 'boolean', describe: 'Run in the foreground, and stop the cluster at Ctrl-C' })
+      .example('$0 up', 'start three nodes in the background, or the stopped nodes of a running cluster')
+      .example('$0 up --nodes 5 --shards 64 --fresh', 'start a larger, empty cluster')
+      .example('$0 up --topology clustered --nodes 5', 'start a cluster for partition tests'),
   async run(context, args) {
     const { io, stateDirectory } = context;
     const wanted = wantedBy(context, args);

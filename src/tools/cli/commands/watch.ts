@@ -79,22 +79,26 @@ async function run(context: Context, args: Arguments): Promise<number> {
 
 export const watch: Command = {
   command: 'watch [PREFIX]',
-  describe: 'Print what there is, then each change as it happens: until Ctrl-C',
+  describe: 'Watch keys for changes: prints the current keys first, and runs until Ctrl-C',
   builder: (parser) =>
     withPrefix(parser)
-      .option('key', { type: 'string', requiresArg: true, describe: 'This key alone' })
+      .option('key', { type: 'string', requiresArg: true, describe: 'Watch only this key' })
       .option('since-file', {
         type: 'string',
         requiresArg: true,
-        describe: 'Keep in this file what is dealt with, and go on there the next time',
+        describe: 'Save the resume token in this file, and resume from it on the next run',
       })
       .option('exec', {
         type: 'string',
         requiresArg: true,
-        describe: 'Run this for each change, with KV_OP, KV_KEY, KV_REVISION and KV_BUCKET, and the value as its input',
+        describe:
+          'Run this command for each change, with KV_OP, KV_KEY, KV_REVISION and KV_BUCKET set and the value on standard input',
       })
-      .example('$0 watch -b cities FR/', 'the cities of France, then what changes there')
-      .example('$0 watch --key leader -o json', 'one key, an object on each line')
-      .example('$0 watch jobs/ --since-file seen --exec ./work', 'each job at least once, also after a stop'),
+      .example('$0 watch -b cities FR/', 'print the keys with the prefix FR/, then their changes')
+      .example('$0 watch --key leader -o json', 'watch one key, with one JSON object per line')
+      .example(
+        '$0 watch jobs/ --since-file seen --exec ./work',
+        'process each job at least once, even across restarts',
+      ),
   run,
 };

@@ -171,7 +171,7 @@ export class Context {
     const named = this.args.config === undefined ? undefined : loadConfig(this.configPath);
     if (local !== undefined && (named === undefined || this.isOfLocal(local, named))) {
       // The file that the local cluster was started from has no credentials for a secured nats-server, so prefer the
-      // cluster's effective configuration.
+      // cluster's admin configuration.
       const config = named === undefined || this.configPath === local.source ? (localConfig(local) ?? named) : named;
       return {
         config,

@@ -8,42 +8,50 @@ import type { Argv } from './yargs.js';
 
 export function globalOptions(parser: Argv): Argv {
   return parser
-    .option('output', { alias: 'o', choices: outputs, describe: 'How to print', global: true })
-    .option('bucket', { alias: 'b', type: 'string', default: 'default', requiresArg: true, describe: 'The bucket' })
+    .option('output', { alias: 'o', choices: outputs, describe: 'Output format', global: true })
+    .option('bucket', { alias: 'b', type: 'string', default: 'default', requiresArg: true, describe: 'Bucket to use' })
     .option('server', {
       alias: 's',
       type: 'string',
       requiresArg: true,
-      describe: 'NATS URL [default: the local cluster, else of --config]',
+      describe: 'NATS URL [default: the local cluster, otherwise from --config]',
     })
     .option('cluster', {
       type: 'string',
       requiresArg: true,
-      describe: 'Name of the cluster [default: from the configuration]',
+      describe: 'Cluster name [default: from the configuration]',
     })
     .option('config', {
       alias: 'c',
       type: 'string',
       requiresArg: true,
       describe:
-        'Configuration file, with the servers to ask [default of up, init, ring --offline: cluster.config.json]',
+        'Configuration file, which names the servers [default for up, init and ring --offline: cluster.config.json]',
     })
     .option('timeout', {
       alias: 't',
       type: 'string',
       requiresArg: true,
-      defaultDescription: `${defaultTimeout}; once scan, count or export has begun 30s without progress`,
-      describe: 'Most an operation may take',
+      defaultDescription: `${defaultTimeout}; a running scan, count or export may stall for 30s`,
+      describe: 'Timeout for each operation',
     })
     .option('consistency', {
       choices: consistencies,
-      describe: 'Of reads [default: that of the bucket]',
+      describe: 'Read consistency level [default: the level of the bucket]',
     })
-    .option('key-encoding', { choices: encodings, default: 'utf8' as const, describe: 'How keys are written' })
-    .option('value-encoding', { choices: encodings, default: 'utf8' as const, describe: 'How values are written' })
+    .option('key-encoding', {
+      choices: encodings,
+      default: 'utf8' as const,
+      describe: 'Encoding of keys in arguments and output',
+    })
+    .option('value-encoding', {
+      choices: encodings,
+      default: 'utf8' as const,
+      describe: 'Encoding of values in arguments and output',
+    })
     .option('state-dir', {
       type: 'string',
       requiresArg: true,
-      describe: 'Where a local cluster lives [default: .ringraft]',
+      describe: 'State directory of the local cluster [default: .ringraft]',
     });
 }

@@ -13,24 +13,24 @@ export const withDirectory = (parser: Argv): Argv =>
     .positional('directory', {
       type: 'string',
       demandOption: true,
-      describe: 'Where the backups lie; or s3://BUCKET/FOLDER',
+      describe: 'Backup directory, or s3://BUCKET/FOLDER',
     })
     .option('key-file', {
       type: 'string',
       requiresArg: true,
-      describe: 'Backups are encrypted with the key in this file; lose it, and they are lost',
+      describe: 'File with the encryption key; without this key the backups cannot be restored',
     });
 
 export const withId = (parser: Argv): Argv =>
   withDirectory(parser).option('id', {
     type: 'string',
     requiresArg: true,
-    describe: 'Which backup, as ls shows it [default: the newest]',
+    describe: 'Backup id from `backup ls` [default: the newest]',
   });
 
 export const plaintextOption = {
   type: 'boolean',
-  describe: 'Write without a key, although the directory holds encrypted backups',
+  describe: 'Write unencrypted even though the directory holds encrypted backups',
 } as const;
 
 export function allowsPlaintext(args: Arguments): boolean {

@@ -19,57 +19,68 @@ import { type Arguments, optionalFlag, optionalText } from '../frame/command.js'
 import type { Argv } from '../frame/yargs.js';
 
 export const nameArgument = (parser: Argv): Argv =>
-  parser.positional('name', { type: 'string', describe: 'Name of the bucket' });
+  parser.positional('name', { type: 'string', describe: 'Bucket name' });
 
 export const settingOptions = (parser: Argv): Argv =>
   parser
-    .option('mode', { choices: bucketModes, requiresArg: true, describe: 'What counts when nodes are cut off' })
-    .option('level', { choices: bucketLevels, requiresArg: true, describe: 'Consistency of reads that ask for none' })
-    .option('ttl', { type: 'string', requiresArg: true, describe: 'Of values written without one: 1h; 0: they stay' })
+    .option('mode', {
+      choices: bucketModes,
+      requiresArg: true,
+      describe: 'Trade-off between consistency and availability during a partition',
+    })
+    .option('level', { choices: bucketLevels, requiresArg: true, describe: 'Default consistency level of reads' })
+    .option('ttl', {
+      type: 'string',
+      requiresArg: true,
+      describe: 'Default TTL for writes without one, such as 1h; 0 for no expiry',
+    })
     .option('max-value', {
       type: 'string',
       requiresArg: true,
-      describe: "Most bytes of a value: 64KiB; 0: the node's limit",
+      describe: "Maximum value size, such as 64KiB; 0 for the node's limit",
     })
     .option('cache-share', {
       type: 'string',
       requiresArg: true,
-      describe: "Its own fraction of a node's cache, 0 to 1; 0: the common cache",
+      describe: "Fraction of each node's cache reserved for this bucket, 0 to 1; 0 for the shared cache",
     })
-    .option('cache-evict', { type: 'string', describe: 'By which values leave that fraction; the words of --evict' })
+    .option('cache-evict', { type: 'string', describe: 'Eviction policy for that cache share; same values as --evict' })
     .option('max-bytes', {
       type: 'string',
       requiresArg: true,
-      describe: 'What its keys and values may take together: 1GiB; 0: no bound',
+      describe: 'Quota for the total size of keys and values, such as 1GiB; 0 for no quota',
     })
     .option('evict', {
       type: 'string',
-      describe: `What goes when it is full: ${policyWords.join(', ')}. By itself: auto, which is ${usualPolicy}. none: writes are refused`,
+      describe: `Eviction policy at the quota: ${policyWords.join(', ')}. No value means auto, which is ${usualPolicy}; none rejects writes`,
     })
     .option('history', {
       type: 'string',
       requiresArg: true,
-      describe: 'Versions of a value that are kept, the newest included: 1 to 64 [default: 1]',
+      describe: 'Number of versions to keep per key, including the current one: 1 to 64 [default: 1]',
     })
-    .option('announce', { type: 'string', describe: 'Publish each change, for whoever listens on NATS; off: no more' })
+    .option('announce', { type: 'string', describe: 'Publish each change on NATS; off disables it' })
     .option('merge', {
       choices: mergeKinds,
       requiresArg: true,
-      describe: 'Leaderless: what becomes of values written at the same time [default: siblings]',
+      describe: 'Leaderless: how concurrent writes are resolved [default: siblings]',
     })
     .option('write-quorum', {
       alias: 'W',
       type: 'string',
       requiresArg: true,
-      describe: 'Leaderless: nodes that have a write before it is answered [default: a majority]',
+      describe: 'Leaderless: replicas that must acknowledge a write [default: a majority]',
     })
     .option('read-quorum', {
       alias: 'R',
       type: 'string',
       requiresArg: true,
-      describe: 'Leaderless: nodes that answer a read [default: a majority]',
+      describe: 'Leaderless: replicas that must respond to a read [default: a majority]',
     })
-    .option('strict', { type: 'boolean', describe: 'Leaderless: with fewer of the replicas there is an error' });
+    .option('strict', {
+      type: 'boolean',
+      describe: "Leaderless: strict quorum; fail if too few of the key's own replicas respond",
+    });
 
 /**
  * These options are never read from the environment, because they mean something else, or nothing, to other commands

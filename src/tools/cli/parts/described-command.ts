@@ -32,25 +32,25 @@ import { writeValue } from './value-output.js';
 
 /** The examples for the help. The bucket names stand for any bucket of the matching type. */
 const examples: Partial<Record<OperationName, readonly (readonly [command: string, what: string])[]>> = {
-  getdel: [['getdel job/1', 'of several who ask one gets it']],
+  getdel: [['getdel job/1', 'if several clients race, only one gets the value']],
   add: [
-    ['add -b tags post/17 travel', 'a bucket whose values merge as sets'],
-    ['add -b tags post/17 travel food wine', 'several members in one write'],
-    ['add -b users anna red --field colours', 'a set in a field of a map'],
+    ['add -b tags post/17 travel', 'needs a leaderless bucket with --merge set'],
+    ['add -b tags post/17 travel food wine', 'add several members in one write'],
+    ['add -b users anna red --field colours', 'add to a set in a map field'],
   ],
-  remove: [['remove -b tags post/17 travel', 'as far as the node that is asked knows of it']],
-  contains: [['contains -b tags post/17 travel', 'true, or false and exit code 3']],
+  remove: [['remove -b tags post/17 travel', 'removes only the additions that the serving node has seen']],
+  contains: [['contains -b tags post/17 travel', 'print true, or false with exit code 3']],
   members: [
-    ['members -b tags post/17', 'one a line'],
-    ['members -b tags post/17 -o json', 'with the context of the answer'],
+    ['members -b tags post/17', 'print one member per line'],
+    ['members -b tags post/17 -o json', 'include the causal context'],
   ],
   edit: [
-    [`edit -b tags post/17 '[{"op":"add","members":["a","b"]},{"op":"remove","members":["c"]}]'`, 'a set'],
-    [`edit -b users anna '[{"op":"put","field":"city","value":"Oslo"},{"op":"del","field":"age"}]'`, 'a map'],
-    ['edit -b users anna < changes.json', 'from standard input'],
+    [`edit -b tags post/17 '[{"op":"add","members":["a","b"]},{"op":"remove","members":["c"]}]'`, 'edit a set'],
+    [`edit -b users anna '[{"op":"put","field":"city","value":"Oslo"},{"op":"del","field":"age"}]'`, 'edit a map'],
+    ['edit -b users anna < changes.json', 'read the changes from standard input'],
   ],
-  enable: [['enable -b features dark-mode', 'where others turn it off at the same time it is on']],
-  disable: [['disable -b features dark-mode', 'for all who see it']],
+  enable: [['enable -b features dark-mode', 'enable wins over a concurrent disable']],
+  disable: [['disable -b features dark-mode', 'turn the flag off']],
 };
 
 function withWriteOptions(parser: Argv, { hasNoTimeToLive, condition, isOfLeaderless }: OperationDescription): Argv {
@@ -58,12 +58,16 @@ function withWriteOptions(parser: Argv, { hasNoTimeToLive, condition, isOfLeader
   const lasting =
     hasNoTimeToLive === true
       ? named
-      : named.option('ttl', { type: 'string', requiresArg: true, describe: 'Forget the key after this long' });
+      : named.option('ttl', {
+          type: 'string',
+          requiresArg: true,
+          describe: 'Expire the key after this duration (10s, 5m, 1h)',
+        });
   if (condition === 'absent' || isOfLeaderless === true) return lasting;
   return lasting.option('revision', {
     type: 'string',
     requiresArg: true,
-    describe: 'Only if it still has this revision',
+    describe: 'Only if the key still has this revision',
   });
 }
 
@@ -126,11 +130,14 @@ const takenArgument = { value: ' [value]', amount: ' [value]', member: ' <member
 
 function withTaken(parser: Argv, { takes, access }: OperationDescription): Argv {
   if (takes === 'changes') {
-    return parser.positional('changes', { type: 'string', describe: 'A JSON list; default: standard input' });
+    return parser.positional('changes', {
+      type: 'string',
+      describe: 'The changes as a JSON array [default: standard input]',
+    });
   }
   if (takes !== 'member') return parser;
-  if (access === 'read') return parser.positional('member', { type: 'string', describe: 'The member' });
-  return takingSeveral(parser).positional('members', { ...severalArguments, describe: 'One member, or several' });
+  if (access === 'read') return parser.positional('member', { type: 'string', describe: 'The set member' });
+  return takingSeveral(parser).positional('members', { ...severalArguments, describe: 'One or more set members' });
 }
 
 /** An `add` or `remove` of several members is sent as one `edit`. */

@@ -33,8 +33,12 @@ export async function nodeMeant(context: Context, word: string): Promise<string>
 
 export const lastOptions = (parser: Argv): Argv =>
   parser
-    .option('for', { type: 'string', requiresArg: true, describe: 'Heal after so long [default: at Ctrl-C]' })
-    .option('detach', { type: 'boolean', describe: 'Leave it in force and end' })
+    .option('for', {
+      type: 'string',
+      requiresArg: true,
+      describe: 'Heal the fault after this duration [default: at Ctrl-C]',
+    })
+    .option('detach', { type: 'boolean', describe: 'Exit and leave the fault active' })
     .conflicts('for', 'detach');
 
 /** Injects the fault and prints how to undo it. Unless `--detach` is given, waits and then heals it. */
@@ -73,7 +77,7 @@ async function report(context: Context, { id, spec, description, evidence }: Inj
   await write(context.io.out, `${id}: ${description}\nseen:  ${seen}\nundo:  ${undo}\n`);
 }
 
-export const nodeWords = 'A node, or leader-of:SHARD';
+export const nodeWords = 'Node name, or leader-of:SHARD';
 
 /** Builds the command for a fault that affects one node. */
 export const ofNode = (

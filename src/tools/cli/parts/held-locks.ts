@@ -18,12 +18,12 @@ export const withHolding = (parser: Argv): Argv =>
     .option('ttl', {
       type: 'string',
       requiresArg: true,
-      describe: `How long others wait when this machine is gone [default: ${usualTtl}]`,
+      describe: `Lease TTL: how long other clients wait if this process dies [default: ${usualTtl}]`,
     })
     .option('wait', {
       type: 'string',
       requiresArg: true,
-      describe: 'Give up after this long (exit code 6); 0: try once [default: as long as it takes]',
+      describe: 'Give up after this duration (exit code 6); 0 tries once [default: no limit]',
     });
 
 export function holdOptions(context: Context, args: Arguments): HoldOptions {

@@ -21,16 +21,16 @@ export const withReadOptions = (parser: Argv): Argv =>
       alias: 'R',
       type: 'string',
       requiresArg: true,
-      describe: 'With --consistency quorum, and leaderless: replicas that must answer [default: a majority]',
+      describe: 'With --consistency quorum or a leaderless bucket: replicas that must respond [default: a majority]',
     })
     .option('max-staleness', {
       type: 'string',
       requiresArg: true,
-      describe: 'With --consistency one: how old it may be (500ms, 5s)',
+      describe: 'With --consistency one: maximum staleness (500ms, 5s)',
     })
     .option('available', {
       type: 'boolean',
-      describe: 'Without a leader: the best that can be read [default: as the bucket]',
+      describe: 'Fall back to a possibly stale read if there is no leader [default: set by the bucket mode]',
     });
 
 export const revisionOption = { type: 'string', requiresArg: true } as const;
@@ -39,7 +39,7 @@ export const withRequestId = (parser: Argv): Argv =>
   parser.option('request-id', {
     type: 'string',
     requiresArg: true,
-    describe: 'Name of this write: it happens once, however often it is repeated',
+    describe: 'Idempotency key: the write is applied once, even if it is retried',
   });
 
 export function readOptions(context: Context, args: Arguments): ReadOptions {

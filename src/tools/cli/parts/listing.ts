@@ -56,9 +56,9 @@ async function printItems(
 /** Adds the listing options to a command that declares `[PREFIX]`. */
 export const withListing = (parser: Argv): Argv =>
   withPages(withBounds(withPrefix(parser)))
-    .option('limit', { alias: 'n', type: 'string', requiresArg: true, describe: 'At most so many' })
+    .option('limit', { alias: 'n', type: 'string', requiresArg: true, describe: 'Maximum number of results' })
     .option('available', availableOption)
-    .option('reverse', { alias: 'r', type: 'boolean', describe: 'From the last key to the first' });
+    .option('reverse', { alias: 'r', type: 'boolean', describe: 'List in descending key order' });
 
 type Listing = { readonly keysOnly: boolean; readonly output: Output };
 

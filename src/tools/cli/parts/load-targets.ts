@@ -16,12 +16,12 @@ export const targetOptions = (parser: Argv): Argv =>
     .option('target-cpu', {
       type: 'string',
       requiresArg: true,
-      describe: `Percent of a core that a node should use at most [default: ${usualPercent}, unless --target-ops is given]`,
+      describe: `Target maximum CPU usage per node, in percent of one core [default: ${usualPercent}, unless --target-ops is given]`,
     })
     .option('target-ops', {
       type: 'string',
       requiresArg: true,
-      describe: 'Operations a second that a node should answer at most',
+      describe: 'Target maximum operations per second per node',
     });
 
 function processorShareIn(text: string): number {

@@ -11,8 +11,11 @@ export const typedMerging = ['field', 'context', 'write-quorum', 'strict'];
 
 const withCommon = (parser: Argv): Argv =>
   parser
-    .option('field', { type: 'string', requiresArg: true, describe: 'Leaderless: the field of a map that is meant' })
-    .option('strict', { type: 'boolean', describe: "Leaderless: fewer of the key's own replicas are an error" });
+    .option('field', { type: 'string', requiresArg: true, describe: 'Leaderless: the map field to operate on' })
+    .option('strict', {
+      type: 'boolean',
+      describe: "Leaderless: strict quorum; fail if too few of the key's own replicas respond",
+    });
 
 export const withMergingReads = withCommon;
 
@@ -21,13 +24,13 @@ export const withMergingWrites = (parser: Argv): Argv =>
     .option('context', {
       type: 'string',
       requiresArg: true,
-      describe: 'Leaderless: replace what an answer with this context showed, and nothing else',
+      describe: 'Leaderless: causal context from a read; replaces only the values that the read returned',
     })
     .option('write-quorum', {
       alias: 'W',
       type: 'string',
       requiresArg: true,
-      describe: 'Leaderless: nodes that have it before it is answered [default: as the bucket]',
+      describe: 'Leaderless: replicas that must acknowledge the write [default: set by the bucket]',
     });
 
 export function mergingReads(context: Context, args: Arguments): Pick<ReadOptions, 'field' | 'strict'> {

@@ -6,7 +6,8 @@ import { type Arguments, text } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import type { Argv } from '../frame/yargs.js';
 
-export const nodeArgument = (parser: Argv): Argv => parser.positional('node', { type: 'string', describe: 'The node' });
+export const nodeArgument = (parser: Argv): Argv =>
+  parser.positional('node', { type: 'string', describe: 'Node name' });
 
 export const nodeOf = (args: Arguments): string => parseNodeId(text(args, 'node'), 'the node');
 

@@ -12,7 +12,7 @@ export const timeoutOption = (parser: Argv, usual: string): Argv =>
     type: 'string',
     default: usual,
     requiresArg: true,
-    describe: 'Wait at most so long',
+    describe: 'Maximum time to wait',
   });
 
 export const timeoutOf = (args: Arguments): number => parseDuration(text(args, 'waitTimeout'));

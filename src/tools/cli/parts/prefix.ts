@@ -11,14 +11,14 @@ export const prefixOption = {
   alias: 'p',
   type: 'string',
   requiresArg: true,
-  describe: 'Only keys that begin with this',
+  describe: 'Only keys with this prefix',
 } as const;
 
 /** Adds the prefix argument and option to a command that declares `[PREFIX]`. */
 export const withPrefix = (parser: Argv): Argv =>
   parser
-    .positional(positionalName, { type: 'string', describe: 'What the keys begin with [default: all keys]' })
-    .option('prefix', { ...prefixOption, describe: 'The same as an option' });
+    .positional(positionalName, { type: 'string', describe: 'Key prefix [default: all keys]' })
+    .option('prefix', { ...prefixOption, describe: 'Key prefix, as an option' });
 
 export const prefixArgument = (args: Arguments): string | undefined => optionalText(args, positionalName);
 

@@ -15,7 +15,7 @@ import { nodesMap } from './without-majority.js';
 
 export const partialOption = {
   type: 'boolean',
-  describe: 'With --consistency one: if some shards have no replica left, save the others and exit with 8',
+  describe: 'With --consistency one: if some shards have no replica left, save the rest and exit with code 8',
 } as const;
 
 /** An environment variable meant for reads must not weaken an export or a backup. */

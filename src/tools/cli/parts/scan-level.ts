@@ -6,7 +6,7 @@ import type { Context } from '../frame/context.js';
 
 export const availableOption = {
   type: 'boolean',
-  describe: 'Without a leader: from any replicas, possibly stale',
+  describe: 'Fall back to possibly stale reads from any replica if there is no leader',
 } as const;
 
 /** Builds the consistency and timeout options of a scan. They print a warning when the results may be stale. */

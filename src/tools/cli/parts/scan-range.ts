@@ -12,20 +12,20 @@ type Bounds = Pick<ScanOptions, 'gte' | 'lt'>;
 
 export const withBounds = (parser: Argv): Argv =>
   parser
-    .option('start', { type: 'string', requiresArg: true, describe: 'Only keys from this one on' })
-    .option('end', { type: 'string', requiresArg: true, describe: 'Only keys before this one' });
+    .option('start', { type: 'string', requiresArg: true, describe: 'Start of the key range (inclusive)' })
+    .option('end', { type: 'string', requiresArg: true, describe: 'End of the key range (exclusive)' });
 
 export const withPages = (parser: Argv): Argv =>
   parser
     .option('after', {
       type: 'string',
       requiresArg: true,
-      describe: 'Go on behind this key, the last of a page (with --reverse: before it)',
+      describe: 'Continue after this key, the last of the previous page (with --reverse: before it)',
     })
     .option('after-encoding', {
       choices: encodings,
       requiresArg: true,
-      describe: 'How --after is written [default: as other keys]',
+      describe: 'Encoding of --after [default: --key-encoding]',
     });
 
 /**

@@ -7,7 +7,7 @@ export const waitOptions = (parser: Argv, describe: string): Argv =>
   parser.option('wait', { type: 'boolean', describe }).option('wait-timeout', {
     type: 'string',
     requiresArg: true,
-    describe: 'Wait, but at most so long [default: as long as it takes]',
+    describe: 'Like --wait, with a maximum time [default: no limit]',
   });
 
 /** Returns undefined if the user did not ask to wait. */

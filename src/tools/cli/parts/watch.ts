@@ -5,7 +5,7 @@ import type { Context } from '../frame/context.js';
 import type { Argv } from '../frame/yargs.js';
 
 export const watchOption = (parser: Argv): Argv =>
-  parser.option('watch', { alias: 'w', type: 'boolean', describe: 'Again every second, until Ctrl-C' });
+  parser.option('watch', { alias: 'w', type: 'boolean', describe: 'Refresh every second, until Ctrl-C' });
 
 export type Watched<T> = {
   readonly look: (timeoutMs: number) => Promise<T>;

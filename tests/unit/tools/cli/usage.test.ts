@@ -242,12 +242,12 @@ test('help has one line for a command, with its other names, and says all of one
   }
   t.regex(
     (await kvctl(['--help'])).out.toString(),
-    /^ {2}kvctl del \[keys\.\.\] +Remove keys +\[aliases: rm, delete\]$/m,
+    /^ {2}kvctl del \[keys\.\.\] +Delete keys +\[aliases: rm, delete\]$/m,
   );
   for (const word of ['del', 'rm']) {
-    t.regex((await kvctl([word, '--help'])).out.toString(), /^Remove keys: those named, or all that begin/m);
+    t.regex((await kvctl([word, '--help'])).out.toString(), /^Delete keys: by name, or all keys with a prefix/m);
   }
-  t.regex((await kvctl(['node', 'drain', '-h'])).out.toString(), /^Move every replica .* from a node; then it can be/m);
+  t.regex((await kvctl(['node', 'drain', '-h'])).out.toString(), /^Move all replicas .* off a node; it can then be/m);
 });
 
 test('metrics reach the client', async (t) => {

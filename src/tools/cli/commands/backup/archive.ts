@@ -36,18 +36,18 @@ class Sum {
 
 export const archive: Command = {
   command: 'archive <directory>',
-  describe: 'Keep what a restore needs to go back to any time: until Ctrl-C',
+  describe: 'Archive continuously for point-in-time recovery; runs until Ctrl-C',
   builder: (parser) =>
     withDirectory(parser)
       .option('every', {
         type: 'string',
         requiresArg: true,
         default: '10s',
-        describe: 'How far apart the points in time are',
+        describe: 'Interval between restore points',
       })
       .option('plaintext', plaintextOption)
       .example('$0 backup archive /backups', 'then: kvctl backup restore /backups --at 2026-12-18T10:15:00Z')
-      .example('$0 backup archive /backups -o json', 'a line for each point, with how late it was stored'),
+      .example('$0 backup archive /backups -o json', 'print each restore point with its lag'),
   typedOnly: ['plaintext'],
   async run(context, args) {
     const { io, clock, signal, cluster } = context;

@@ -34,15 +34,15 @@ function rateIn(given: string | undefined): number | undefined {
 
 export const create: Command = {
   command: 'create <directory>',
-  describe: 'Take a backup of all buckets; where there is one already, of what has changed',
+  describe: 'Back up all buckets; the backup is incremental if the directory already has one',
   builder: (parser) =>
     withDirectory(parser)
-      .option('full', { type: 'boolean', describe: 'Copy everything, whatever is there already' })
+      .option('full', { type: 'boolean', describe: 'Take a full backup instead of an incremental one' })
       .option('plaintext', plaintextOption)
-      .option('rate', { type: 'string', requiresArg: true, describe: 'Fetch at most so much a second, such as 5MB' })
+      .option('rate', { type: 'string', requiresArg: true, describe: 'Maximum transfer rate per second, such as 5MB' })
       .option('partial', partialOption)
-      .example('$0 backup create /backups', 'what has changed since the last one there, or everything')
-      .example('$0 backup create /backups -o json', 'for scripts: its id, and how much it is'),
+      .example('$0 backup create /backups', 'a full backup the first time, then incremental ones')
+      .example('$0 backup create /backups -o json', 'print the backup id and size as JSON'),
   typedOnly: [...typedSalvage, 'plaintext'],
   async run(context, args) {
     const { io, clock, signal, cluster } = context;

@@ -76,11 +76,11 @@ function rowOf({ id, manifest, fault, points }: Shown): Row {
 
 export const ls: Command = {
   command: ['ls <directory>', 'list <directory>'],
-  describe: 'Backups in a directory; the newest last',
+  describe: 'List the backups in a directory; oldest first',
   builder: (parser) =>
     withDirectory(parser)
-      .example('$0 backup ls /backups', 'one that builds on another has only what had changed')
-      .example('$0 backup ls /backups -o json', 'with the names of all buckets'),
+      .example('$0 backup ls /backups', 'a backup that builds on another is incremental')
+      .example('$0 backup ls /backups -o json', 'include the bucket names'),
   async run({ io, args: { output } }, args) {
     const catalog = await Catalog.open(storageIn({ io }, args));
     const { names, sizes } = catalog;

@@ -9,10 +9,10 @@ import { faultLabels } from '../../parts/backup-faults.js';
 import { storageIn, withDirectory } from '../../parts/backup-options.js';
 
 const options = {
-  newest: ['keep', 'So many of the newest stay'],
-  daily: ['daily', 'The newest of each day stays, for so many days that have any'],
-  weekly: ['weekly', 'The same of weeks'],
-  monthly: ['monthly', 'The same of months'],
+  newest: ['keep', 'Number of most recent backups to keep'],
+  daily: ['daily', 'Keep the newest backup of each day, for this many days that have one'],
+  weekly: ['weekly', 'Like --daily, for weeks'],
+  monthly: ['monthly', 'Like --daily, for months'],
 } as const;
 
 function keepingIn(args: Arguments, pointsMs: number | undefined): Keeping {
@@ -28,9 +28,9 @@ function keepingIn(args: Arguments, pointsMs: number | undefined): Keeping {
 
 export const prune: Command = {
   command: 'prune <directory>',
-  describe: 'Remove old backups, and what is left of unfinished ones',
+  describe: 'Delete old and unfinished backups',
   builder: (parser) => {
-    let all = withDirectory(parser).option('dry-run', { type: 'boolean', describe: 'Only say which would go' });
+    let all = withDirectory(parser).option('dry-run', { type: 'boolean', describe: 'Only show what would be deleted' });
     for (const [option, describe] of Object.values(options)) {
       all = all.option(option, { type: 'string', requiresArg: true, describe });
     }
@@ -39,10 +39,10 @@ export const prune: Command = {
         type: 'string',
         requiresArg: true,
         describe:
-          'Of an archive every point in time stays for so long, as 2d [default: for as long as the backup before it]',
+          'Retention period for the restore points of an archive, such as 2d [default: as long as the preceding backup]',
       })
-      .example('$0 backup prune /backups --keep 7', 'the last seven')
-      .example('$0 backup prune /backups --daily 7 --weekly 5 --monthly 12', 'fewer, the older they are');
+      .example('$0 backup prune /backups --keep 7', 'keep the last seven')
+      .example('$0 backup prune /backups --daily 7 --weekly 5 --monthly 12', 'keep daily, weekly and monthly backups');
   },
   async run({ io, clock, args: { output } }, args) {
     const isReal = !flag(args, 'dryRun');

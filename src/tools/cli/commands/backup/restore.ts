@@ -145,36 +145,36 @@ async function runReal(context: Context, job: Job, withSettings: boolean): Promi
 
 export const restore: Command = {
   command: 'restore <directory> [name]',
-  describe: 'Bring back all buckets of a backup, or one; each is there once it is whole',
+  describe: 'Restore all buckets or one bucket from a backup; a bucket becomes visible only when it is complete',
   builder: (parser) =>
     withId(parser)
-      .positional('name', { type: 'string', describe: 'This bucket alone [default: all]' })
+      .positional('name', { type: 'string', describe: 'Restore only this bucket [default: all]' })
       .option('at', {
         type: 'string',
         requiresArg: true,
         describe:
-          'As it was then: 2026-12-18T10:15:00Z, or a time from `backup ls`. The last moment before that there is; it is said which',
+          'Restore the last point at or before this time, and print which: 2026-12-18T10:15:00Z, or a time from `backup ls`',
       })
-      .option('as', { type: 'string', requiresArg: true, describe: 'Give the bucket another name' })
+      .option('as', { type: 'string', requiresArg: true, describe: 'Restore the bucket under this name' })
       .option('prefix', {
         alias: 'p',
         type: 'string',
         requiresArg: true,
-        describe: 'Write keys that begin with this into the bucket that is there',
+        describe: 'Restore only keys with this prefix, into the existing bucket',
       })
-      .option('replace', { type: 'boolean', describe: 'Remove buckets of the same name, with all they hold' })
+      .option('replace', { type: 'boolean', describe: 'Delete existing buckets of the same name, with all their data' })
       .option('dry-run', {
         type: 'boolean',
-        describe: 'Name the backup, check its files and the buckets, and change nothing',
+        describe: 'Show which backup would be used and check its files and buckets, without changing anything',
       })
       .option('settings', {
         type: 'boolean',
-        describe: 'With all buckets come the settings of the cluster; --no-settings: they do not',
+        describe: 'Restore the cluster settings with all buckets (the default); --no-settings skips them',
       })
-      .example('$0 backup restore /backups', 'into a new cluster, with any number of nodes and shards')
-      .example('$0 backup restore /backups --dry-run', 'which backup it would be, and whether it can be restored')
-      .example('$0 backup restore /backups orders --as orders-then', 'beside the one that is there')
-      .example('$0 backup restore /backups orders --prefix eu.', 'some keys: their values and times to live'),
+      .example('$0 backup restore /backups', 'restore into a new cluster with any number of nodes and shards')
+      .example('$0 backup restore /backups --dry-run', 'check that the backup can be restored')
+      .example('$0 backup restore /backups orders --as orders-then', 'restore next to the existing bucket')
+      .example('$0 backup restore /backups orders --prefix eu.', 'restore the values and TTLs of some keys'),
   // `KVCTL_DRY_RUN`, set for other commands, must not turn a restore into one that succeeds and restores nothing.
   typedOnly: ['dry-run'],
   async run(context, args) {

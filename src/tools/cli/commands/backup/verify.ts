@@ -11,11 +11,11 @@ import { warnOfLevelOne } from '../../parts/level-one-backup.js';
 
 export const verify: Command = {
   command: 'verify <directory>',
-  describe: 'Compare the files of a backup with their checksums',
+  describe: 'Verify the checksums of a backup',
   builder: (parser) =>
     withId(parser)
-      .example('$0 backup verify /backups', 'the newest; exit code 1 where a file is missing or changed')
-      .example('$0 backup verify /backups --id 2026-12-23T04-30-00Z', 'another one'),
+      .example('$0 backup verify /backups', 'verify the newest; exit code 1 if a file is missing or corrupt')
+      .example('$0 backup verify /backups --id 2026-12-23T04-30-00Z', 'verify a specific backup'),
   async run({ io, args: { output } }, args) {
     const store = storageIn({ io }, args);
     const chain = await findChain(store, optionalText(args, 'id'));

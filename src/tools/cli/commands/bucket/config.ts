@@ -7,12 +7,12 @@ import { show, showBucket } from '../../parts/buckets.js';
 
 export const config: Command = {
   command: ['config <name>', 'set <name>'],
-  describe: 'Change settings while the bucket is in use; without options: show them',
+  describe: 'Change or show the settings of a bucket; changes apply online, and no options shows the settings',
   builder: (parser) =>
     settingOptions(nameArgument(parser))
-      .example('$0 bucket config sessions --ttl 30m', 'of what is written from now on')
-      .example('$0 bucket config users --max-value 0 --cache-share 0', 'back to what is usual')
-      .example('$0 bucket config carts -W 3 -R 1 --strict', 'of a leaderless bucket'),
+      .example('$0 bucket config sessions --ttl 30m', 'set the default TTL for future writes')
+      .example('$0 bucket config users --max-value 0 --cache-share 0', 'reset both settings to their defaults')
+      .example('$0 bucket config carts -W 3 -R 1 --strict', 'set the quorums of a leaderless bucket'),
   typedOnly: typedSettings,
   async run(context, args) {
     const name = text(args, 'name');

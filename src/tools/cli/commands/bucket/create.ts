@@ -10,13 +10,19 @@ const singleServerWords =
 
 export const create: Command = {
   command: 'create <name>',
-  describe: 'Create a bucket; it can be used at once',
+  describe: 'Create a bucket; it is usable immediately',
   builder: (parser) =>
     settingOptions(nameArgument(parser))
-      .example('$0 bucket create sessions --ttl 1h', 'what is written there is gone after an hour')
-      .example('$0 bucket create users --max-value 64KiB --cache-share 0.2', 'with a fifth of every cache')
-      .example('$0 bucket create pages --max-bytes 1GiB --evict', 'a cache: keys go when it is full')
-      .example('$0 bucket create likes --mode leaderless --merge counter', 'takes writes whatever is cut'),
+      .example('$0 bucket create sessions --ttl 1h', 'keys expire after an hour by default')
+      .example(
+        '$0 bucket create users --max-value 64KiB --cache-share 0.2',
+        "limit the value size, and reserve a fifth of each node's cache",
+      )
+      .example('$0 bucket create pages --max-bytes 1GiB --evict', 'a cache that evicts keys when it is full')
+      .example(
+        '$0 bucket create likes --mode leaderless --merge counter',
+        'counters that stay writable during a partition',
+      ),
   typedOnly: typedSettings,
   async run(context, args) {
     const name = text(args, 'name');

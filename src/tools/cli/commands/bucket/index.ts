@@ -8,24 +8,24 @@ import { nameArgument } from '../../parts/bucket-settings.js';
 
 export const index: Command = {
   command: 'index <name> <as> [on]',
-  describe: 'Make an index, for kvctl find; it is built in the background',
+  describe: 'Create or drop a secondary index; it is built in the background, and kvctl find queries it',
   builder: (parser) =>
     nameArgument(parser)
-      .positional('as', { type: 'string', describe: 'Name of the index' })
+      .positional('as', { type: 'string', describe: 'Index name' })
       .positional('on', {
         type: 'string',
-        describe: "What it is over: '$.email' in values that are JSON, or key:2, the second part of keys",
+        describe: "What to index: a JSON path such as '$.email', or a key segment such as key:2 (the second one)",
       })
       .option('unique', {
         type: 'boolean',
-        describe: 'A value is to be that of one key; stays until it is, or names keys that have the same',
+        describe: 'Enforce unique values; waits until the index is unique, or reports the duplicate keys',
       })
-      .option('drop', { type: 'boolean', describe: 'The index goes; the data stay' })
+      .option('drop', { type: 'boolean', describe: 'Drop the index, keeping the data' })
       .example("$0 bucket index users email '$.email'", 'then: kvctl find -b users email=anna@example.org')
-      .example("$0 bucket index users email '$.email' --unique", 'nobody else gets the email of anna')
-      .example("$0 bucket index orders sku '$.lines[*].sku'", 'of every element of a list')
-      .example('$0 bucket index cities country key:1', 'FR in FR/Paris, or in FR.Paris')
-      .example('$0 bucket index users email --drop', 'its space is given back in the background'),
+      .example("$0 bucket index users email '$.email' --unique", 'no two users can have the same email')
+      .example("$0 bucket index orders sku '$.lines[*].sku'", 'index every element of an array')
+      .example('$0 bucket index cities country key:1', 'index the first key segment: FR in FR/Paris or FR.Paris')
+      .example('$0 bucket index users email --drop', 'drop the index; its space is freed in the background'),
   typedOnly: ['drop', 'unique'],
   async run(context, args) {
     const [name, indexName, path] = [text(args, 'name'), text(args, 'as'), optionalText(args, 'on')];

@@ -47,8 +47,8 @@ async function lookAt(context: Context, map: ClusterMap, bucket: MapBucket): Pro
 
 export const info: Command = {
   command: 'info <name>',
-  describe: 'Show one bucket: its settings, its indexes, and whether its replicas hold the same',
-  builder: (parser) => nameArgument(parser).example('$0 bucket info sessions', 'its id, time to live, limits'),
+  describe: 'Show the details of a bucket: settings, indexes, and whether its replicas match',
+  builder: (parser) => nameArgument(parser).example('$0 bucket info sessions', 'show its id, TTL and limits'),
   async run(context, args) {
     const client = await context.connect();
     const name = text(args, 'name');

@@ -7,8 +7,8 @@ import { readableMap } from '../../parts/without-majority.js';
 
 export const ls: Command = {
   command: ['ls', 'list'],
-  describe: 'List the buckets and their settings',
-  builder: (parser) => parser.example('$0 bucket ls -o json', 'for programs'),
+  describe: 'List buckets and their settings',
+  builder: (parser) => parser.example('$0 bucket ls -o json', 'print JSON'),
   async run(context) {
     const { io } = context;
     const client = await context.connect();

@@ -7,11 +7,11 @@ import { nameArgument } from '../../parts/bucket-settings.js';
 
 export const rm: Command = {
   command: ['rm <name>', 'remove <name>'],
-  describe: 'Remove a bucket with all it holds, for good',
+  describe: 'Permanently delete a bucket and its data',
   builder: (parser) =>
     nameArgument(parser)
-      .option('yes', { alias: 'y', type: 'boolean', describe: 'Do not ask' })
-      .example('$0 bucket rm sessions --yes', 'its name may be used again; what it held does not come back'),
+      .option('yes', { alias: 'y', type: 'boolean', describe: 'Do not ask for confirmation' })
+      .example('$0 bucket rm sessions --yes', 'the name can be reused, but the data is gone'),
   async run(context, args) {
     const name = text(args, 'name');
     const { io, timeoutMs } = context;

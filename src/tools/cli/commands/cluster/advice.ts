@@ -25,11 +25,11 @@ function drawLoads({ nodes }: LoadView, colors: Colors): string {
 
 export const advice: Command = {
   command: 'advice',
-  describe: 'How many nodes the load wants, and why',
+  describe: 'Recommend a number of nodes for the current load',
   builder: (parser) =>
     targetOptions(parser)
-      .example('$0 cluster advice', 'by processor time')
-      .example('$0 cluster advice --target-ops 20000', 'by operations a second'),
+      .example('$0 cluster advice', 'based on CPU usage')
+      .example('$0 cluster advice --target-ops 20000', 'based on operations per second'),
   async run(context, args) {
     const targets = targetsOf(args);
     const { io, timeoutMs } = context;

@@ -17,16 +17,16 @@ function checkCount(map: ClusterMap, count: number): void {
 
 export const growShards: Command = {
   command: 'grow-shards <count>',
-  describe: 'Split shards until there are so many',
+  describe: 'Split shards until the cluster has the given number',
   builder: (parser) =>
     parser
-      .positional('count', { type: 'string', describe: `Shards that there are to be, at most ${maxShardCount}` })
+      .positional('count', { type: 'string', describe: `Target number of shards, at most ${maxShardCount}` })
       .option('wait-timeout', {
         type: 'string',
         requiresArg: true,
-        describe: 'Wait at most so long [default: as long as it takes]',
+        describe: 'Maximum time to wait [default: no limit]',
       })
-      .example('$0 cluster grow-shards 64', 'from 16, each shard becomes four'),
+      .example('$0 cluster grow-shards 64', 'with 16 shards, split each into four'),
   async run(context, args) {
     const count = parseCount(text(args, 'count'), 'the number of shards', 1);
     if (count > maxShardCount) throw new RingraftError('BAD_REQUEST', `a cluster has at most ${maxShardCount} shards`);

@@ -7,14 +7,14 @@ import { type Command, optionalText, text } from '../../frame/command.js';
 
 export const history: Command = {
   command: 'history',
-  describe: 'Changes of the cluster map: when, what, why; the newest last',
+  describe: 'List the changes of the cluster map; oldest first',
   builder: (parser) =>
     parser
-      .option('limit', { type: 'string', default: '20', requiresArg: true, describe: 'So many changes' })
+      .option('limit', { type: 'string', default: '20', requiresArg: true, describe: 'Maximum number of changes' })
       .option('before', { type: 'string', requiresArg: true, describe: 'Only changes before this epoch' })
-      .example('$0 cluster history', 'the last 20 changes')
-      .example('$0 cluster history --before 40 --limit 100', 'older ones')
-      .example('$0 cluster history -o json', 'with all that each of them changed'),
+      .example('$0 cluster history', 'show the last 20 changes')
+      .example('$0 cluster history --before 40 --limit 100', 'show older changes')
+      .example('$0 cluster history -o json', 'include the details of each change'),
   async run(context, args) {
     const limit = parseCount(text(args, 'limit'), '--limit', 1);
     const before = optionalText(args, 'before');

@@ -97,19 +97,23 @@ async function run(context: Context, args: Arguments): Promise<number> {
 
 export const recover: Command = {
   command: 'recover',
-  describe: 'Go on with the survivors after a majority is lost',
+  describe: 'Force recovery after the permanent loss of a majority',
   typedOnly: ['lost', 'yes', 'empty', 'release-locks'],
   builder: (parser) =>
     parser
-      .option('lost', { type: 'string', requiresArg: true, describe: 'The nodes that will not come back, with commas' })
-      .option('yes', { type: 'boolean', describe: 'Carry the plan out; without it nothing changes' })
-      .option('empty', { type: 'boolean', describe: 'Ranges that no replica survives of begin again, empty' })
+      .option('lost', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Comma-separated nodes that are permanently lost',
+      })
+      .option('yes', { type: 'boolean', describe: 'Execute the plan; without this option nothing changes' })
+      .option('empty', { type: 'boolean', describe: 'Recreate ranges with no surviving replica as empty' })
       .option('release-locks', {
         type: 'boolean',
-        describe: 'After a recovery: grant locks again, before 24 hours have passed',
+        describe: 'After a recovery: grant locks again without waiting 24 hours',
       })
-      .example('$0 cluster recover --lost n2,n3', 'shows the plan, and what would be lost')
-      .example('$0 cluster recover --lost n2,n3 --yes', 'carries it out')
-      .example('$0 cluster recover --release-locks', 'once no client holds a lock of before the recovery'),
+      .example('$0 cluster recover --lost n2,n3', 'show the plan and what would be lost')
+      .example('$0 cluster recover --lost n2,n3 --yes', 'execute the plan')
+      .example('$0 cluster recover --release-locks', 'run this once no client holds a lock from before the recovery'),
   run,
 };

@@ -75,19 +75,22 @@ async function restartAll(context: Context, client: RingraftClient, { ids, pause
 
 export const rollingRestart: Command = {
   command: 'rolling-restart',
-  describe: 'Restart the nodes on this machine; one after the other, while the cluster serves',
+  describe: 'Restart the local nodes one at a time; the cluster stays available',
   builder: (parser) =>
     parser
-      .option('node', { type: 'string', requiresArg: true, describe: 'Only this node; may be given several times' })
-      .option('pause', { type: 'string', default: '0s', requiresArg: true, describe: 'So long between two nodes' })
+      .option('node', { type: 'string', requiresArg: true, describe: 'Restart only this node (repeatable)' })
+      .option('pause', { type: 'string', default: '0s', requiresArg: true, describe: 'Pause between two nodes' })
       .option('wait-timeout', {
         type: 'string',
         default: '2m',
         requiresArg: true,
-        describe: 'How long a node may take to be back; then no further one is stopped',
+        describe: 'Maximum time for a node to catch up; after a timeout no further node is restarted',
       })
-      .example('$0 cluster rolling-restart', 'every node; the next one once the last one has caught up')
-      .example('$0 cluster rolling-restart --node n2 --node n3 --pause 10s', 'some of them, with time between'),
+      .example('$0 cluster rolling-restart', 'restart every node, waiting for each to catch up')
+      .example(
+        '$0 cluster rolling-restart --node n2 --node n3 --pause 10s',
+        'restart two nodes with a pause between them',
+      ),
   async run(context, args) {
     const plan = planOf(context, args);
     const client = await context.connect();

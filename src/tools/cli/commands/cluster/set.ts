@@ -25,20 +25,23 @@ async function setAll(context: Context, set: Partial<ClusterSettings>): Promise<
 
 export const set: Command = {
   command: 'set <settings..>',
-  describe: 'Change how the cluster manages itself, while it runs',
+  describe: 'Change cluster settings at runtime',
   builder: (parser) =>
     parser
       // Without this, yargs keeps only the last positional argument.
       .parserConfiguration({ ...parserRules, 'duplicate-arguments-array': true })
-      .positional('settings', { type: 'string', array: true, describe: 'name=value, several if you like' })
-      .example('$0 cluster set maxMoves=8 downAfter=30s', 'names as in `cluster settings`, or max-moves')
-      .example('$0 cluster set snapshotBytesPerSecond=64MiB rebalance=off', 'sizes with their unit; on, off')
-      .example('$0 cluster set leaderZones=z1,z2', 'where leaders should be; leaderZones= is anywhere')
-      .example('$0 cluster set leaderRegions=eu,us', 'the same of regions, which go before zones')
-      .example('$0 cluster set replication=5', 'every shard gets five replicas; `shard moves` shows how far that is')
+      .positional('settings', { type: 'string', array: true, describe: 'One or more name=value pairs' })
+      .example('$0 cluster set maxMoves=8 downAfter=30s', 'use the names from `cluster settings`; max-moves works too')
+      .example(
+        '$0 cluster set snapshotBytesPerSecond=64MiB rebalance=off',
+        'sizes take a unit, switches take on or off',
+      )
+      .example('$0 cluster set leaderZones=z1,z2', 'preferred zones for leaders; leaderZones= clears them')
+      .example('$0 cluster set leaderRegions=eu,us', 'preferred regions, which take precedence over zones')
+      .example('$0 cluster set replication=5', 'set the replication factor; `shard moves` shows the progress')
       .example(
         '$0 cluster set level=14',
-        'before an upgrade from 0.2: keeps the way back open; level=newest ends that',
+        'before an upgrade from 0.2: keep rollback possible; level=newest finalizes the upgrade',
       ),
   async run(context, args) {
     const set = parseSettings(texts(args, 'settings'));

@@ -7,8 +7,9 @@ import { levelText } from '../../parts/feature-level.js';
 
 export const settings: Command = {
   command: 'settings',
-  describe: 'How the cluster manages itself at the moment',
-  builder: (parser) => parser.example('$0 cluster settings', 'every setting, as `cluster set` takes it'),
+  describe: 'Show the cluster settings',
+  builder: (parser) =>
+    parser.example('$0 cluster settings', 'list the settings in the form that `cluster set` accepts'),
   async run(context) {
     const { io, timeoutMs } = context;
     const client = await context.connect();

@@ -133,11 +133,11 @@ async function watched(context: Context): Promise<Watched<Found>> {
 
 export const status: Command = {
   command: 'status',
-  describe: 'What the manager sees and does (exit code 1 when there are problems, 5 without a manager)',
+  describe: 'Show the cluster as the manager sees it (exit code 1 if there are problems, 5 if there is no manager)',
   builder: (parser) =>
     watchOption(parser)
-      .example('$0 cluster status', 'nodes, moves under way, problems, settings')
-      .example('$0 cluster status --watch', 'while nodes come and go'),
+      .example('$0 cluster status', 'show nodes, replica moves, problems and settings')
+      .example('$0 cluster status --watch', 'refresh every second'),
   async run(context, args) {
     const found = await watched(context);
     if (flag(args, 'watch')) {

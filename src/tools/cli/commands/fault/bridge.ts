@@ -2,7 +2,7 @@
 import type { Command } from '../../frame/command.js';
 import { ofNode } from '../../parts/fault-injection.js';
 
-export const bridge: Command = ofNode('bridge', 'Split in two halves; one node hears both', [
+export const bridge: Command = ofNode('bridge', 'Partition into two halves that share one node', [
   'n3',
-  'n1,n2 and n4,n5 hear each other through nobody',
+  'n1,n2 and n4,n5 reach n3, but not each other',
 ]);

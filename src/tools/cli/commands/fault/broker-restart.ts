@@ -2,7 +2,7 @@
 import type { Command } from '../../frame/command.js';
 import { ofNode } from '../../parts/fault-injection.js';
 
-export const brokerRestart: Command = ofNode('broker-restart', 'End the nats-server of a node; healed: started again', [
+export const brokerRestart: Command = ofNode('broker-restart', 'Stop the nats-server of a node; healing restarts it', [
   'n1 --for 2s',
-  'away for two seconds',
+  'down for two seconds',
 ]);

@@ -5,16 +5,16 @@ import { parseOffset } from '../../parts/fault-words.js';
 
 export const clockJump: Command = {
   command: 'clock-jump <node> <offset>',
-  describe: 'Set the clock of a node forward or back',
+  describe: 'Shift the clock of a node forward or back',
   builder: (parser) =>
     lastOptions(
       parser
         .positional('node', { type: 'string', describe: nodeWords })
-        .positional('offset', { type: 'string', describe: '+1h; back: --back 1h' }),
+        .positional('offset', { type: 'string', describe: 'Clock offset, such as +1h; use --back for a negative one' }),
     )
-      .option('back', { type: 'boolean', describe: 'Back, by the offset' })
-      .example('$0 fault clock-jump n1 +1h --for 30s', 'and back after half a minute')
-      .example('$0 fault clock-jump n1 1h --back', 'an hour back'),
+      .option('back', { type: 'boolean', describe: 'Shift the clock back instead of forward' })
+      .example('$0 fault clock-jump n1 +1h --for 30s', 'one hour ahead, for 30 seconds')
+      .example('$0 fault clock-jump n1 1h --back', 'one hour behind'),
   async run(context, args) {
     const offsetMs = parseOffset(text(args, 'offset')) * (flag(args, 'back') ? -1 : 1);
     return inject(context, args, { kind: 'clock-jump', node: await nodeMeant(context, text(args, 'node')), offsetMs });

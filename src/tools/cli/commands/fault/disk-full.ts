@@ -2,7 +2,7 @@
 import type { Command } from '../../frame/command.js';
 import { ofNode } from '../../parts/fault-injection.js';
 
-export const diskFull: Command = ofNode('disk-full', 'Let the disk of a node be full', [
+export const diskFull: Command = ofNode('disk-full', 'Simulate a full disk on a node', [
   'n1',
-  'no new log segment can be made',
+  'n1 cannot create new log segments',
 ]);

@@ -6,12 +6,17 @@ import { parseDelay, parseShare } from '../../parts/fault-words.js';
 
 export const flaky: Command = {
   command: 'flaky <a> <b>',
-  describe: 'Lose and delay what two nodes say to each other',
+  describe: 'Add packet loss and latency between two nodes',
   builder: (parser) =>
     pairArguments(parser)
-      .option('loss', { type: 'string', default: '0%', requiresArg: true, describe: 'Share of packets lost' })
-      .option('delay', { type: 'string', default: '0ms', requiresArg: true, describe: '50ms, or 50ms±20ms' })
-      .example('$0 fault flaky n1 n2 --loss 20% --delay 50ms±20ms', 'TCP repeats what is lost: it comes late'),
+      .option('loss', { type: 'string', default: '0%', requiresArg: true, describe: 'Packet loss rate' })
+      .option('delay', {
+        type: 'string',
+        default: '0ms',
+        requiresArg: true,
+        describe: 'Added latency: 50ms, or 50ms±20ms with jitter',
+      })
+      .example('$0 fault flaky n1 n2 --loss 20% --delay 50ms±20ms', 'TCP retransmits, so loss appears as delay'),
   async run(context, args) {
     const { delayMs, jitterMs } = parseDelay(text(args, 'delay'));
     const lossShare = parseShare(text(args, 'loss'));

@@ -7,8 +7,9 @@ import { faultGroundOf } from '../../parts/fault-injection.js';
 
 export const heal: Command = {
   command: 'heal [id]',
-  describe: 'End one fault, or all: processes run again, links are whole',
-  builder: (parser) => parser.positional('id', { type: 'string', describe: 'As `kvctl fault ls` shows it' }),
+  describe: 'Remove one fault or all faults; restarts processes and restores links',
+  builder: (parser) =>
+    parser.positional('id', { type: 'string', describe: 'Fault id from `kvctl fault ls` [default: all faults]' }),
   async run(context, args) {
     const { io } = context;
     const ground = faultGroundOf(context);

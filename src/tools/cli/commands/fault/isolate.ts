@@ -2,7 +2,7 @@
 import type { Command } from '../../frame/command.js';
 import { ofNode } from '../../parts/fault-injection.js';
 
-export const isolate: Command = ofNode('isolate', 'Cut one node off from all others', [
+export const isolate: Command = ofNode('isolate', 'Partition one node from all other nodes', [
   'leader-of:7 --for 10s',
-  'the leader of shard 7, wherever it is',
+  'isolate the current leader of shard 7',
 ]);

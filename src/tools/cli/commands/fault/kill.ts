@@ -2,7 +2,7 @@
 import type { Command } from '../../frame/command.js';
 import { ofNode } from '../../parts/fault-injection.js';
 
-export const kill: Command = ofNode('kill', 'End a node with SIGKILL; healed: started again', [
+export const kill: Command = ofNode('kill', 'Kill a node with SIGKILL; healing restarts it', [
   'n2 --for 5s',
-  'dead for five seconds',
+  'down for five seconds',
 ]);

@@ -8,7 +8,7 @@ import { undoText } from '../../parts/fault-words.js';
 
 export const ls: Command = {
   command: 'ls',
-  describe: 'The faults in force',
+  describe: 'List the active faults',
   async run(context) {
     const { io, args } = context;
     const entries = faultGroundOf(context).ledger.list();

@@ -4,7 +4,7 @@ import { inject, lastOptions } from '../../parts/fault-injection.js';
 
 export const majoritiesRing: Command = {
   command: 'majorities-ring',
-  describe: 'Let every node hear a majority, but no two the same one',
-  builder: (parser) => lastOptions(parser).example('$0 fault majorities-ring --for 20s', 'with five nodes, best'),
+  describe: 'Partition so that each node reaches a different majority',
+  builder: (parser) => lastOptions(parser).example('$0 fault majorities-ring --for 20s', 'works best with five nodes'),
   run: (context, args) => inject(context, args, { kind: 'majorities-ring' }),
 };

@@ -5,11 +5,11 @@ import { parseDirection } from '../../parts/fault-words.js';
 
 export const oneWay: Command = {
   command: 'one-way <direction..>',
-  describe: 'Let nothing through from one node to another; the other direction stays',
+  describe: 'Block traffic between two nodes in one direction',
   builder: (parser) =>
     lastOptions(parser.positional('direction', { type: 'string', describe: '"n1 -> n2", or n1 n2' })).example(
       '$0 fault one-way "n1 -> n2"',
-      'n2 hears nothing of n1, n1 hears n2',
+      'n2 receives nothing from n1, but n1 still receives from n2',
     ),
   async run(context, args) {
     const [from, to] = parseDirection(texts(args, 'direction'));

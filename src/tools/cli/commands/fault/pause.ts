@@ -2,7 +2,7 @@
 import type { Command } from '../../frame/command.js';
 import { ofNode } from '../../parts/fault-injection.js';
 
-export const pause: Command = ofNode('pause', 'Stop a node with SIGSTOP; healed: it goes on', [
+export const pause: Command = ofNode('pause', 'Suspend a node with SIGSTOP; healing resumes it', [
   'n2 --for 5s',
-  'as long garbage collection would',
+  'simulate a long garbage collection pause',
 ]);

@@ -9,7 +9,7 @@ const probeMs = 1000;
 
 export const probe: Command = {
   command: 'probe',
-  describe: 'Send a message from every nats-server to every other: who hears whom',
+  describe: 'Test connectivity between all nats-servers',
   async run(context) {
     const { io, args } = context;
     const ground = faultGroundOf(context);

@@ -4,7 +4,7 @@ import { inject, pairArguments, pairOf } from '../../parts/fault-injection.js';
 
 export const reset: Command = {
   command: 'reset <a> <b>',
-  describe: 'End the connections between two nodes, once; they connect again',
+  describe: 'Reset the connections between two nodes once; they reconnect automatically',
   builder: (parser) => pairArguments(parser),
   async run(context, args) {
     return inject(context, args, { kind: 'reset', nodes: await pairOf(context, args) });

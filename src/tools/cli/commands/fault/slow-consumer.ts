@@ -4,6 +4,6 @@ import { ofNode } from '../../parts/fault-injection.js';
 
 export const slowConsumer: Command = ofNode(
   'slow-consumer',
-  'Stall what a node is sent, until its nats-server drops it',
-  ['n1', 'while something writes'],
+  'Make a node a NATS slow consumer: stall delivery until its nats-server disconnects it',
+  ['n1', 'takes effect only under write load'],
 );

@@ -5,11 +5,11 @@ import { parseGroups } from '../../parts/fault-words.js';
 
 export const split: Command = {
   command: 'split <groups..>',
-  describe: 'Cut the nodes into groups that do not hear each other',
+  describe: 'Partition the nodes into isolated groups',
   builder: (parser) =>
-    lastOptions(parser.positional('groups', { type: 'string', describe: '"n1,n2 | n3,n4,n5"' }))
-      .example('$0 fault split "n1,n2 | n3,n4,n5" --for 10s', 'a minority of two, for ten seconds')
-      .example('$0 fault split n1,n2', 'the same: the others are the other side'),
+    lastOptions(parser.positional('groups', { type: 'string', describe: 'The groups, such as "n1,n2 | n3,n4,n5"' }))
+      .example('$0 fault split "n1,n2 | n3,n4,n5" --for 10s', 'isolate a minority of two for ten seconds')
+      .example('$0 fault split n1,n2', 'the remaining nodes form the other group'),
   async run(context, args) {
     const groups = parseGroups(texts(args, 'groups'), faultGroundOf(context).nodes);
     return inject(context, args, { kind: 'split', groups });

@@ -7,11 +7,11 @@ import { keyFields } from '../../parts/key-options.js';
 
 export const grant: Command = {
   command: 'grant <name> <ttl>',
-  describe: 'Begin a lease, which ends when nobody renews it in time',
+  describe: 'Create a lease; it expires unless it is renewed within its TTL',
   builder: (parser) =>
     parser
-      .positional('name', { type: 'string', describe: 'Its name, with a {tag} that its keys share' })
-      .positional('ttl', { type: 'string', describe: 'How long it lasts without renewal (10s, 5m)' })
+      .positional('name', { type: 'string', describe: 'Lease name, with a {tag} that the attached keys share' })
+      .positional('ttl', { type: 'string', describe: 'TTL of the lease (10s, 5m)' })
       .example(
         "$0 lease grant '{mail}/worker' 30s",
         "then: kvctl put '{mail}/address' 10.0.0.7 --lease '{mail}/worker'",

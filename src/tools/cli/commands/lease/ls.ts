@@ -16,7 +16,7 @@ const columns = [
 export const ls: Command = {
   command: ['ls', 'list'],
   describe: 'List the leases of a bucket',
-  builder: (parser) => parser.example('$0 lease ls -b jobs', 'how long each has left, and how many keys hang on it'),
+  builder: (parser) => parser.example('$0 lease ls -b jobs', 'show the remaining TTL and key count of each lease'),
   async run(context) {
     const { io, timeoutMs, args } = context;
     const client = await context.connect();

@@ -5,8 +5,8 @@ import { keyFields } from '../../parts/key-options.js';
 
 export const renew: Command = {
   command: ['renew <name>', 'keep-alive'],
-  describe: 'Give a lease its whole time again; exit code 4: it is over',
-  builder: (parser) => parser.positional('name', { type: 'string', describe: 'Its name' }),
+  describe: 'Reset a lease to its full TTL; exit code 4 if it has expired or was revoked',
+  builder: (parser) => parser.positional('name', { type: 'string', describe: 'Lease name' }),
   async run(context, args) {
     const name = context.key(text(args, 'name'));
     const client = await context.connect();

@@ -5,8 +5,8 @@ import { keyFields } from '../../parts/key-options.js';
 
 export const revoke: Command = {
   command: ['revoke <name>', 'rm'],
-  describe: 'End a lease: the keys that hang on it go',
-  builder: (parser) => parser.positional('name', { type: 'string', describe: 'Its name' }),
+  describe: 'Revoke a lease and delete its attached keys',
+  builder: (parser) => parser.positional('name', { type: 'string', describe: 'Lease name' }),
   async run(context, args) {
     const name = context.key(text(args, 'name'));
     const client = await context.connect();

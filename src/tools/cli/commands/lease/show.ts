@@ -7,8 +7,8 @@ import { keyFields } from '../../parts/key-options.js';
 
 export const show: Command = {
   command: ['show <name>', 'timetolive'],
-  describe: 'Say how long a lease has left, and which keys hang on it',
-  builder: (parser) => parser.positional('name', { type: 'string', describe: 'Its name' }),
+  describe: 'Show the TTL and attached keys of a lease',
+  builder: (parser) => parser.positional('name', { type: 'string', describe: 'Lease name' }),
   async run(context, args) {
     const { io, timeoutMs } = context;
     const name = context.key(text(args, 'name'));

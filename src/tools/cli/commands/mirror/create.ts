@@ -9,21 +9,21 @@ import { orderPartsOf } from '../../parts/mirrors.js';
 
 export const create: Command = {
   command: 'create <name>',
-  describe: 'Let a bucket follow one of another cluster; a leaderless one may be written on both sites',
+  describe: 'Mirror a bucket of another cluster; a leaderless bucket can be written on both sites',
   builder: (parser) =>
     nameArgument(parser)
       .option('from', {
         type: 'string',
         demandOption: true,
-        describe: 'The other cluster: a name among "remotes" in the configuration of the nodes, or its NATS servers',
+        describe: 'Source cluster: a name from "remotes" in the node configuration, or its NATS URLs',
       })
-      .option('source', { type: 'string', describe: 'The bucket there, where it has another name' })
+      .option('source', { type: 'string', describe: 'Name of the source bucket, if it differs' })
       .option('merge', {
         choices: mergeKinds,
         requiresArg: true,
-        describe: 'Of a leaderless bucket that is new here: how it merges there',
+        describe: 'To create a leaderless mirror: the merge kind of the source bucket',
       })
-      .example('$0 mirror create orders --from paris', 'each change of orders in paris is here a moment later'),
+      .example('$0 mirror create orders --from paris', 'replicate orders from the cluster paris asynchronously'),
   async run(context, args) {
     const name = text(args, 'name');
     const from = text(args, 'from');

@@ -34,15 +34,15 @@ function detailLines(name: string, { rules, duplicates, warnings }: Promoted): r
 
 export const promote: Command = {
   command: 'promote <name>',
-  describe: 'Make a mirror a bucket of its own: it takes writes, with the settings and indexes of its source',
+  describe: 'Promote a mirror to a writable bucket; it takes over the settings and indexes of its source',
   builder: (parser) =>
     nameArgument(parser)
       .option('force', {
         type: 'boolean',
         describe:
-          'Also if the source is gone or has diverged, or a unique index has duplicates: what is not here is lost',
+          'Promote even if the source is gone or has diverged, or a unique index has duplicates; unreplicated writes are lost',
       })
-      .example('$0 mirror promote orders', 'stop the writers of its source first'),
+      .example('$0 mirror promote orders', 'stop all writers of the source first'),
   async run(context, args) {
     const name = text(args, 'name');
     const bucket = await askMirror(context, name);

@@ -8,11 +8,11 @@ import { askMirror, orderPartsOf } from '../../parts/mirrors.js';
 
 export const resync: Command = {
   command: 'resync <name>',
-  describe: 'Replace the data of a mirror with what its source has now, also after the source has diverged',
+  describe: 'Copy the source of a mirror again; replaces the data of the mirror, even if the source has diverged',
   builder: (parser) =>
     nameArgument(parser)
-      .option('yes', { alias: 'y', type: 'boolean', describe: 'Do not ask' })
-      .example('$0 mirror resync orders --yes', 'keys that only the mirror has are deleted'),
+      .option('yes', { alias: 'y', type: 'boolean', describe: 'Do not ask for confirmation' })
+      .example('$0 mirror resync orders --yes', 'keys that exist only in the mirror are deleted'),
   async run(context, args) {
     const name = text(args, 'name');
     const { io } = context;

@@ -36,7 +36,7 @@ function rowOf(mirror: ShownMirror, nowMs: number): readonly string[] {
 
 export const status: Command = {
   command: 'status',
-  describe: 'How far mirrors are behind their sources; exit code 1 where one fails',
+  describe: 'Show the replication lag of mirrors; exit code 1 if one is failing',
   async run(context) {
     const { io, timeoutMs, clock } = context;
     const mirrors = await askMirrors(await context.connect(), timeoutMs);

@@ -86,13 +86,18 @@ async function untilSettled(context: Context, client: RingraftClient, id: string
 
 export const add: Command = {
   command: 'add <node>',
-  describe: 'Start a further node on this machine; it joins the cluster',
+  describe: 'Start a new local node and join it to the cluster',
   builder: (parser) =>
-    waitOptions(nodeArgument(parser), 'Stay until replicas have been moved to it')
-      .option('zone', { type: 'string', default: 'default', requiresArg: true, describe: 'Its zone' })
-      .option('weight', { type: 'string', default: '1', requiresArg: true, describe: 'Its share of replicas' })
-      .example('$0 node add n4 --zone z4', 'a fourth node; replicas move to it by themselves')
-      .example('$0 node add n4 --zone z4 --weight 2 --wait', 'and stay until they have'),
+    waitOptions(nodeArgument(parser), 'Wait until rebalancing has finished')
+      .option('zone', { type: 'string', default: 'default', requiresArg: true, describe: 'Zone of the node' })
+      .option('weight', {
+        type: 'string',
+        default: '1',
+        requiresArg: true,
+        describe: 'Weight of the node, which sets its share of replicas',
+      })
+      .example('$0 node add n4 --zone z4', 'add a fourth node; replicas rebalance automatically')
+      .example('$0 node add n4 --zone z4 --weight 2 --wait', 'also wait for the rebalancing'),
   async run(context, args) {
     const node = nodeOf(args);
     const zone = parseZone(text(args, 'zone'), '--zone');

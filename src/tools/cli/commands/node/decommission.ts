@@ -61,12 +61,15 @@ async function untilRemoved(
 
 export const decommission: Command = {
   command: 'decommission <node>',
-  describe: 'Take a node out of the cluster for good; one that holds something is drained first',
+  describe: 'Permanently remove a node from the cluster; a node with replicas is drained first',
   builder: (parser) =>
-    waitOptions(nodeArgument(parser), 'Stay until it is out')
-      .option('force', { type: 'boolean', describe: 'It will not come back: replace it at once, do not wait for it' })
-      .example('$0 node decommission n4 --wait', 'drains it, then removes it')
-      .example('$0 node decommission n2 --force --wait', 'its machine is gone'),
+    waitOptions(nodeArgument(parser), 'Wait until the node is removed')
+      .option('force', {
+        type: 'boolean',
+        describe: 'The node is lost: replace its replicas now instead of waiting for it',
+      })
+      .example('$0 node decommission n4 --wait', 'drain the node, then remove it')
+      .example('$0 node decommission n2 --force --wait', 'remove a node whose machine is lost'),
   async run(context, args) {
     const node = nodeOf(args);
     const wait = waitAsked(args);

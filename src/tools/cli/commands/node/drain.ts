@@ -33,11 +33,11 @@ async function untilDrained(context: Context, client: RingraftClient, id: string
 
 export const drain: Command = {
   command: 'drain <node>',
-  describe: 'Move every replica and leadership away from a node; then it can be stopped',
+  describe: 'Move all replicas and leaderships off a node; it can then be stopped safely',
   builder: (parser) =>
-    waitOptions(nodeArgument(parser), 'Stay until it holds nothing')
-      .example('$0 node drain n2 --wait', 'then n2 may be stopped for as long as you like')
-      .example('$0 node recommission n2', 'when it is back'),
+    waitOptions(nodeArgument(parser), 'Wait until the node is drained')
+      .example('$0 node drain n2 --wait', 'afterwards n2 can stay down for any length of time')
+      .example('$0 node recommission n2', 'return it to service'),
   async run(context, args) {
     const node = nodeOf(args);
     const wait = waitAsked(args);

@@ -246,13 +246,13 @@ function mapReader(client: RingraftClient): (timeoutMs: number) => Promise<Clust
 
 export const ls: Command = {
   command: ['ls', 'list'],
-  describe: 'List the nodes: whether each is well, what it holds, when it was last heard',
+  describe: 'List nodes: their health, replicas and last contact',
   builder: (parser) =>
     watchOption(parser)
-      .option('wide', { type: 'boolean', describe: 'Every column there is' })
-      .example('$0 node ls', 'all nodes; silent: it is there and does not answer')
-      .example('$0 node ls --watch', 'while you restart them one by one')
-      .example('$0 node ls --watch -o json', 'a line of JSON every second'),
+      .option('wide', { type: 'boolean', describe: 'Show all columns' })
+      .example('$0 node ls', 'list all nodes; silent means connected but not responding')
+      .example('$0 node ls --watch', 'refresh every second, such as during a rolling restart')
+      .example('$0 node ls --watch -o json', 'print one line of JSON every second'),
   async run(context, args) {
     const { io } = context;
     const client = await context.connect();

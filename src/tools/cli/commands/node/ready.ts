@@ -67,17 +67,17 @@ async function untilReady(
 
 export const ready: Command = {
   command: 'ready [nodes..]',
-  describe: 'Whether nodes answer, vote and have caught up in all their shards (exit code 1 when one has not)',
+  describe: 'Check that nodes have caught up and vote in all their shards (exit code 1 if one is not ready)',
   builder: (parser) =>
     waitOptions(
       parser
         // Without this, yargs keeps only the last positional argument.
         .parserConfiguration({ ...parserRules, 'duplicate-arguments-array': true })
-        .positional('nodes', { type: 'string', array: true, describe: 'Which; all unless some are named' }),
-      'Stay until they are',
+        .positional('nodes', { type: 'string', array: true, describe: 'Nodes to check [default: all]' }),
+      'Wait until the nodes are ready',
     )
-      .example('$0 node ready', 'before a node is stopped')
-      .example('$0 node ready n2 --wait', 'after n2 was started again, and before the next one is stopped'),
+      .example('$0 node ready', 'check all nodes before stopping one')
+      .example('$0 node ready n2 --wait', 'wait for n2 after its restart, before stopping the next node'),
   async run(context, args) {
     const ids = texts(args, 'nodes').flatMap((list) => list.split(','));
     const asked = ids.map((id) => parseNodeId(id, 'the node'));

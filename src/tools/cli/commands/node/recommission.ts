@@ -6,8 +6,8 @@ import { nodeArgument, nodeOf, report } from '../../parts/node-options.js';
 
 export const recommission: Command = {
   command: 'recommission <node>',
-  describe: 'Take a drained or draining node into use again',
-  builder: (parser) => nodeArgument(parser).example('$0 node recommission n2', 'it gets replicas again'),
+  describe: 'Return a drained or draining node to service',
+  builder: (parser) => nodeArgument(parser).example('$0 node recommission n2', 'n2 receives replicas again'),
   async run(context, args) {
     const node = nodeOf(args);
     const client = await context.connect();

@@ -9,9 +9,12 @@ import { stepText } from '../../parts/restart-steps.js';
 
 export const restart: Command = {
   command: 'restart <node>',
-  describe: 'Restart one node of the cluster on this machine; it waits until no shard needs it',
+  describe: 'Restart a local node; waits until no shard needs it for a quorum',
   builder: (parser) =>
-    timeoutOption(nodeArgument(parser), '2m').example('$0 node restart n2', 'and stay until it is back'),
+    timeoutOption(nodeArgument(parser), '2m').example(
+      '$0 node restart n2',
+      'restart n2 and wait until it has caught up',
+    ),
   async run(context, args) {
     const id = nodeOf(args);
     const limitMs = timeoutOf(args);

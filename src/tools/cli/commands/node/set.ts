@@ -11,21 +11,29 @@ export const set: Command = {
   describe: 'Change the weight, zone, host or region of a node',
   builder: (parser) =>
     nodeArgument(parser)
-      .option('weight', { type: 'string', requiresArg: true, describe: 'Its share of replicas, 1 is usual' })
-      .option('zone', { type: 'string', requiresArg: true, describe: 'Replicas of a shard are spread over zones' })
+      .option('weight', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Weight of the node, which sets its share of replicas (normally 1)',
+      })
+      .option('zone', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Zone of the node; the replicas of a shard are spread over zones',
+      })
       .option('host', {
         type: 'string',
         requiresArg: true,
-        describe: "The machine that it shares with others; '': one of its own",
+        describe: "Machine that the node shares with other nodes; '' for a dedicated one",
       })
       .option('region', {
         type: 'string',
         requiresArg: true,
-        describe: "The data centre that its zone is in; '': none",
+        describe: "Region (data centre) of the node; '' for none",
       })
-      .example('$0 node set n2 --weight 2', 'twice as many replicas as the others')
-      .example('$0 node set n2 --weight 2 --zone b', 'both at once')
-      .example('$0 node set n2 --host m1 --region eu', 'it holds no shard that another node of m1 holds'),
+      .example('$0 node set n2 --weight 2', 'give n2 twice as many replicas as the other nodes')
+      .example('$0 node set n2 --weight 2 --zone b', 'change weight and zone together')
+      .example('$0 node set n2 --host m1 --region eu', 'n2 shares no shard with another node on m1'),
   async run(context, args) {
     const node = nodeOf(args);
     const [weight, zone] = [optionalText(args, 'weight'), optionalText(args, 'zone')];

@@ -10,9 +10,9 @@ import { startElsewhere, timeoutOf, timeoutOption } from '../../parts/node-proce
 
 export const start: Command = {
   command: 'start <node>',
-  describe: 'Start one node of the cluster on this machine again',
+  describe: 'Start a stopped local node',
   builder: (parser) =>
-    timeoutOption(nodeArgument(parser), '60s').example('$0 node start n2', 'as it was started before'),
+    timeoutOption(nodeArgument(parser), '60s').example('$0 node start n2', 'start n2 with its previous settings'),
   async run(context, args) {
     const id = nodeOf(args);
     const limitMs = timeoutOf(args);

@@ -8,12 +8,12 @@ import { timeoutOf, timeoutOption, withSigterm } from '../../parts/node-process.
 
 export const stop: Command = {
   command: 'stop <node>',
-  describe: 'Stop one node of the cluster on this machine (its data stay)',
+  describe: 'Stop a local node (its data is kept)',
   builder: (parser) =>
     timeoutOption(nodeArgument(parser), '30s')
-      .option('kill', { type: 'boolean', describe: 'With SIGKILL: as when the machine fails' })
-      .example('$0 node stop n2', 'it hands its leaderships over and ends')
-      .example('$0 node stop n2 --kill', 'see what the others do'),
+      .option('kill', { type: 'boolean', describe: 'Send SIGKILL, to simulate a crash' })
+      .example('$0 node stop n2', 'graceful shutdown: hand over leaderships, then exit')
+      .example('$0 node stop n2 --kill', 'simulate a crash'),
   async run(context, args) {
     const id = nodeOf(args);
     const limitMs = timeoutOf(args);

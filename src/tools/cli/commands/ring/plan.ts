@@ -103,33 +103,30 @@ async function print(
 
 export const plan: Command = {
   command: 'plan',
-  describe: 'What would move if nodes came or went; moves nothing',
+  describe: 'Preview the replica moves for a change of nodes; changes nothing',
   builder: (parser) =>
     parser
       .option('add', {
         type: 'string',
         requiresArg: true,
         describe:
-          'A node that comes, as node:zone, node:zone:weight or node:weight:zone, then :host=NAME and :region=NAME if it has them; may be given several times',
+          'Node to add: node:zone, node:zone:weight or node:weight:zone, optionally followed by :host=NAME and :region=NAME (repeatable)',
       })
       .option('remove', {
         type: 'string',
         requiresArg: true,
-        describe: 'A node that goes; may be given several times',
+        describe: 'Node to remove (repeatable)',
       })
       .option('replication', {
         type: 'string',
         requiresArg: true,
-        describe: 'Replicas of a shard [default: as many as now]',
+        describe: 'Replication factor [default: the current one]',
       })
       .option('moves', { type: 'boolean', describe: 'List every replica that would move' })
-      .example('$0 ring plan --add n4:d', 'a fourth node in a zone of its own')
-      .example(
-        '$0 ring plan --add n4:a:2 --add n5:b --remove n2 --moves',
-        'several changes at once, replica by replica',
-      )
-      .example('$0 ring plan --add n4:a:host=m2:region=eu', 'a node that names its machine and its region')
-      .example('$0 ring plan --offline -c five.json --remove n5', 'of a cluster that does not run'),
+      .example('$0 ring plan --add n4:d', 'add a fourth node in a new zone')
+      .example('$0 ring plan --add n4:a:2 --add n5:b --remove n2 --moves', 'combine several changes and list each move')
+      .example('$0 ring plan --add n4:a:host=m2:region=eu', 'add a node with its host and region')
+      .example('$0 ring plan --offline -c five.json --remove n5', 'plan for a cluster that is not running'),
   async run(context, args) {
     const changes = parseChanges(optionalText(args, 'add'), optionalText(args, 'remove'));
     const asked = optionalText(args, 'replication');

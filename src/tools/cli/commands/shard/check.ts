@@ -59,19 +59,19 @@ const dataOf = (comparison: ShardComparison): object => {
 
 export const check: Command = {
   command: 'check [ids..]',
-  describe: 'Compare the replicas of shards now, and wait for it (exit code 1 when not all hold the same)',
+  describe: 'Check that the replicas of shards match (waits for the result; exit code 1 if any differ)',
   builder: (parser) =>
     parser
       // Without this, yargs keeps only the last positional argument.
       .parserConfiguration({ ...parserRules, 'duplicate-arguments-array': true })
-      .positional('ids', { type: 'string', array: true, describe: 'Numbers of shards; all unless some are named' })
+      .positional('ids', { type: 'string', array: true, describe: 'Shard ids [default: all]' })
       .option('wait-timeout', {
         type: 'string',
         requiresArg: true,
-        describe: 'Wait at most so long [default: as long as it takes]',
+        describe: 'Maximum time to wait [default: no limit]',
       })
-      .example('$0 shard check', 'all shards: their data are read on every node, a little at a time')
-      .example('$0 shard check 3 7 -o json', 'two of them, for a program'),
+      .example('$0 shard check', 'check all shards; every node reads its data incrementally')
+      .example('$0 shard check 3 7 -o json', 'check two shards and print JSON'),
   async run(context, args) {
     const asked = texts(args, 'ids').map((id) => parseId(id, 'the shard'));
     const limit = optionalText(args, 'waitTimeout');

@@ -101,12 +101,15 @@ function followersOf({ nodeId, replica }: SeenReplica, colors: Colors): string {
 
 export const info: Command = {
   command: 'info <shard>',
-  describe: 'All about one shard, from all its nodes (exit code 5 when nobody leads it)',
+  describe: 'Show the Raft state of all replicas of a shard (exit code 5 if it has no leader)',
   builder: (parser) =>
     parser
-      .positional('shard', { type: 'string', describe: 'Number of the shard; 0: the one that keeps the cluster map' })
-      .example('$0 shard info 7', 'what its replicas tell, and what is off')
-      .example('$0 shard info 7 -o json', 'the same for a program'),
+      .positional('shard', {
+        type: 'string',
+        describe: 'Shard id; 0 is the system shard, which stores the cluster map',
+      })
+      .example('$0 shard info 7', 'show the replicas side by side, with warnings')
+      .example('$0 shard info 7 -o json', 'print JSON'),
   async run(context, args) {
     const id = parseId(text(args, 'shard'), 'the shard');
     const { io, timeoutMs } = context;

@@ -113,12 +113,12 @@ function drawn(rows: readonly Row[], colors: Colors): string {
 
 export const ls: Command = {
   command: ['ls', 'list'],
-  describe: 'List the shards: who leads each, how far it is, where its replicas are',
+  describe: 'List shards: their leaders, log positions and replicas',
   builder: (parser) =>
     parser
       .option('node', { type: 'string', requiresArg: true, describe: 'Only shards with a replica on this node' })
-      .example('$0 shard ls', 'all shards')
-      .example('$0 shard ls --node n2 -o json', 'those of one node, for a program'),
+      .example('$0 shard ls', 'list all shards')
+      .example('$0 shard ls --node n2 -o json', 'list the shards of one node as JSON'),
   async run(context, args) {
     const { io, timeoutMs } = context;
     const only = optionalText(args, 'node');

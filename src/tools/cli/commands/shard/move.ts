@@ -78,18 +78,21 @@ async function cancel(context: Context, args: Arguments, shard: number): Promise
 
 export const move: Command = {
   command: 'move <shard>',
-  describe: 'Move a replica of a shard to another node; or cancel its move',
+  describe: 'Move a replica to another node, or cancel a move',
   builder: (parser) =>
     waitOptions(
       parser
-        .positional('shard', { type: 'string', describe: 'Number of the shard' })
-        .option('from', { type: 'string', requiresArg: true, describe: 'The node that gives its replica up' })
-        .option('to', { type: 'string', requiresArg: true, describe: 'The node that gets one' })
-        .option('cancel', { type: 'boolean', describe: 'End the move that is under way' }),
-      'Stay until it is done',
+        .positional('shard', { type: 'string', describe: 'Shard id' })
+        .option('from', { type: 'string', requiresArg: true, describe: 'Source node' })
+        .option('to', { type: 'string', requiresArg: true, describe: 'Target node' })
+        .option('cancel', { type: 'boolean', describe: 'Cancel the move in progress' }),
+      'Wait until the move has finished',
     )
-      .example('$0 shard move 7 --from n1 --to n4 --wait', 'copies, then swaps, then clears the old one away')
-      .example('$0 shard move --cancel 7', 'the replica stays where it was'),
+      .example(
+        '$0 shard move 7 --from n1 --to n4 --wait',
+        'copy the replica, change the voters, then delete the old one',
+      )
+      .example('$0 shard move --cancel 7', 'the replica stays on its original node'),
   async run(context, args) {
     const shard = parseId(text(args, 'shard'), 'the shard');
     if (flag(args, 'cancel')) return cancel(context, args, shard);

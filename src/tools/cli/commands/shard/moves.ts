@@ -8,11 +8,11 @@ import { show, watch, watchOption } from '../../parts/watch.js';
 
 export const moves: Command = {
   command: 'moves',
-  describe: 'Replicas that are being moved, and how far they are',
+  describe: 'Show the progress of replica moves',
   builder: (parser) =>
     watchOption(parser)
-      .example('$0 shard moves', 'those under way, and how many wait')
-      .example('$0 shard moves --watch', 'again every second'),
+      .example('$0 shard moves', 'list the active moves and count the queued ones')
+      .example('$0 shard moves --watch', 'refresh every second'),
   async run(context, args) {
     const client = await context.connect();
     const colors = colorsFor(context.io.out, context.io.env);

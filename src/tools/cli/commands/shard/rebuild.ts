@@ -11,19 +11,19 @@ const pollMs = 100;
 
 export const rebuild: Command = {
   command: 'rebuild <shard>',
-  describe: "Replace a node's replica of a shard by a new one; it is copied from the leader",
+  describe: 'Rebuild a replica from the leader of its shard',
   builder: (parser) =>
     parser
-      .positional('shard', { type: 'string', describe: 'Number of the shard' })
+      .positional('shard', { type: 'string', describe: 'Shard id' })
       .option('node', {
         type: 'string',
         requiresArg: true,
         demandOption: true,
-        describe: 'The node whose replica is replaced',
+        describe: 'Node whose replica is rebuilt',
       })
-      .option('wait', { type: 'boolean', describe: 'Stay until the new replica votes, at most --timeout' })
-      .example('$0 shard rebuild 7 --node n2', 'a replica whose disk you do not trust')
-      .example('$0 shard rebuild 7 --node n2 --wait -t 2m', 'and wait until it votes again'),
+      .option('wait', { type: 'boolean', describe: 'Wait until the new replica votes, for at most --timeout' })
+      .example('$0 shard rebuild 7 --node n2', 'replace a replica that may be corrupt')
+      .example('$0 shard rebuild 7 --node n2 --wait -t 2m', 'also wait until it votes again'),
   async run(context, args) {
     const shard = parseId(text(args, 'shard'), 'the shard', 1);
     const node = text(args, 'node');

@@ -9,17 +9,17 @@ import { arcRange, parsePosition } from '../../parts/arcs.js';
 
 export const split: Command = {
   command: 'split <shard>',
-  describe: 'Cut a shard in two, while it serves; no data move',
+  describe: 'Split a shard in two; it stays available, and no data is moved',
   builder: (parser) =>
     parser
-      .positional('shard', { type: 'string', describe: 'Number of the shard' })
+      .positional('shard', { type: 'string', describe: 'Shard id' })
       .option('at', {
         type: 'string',
         requiresArg: true,
-        describe: 'First position of the new shard, in hex as `shard ls` shows them [default: the middle]',
+        describe: 'First ring position of the new shard, in hex as `shard ls` prints it [default: the middle]',
       })
-      .example('$0 shard split 7', 'the upper half gets the next free number')
-      .example('$0 shard split 7 --at 6c000000', 'shard 7 keeps what lies below that position'),
+      .example('$0 shard split 7', 'the upper half gets the next free shard id')
+      .example('$0 shard split 7 --at 6c000000', 'shard 7 keeps the range below that position'),
   async run(context, args) {
     const shard = parseId(text(args, 'shard'), 'the shard');
     const position = optionalText(args, 'at');

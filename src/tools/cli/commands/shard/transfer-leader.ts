@@ -28,14 +28,20 @@ async function managerOf(
 
 export const transferLeader: Command = {
   command: 'transfer-leader <shard> [node]',
-  describe: 'Let another replica of a shard lead it; waits until it does',
+  describe: 'Transfer the leadership of a shard; waits until the new leader has taken over',
   builder: (parser) =>
     parser
-      .positional('shard', { type: 'string', describe: 'Number of the shard; 0: the one that keeps the cluster map' })
-      .positional('node', { type: 'string', describe: 'The same as --to' })
-      .option('to', { type: 'string', requiresArg: true, describe: 'The node that should lead' })
-      .example('$0 shard transfer-leader 7 --to n2', 'the preferred node takes over again when it is well')
-      .example('$0 shard transfer-leader 0 --to n2', 'another node manages the cluster'),
+      .positional('shard', {
+        type: 'string',
+        describe: 'Shard id; 0 is the system shard, which stores the cluster map',
+      })
+      .positional('node', { type: 'string', describe: 'Same as --to' })
+      .option('to', { type: 'string', requiresArg: true, describe: 'Node that should become the leader' })
+      .example(
+        '$0 shard transfer-leader 7 --to n2',
+        'temporary: the preferred leader takes over again when it is healthy',
+      )
+      .example('$0 shard transfer-leader 0 --to n2', 'make n2 the manager of the cluster'),
   async run(context, args) {
     const shard = parseId(text(args, 'shard'), 'the shard');
     const to = targetOf(args);

@@ -1,7 +1,4 @@
-/**
- * Replacements for `Math.max(...list)`, `Math.min(...list)` and `push(...list)`, which overflow the stack at about
- * 100,000 items.
- */
+/** Replacements for spreading a list into `Math.max`, `Math.min` or `push`, which overflows the stack at about 100,000 items. */
 
 /** Returns the maximum of `numbers` and `least`. */
 export function highest(numbers: Iterable<number>, least = Number.NEGATIVE_INFINITY): number {

@@ -1,5 +1,5 @@
 /**
- * Goal: the advice of docs/operations.md keeps the way back to each release open, and one level more closes it.
+ * Goal: the advice of docs/upgrading.md keeps the way back to each release open, and one level more closes it.
  * Method: the steps are read from the page and followed with real processes. A cluster goes from the release to today's build and
  * back, and is written to at every stage.
  */
@@ -21,13 +21,13 @@ t.setTimeout(hangGuardMs);
 type Hold = { readonly level: number } & ({ readonly variable: string } | { readonly command: string });
 
 function adviceFor({ version }: Release): { readonly hold: Hold; readonly finish: string } {
-  const page = readFileSync(join(packageRoot(), 'docs', 'operations.md'), 'utf8');
+  const page = readFileSync(join(packageRoot(), 'docs', 'upgrading.md'), 'utf8');
   const row = page.split('\n').find((line) => line.startsWith(`| ${version} |`)) ?? '';
   const [, , before = '', finish = ''] = row.split('|').map((cell) => cell.trim());
   const [, variable, command, level] = /^(?:set `(\w+)=|run `kvctl (.+=))(\d+)`/.exec(before) ?? [];
   if (variable !== undefined) return { hold: { variable, level: Number(level) }, finish };
   if (command !== undefined) return { hold: { command, level: Number(level) }, finish };
-  throw new Error(`docs/operations.md does not say how to keep the way back to ${version} open`);
+  throw new Error(`docs/upgrading.md does not say how to keep the way back to ${version} open`);
 }
 
 /** A cluster, and the expected value of every key that was written to it. */

@@ -1,6 +1,6 @@
 /**
  * An operator's limit on a node's feature level. It keeps a rollback possible during a rolling upgrade from release
- * 0.1, whose nodes do not know the cluster setting `level`, so that it cannot be set in time (docs/operations.md).
+ * 0.1, whose nodes do not know the cluster setting `level`, so that it cannot be set in time (docs/upgrading.md).
  */
 import { maxLevelVariable, newestFeatureLevel, RingraftError } from '../../base/index.js';
 

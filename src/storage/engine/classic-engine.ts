@@ -22,10 +22,10 @@ type Level = ClassicLevel<Buffer, Buffer>;
 type ChainedBatch = ReturnType<Level['batch']>;
 type LevelIterator = ReturnType<Level['iterator']>;
 
-const usualMemory: EngineMemory = { blockCacheBytes: 32 * 1024 * 1024, writeBufferBytes: 16 * 1024 * 1024 };
+const defaultMemory: EngineMemory = { blockCacheBytes: 32 * 1024 * 1024, writeBufferBytes: 16 * 1024 * 1024 };
 
 /** A suffix that makes any key longer than the maximum key length, so that no stored key equals the result. */
-const keyNobodyHas = Buffer.alloc(66_000);
+const oversizeSuffix = Buffer.alloc(66_000);
 
 class ClassicBatch implements EngineBatch {
   size = 0;
@@ -171,7 +171,7 @@ class ClassicEngine implements Engine {
     const compact = (): Promise<void> => this.level.compactRange(gte, lt, { keyEncoding: 'buffer' });
     await compact();
     await this.level.batch(
-      [gte, lt].map((key) => ({ type: 'del', key: Buffer.concat([key, keyNobodyHas]) })),
+      [gte, lt].map((key) => ({ type: 'del', key: Buffer.concat([key, oversizeSuffix]) })),
       { sync: true },
     );
     await compact();
@@ -190,4 +190,4 @@ const escaped = (key: Buffer): string =>
   key.toString('latin1').replace(/[^ -~]/g, (byte) => `\\x${byte.charCodeAt(0).toString(16).padStart(2, '0')}`);
 
 /** One LevelDB database in this directory. `open` rejects with LOCKED when another process has it. */
-export const classicEngine = (path: string, memory = usualMemory): Engine => new ClassicEngine(path, memory);
+export const classicEngine = (path: string, memory = defaultMemory): Engine => new ClassicEngine(path, memory);

@@ -52,7 +52,7 @@ export function memoryEngine(defer: (action: () => void) => void = setImmediate)
   /** Maps each value with a flipped bit to the original. */
   const damaged = new WeakMap<Buffer, Buffer>();
   /** The incarnation of the simulated process. A batch created by an earlier incarnation is never written. */
-  let life = 0;
+  let incarnation = 0;
 
   const settle = (batches: readonly (readonly Mutation[])[]): void => {
     for (const batch of batches) for (const mutation of batch) mutate(durable, mutation);
@@ -60,7 +60,7 @@ export function memoryEngine(defer: (action: () => void) => void = setImmediate)
 
   const batch = (): EngineBatch => {
     const mutations: Mutation[] = [];
-    const madeIn = life;
+    const madeIn = incarnation;
     return {
       put: (key, value) => mutations.push({ key: Buffer.from(key), value: Buffer.from(value) }),
       delete: (key) => mutations.push({ key: Buffer.from(key), value: undefined }),
@@ -68,7 +68,7 @@ export function memoryEngine(defer: (action: () => void) => void = setImmediate)
         return mutations.length;
       },
       write(sync, callback) {
-        if (madeIn !== life) return;
+        if (madeIn !== incarnation) return;
         for (const mutation of mutations) mutate(table, mutation);
         unsynced.push(mutations);
         if (sync) {
@@ -89,7 +89,7 @@ export function memoryEngine(defer: (action: () => void) => void = setImmediate)
   return {
     name: 'memory',
     open: () => {
-      life++;
+      incarnation++;
       return Promise.resolve();
     },
     close: () => Promise.resolve(),
@@ -121,7 +121,7 @@ export function memoryEngine(defer: (action: () => void) => void = setImmediate)
     compactRange: () => Promise.resolve(),
     approximateBytes: () => Promise.resolve(undefined),
     crash(keep = 0) {
-      life++;
+      incarnation++;
       settle(unsynced.slice(0, keep));
       unsynced = [];
       table = { keys: [...durable.keys], values: new Map(durable.values) };

@@ -22,7 +22,7 @@ import type {
 import { openError } from './engine-errors.js';
 import { loadRocksdb } from './rocks-binding.js';
 
-const usualMemory: EngineMemory = { blockCacheBytes: 8 * 1024 * 1024, writeBufferBytes: 16 * 1024 * 1024 };
+const defaultMemory: EngineMemory = { blockCacheBytes: 8 * 1024 * 1024, writeBufferBytes: 16 * 1024 * 1024 };
 
 /** A larger batch is not reused, so that garbage collection frees its memory. */
 const maxKeptBytes = 2 * 1024 * 1024;
@@ -31,13 +31,13 @@ const maxSpares = 2;
 const recoveryPauseMs = 100;
 const maxRecoveryMs = 20_000;
 /** A key that is never stored. */
-const noKey = Buffer.of(0);
+const unusedKey = Buffer.of(0);
 
 /**
  * A pool of native write batches. The binding frees a batch only when V8 collects it, and V8 does not know its size, so
  * hundreds of megabytes would pile up. Batches are therefore reused, together with their memory.
  */
-class BatchMemory {
+class BatchPool {
   private readonly spares: RocksChainedBatch[] = [];
   /** Whether a write has failed. */
   hasFailed = false;
@@ -64,7 +64,7 @@ class RocksBatch implements EngineBatch {
   private readonly deleted: DeletionSample[] = [];
 
   constructor(
-    private readonly memory: BatchMemory,
+    private readonly memory: BatchPool,
     private readonly deletions: Deletions,
   ) {
     this.batch = memory.take();
@@ -169,7 +169,7 @@ class RocksEngine implements Engine {
   readonly name = 'rocksdb';
   readonly deletions = new Deletions();
   private level: RocksLevel | undefined;
-  private batches: BatchMemory | undefined;
+  private batches: BatchPool | undefined;
 
   constructor(
     private readonly path: string,
@@ -201,7 +201,7 @@ class RocksEngine implements Engine {
         },
       );
     });
-    this.batches = new BatchMemory(this.db);
+    this.batches = new BatchPool(this.db);
   }
 
   async close(): Promise<void> {
@@ -229,16 +229,16 @@ class RocksEngine implements Engine {
    */
   readonly recover = async (maxMs: number): Promise<boolean> => {
     for (let waitedMs = 0; this.batches !== undefined; waitedMs += recoveryPauseMs) {
-      if (await this.takesWrites()) return true;
+      if (await this.acceptsWrites()) return true;
       if (waitedMs >= maxMs) break;
       await setTimeout(recoveryPauseMs);
     }
     return false;
   };
 
-  private takesWrites(): Promise<boolean> {
+  private acceptsWrites(): Promise<boolean> {
     const batch = this.batch();
-    batch.delete(noKey);
+    batch.delete(unusedKey);
     return new Promise((resolve) => batch.write(false, (error) => resolve(error === undefined)));
   }
 
@@ -305,4 +305,4 @@ const tableLine =
 const notOpen = (): RingraftError => new RingraftError('CLOSED', 'the engine is not open');
 
 /** One RocksDB database in this directory. `open` rejects with LOCKED when another process has it. */
-export const rocksEngine = (path: string, memory = usualMemory): Engine => new RocksEngine(path, memory);
+export const rocksEngine = (path: string, memory = defaultMemory): Engine => new RocksEngine(path, memory);

@@ -37,10 +37,10 @@ function literalAt(bytes: Buffer, at: number): { readonly from: number; readonly
 }
 
 /**
- * Decompresses a block. With `most`, returns at most that many bytes, and accepts truncated input, of which it decodes
+ * Decompresses a block. With `maxBytes`, returns at most that many bytes, and accepts truncated input, of which it decodes
  * what it can. Returns undefined if the input is not valid Snappy.
  */
-export function decompress(bytes: Buffer, most?: number): Buffer | undefined {
+export function decompress(bytes: Buffer, maxBytes?: number): Buffer | undefined {
   let total = 0;
   let at = 0;
   for (let shift = 1; ; shift *= 128) {
@@ -50,11 +50,11 @@ export function decompress(bytes: Buffer, most?: number): Buffer | undefined {
     if (byte < 0x80) break;
   }
   // No element expands by more than this factor. The check keeps a damaged length from exhausting memory.
-  if (most === undefined && total > 64 * bytes.length) return undefined;
-  const found = Buffer.allocUnsafe(Math.min(total, most ?? total));
+  if (maxBytes === undefined && total > 64 * bytes.length) return undefined;
+  const found = Buffer.allocUnsafe(Math.min(total, maxBytes ?? total));
   let filled = 0;
   while (filled < found.length) {
-    if (at >= bytes.length) return most === undefined ? undefined : found.subarray(0, filled);
+    if (at >= bytes.length) return maxBytes === undefined ? undefined : found.subarray(0, filled);
     if (((bytes[at] as number) & 3) === literalTag) {
       const { from, length } = literalAt(bytes, at);
       filled += bytes.copy(found, filled, Math.min(from, bytes.length), from + length);

@@ -11,7 +11,7 @@ import { append, isMissing } from '../../base/index.js';
 import type { Engine, EngineTable, KeyRange } from './engine.js';
 import { firstKeyIn, gapsIn } from './table-file.js';
 
-type Wrong = {
+type TableProblem = {
   /** A description for the operator. */
   readonly what: string;
   /** Whether the whole file is untrustworthy. If not, blocks that match their checksums can be trusted. */
@@ -22,7 +22,7 @@ type Wrong = {
  * Checks the size and the first key of a file, and reads the rest only if the first key is wrong. Undefined if nothing
  * is wrong.
  */
-async function wrongIn({ path, bytes, beginsWith }: EngineTable): Promise<Wrong | undefined> {
+async function problemIn({ path, bytes, beginsWith }: EngineTable): Promise<TableProblem | undefined> {
   const name = basename(path);
   try {
     const { size } = await stat(path);
@@ -46,7 +46,7 @@ const isListed = (engine: Engine, table: EngineTable): boolean =>
 export async function wrongTables(engine: Engine): Promise<readonly string[]> {
   const wrong: string[] = [];
   for (const table of engine.tables()) {
-    const found = await wrongIn(table);
+    const found = await problemIn(table);
     if (found !== undefined && isListed(engine, table)) wrong.push(found.what);
   }
   return wrong;
@@ -57,7 +57,7 @@ const last = Buffer.alloc(8, 0xff);
 
 async function unreadableIn(engine: Engine, table: EngineTable): Promise<readonly KeyRange[]> {
   const { gte, lte } = table.keys ?? { gte: first, lte: last };
-  if ((await wrongIn(table))?.isWhole) return isListed(engine, table) ? [{ gte, lte }] : [];
+  if ((await problemIn(table))?.isWhole) return isListed(engine, table) ? [{ gte, lte }] : [];
   const gaps = await gapsIn(table.path).catch((error: unknown) => {
     if (isMissing(error) && !isListed(engine, table)) return [];
     throw error;

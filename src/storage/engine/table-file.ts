@@ -31,7 +31,7 @@ type Block = { readonly offset: number; readonly bytes: number };
 export type StoredKey = { readonly userKey: Buffer; readonly sequence: bigint; readonly type: number };
 
 /** Reads consecutive varints. `next` returns NaN where there is no valid one. */
-class Numbers {
+class VarintReader {
   constructor(
     private readonly bytes: Buffer,
     public at: number,
@@ -51,7 +51,7 @@ class Numbers {
 
 /** Returns the key of the first entry of a block. A prefix of the block is enough. */
 function firstKeyOf(block: Buffer): StoredKey | undefined {
-  const numbers = new Numbers(block, 0);
+  const numbers = new VarintReader(block, 0);
   const [shared, length] = [numbers.next(), numbers.next()];
   numbers.next();
   const end = numbers.at + length;
@@ -136,7 +136,7 @@ class TableReader {
     const isRocks = magic === rocksMagic;
     if (!isRocks && magic !== levelMagic) return undefined;
     if (isRocks && footer[0] !== crc32cType) return undefined;
-    const numbers = new Numbers(footer, isRocks ? 1 : rocksFooterBytes - levelFooterBytes);
+    const numbers = new VarintReader(footer, isRocks ? 1 : rocksFooterBytes - levelFooterBytes);
     numbers.next();
     numbers.next();
     const index = await this.read({ offset: numbers.next(), bytes: numbers.next() });
@@ -145,16 +145,16 @@ class TableReader {
   }
 
   /**
-   * Returns the entries of a block, of which at most `most` bytes are decompressed. Undefined if the block fails its
+   * Returns the entries of a block, of which at most `maxBytes` bytes are decompressed. Undefined if the block fails its
    * checksum.
    */
-  async read({ offset, bytes }: Block, most?: number): Promise<Buffer | undefined> {
+  async read({ offset, bytes }: Block, maxBytes?: number): Promise<Buffer | undefined> {
     if (!(offset + bytes + trailerBytes <= this.sizeBytes)) return undefined;
     const block = await this.bytesAt(offset, bytes + trailerBytes);
     if (block.length < bytes + trailerBytes) return undefined;
     if (masked(crc32c(block.subarray(0, bytes + 1))) !== block.readUInt32LE(bytes + 1)) return undefined;
     const entries = block.subarray(0, bytes);
-    return block[bytes] === 0 ? entries : decompress(entries, most);
+    return block[bytes] === 0 ? entries : decompress(entries, maxBytes);
   }
 
   private async bytesAt(offset: number, length: number): Promise<Buffer> {
@@ -176,7 +176,7 @@ function blocksIn(index: Buffer, isShort: boolean): readonly Block[] | undefined
   if (index.length < 4) return undefined;
   const end = index.length - 4 - 4 * index.readUInt32LE(index.length - 4);
   const blocks: Block[] = [];
-  const numbers = new Numbers(index, 0);
+  const numbers = new VarintReader(index, 0);
   while (numbers.at < end) {
     const [shared, keyBytes] = [numbers.next(), numbers.next()];
     if (!isShort) numbers.next();

@@ -12,9 +12,9 @@ export type FirstStart = 'none' | 'begun' | 'done';
 
 /** 2020-01-01. */
 const incarnationEpochSeconds = 1_577_836_800;
-const foundingMark = 2;
+const bootstrapMark = 2;
 const startedMark = 1;
-const lifeBytes = 12;
+const incarnationRecordBytes = 12;
 
 /** Far more than the syncs of a node in one second. Incarnation numbers usually advance by one per second. */
 export const logMarksPerLife = 2 ** 20;
@@ -22,7 +22,7 @@ export const logMarksPerLife = 2 ** 20;
 export const firstLogMarkOf = (incarnation: number): number => incarnation * logMarksPerLife;
 
 /** `logMarkBase` is absent in records that release 0.1 or 0.2 wrote. */
-type Life = { readonly incarnation: number; readonly logMarkBase?: number };
+type IncarnationRecord = { readonly incarnation: number; readonly logMarkBase?: number };
 
 export class NodeMetadata {
   constructor(
@@ -42,7 +42,7 @@ export class NodeMetadata {
    * means that all of them are in its log, so a replica that is missing from now on was removed.
    */
   noteFirstStart(reached: Exclude<FirstStart, 'none'>): Promise<void> {
-    const mark = Buffer.from([reached === 'done' ? startedMark : foundingMark]);
+    const mark = Buffer.from([reached === 'done' ? startedMark : bootstrapMark]);
     return this.write(SystemKind.Started, mark);
   }
 
@@ -62,36 +62,39 @@ export class NodeMetadata {
    * 1.
    */
   async nextIncarnation(): Promise<number> {
-    const last = await this.life();
+    const last = await this.readIncarnation();
     const seconds = Math.floor(this.clock.wallMs() / 1000) - incarnationEpochSeconds;
     const incarnation = Math.max(last.incarnation + 1, Math.min(seconds, 0xf000_0000));
-    await this.noteLife({ ...last, incarnation });
+    await this.writeIncarnation({ ...last, incarnation });
     return incarnation;
   }
 
   /** Records an incarnation that the disk has lost, so that the next one gets a higher number. */
   async noteIncarnation(incarnation: number): Promise<void> {
-    await this.noteLife({ ...(await this.life()), incarnation });
+    await this.writeIncarnation({ ...(await this.readIncarnation()), incarnation });
   }
 
   /** What the node adds to the number of its log's last batch to get its log mark (src/node/multiraft/replicas/rollback-watch.ts). */
   async logMarkBase(): Promise<number> {
-    return (await this.life()).logMarkBase ?? 0;
+    return (await this.readIncarnation()).logMarkBase ?? 0;
   }
 
   async noteLogMarkBase(logMarkBase: number): Promise<void> {
-    await this.noteLife({ ...(await this.life()), logMarkBase });
+    await this.writeIncarnation({ ...(await this.readIncarnation()), logMarkBase });
   }
 
-  private async life(): Promise<Life> {
+  private async readIncarnation(): Promise<IncarnationRecord> {
     const record = await this.read(SystemKind.Incarnation);
     const incarnation = record?.readUInt32BE(0) ?? 0;
-    if (record === undefined || record.length < lifeBytes) return { incarnation };
+    if (record === undefined || record.length < incarnationRecordBytes) return { incarnation };
     return { incarnation, logMarkBase: Number(record.readBigUInt64BE(4)) };
   }
 
-  private noteLife({ incarnation, logMarkBase = firstLogMarkOf(incarnation) }: Life): Promise<void> {
-    const record = Buffer.alloc(lifeBytes);
+  private writeIncarnation({
+    incarnation,
+    logMarkBase = firstLogMarkOf(incarnation),
+  }: IncarnationRecord): Promise<void> {
+    const record = Buffer.alloc(incarnationRecordBytes);
     record.writeUInt32BE(incarnation);
     record.writeBigUInt64BE(BigInt(logMarkBase), 4);
     return this.write(SystemKind.Incarnation, record);

@@ -16,24 +16,24 @@ import type { ValueLimits } from './options.js';
 
 const filesWanted = 32;
 /** This many samples estimate the live share of one file to within 6 %, and of 32 files to within 1 %. */
-const samplesOfFile = 64;
+const samplesPerFile = 64;
 
 type Current = {
   readonly file: KnownFile;
   readonly handle: DiskFile;
   readonly maxBytes: number;
   readonly samples: Sample[];
-  /** The file is divided into `samplesOfFile` equal ranges. This is the number of ranges that have been sampled. */
-  stretches: number;
+  /** The file is divided into `samplesPerFile` equal ranges. This is the number of ranges that have been sampled. */
+  sampledRanges: number;
 };
 
 /**
  * Picks a pseudo-random offset in the next range, so that periodic writes cannot bias the samples. The first value is
  * always sampled.
  */
-function nextSampleOffset({ file, maxBytes, stretches }: Current): number {
-  const within = stretches === 0 ? 0 : (Math.imul(stretches + 97 * file.number, 0x9e3779b1) >>> 0) / 2 ** 32;
-  return ((stretches + within) * maxBytes) / samplesOfFile;
+function nextSampleOffset({ file, maxBytes, sampledRanges }: Current): number {
+  const within = sampledRanges === 0 ? 0 : (Math.imul(sampledRanges + 97 * file.number, 0x9e3779b1) >>> 0) / 2 ** 32;
+  return ((sampledRanges + within) * maxBytes) / samplesPerFile;
 }
 
 export class Appender {
@@ -68,7 +68,7 @@ export class Appender {
     for (const { key, bytes, isCompressed, seal, isReplaced } of chunk.values) {
       if (!isReplaced) batch.put(key, encodePointer({ isCompressed, file: file.number, offset, bytes, seal }));
       let weight = 0;
-      for (; nextSampleOffset(current) < offset + bytes; current.stretches++) weight++;
+      for (; nextSampleOffset(current) < offset + bytes; current.sampledRanges++) weight++;
       if (weight > 0) samples.push({ key: ownCopy(key), offset, weight });
       offset += bytes;
     }
@@ -88,7 +88,7 @@ export class Appender {
     const { minFileBytes, maxFileBytes } = this.limits;
     const maxBytes = Math.min(maxFileBytes, Math.max(minFileBytes, table.bytes / filesWanted));
     const file = table.add();
-    this.current = { file, handle: await this.disk.create(file.number), maxBytes, samples: [], stretches: 0 };
+    this.current = { file, handle: await this.disk.create(file.number), maxBytes, samples: [], sampledRanges: 0 };
     return this.current;
   }
 

@@ -42,8 +42,8 @@ export async function loadCompression(): Promise<Compression> {
   };
 }
 
-const probedStretches = 4;
-const stretchBytes = 32;
+const probedRanges = 4;
+const probeBytes = 32;
 /** The 128 probed bytes have about 100 distinct values in random data, and fewer than 60 in text. */
 const minDistinctInNoise = 80;
 const seen = new Uint8Array(256);
@@ -55,9 +55,9 @@ const seen = new Uint8Array(256);
 export function looksLikeNoise(value: Buffer): boolean {
   seen.fill(0);
   let distinct = 0;
-  for (let stretch = 0; stretch < probedStretches; stretch++) {
-    const start = Math.floor(((stretch + 0.5) * value.length) / probedStretches);
-    const end = Math.min(value.length, start + stretchBytes);
+  for (let range = 0; range < probedRanges; range++) {
+    const start = Math.floor(((range + 0.5) * value.length) / probedRanges);
+    const end = Math.min(value.length, start + probeBytes);
     for (let at = start; at < end; at++) {
       const byte = value[at] as number;
       distinct += 1 - (seen[byte] as number);

@@ -117,7 +117,10 @@ export class FileTable {
     const removal = this.disk
       .remove(file.number)
       .catch((error: unknown) =>
-        this.logger.warn({ error: messageOf(error) }, 'a value file that nobody needs stays until the next start'),
+        this.logger.warn(
+          { error: messageOf(error) },
+          'could not remove an unused value file; it stays until the next start',
+        ),
       )
       .finally(() => this.removals.delete(removal));
     this.removals.add(removal);

@@ -30,19 +30,19 @@ const urgentSpaceRatio = 1.43;
 /** A survey is due once this share of the total file size has been written since the last one. */
 const maxUnsurveyedShare = 0.1;
 /** Otherwise the pause between surveys is this multiple of the last survey's duration. */
-const surveyRestTimes = 20;
+const surveyPauseFactor = 20;
 /**
  * The multiple while the disk is full or nearly full. Deletes free nothing before a survey, and one stall can make a
  * survey long.
  */
-const tightSurveyRestTimes = 1;
+const tightSurveyPauseFactor = 1;
 /**
  * The files that a survey examines concurrently. Each lookup takes one of the pool's four threads, which reads and the
  * log need too.
  */
 const filesAtOnce = 2;
-const restAfterFailureMs = 60_000;
-const restWithoutSpaceMs = 1000;
+const backoffAfterFailureMs = 60_000;
+const backoffWithoutSpaceMs = 1000;
 
 /** A writer that waits until the files together have at most `maxBytes`. */
 type PacedWriter = { readonly maxBytes: number; readonly resume: () => void };
@@ -112,8 +112,8 @@ export class Reclaimer {
 
   private get surveyDueMs(): number {
     const { limits, isShortOfRoom } = this.parts;
-    const restTimes = isShortOfRoom() ? tightSurveyRestTimes : surveyRestTimes;
-    return this.surveyEndedMs + Math.max(limits.minSurveyRestMs, restTimes * this.surveyTookMs);
+    const pauseFactor = isShortOfRoom() ? tightSurveyPauseFactor : surveyPauseFactor;
+    return this.surveyEndedMs + Math.max(limits.minSurveyRestMs, pauseFactor * this.surveyTookMs);
   }
 
   private get isSurveyDue(): boolean {
@@ -156,9 +156,9 @@ export class Reclaimer {
       if (file === undefined || this.state !== 'started') break;
       await this.mover.empty(file, rest).catch((error: unknown) => {
         if (this.state === 'stopped') return;
-        file.restsUntilMs = clock.nowMs() + (isWantOfRoom(error) ? restWithoutSpaceMs : restAfterFailureMs);
+        file.restsUntilMs = clock.nowMs() + (isWantOfRoom(error) ? backoffWithoutSpaceMs : backoffAfterFailureMs);
         const fields = { file: nameOfFile(file.number), error: messageOf(error) };
-        logger.warn(fields, 'the space of a value file is not taken back for now');
+        logger.warn(fields, 'could not reclaim the space of a value file; will retry');
       });
       // No survey covers the moved values yet.
       this.hasChanged = true;

@@ -15,7 +15,7 @@ import type { ValueFileParts } from './options.js';
 /** The approximate bytes that an iterator reads from value files per call. */
 const pageBytes = 256 * 1024;
 /** The assumed compression ratio of a compressed value. */
-const usualGrowth = 4;
+const assumedCompressionRatio = 4;
 /** No value is larger, so a pointer with a larger size is damaged. */
 const maxValueBytes = 256 * 1024 * 1024;
 
@@ -24,7 +24,7 @@ const isDamage = (error: unknown): boolean => isMissing(error) || (error as Node
 type Read = Buffer | number | undefined;
 
 export class ValueReads {
-  private readonly underWay = new Set<Promise<unknown>>();
+  private readonly inFlight = new Set<Promise<unknown>>();
 
   constructor(
     private readonly parts: ValueFileParts,
@@ -43,7 +43,7 @@ export class ValueReads {
    */
   private async read({ file, offset, bytes, isCompressed, seal }: Pointer, maxBytes: number): Promise<Read> {
     if (bytes > maxValueBytes) return undefined;
-    if (bytes > maxBytes) return bytes * (isCompressed ? usualGrowth : 1);
+    if (bytes > maxBytes) return bytes * (isCompressed ? assumedCompressionRatio : 1);
     try {
       const stored = await this.disk.read(file, offset, bytes);
       if (stored.length < bytes) return undefined;
@@ -69,15 +69,15 @@ export class ValueReads {
     };
     const reading = Promise.all(pointers.map((pointer) => pointer && this.read(pointer, maxBytes).catch(note))).then(
       (values) => {
-        this.underWay.delete(reading);
+        this.inFlight.delete(reading);
         callback(failure, values);
       },
     );
-    this.underWay.add(reading);
+    this.inFlight.add(reading);
   }
 
   async untilEnded(): Promise<void> {
-    while (this.underWay.size > 0) await Promise.allSettled(this.underWay);
+    while (this.inFlight.size > 0) await Promise.allSettled(this.inFlight);
   }
 
   getMany(
@@ -149,7 +149,7 @@ export class ValueReads {
     for (const [key, value] of pairs) {
       if (pointers.length === count || bytes >= pageBytes) break;
       const pointer = this.pointerIn(key, value);
-      if (pointer !== undefined) bytes += pointer.bytes * (pointer.isCompressed ? usualGrowth : 1);
+      if (pointer !== undefined) bytes += pointer.bytes * (pointer.isCompressed ? assumedCompressionRatio : 1);
       pointers.push(pointer);
     }
     return pointers;

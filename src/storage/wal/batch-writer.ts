@@ -18,7 +18,7 @@ import {
 
 /** Payloads of at least this size are not copied. */
 const largeBytes = 16 * 1024;
-const usualBytes = 64 * 1024;
+const initialBytes = 64 * 1024;
 /** A larger buffer is not reused, so that its memory is freed. */
 const maxKeptBytes = 1024 * 1024;
 /**
@@ -36,7 +36,7 @@ export type TakenBatch = {
 };
 
 export class BatchWriter {
-  private memory: Buffer = Buffer.allocUnsafeSlow(usualBytes);
+  private memory: Buffer = Buffer.allocUnsafeSlow(initialBytes);
   private spare: Buffer | undefined;
   /** The offsets of the next byte and of the start of the current piece. */
   private at = batchHeaderBytes;
@@ -125,7 +125,7 @@ export class BatchWriter {
     this.pieces.push(this.memory.subarray(this.pieceStart, this.at));
     const { pieces, memory, batchRecords: records } = this;
     const bytes = batchHeaderBytes + this.batchBytes;
-    this.memory = this.spare ?? Buffer.allocUnsafeSlow(usualBytes);
+    this.memory = this.spare ?? Buffer.allocUnsafeSlow(initialBytes);
     this.spare = undefined;
     this.first = this.memory;
     // Drops the reference to the old buffer, which may be many megabytes, because the next record may not come for a

@@ -61,7 +61,7 @@ function newestBatch(bytes: Buffer, from: number): number {
  * Classifies non-zero bytes after the last readable batch. `newest` is the highest batch number found in them, and
  * `torn` is the number that the next batch would have.
  */
-function judgeTail(newest: number, torn: number, { from }: SegmentHeader): SegmentScan['tail'] {
+function classifyTail(newest: number, torn: number, { from }: SegmentHeader): SegmentScan['tail'] {
   if (newest > torn) return 'damaged';
   // A recycled file always has stale bytes after its last batch, so they do not indicate a torn write.
   return from > 0 && newest < torn ? 'clean' : 'torn';
@@ -107,5 +107,11 @@ export function scanSegment(bytes: Buffer, sequence: number, previousNumber: num
   if (isZero(bytes.subarray(at))) return { batches, validEnd: at, tail: 'clean', followsGap, headerReadable };
   // The unreadable batch would have the next number. A batch with a higher number proves that it was once complete.
   const torn = last === undefined ? Math.max(header.from, decodeBatchHeader(bytes, at)?.number ?? 0) : last + 1;
-  return { batches, validEnd: at, tail: judgeTail(newestBatch(bytes, at), torn, header), followsGap, headerReadable };
+  return {
+    batches,
+    validEnd: at,
+    tail: classifyTail(newestBatch(bytes, at), torn, header),
+    followsGap,
+    headerReadable,
+  };
 }

@@ -148,10 +148,10 @@ export class Checkpoint {
   }
 
   /** Reads about `maxBytes`, and at least one record. Rejects with CORRUPT if the state is unreadable. */
-  read(question: CopyQuestion, maxBytes: number): Promise<CopyPiece> {
+  read(request: CopyQuestion, maxBytes: number): Promise<CopyPiece> {
     const piece = this.reading.then(() => {
       if (this.closing !== undefined) throw new RingraftError('NOT_FOUND', 'the copy was let go of');
-      return this.readPart(question, maxBytes);
+      return this.readPart(request, maxBytes);
     });
     this.reading = piece.catch(() => {});
     return piece;
@@ -188,8 +188,8 @@ export class Checkpoint {
     return pair[1];
   }
 
-  private async readPart(question: CopyQuestion, maxBytes: number): Promise<CopyPiece> {
-    const { part, after, decided, since, whole = [], buckets } = question;
+  private async readPart(request: CopyQuestion, maxBytes: number): Promise<CopyPiece> {
+    const { part, after, decided, since, whole = [], buckets } = request;
     const { arc, bucketIds, facts } = this.parts;
     const branches = new Map(decided);
     const wanted = new Set(buckets);

@@ -22,10 +22,10 @@ import { Checkpoint, type CopyPiece, type CopyQuestion } from './checkpoint.js';
 const maxCuts = 3;
 /** Long enough for the backup tool to be restarted and to resume. */
 const maxIdleMs = 300_000;
-const lookEveryMs = 10_000;
-const usualBytesPerSecond = 32 * 1024 * 1024;
+const idleCheckMs = 10_000;
+const defaultBytesPerSecond = 32 * 1024 * 1024;
 
-type Cut = { readonly copies: Map<ShardId, Checkpoint>; askedMs: number };
+type Cut = { readonly copies: Map<ShardId, Checkpoint>; lastUsedMs: number };
 
 export type CheckpointsParts = {
   readonly engine: Engine;
@@ -47,7 +47,7 @@ export class Checkpoints {
   replicaHere: (shardId: ShardId) => number | undefined = () => undefined;
 
   constructor(private readonly parts: CheckpointsParts) {
-    this.pace = new TokenBucket(parts.clock, usualBytesPerSecond);
+    this.pace = new TokenBucket(parts.clock, defaultBytesPerSecond);
   }
 
   /** Sets the maximum read rate of all checkpoints together. */
@@ -78,9 +78,9 @@ export class Checkpoints {
   private cutNamed(name: string): Cut {
     const known = this.cuts.get(name);
     if (known !== undefined) return known;
-    const oldest = [...this.cuts].sort(([, one], [, other]) => one.askedMs - other.askedMs);
+    const oldest = [...this.cuts].sort(([, one], [, other]) => one.lastUsedMs - other.lastUsedMs);
     for (const [other] of oldest.slice(0, Math.max(0, oldest.length + 1 - maxCuts))) this.letGo(other);
-    const cut = { copies: new Map<ShardId, Checkpoint>(), askedMs: this.parts.clock.nowMs() };
+    const cut = { copies: new Map<ShardId, Checkpoint>(), lastUsedMs: this.parts.clock.nowMs() };
     this.cuts.set(name, cut);
     this.schedule();
     return cut;
@@ -88,17 +88,17 @@ export class Checkpoints {
 
   private schedule(): void {
     if (this.timer !== undefined || this.cuts.size === 0) return;
-    this.timer = this.parts.clock.after(lookEveryMs, () => {
+    this.timer = this.parts.clock.after(idleCheckMs, () => {
       this.timer = undefined;
       const sinceMs = this.parts.clock.nowMs() - maxIdleMs;
-      for (const [name, { askedMs }] of [...this.cuts]) if (askedMs < sinceMs) this.letGo(name);
+      for (const [name, { lastUsedMs }] of [...this.cuts]) if (lastUsedMs < sinceMs) this.letGo(name);
       this.schedule();
     });
   }
 
   private asked(name: string): Cut | undefined {
     const cut = this.cuts.get(name);
-    if (cut !== undefined) cut.askedMs = this.parts.clock.nowMs();
+    if (cut !== undefined) cut.lastUsedMs = this.parts.clock.nowMs();
     return cut;
   }
 

@@ -54,16 +54,15 @@ const noValue = 0xffff_ffff;
 /** A longer value is not kept in the ring, but read from the store on demand. */
 const maxKeptValueBytes = 1024;
 /** The default size. Pages that were never written use no physical memory. */
-const usualBytes = 8 * 1024 * 1024;
+const defaultBytes = 8 * 1024 * 1024;
 const maxBytes = 64 * 1024 * 1024;
 /** Changes are linked backwards but delivered oldest first, so they are collected in ranges of this many revisions. */
-const stretchRevisions = 1024;
+const rangeRevisions = 1024;
 /** More than the number of revision ranges that the largest ring can hold. */
 const maxSkips = 4096;
 
 /** The last revision before the range that contains the head's change. */
-const stretchStart = ({ revision }: ChangeHead): number =>
-  (Math.ceil(revision / stretchRevisions) - 1) * stretchRevisions;
+const rangeStart = ({ revision }: ChangeHead): number => (Math.ceil(revision / rangeRevisions) - 1) * rangeRevisions;
 
 export class ChangeRing {
   private bytes: Buffer;
@@ -81,7 +80,7 @@ export class ChangeRing {
    */
   keepsValues = false;
 
-  constructor(size = usualBytes) {
+  constructor(size = defaultBytes) {
     this.bytes = Buffer.allocUnsafeSlow(size);
   }
 
@@ -147,7 +146,7 @@ export class ChangeRing {
     const select = (at: number): number | undefined => (isWanted(at) ? at : undefined);
     const later: ChangeHead[] = [];
     let end: ChangeHead | undefined = head;
-    for (; end !== undefined && stretchStart(end) > revision; end = this.endBefore(end)) later.push(end);
+    for (; end !== undefined && rangeStart(end) > revision; end = this.endBefore(end)) later.push(end);
     const oldest = end && this.collect(end, revision, select);
     return oldest && this.readAll(oldest, later.reverse(), select);
   }
@@ -160,13 +159,13 @@ export class ChangeRing {
     for (const at of oldest) yield this.read(at);
     for (const end of later) {
       // This cannot fail: `endBefore` has walked this range once, and it is newer than one that is kept.
-      for (const at of this.collect(end, stretchStart(end), select) as readonly number[]) yield this.read(at);
+      for (const at of this.collect(end, rangeStart(end), select) as readonly number[]) yield this.read(at);
     }
   }
 
   /** The end of the previous revision range. Undefined if a change of this range is lost. */
   private endBefore(end: ChangeHead): ChangeHead | undefined {
-    const revision = stretchStart(end);
+    const revision = rangeStart(end);
     let lastChange = this.skips.get(end.lastChange);
     // Even with a skip pointer the newest change is checked: after a snapshot, the head's revision differs from that of
     // its last change.
@@ -175,7 +174,7 @@ export class ChangeRing {
     if (first === undefined) return undefined;
     lastChange ??= u48At(this.bytes, first + previousAt);
     if (this.skips.size >= maxSkips) this.skips.clear();
-    if (end.revision % stretchRevisions === 0) this.skips.set(end.lastChange, lastChange);
+    if (end.revision % rangeRevisions === 0) this.skips.set(end.lastChange, lastChange);
     return { lastChange, revision };
   }
 

@@ -20,16 +20,16 @@ export const maxEntryOldBytes = 16 * 1024 * 1024;
 const maxSharedBytes = 2 * maxReadBytes;
 /** A lookup of up to this size never waits. */
 const negligibleBytes = 64 * 1024;
-const maxForeseenValueBytes = 4096;
+const maxPrefetchedValueBytes = 4096;
 /** The maximum number of keys that are prefetched at a time without checking their sizes first. */
-const maxForeseenUnsized = 16;
+const maxUnsizedPrefetches = 16;
 
-const isWorthForeseeing = (entry: IndexEntry | undefined): boolean =>
-  typeof entry === 'object' ? entry.bytes <= maxForeseenValueBytes : entry === 'small';
+const isWorthPrefetching = (entry: IndexEntry | undefined): boolean =>
+  typeof entry === 'object' ? entry.bytes <= maxPrefetchedValueBytes : entry === 'small';
 
 export class OldValues {
   private sharedBytes = 0;
-  private foreseenUnsized = 0;
+  private unsizedPrefetches = 0;
   /** The queue of entries that are applied one at a time. The first is running. */
   private readonly turns: (() => void)[] = [];
   /** Set when the engine is about to close. No further read may start. */
@@ -74,15 +74,15 @@ export class OldValues {
 
   private readAhead(names: readonly KeyName[]): void {
     const { reader } = this;
-    if (this.foreseenUnsized + names.length <= maxForeseenUnsized) {
-      this.foreseenUnsized += names.length;
+    if (this.unsizedPrefetches + names.length <= maxUnsizedPrefetches) {
+      this.unsizedPrefetches += names.length;
       reader.foresee(names.map(dataKeyOf), () => {
-        this.foreseenUnsized -= names.length;
+        this.unsizedPrefetches -= names.length;
       });
       return;
     }
     reader.heads.entries(names, (entries) => {
-      const small = names.filter((_, at) => isWorthForeseeing(entries[at]));
+      const small = names.filter((_, at) => isWorthPrefetching(entries[at]));
       if (small.length > 0 && !this.isStopped) reader.foresee(small.map(dataKeyOf));
     });
   }

@@ -61,7 +61,7 @@ type Note = (name: KeyName, needsBytes: boolean) => void;
 const needsAll: Needs = { needsBefore: () => true, needsBytes: () => true };
 
 /** A quota tally needs the old value of every write too. */
-const isLookedAt = (shard: ShardState, bucketId: BucketId): boolean =>
+const needsOldValuesIn = (shard: ShardState, bucketId: BucketId): boolean =>
   shard.needsBefore(bucketId) || shard.tallies?.has(bucketId) === true;
 
 /**
@@ -69,22 +69,22 @@ const isLookedAt = (shard: ShardState, bucketId: BucketId): boolean =>
  * values, however many entries each applies at once.
  */
 function needsIn(shard: ShardState, prepared: readonly PreparedEntry[]): Needs {
-  const told = new Set<BucketId>();
+  const declared = new Set<BucketId>();
   for (const { commands } of prepared) {
     for (const { kind, bucketId } of commands) {
-      if (kind === CommandKind.UniqueFields) told.add(bucketId);
+      if (kind === CommandKind.UniqueFields) declared.add(bucketId);
     }
   }
   return {
-    needsBefore: (bucketId) => isLookedAt(shard, bucketId) || told.has(bucketId),
-    needsBytes: (bucketId) => shard.needsBefore(bucketId) || told.has(bucketId),
+    needsBefore: (bucketId) => needsOldValuesIn(shard, bucketId) || declared.has(bucketId),
+    needsBytes: (bucketId) => shard.needsBefore(bucketId) || declared.has(bucketId),
   };
 }
 
 const needsOldValues = (shard: ShardState, commands: readonly Command[]): boolean => {
   if (commands.some(needsOldValue)) return true;
   const mayNeedBefore = shard.indexes !== undefined || !shard.uniqueFields.isEmpty || shard.tallies !== undefined;
-  return mayNeedBefore && commands.some(({ bucketId }) => isLookedAt(shard, bucketId));
+  return mayNeedBefore && commands.some(({ bucketId }) => needsOldValuesIn(shard, bucketId));
 };
 
 /** Whether the entries need any lookup. With unconditional puts they almost never do. */
@@ -116,7 +116,7 @@ const operationNeedsBytes = (needs: Needs, { kind, bucketId, maxVersions }: Tran
 const keepsVersions = (plan: KeyPlan | null | undefined): boolean => (plan?.maxVersions ?? 0) > 1;
 
 /** Calls `note` for every key whose old value a transaction step needs. */
-function lookAt({ transactions }: ShardState, needs: Needs, step: TransactionStep, note: Note): void {
+function noteKeysOfStep({ transactions }: ShardState, needs: Needs, step: TransactionStep, note: Note): void {
   for (const comparison of step.comparisons) note(comparison, comparison.part !== ComparedPart.Revision);
   for (const operation of step.thenDo)
     if (dependsOnOld(needs, operation)) note(operation, operationNeedsBytes(needs, operation));
@@ -137,7 +137,7 @@ function lookAt({ transactions }: ShardState, needs: Needs, step: TransactionSte
 }
 
 /** Calls `note` for every key whose old value a command of the entry needs. */
-function lookAtAll(
+function noteKeysOfEntry(
   shard: ShardState,
   needs: Needs,
   { commands, steps = [] }: Pick<PreparedEntry, 'commands' | 'steps'>,
@@ -148,7 +148,8 @@ function lookAtAll(
     if (isNeeded && hasKey(command)) note(command, needsOldBytes(command) || needs.needsBytes(command.bucketId));
   }
   for (const [at, step] of steps.entries()) {
-    if (step !== undefined) lookAt(shard, commands[at]?.fullBuckets === undefined ? needs : needsAll, step, note);
+    if (step !== undefined)
+      noteKeysOfStep(shard, commands[at]?.fullBuckets === undefined ? needs : needsAll, step, note);
   }
 }
 
@@ -161,7 +162,7 @@ export function unknownKeysOf(shard: ShardState, { commands }: CommandBatch, rea
   const note = (name: KeyName): void => {
     if (!reader.knows(name.bucketId, name.key)) wanted.set(nameOf(name), name);
   };
-  lookAtAll(shard, needsIn(shard, []), { commands, steps: stepsIn(commands) }, note);
+  noteKeysOfEntry(shard, needsIn(shard, []), { commands, steps: stepsIn(commands) }, note);
   return [...wanted.values()];
 }
 
@@ -200,7 +201,7 @@ function keptBytesOfStep(shard: ShardState, command: Command, reader: Reader): n
   const commands = [command];
   const steps = stepsIn(commands);
   let bytes = takenCopies * takenBytesOf(command, steps?.[0], reader);
-  lookAtAll(shard, needsIn(shard, []), { commands, steps }, (name, needsBytes) => {
+  noteKeysOfEntry(shard, needsIn(shard, []), { commands, steps }, (name, needsBytes) => {
     if (needsBytes) bytes += likelyBytesOf(name, reader);
   });
   return bytes;
@@ -230,7 +231,7 @@ export class Prefetch implements LookedUp {
     const needs = needsIn(shard, prepared);
     for (const entry of prepared) {
       featureLevel = Math.max(featureLevel, entry.featureLevel);
-      lookAtAll(shard, needs, entry, (name, needsBytes) => this.noteValue(shard, name, needsBytes, reader));
+      noteKeysOfEntry(shard, needs, entry, (name, needsBytes) => this.noteValue(shard, name, needsBytes, reader));
       if (supports(featureLevel, 'durableOutcomes')) this.noteRecords(shard, entry, reader);
     }
   }

@@ -52,7 +52,7 @@ export type HangingKey = {
 
 /** `ring` is the ring position of the lease's name, and so of its keys, which have the same {tag}. */
 type Held = Lease & { isOver: boolean; isLegacy: boolean; readonly keys: Set<HangingKey>; readonly ring: number };
-type Hanging = HangingKey & { readonly lease: Held };
+type Attachment = HangingKey & { readonly lease: Held };
 /** Receives record changes, which are written to the engine together with the shard's other changes. */
 type Records = { put(key: Buffer, value: Buffer): void; delete(key: Buffer): void };
 
@@ -87,11 +87,11 @@ export class LeaseTable implements Iterable<Lease> {
   private readonly leases = new Map<number, Held>();
   /** The leases that have not ended. */
   private readonly byName = new Map<string, Held>();
-  private readonly hanging = new Map<string, Hanging>();
+  private readonly hanging = new Map<string, Attachment>();
   /** Orphaned leases, by bucket and {tag}. */
   private readonly orphans = new Map<string, Set<Lease>>();
   private readonly legacyLeases = new Set<Lease>();
-  private readonly legacyKeys = new Set<Hanging>();
+  private readonly legacyKeys = new Set<Attachment>();
 
   /** Leases of the table that were granted or ended since `takeChanged`; undefined before its first call. */
   private changed: Set<Lease> | undefined;
@@ -212,7 +212,7 @@ export class LeaseTable implements Iterable<Lease> {
     records.put(this.keyRecordKey(hanging), encodeHangingKey(lease, hanging));
   }
 
-  private addKey(hanging: Hanging): void {
+  private addKey(hanging: Attachment): void {
     this.hanging.set(nameOf(hanging.bucketId, hanging.key), hanging);
     this.bytes += bytesOfKey(hanging);
     hanging.lease.keys.add(hanging);

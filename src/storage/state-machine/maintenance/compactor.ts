@@ -13,22 +13,22 @@ import { SystemKind, systemKey } from '../records/keys.js';
 import { firstKey, pages, writeBatch } from '../records/ranges.js';
 import { readAllSoundly } from '../records/sound-reads.js';
 
-const lookEveryMs = 500;
+const checkEveryMs = 500;
 /** Skipping fewer tombstones costs less than the rest of a request. */
 const minDeletions = 512;
 /** The delay before `minDeletions` deletions are examined. Twice as many wait half as long. */
-const patienceMs = 30_000;
+const baseDelayMs = 30_000;
 /** With more live keys per deleted key than this, the live keys dominate the time of a scan. */
 const maxKeysForDeleted = 0.25;
 /**
  * The pause after a compaction, as a multiple of its duration. It is longer after few deletions, because a compaction
  * rewrites whole files regardless.
  */
-const restTimes = 9;
+const pauseFactor = 9;
 const manyDeletions = 20_000;
-const maxRestTimes = 54;
-const maxRestMs = 45_000;
-const restAfterFailureMs = 60_000;
+const maxPauseFactor = 54;
+const maxPauseMs = 45_000;
+const backoffAfterFailureMs = 60_000;
 const maxRangeBytes = 64 * 1024 * 1024;
 const spareBytes = 32 * 1024 * 1024;
 
@@ -57,21 +57,21 @@ export class Compactor {
   private running: Promise<void> = Promise.resolve();
   /** The ranges that were found worth compacting and are not compacted yet. */
   private ranges: (readonly DeletionSample[])[] = [];
-  private lookedMs: number;
-  private restsUntilMs = 0;
+  private searchedMs: number;
+  private pausedUntilMs = 0;
   /** The time spent compacting the ranges of the last search. */
   private workedMs = 0;
   private savedCount = 0;
 
   constructor(private readonly parts: CompactorParts) {
-    this.lookedMs = parts.clock.nowMs();
+    this.searchedMs = parts.clock.nowMs();
   }
 
   async start(): Promise<void> {
     const { engine, deletions } = this.parts;
     const [record] = await readAllSoundly(engine, [recordKey]).catch(() => []);
     if (record !== undefined) deletions.add(decodeSamples(record));
-    this.savedCount = countIn(this.lasting);
+    this.savedCount = countIn(this.samplesToSave);
     this.schedule();
   }
 
@@ -86,12 +86,12 @@ export class Compactor {
 
   private schedule(): void {
     if (this.stopped) return;
-    this.timer = this.parts.clock.after(lookEveryMs, () => {
+    this.timer = this.parts.clock.after(checkEveryMs, () => {
       this.running = this.look().then(
         () => this.schedule(),
         // Errors are ignored: compaction is optional, and reads report damaged data.
         () => {
-          this.restsUntilMs = this.parts.clock.nowMs() + restAfterFailureMs;
+          this.pausedUntilMs = this.parts.clock.nowMs() + backoffAfterFailureMs;
           this.schedule();
         },
       );
@@ -102,19 +102,19 @@ export class Compactor {
    * The samples to store for the next start. A few samples are not stored, so that long-deleted keys do not stay on
    * disk for no gain.
    */
-  private get lasting(): readonly DeletionSample[] {
+  private get samplesToSave(): readonly DeletionSample[] {
     const { deletions } = this.parts;
     const waiting = this.ranges.flat();
     return deletions.count < minDeletions ? waiting : [...waiting, ...deletions.noted];
   }
 
   private async saveChanged(minChange: number): Promise<void> {
-    if (Math.abs(countIn(this.lasting) - this.savedCount) >= minChange) await this.save();
+    if (Math.abs(countIn(this.samplesToSave) - this.savedCount) >= minChange) await this.save();
   }
 
   private async look(): Promise<void> {
     const nowMs = this.parts.clock.nowMs();
-    if (nowMs >= this.restsUntilMs) {
+    if (nowMs >= this.pausedUntilMs) {
       if (this.ranges.length === 0 && this.isDue(nowMs)) await this.findRanges();
       if (this.ranges.length > 0 && !this.stopped) await this.compactNext();
     }
@@ -123,12 +123,12 @@ export class Compactor {
 
   private isDue(nowMs: number): boolean {
     const { count } = this.parts.deletions;
-    const waitedMs = nowMs - this.lookedMs;
-    const times = Math.min(maxRestTimes, restTimes * Math.max(1, manyDeletions / count));
+    const waitedMs = nowMs - this.searchedMs;
+    const times = Math.min(maxPauseFactor, pauseFactor * Math.max(1, manyDeletions / count));
     return (
       count >= minDeletions &&
-      count * waitedMs >= minDeletions * patienceMs &&
-      waitedMs >= Math.min(maxRestMs, times * this.workedMs)
+      count * waitedMs >= minDeletions * baseDelayMs &&
+      waitedMs >= Math.min(maxPauseMs, times * this.workedMs)
     );
   }
 
@@ -139,7 +139,7 @@ export class Compactor {
   private async findRanges(): Promise<void> {
     const { deletions, clock } = this.parts;
     const samples = onceDeleted(deletions.take());
-    this.lookedMs = clock.nowMs();
+    this.searchedMs = clock.nowMs();
     this.workedMs = 0;
     let open: DeletionSample[] = [];
     const close = (): void => {
@@ -177,7 +177,7 @@ export class Compactor {
     const samples = this.ranges[0] as readonly DeletionSample[];
     const beganMs = clock.nowMs();
     if ((await freeBytes()) < (await this.neededBytes(samples))) {
-      this.restsUntilMs = beganMs + restAfterFailureMs;
+      this.pausedUntilMs = beganMs + backoffAfterFailureMs;
       return;
     }
     const range = rangeOf(samples);
@@ -188,7 +188,7 @@ export class Compactor {
     await firstKey(engine, range);
     const endedMs = clock.nowMs();
     this.workedMs += endedMs - beganMs;
-    this.restsUntilMs = endedMs + Math.min(maxRestMs, restTimes * (endedMs - beganMs));
+    this.pausedUntilMs = endedMs + Math.min(maxPauseMs, pauseFactor * (endedMs - beganMs));
   }
 
   /** The free space that a compaction needs. It rewrites whole files, and removes the old ones only afterwards. */
@@ -205,7 +205,7 @@ export class Compactor {
 
   private async save(): Promise<void> {
     const { engine } = this.parts;
-    const samples = this.lasting;
+    const samples = this.samplesToSave;
     this.savedCount = countIn(samples);
     const batch = engine.batch();
     batch.put(recordKey, encodeSamples(samples));

@@ -15,7 +15,7 @@ import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
 import { type FoundStretch, readStretch, type StretchPair } from '../values/shard-stretch.js';
 
-const stretchBytes = 256 * 1024;
+const rangeBytes = 256 * 1024;
 /** The number of pairs that are indexed before yielding to the event loop. */
 const pairsPerSlice = 64;
 
@@ -76,7 +76,7 @@ export class IndexBuilder {
    */
   private read(shard: ShardState, building: ShardIndex, goesOn: () => boolean): Promise<FoundStretch | undefined> {
     const { engine, clock, pipeline } = this.parts;
-    const query = { after: building.upTo ?? notBegun, upTo: emptyBytes, maxBytes: stretchBytes };
+    const query = { after: building.upTo ?? notBegun, upTo: emptyBytes, maxBytes: rangeBytes };
     return new Promise((resolve, reject) => {
       this.giveUp = () => resolve(undefined);
       pipeline.whenWritten(shard, () => {

@@ -18,7 +18,7 @@ import { readAllSoundly, unreadable } from './sound-reads.js';
 import { isWellFormed } from './stored-values.js';
 
 /** Half the uncompressed size of a block. */
-const bytesPerLook = 2048;
+const bytesPerProbe = 2048;
 
 export class PairCheck {
   private passedBytes = 0;
@@ -28,7 +28,7 @@ export class PairCheck {
   /** Rejects with CORRUPT unless the pairs, which must be consecutive, are intact. */
   async check(pairs: readonly EnginePair[]): Promise<void> {
     const unsure: EnginePair[] = [];
-    const looks: Buffer[] = [];
+    const probes: Buffer[] = [];
     let before: Buffer | undefined;
     for (const pair of pairs) {
       const [key, value] = pair;
@@ -37,16 +37,16 @@ export class PairCheck {
       this.passedBytes += key.length + value.length;
       if (!isDataKey(key) || (isWellFormed(value) && !hasChecksum(value))) unsure.push(pair);
       else if (!isIntact(key, value)) throw unreadable('a value does not match its checksum');
-      else if (this.passedBytes < bytesPerLook && pair !== pairs[pairs.length - 1]) continue;
-      else looks.push(key);
+      else if (this.passedBytes < bytesPerProbe && pair !== pairs[pairs.length - 1]) continue;
+      else probes.push(key);
       this.passedBytes = 0;
     }
-    if (unsure.length + looks.length === 0) return;
+    if (unsure.length + probes.length === 0) return;
     // Probes only the tree. Values in value files were already read once, and it is the tree's blocks that need the
     // check.
     const { apart } = this.engine;
-    if (apart?.hasFiles() === true) await readAllSoundly({ getMany: apart.probe }, looks.splice(0));
-    const values = await readAllSoundly(this.engine, [...unsure.map(([key]) => key), ...looks]);
+    if (apart?.hasFiles() === true) await readAllSoundly({ getMany: apart.probe }, probes.splice(0));
+    const values = await readAllSoundly(this.engine, [...unsure.map(([key]) => key), ...probes]);
     const missing = unsure.filter((_, at) => values[at] === undefined);
     const areGone = missing.length > 1 && (await this.isEmptyAcross(missing));
     for (const [at, [key, shown]] of unsure.entries()) {

@@ -27,19 +27,19 @@ export class OutcomeRecord {
   private countAt = 0;
   private count = 0;
   /** The space reserved for the outcomes of that entry. */
-  private roomKept = 0;
+  private reservedBytes = 0;
   /** The index of the last entry in the record. */
   private lastIndex = 0;
   /** The size of the previous record, which is the initial capacity of the next one. */
-  private usualBytes = 0;
+  private previousBytes = 0;
 
   /**
    * Starts an entry with its session time, the sessions that it touches, and the maximum number of outcomes to follow.
    */
   begin(timeMs: number, touched: readonly SessionTouch[], maxOutcomes: number): void {
     const headEnd = headBytes + touched.length * touchBytes + countBytes;
-    this.roomKept = maxOutcomes * (clientIdBytes + maxOutcomeBytes);
-    this.makeRoomFor(headEnd + this.roomKept);
+    this.reservedBytes = maxOutcomes * (clientIdBytes + maxOutcomeBytes);
+    this.reserve(headEnd + this.reservedBytes);
     const { bytes } = this;
     let at = bytes.writeUInt16BE(touched.length, writeU48(bytes, timeMs, this.end));
     this.touchesAt = at;
@@ -56,7 +56,7 @@ export class OutcomeRecord {
   add(place: number, sequence: number, outcome: Outcome): void {
     // `begin` reserved space only for outcomes without an old value.
     const { oldValue } = outcome;
-    if (oldValue !== undefined) this.makeRoomFor(clientIdBytes + outcomeBytesOf(outcome) + this.roomKept);
+    if (oldValue !== undefined) this.reserve(clientIdBytes + outcomeBytesOf(outcome) + this.reservedBytes);
     const { bytes } = this;
     const from = this.touchesAt + place * touchBytes;
     for (let at = 0; at < clientIdBytes; at++) bytes[this.end + at] = bytes[from + at] as number;
@@ -69,9 +69,9 @@ export class OutcomeRecord {
     this.lastIndex = index;
   }
 
-  private makeRoomFor(more: number): void {
+  private reserve(more: number): void {
     if (this.end + more <= this.bytes.length) return;
-    const larger = Buffer.allocUnsafe(Math.max(this.usualBytes, 2 * this.bytes.length, this.end + more));
+    const larger = Buffer.allocUnsafe(Math.max(this.previousBytes, 2 * this.bytes.length, this.end + more));
     this.bytes.copy(larger, 0, 0, this.end);
     this.bytes = larger;
   }
@@ -80,7 +80,7 @@ export class OutcomeRecord {
   take(): { readonly index: number; readonly bytes: Buffer } | undefined {
     if (this.end === 0) return undefined;
     const taken = { index: this.lastIndex, bytes: this.bytes.subarray(0, this.end) };
-    this.usualBytes = this.end;
+    this.previousBytes = this.end;
     this.clear();
     return taken;
   }

@@ -41,13 +41,13 @@ export const maxOutcomeBytes = outcomeBytes + numberBytes;
 const foundFlag = 1;
 const numberFlag = 2;
 /** The flag 4 and the upper four bits are used by `request-records.ts`. */
-const toldFlag = 8;
-const toldLengthBytes = 4;
+const oldValueFlag = 8;
+const oldValueLengthBytes = 4;
 
 export const outcomeBytesOf = ({ number, oldValue }: Outcome): number =>
   outcomeBytes +
   (number === undefined ? 0 : numberBytes) +
-  (oldValue === undefined ? 0 : toldLengthBytes + oldValue.length);
+  (oldValue === undefined ? 0 : oldValueLengthBytes + oldValue.length);
 
 /**
  * Encodes an outcome, and returns the offset after it.
@@ -60,12 +60,12 @@ export function writeOutcome(bytes: Buffer, at: number, sequence: number, outcom
   writeU48(bytes, sequence, at);
   bytes[at + 6] = code;
   const flags = (found ? foundFlag : 0) | (number === undefined ? 0 : numberFlag);
-  bytes[at + 7] = oldValue === undefined ? flags : flags | toldFlag;
+  bytes[at + 7] = oldValue === undefined ? flags : flags | oldValueFlag;
   const revisionEnd = writeU48(bytes, revision, at + 8);
   const end = number === undefined ? revisionEnd : bytes.writeDoubleBE(number, revisionEnd);
   if (oldValue === undefined) return end;
   bytes.writeUInt32BE(oldValue.length, end);
-  return end + toldLengthBytes + oldValue.copy(bytes, end + toldLengthBytes);
+  return end + oldValueLengthBytes + oldValue.copy(bytes, end + oldValueLengthBytes);
 }
 
 export function readOutcome(bytes: Buffer, at: number): Outcome {
@@ -77,8 +77,8 @@ export function readOutcome(bytes: Buffer, at: number): Outcome {
   };
   const hasNumber = (flags & numberFlag) !== 0;
   const counted = hasNumber ? { ...outcome, number: bytes.readDoubleBE(at + outcomeBytes) } : outcome;
-  if ((flags & toldFlag) === 0) return counted;
-  const valueAt = at + outcomeBytes + (hasNumber ? numberBytes : 0) + toldLengthBytes;
-  const length = bytes.readUInt32BE(valueAt - toldLengthBytes);
+  if ((flags & oldValueFlag) === 0) return counted;
+  const valueAt = at + outcomeBytes + (hasNumber ? numberBytes : 0) + oldValueLengthBytes;
+  const length = bytes.readUInt32BE(valueAt - oldValueLengthBytes);
   return { ...counted, oldValue: Buffer.from(bytes.subarray(valueAt, valueAt + length)) };
 }

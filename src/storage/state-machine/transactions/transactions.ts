@@ -118,7 +118,7 @@ export class TransactionParticipant {
       endMs = Math.min(endMs, endOf(current));
       holds &&= comparisonHolds(comparison, current);
     }
-    const outcome = telling({
+    const outcome = outcomeOf({
       status: TransactionStatus.Prepared,
       attempt,
       branch: Branch.None,
@@ -237,7 +237,7 @@ function keepDecision(shard: ShardState, command: Command, { attempt, keys }: Tr
 }
 
 /** Wraps a transaction's response as the old value of an outcome, so that it is remembered and sent like one. */
-const telling = (answer: TransactionAnswer): Outcome => ({
+const outcomeOf = (answer: TransactionAnswer): Outcome => ({
   code: okCode,
   revision: 0,
   found: true,
@@ -250,7 +250,7 @@ const answered = (
   branch: Branch = Branch.None,
   outcomes = noOutcomes,
 ): Outcome =>
-  telling({ status, attempt, branch, outcomes, elseOutcomes: noOutcomes, holds: false, timeMs: 0, expiresAtMs: 0 });
+  outcomeOf({ status, attempt, branch, outcomes, elseOutcomes: noOutcomes, holds: false, timeMs: 0, expiresAtMs: 0 });
 
 const fits = ({ oldValue = emptyBytes }: Outcome, { maxOldValueBytes }: Command): boolean =>
   oldValue.length <= maxOldValueBytes;

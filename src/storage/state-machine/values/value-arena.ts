@@ -46,7 +46,7 @@ const largePart = 8;
  */
 const largePartOfUsual = 2;
 /** The maximum number of segments recycled for one new segment. One is enough unless many records are moved. */
-const maxGivenUp = 4;
+const maxRecycled = 4;
 /** The average memory of a record in `KeySlots`. */
 const slotBytesOfRecord = 32;
 /** The heap size of a segment's objects. It is charged to a record that has a segment to itself. */
@@ -349,7 +349,7 @@ export class ValueArena {
     if (bytes * largePart > segmentBytes && !this.sharesSegment(bucketId, bytes, segmentBytes)) {
       const segment = this.newSegment(part, bytes, true);
       const reference = part.append(segment, bytes);
-      this.giveUp(part, maxGivenUp, segment);
+      this.recycle(part, maxRecycled, segment);
       return reference;
     }
     for (let isFirst = true; ; isFirst = false) {
@@ -357,7 +357,7 @@ export class ValueArena {
       if (newest !== undefined && newest.end + bytes <= newest.bytes.length) return part.append(newest, bytes);
       part.newest = this.newSegment(part, part.segmentBytes, false);
       // Moved records may fill the new segment. The next iteration then adds another, empty one.
-      if (isFirst) this.giveUp(part, maxGivenUp, part.newest);
+      if (isFirst) this.recycle(part, maxRecycled, part.newest);
     }
   }
 
@@ -384,38 +384,38 @@ export class ValueArena {
     // A segment is recycled as a whole, so the last call may have exceeded its budget.
     this.trimmableRecords = Math.min(0, this.trimmableRecords) + records;
     if (this.trimmableRecords <= 0) return;
-    this.giveUp(this.common, this.common.segments);
+    this.recycle(this.common, this.common.segments);
     let isCutShort = false;
     for (const [id, part] of this.own) {
       // Limits the work under a policy, whose retained records are copied and may be most of the part.
-      const most = this.owner.hasPolicy?.(id) === true ? usualSegments : part.segments;
-      this.giveUp(part, Math.min(most, part.segments));
-      isCutShort ||= most < part.segments && part.bytes > part.capacity;
+      const maxSegments = this.owner.hasPolicy?.(id) === true ? usualSegments : part.segments;
+      this.recycle(part, Math.min(maxSegments, part.segments));
+      isCutShort ||= maxSegments < part.segments && part.bytes > part.capacity;
     }
     if (this.trimmableRecords > 0 && !isCutShort) this.isShrinking = false;
   }
 
   /**
-   * Recycles up to `most` segments to make space for `newest`. Without `newest` it trims, and used records get no
+   * Recycles up to `maxSegments` segments to make space for `newest`. Without `newest` it trims, and used records get no
    * second chance.
    */
-  private giveUp(part: Part, most: number, newest?: Segment): void {
+  private recycle(part: Part, maxSegments: number, newest?: Segment): void {
     // Moving records may itself need a new segment, which must not recurse.
     if (this.isMoving) return;
     this.isMoving = true;
-    for (let left = most; left > 0 && part.isOverfull; left--) {
+    for (let left = maxSegments; left > 0 && part.isOverfull; left--) {
       const { oldest } = part;
       if (oldest === undefined || oldest === newest) break;
       if (newest === undefined) {
         if (this.trimmableRecords <= 0) break;
         this.trimmableRecords -= oldest.records;
       }
-      this.giveUpSegment(part, oldest, newest !== undefined);
+      this.recycleSegment(part, oldest, newest !== undefined);
     }
     this.isMoving = false;
   }
 
-  private giveUpSegment(part: Part, segment: Segment, keepsUsed: boolean): void {
+  private recycleSegment(part: Part, segment: Segment, keepsUsed: boolean): void {
     part.removeOldest(segment);
     if (segment.isLarge && this.isWanted(segment, 0, keepsUsed)) {
       segment.unset(0, RecordFlag.Used);

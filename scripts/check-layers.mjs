@@ -305,9 +305,12 @@ export const rooms = {
   },
 };
 
+const nodeModules = Object.keys(allowed).filter((folder) => !/^(tools|harness)\//.test(folder));
+
 /** Files that put the program together may import more. */
 const roots = {
-  'src/node/main.ts': Object.keys(allowed).filter((folder) => !/^(tools|harness)\//.test(folder)),
+  'src/node/main.ts': nodeModules,
+  'src/node/serve.ts': nodeModules,
   'src/index.ts': ['base', 'client/direct', 'client/locks', 'client/sdk', 'protocol/transport'],
   'src/tools/faults/main.ts': allowed['tools/faults'],
   'src/harness/benchmarks/bare/member.ts': ['base', 'storage/engine', 'protocol/transport'],

@@ -117,7 +117,7 @@ test(
     const keys = await fill(s, 'key');
     await s.rest('all replicas have the keys');
     const survivor = s.cluster.founders.find((node) => node !== s.cluster.leaderOf(shard1)) as SimNode;
-    const { halves } = Reflect.get(survivor.host as object, 'held') as Replicas;
+    const { halves } = (Reflect.get(survivor.host as object, 'components') as { replicas: Replicas }).replicas;
     const prepare = halves.prepare.bind(halves);
     let goOn = (): void => {};
     const delayed = new Promise<void>((resolve) => {

@@ -367,7 +367,7 @@ test(
     const lost = ids('n2', 'n3');
     lose(s, lost);
     await recover(s, lost);
-    const peers = Reflect.get(s.node('n1').host as Host, 'peers') as RaftPeers;
+    const { peers } = Reflect.get(s.node('n1').host as Host, 'components') as { peers: RaftPeers };
     for (const node of ids('n2', 'n9')) peers.add(node);
     t.deepEqual(
       s.node('n1').host?.status.peers?.map(({ nodeId }) => nodeId),

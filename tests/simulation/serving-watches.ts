@@ -1,4 +1,4 @@
-/** What answers watchers in each life of a node, as `main.ts` puts it together. */
+/** What answers watchers in each life of a node, as `serve.ts` puts it together. */
 import { type NodeId, type Random, randomBetween } from '../../src/base/index.js';
 import { connectClient, type RingraftClient } from '../../src/client/direct/index.js';
 import { Watches } from '../../src/node/watch/index.js';

@@ -341,7 +341,7 @@ export class SimNode {
     life.clock.after(afterMs, () => host.adoptMap({ ...map, epoch: map.epoch + 1, level: 2 }));
   }
 
-  /** As `main.ts` does it; undefined: this is no node of a cluster that manages itself. */
+  /** As `serve.ts` does it; undefined: this is no node of a cluster that manages itself. */
   private async startCluster(
     life: Life,
     parts: Omit<ClusterNodeParts, 'diskUsage' | 'restart'>,

@@ -68,7 +68,7 @@ export class TransactionLoad {
   private readonly between = (min: number, max: number): number => randomBetween(this.random, min, max);
   private readonly pick = <T>(list: readonly T[]): T => list[this.between(0, list.length - 1)] as T;
 
-  /** A life of the node has begun to serve: as in `main.ts` its client finds the other shards of transactions. */
+  /** A life of the node has begun to serve: as in `serve.ts` its client finds the other shards of transactions. */
   moveIn({ life, endpoint, host }: SimNode): void {
     if (life === undefined || endpoint === undefined || host === undefined) return;
     const { clock } = life;

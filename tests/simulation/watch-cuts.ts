@@ -14,7 +14,7 @@ import type { SimNode } from './sim-node.js';
 
 const identities = { cluster: '00000000000000c1', buckets: { 1: '00000000000000b1' }, removed: [] };
 
-/** Starts the API of a running node, as `main.ts` does. */
+/** Starts the API of a running node, as `serve.ts` does. */
 export async function serve(s: Pick<Scenario, 'wait' | 'world'>, { id, life, endpoint: bus, host }: SimNode) {
   if (life === undefined || bus === undefined || host === undefined) throw new Error(`${id} is not running`);
   const named = { cluster: 'sim', clock: life.clock };

@@ -14,6 +14,7 @@ export { runMultiProcess } from './multi-process.js';
 export * from './node-config.js';
 export { type NodeView, nodePages, reasonsNotReady } from './node-pages.js';
 export * from './open-state.js';
+export { packageVersion } from './package-version.js';
 export { ParentLink } from './parent-link.js';
 export * from './restart-loop.js';
 export { retryUntilAvailable } from './retry.js';

@@ -5,6 +5,7 @@ export type { Group } from './groups/group.js';
 export type { MemoryRoom } from './groups/memory-room.js';
 export type { HostLimits, HostOptions } from './groups/options.js';
 export * from './host.js';
+export type { HostParts } from './host-parts.js';
 export { allShards, arcOf, isPlacedOn, LocalMap } from './map/local-map.js';
 export type { Work } from './operations/work-meter.js';
 export type { DirectoryLevel } from './replicas/directory-level.js';

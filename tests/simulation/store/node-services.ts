@@ -1,4 +1,4 @@
-/** What a node runs beside its shards, as `main.ts` puts it together: its own client, watches, the public API and mirrors. */
+/** What a node runs beside its shards, as `serve.ts` puts it together: its own client, watches, the public API and mirrors. */
 import type { Random } from '../../../src/base/index.js';
 import { connectRequests, findCluster, Watcher } from '../../../src/client/api/index.js';
 import { connectClient } from '../../../src/client/direct/index.js';

@@ -1,0 +1,46 @@
+/** The dependencies of a `Host`. Clock, randomness, bus, log and store are ports, so a simulation can supply its own. */
+import type { Clock, Logger, Random, ShardId } from '../../base/index.js';
+import type { Bus } from '../../protocol/transport/index.js';
+import type { ClusterMap } from '../../protocol/wire/index.js';
+import type { NodeMetadata, SnapshotFiles, StateMachine } from '../../storage/state-machine/index.js';
+import type { Wal } from '../../storage/wal/index.js';
+import type { Program } from './administration/status.js';
+import type { DiskRoom } from './disks/disk-room.js';
+import type { MemoryRoom } from './groups/memory-room.js';
+import type { LocalMap } from './map/local-map.js';
+import type { TracedOperation } from './operations/timed-operations.js';
+import type { DirectoryLevel } from './replicas/directory-level.js';
+
+export type HostParts = {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly logger: Logger;
+  readonly bus: Bus;
+  readonly wal: Wal;
+  readonly store: StateMachine;
+  /** A separate store for leaderless buckets, on the same engine. If absent, they are not served. */
+  readonly objects?: StateMachine;
+  readonly notebook: NodeMetadata;
+  readonly snapshotFiles: SnapshotFiles;
+  /** The disk space monitor. If absent, the disk never counts as full. */
+  readonly room?: DiskRoom;
+  /** Absent if the node has no memory limit. */
+  readonly memory?: MemoryRoom | undefined;
+  readonly maps: LocalMap;
+  /** Persists a copy of the map for the next start. Absent if the map never changes. */
+  readonly saveMap?: (map: ClusterMap) => Promise<void>;
+  /** Returns why a shard's state was dropped in a renewal, or undefined if it was not. */
+  readonly lostState?: (shardId: ShardId) => string | undefined;
+  /** Called at most once, with the reason, to restart the node on a new engine. See `StateDamageParts`. */
+  readonly renewState?: (reason: string) => void;
+  /** Stops the node gracefully and starts it again. */
+  readonly restart?: () => void;
+  /** Absent if the map, and therefore the feature level, never changes. */
+  readonly directoryLevel?: DirectoryLevel;
+  /** Receives the operations whose clients sent a trace context. Absent if tracing is off. */
+  readonly onTraced?: ((traced: TracedOperation) => void) | undefined;
+  /** The source of process metrics. Defaults to the running process. */
+  readonly program?: Program;
+  /** Called at most once. The node must stop immediately and send no more responses. */
+  readonly onFatal: (error: unknown) => void;
+};

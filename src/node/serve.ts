@@ -1,0 +1,374 @@
+/**
+ * Puts one incarnation of a node together from its open files: the stores, the NATS connection, the cluster node with
+ * its Raft groups, the in-process client, and the public services. `main.ts` supplies the adapters.
+ */
+import { join } from 'node:path';
+import { isRingraftError, type Logger, parseNatsAddress, RingraftError, systemRandom } from '../base/index.js';
+import { connectForChanges, remoteOf } from '../client/connection/index.js';
+import { connectClient } from '../client/direct/index.js';
+import { MirrorKeeper, OtherSites } from '../client/mirror/index.js';
+import type { ClusterConfig } from '../protocol/config/index.js';
+import { nameOfKind } from '../protocol/operations/index.js';
+import { type Bus, CredentialWatch } from '../protocol/transport/index.js';
+import { announcementRoot, isAnnouncement } from '../protocol/wire/index.js';
+import { isWantOfRoom, type WaitingEngine } from '../storage/engine/index.js';
+import { leaderlessPart, NodeMetadata, nodeSnapshotFiles, StateMachine } from '../storage/state-machine/index.js';
+import type { openWal } from '../storage/wal/index.js';
+import { startService, streamNamesSubject, warnOfStreams } from './api/index.js';
+import { beginningOf, ClusterNode, foundingMap, type Origin } from './cluster/index.js';
+import {
+  type ClaimedDirectory,
+  type DaemonFlags,
+  exitCodeOf,
+  type Member,
+  type MemoryGuard,
+  type MemoryPlan,
+  type NodeView,
+  type OpenState,
+  type ParentLink,
+  packageVersion,
+  type Running,
+  retryUntilAvailable,
+  Sibling,
+  SpanExporter,
+  spaceOf,
+} from './daemon/index.js';
+import type { NodeSurroundings } from './faults/index.js';
+import { startJetStream } from './jetstream-api/index.js';
+import { type DiskRoom, type Host, logFacts } from './multiraft/index.js';
+import { greatestRevision, hasSeen, joinedTokens, type SiteEvents, Watches, withoutLineage } from './watch/index.js';
+
+/** The smallest `max_payload` that a node works with: four times the longest key, plus overhead. */
+const minPayloadBytes = 32 * 1024;
+
+/** What the process knows from its flags and configuration. */
+export type Given = Member & {
+  readonly flags: DaemonFlags;
+  readonly config: ClusterConfig;
+  readonly memory: MemoryPlan;
+  readonly logger: Logger;
+  /** Gives the HTTP endpoints and the supervisor access to the node's status. */
+  readonly view: NodeView;
+  /** Undefined unless a supervisor forked this process. */
+  readonly parent: ParentLink | undefined;
+};
+
+/** What the process keeps across restarts of the node. */
+export type Setting = Given &
+  NodeSurroundings & {
+    readonly directoryLevel: ClaimedDirectory;
+    readonly room: DiskRoom;
+    readonly guard: MemoryGuard | undefined;
+    readonly connectBus: () => Promise<Bus>;
+  };
+
+export type OpenedFiles = OpenState & { readonly wal: Awaited<ReturnType<typeof openWal>> };
+
+/** What one incarnation of the node starts from. */
+export type Opened = OpenedFiles & {
+  readonly engine: WaitingEngine;
+  readonly renewState: (reason: string) => void;
+  readonly beginAnew: () => void;
+  /** Called with a fatal error before the process exits. */
+  readonly onFailure: (error: unknown) => void;
+};
+
+type Context = Setting & { readonly version: string; readonly stopping: AbortSignal };
+type Storage = Awaited<ReturnType<typeof openStorage>>;
+type Connected = Context & { readonly bus: Bus };
+type Beginning = Awaited<ReturnType<typeof beginningOf>>;
+type Serving = Connected & {
+  readonly host: Host;
+  readonly client: Awaited<ReturnType<typeof connectClient>>;
+  readonly tracer: SpanExporter | undefined;
+};
+
+/** Starts the parts in order. If `stopping` is aborted on the way, the result stops those that were started. */
+export async function serve(setting: Setting, opened: Opened, stopping: AbortSignal): Promise<Running> {
+  const { config, nodeId, directory, logger, clock, view, parent } = setting;
+  const version = packageVersion();
+  const context = { ...setting, version, stopping };
+
+  const storage = await openStorage(context, opened);
+  const bus = await connectToNats(context);
+  if (bus === undefined) return { stop: storage.close };
+  const credentials = new CredentialWatch({ clock, logger, bus }, config);
+  const close = async (): Promise<void> => {
+    credentials.stop();
+    await bus.close();
+    await storage.close();
+  };
+  checkMaxPayload(bus);
+  const connected = { ...context, bus };
+
+  const sibling = siblingOf(connected, storage);
+  const followWish = (): void => void sibling?.followWish(() => parent?.tellLeft());
+  const origin = sibling === undefined ? ownOrigin(setting) : await sibling.origin(() => ownOrigin(setting));
+  if (origin === undefined) {
+    followWish();
+    return { stop: close };
+  }
+  const beginning = await enterCluster(connected, opened, storage, origin);
+  if (beginning === undefined) return { stop: close };
+
+  const tracer = SpanExporter.askedFor({ clock, logger, env: process.env, nodeId, cluster: config.cluster, version });
+  const node = await startNode({ ...connected, tracer }, opened, storage, origin, beginning);
+  const { host } = node;
+  const client = await connectOwnClient(connected, host);
+  if (client === undefined) return { stop: () => node.stop().then(close) };
+  host.statusSources.push(credentials);
+  view.status = () => host.status;
+  host.transactionDoor = client.homeDoor;
+
+  const serving = { ...connected, host, client, tracer };
+  const watches = startWatches(serving);
+  const { service, jetStream } = startApis(serving, watches);
+  const mirrors = startMirrors(serving);
+
+  const servers = config.nats.servers.map((server) => parseNatsAddress(server).shown);
+  logger.info({ directory, servers, shards: beginning.map.shards.length, version }, 'serving');
+  parent?.tellServing();
+  followWish();
+  return {
+    async stop() {
+      view.status = undefined;
+      sibling?.stop();
+      await Promise.all([service.stop(), jetStream?.stop(), mirrors.stop()]);
+      await node.stop();
+      await client.close();
+      await close();
+      await tracer?.send();
+    },
+  };
+}
+
+/** Opens the two stores and the node's metadata on the engine. `close` also closes the log and the engine. */
+async function openStorage(
+  { directory, memory, room, guard, logger, clock }: Context,
+  { engine, wal, onFailure }: Opened,
+) {
+  let isClosed = false;
+  const onFatal = (error: unknown): void => {
+    // Background work that outlives the files fails only because they are closed. It is redone at the next start.
+    if (isClosed) return;
+    // The node is stopping on a full disk. Whatever the engine could not write is in the log.
+    if (engine.isLetGo && isWantOfRoom(error)) return;
+    // No response may be sent after a fatal error, so the process exits without cleanup and without draining NATS.
+    logger.error({ error: error instanceof Error ? (error.stack ?? error.message) : String(error) }, 'stopping: fatal');
+    onFailure(error);
+    process.exit(exitCodeOf(error));
+  };
+  for (const note of wal.notes) logger.warn({}, note);
+  const files = nodeSnapshotFiles(join(directory, 'staging'));
+  const store = await StateMachine.open(engine, {
+    clock,
+    ...memory.store,
+    files,
+    onFailure: onFatal,
+    freeBytes: async () => room.compactionBytes,
+  });
+  const objects = await StateMachine.open(leaderlessPart(engine), {
+    clock,
+    ...memory.store,
+    files,
+    onFailure: onFatal,
+  });
+  room.backlogBytes = () => store.pendingWriteBytes + objects.pendingWriteBytes;
+  if (guard !== undefined) guard.backlog = { wal, store };
+  const notebook = new NodeMetadata(engine, clock);
+  const close = async (): Promise<void> => {
+    try {
+      await objects.close();
+      await store.close();
+    } catch (error) {
+      if (!isWantOfRoom(error)) throw error;
+      logger.warn({}, 'the disk is full: what the state lacks is in the log');
+    } finally {
+      isClosed = true;
+      // Whatever the engine could not write is in the log.
+      await wal.close();
+      await engine.close();
+    }
+  };
+  return { files, store, objects, notebook, onFatal, close };
+}
+
+/** Waits for NATS. Resolves with undefined if stopped first. */
+async function connectToNats({ config, connectBus, clock, logger, stopping }: Context): Promise<Bus | undefined> {
+  const bus = await retryUntilAvailable(connectBus, {
+    ...{ clock, logger, stopping },
+    what: 'NATS',
+    isFinal: (error) => isRingraftError(error, 'CONFIG'),
+  });
+  bus?.onError((lane, error) => {
+    // The components that use these subjects report a refusal themselves, with an explanation.
+    if (error.fields.subject === streamNamesSubject) return;
+    if (isAnnouncement(error.fields.subject, announcementRoot(config.subjectPrefix))) return;
+    logger.error({ lane, code: error.code }, error.message);
+  });
+  return bus;
+}
+
+function checkMaxPayload(bus: Bus): void {
+  if (bus.maxPayloadBytes >= minPayloadBytes) return;
+  const what = `NATS takes messages of ${bus.maxPayloadBytes} bytes (its max_payload), a node needs ${minPayloadBytes}`;
+  throw new RingraftError('CONFIG', what);
+}
+
+/** Returns undefined unless this node is an additional process of a multi-process kvd. */
+function siblingOf(context: Connected, { notebook }: Storage): Sibling | undefined {
+  const { first, config, bus, clock, logger, stopping } = context;
+  const connect = () => connectClient(bus, { cluster: config.cluster, clock });
+  return first === undefined ? undefined : new Sibling({ clock, logger, stopping, connect, notebook }, context);
+}
+
+const ownOrigin = ({ flags, config }: Setting): Origin =>
+  flags.join === undefined ? { type: 'found', map: foundingMap(config) } : { type: 'join', ...flags.join };
+
+/** Obtains the cluster map to start from. Resolves with undefined if stopped first. */
+function enterCluster(
+  context: Connected,
+  { wal }: Opened,
+  { notebook }: Storage,
+  origin: Origin,
+): Promise<Beginning | undefined> {
+  const { flags, config, nodeId, directoryLevel, bus, clock, logger, stopping } = context;
+  const { hasData } = logFacts(wal);
+  const parts = { bus, clock, logger, notebook, directoryLevel, hasData, stopping };
+  const asked = beginningOf(parts, { cluster: config.cluster, nodeId, origin, highestLevel: flags.maxLevel });
+  return asked.catch((error: unknown) => {
+    if (isRingraftError(error, 'CLOSED')) return undefined;
+    throw error;
+  });
+}
+
+/** Starts the Raft groups, the leaderless replicas and this node's part in cluster management. */
+function startNode(
+  context: Connected & Pick<Serving, 'tracer'>,
+  { engine, wal, isDamaged, lostState, renewState, beginAnew }: Opened,
+  { files, store, objects, notebook, onFatal }: Storage,
+  origin: Origin,
+  beginning: Beginning,
+): Promise<ClusterNode> {
+  const { flags, config, nodeId, directory, directoryLevel, room, guard, bus, clock, logger, tracer } = context;
+  return ClusterNode.start(
+    {
+      clock,
+      random: systemRandom,
+      logger,
+      bus,
+      wal,
+      store,
+      objects,
+      notebook,
+      snapshotFiles: files,
+      directoryLevel,
+      onFatal,
+      lostState,
+      restart: beginAnew,
+      ...(isDamaged ? {} : { renewState }),
+      diskUsage: () => spaceOf(directory),
+      room,
+      memory: guard,
+      onTraced: tracer && (({ kind, ...traced }) => tracer.note({ ...traced, name: nameOfKind(kind) })),
+    },
+    {
+      nodeId,
+      cluster: config.cluster,
+      version: context.version,
+      highestLevel: flags.maxLevel,
+      subjectPrefix: config.subjectPrefix,
+      engine: engine.name,
+      origin,
+      raft: { ...config.raft, ...beginning.map.raft },
+      limits: limitsOf(context, beginning.map.shards.length),
+    },
+    beginning,
+  );
+}
+
+const limitsOf = ({ config, memory }: Setting, shards: number) => ({
+  ...config.limits,
+  ...memory.limits,
+  trimEveryBytes: 8 * 1024 * 1024,
+  packEveryBytes: 1024 * 1024,
+  diskStallMs: 2 * config.raft.electionTimeoutMs,
+  retainedLogBytes: Math.max(256 * 1024, Math.floor(memory.log.laggingBytes / shards)),
+  trailingLogBytes: Math.max(16 * 1024, Math.floor(memory.log.trailingBytes / shards)),
+});
+
+/**
+ * Connects the client behind the public API, which reaches the shards led here in memory. The node is already running,
+ * so one that starts in a network partition serves its peers as soon as they are reachable. Resolves with undefined if
+ * stopped first.
+ */
+function connectOwnClient({ config, bus, clock, logger, stopping }: Connected, { door }: Host) {
+  return retryUntilAvailable(() => connectClient(bus, { cluster: config.cluster, clock, door }), {
+    ...{ clock, logger, stopping },
+    what: 'the cluster',
+    isFinal: (error) => isRingraftError(error, 'CLOSED'),
+  });
+}
+
+function startWatches({ config: { cluster }, nodeId, bus, clock, host, client }: Serving): Watches {
+  const watches = new Watches({
+    bus,
+    clock,
+    cluster,
+    nodeId,
+    own: host.changes,
+    map: host.homes,
+    copies: host.watchedCopies,
+    otherSites: new OtherSites({ clock: host.clusterClock, client }),
+    client,
+  });
+  host.onBuckets = () => watches.onMap();
+  return watches;
+}
+
+/** Starts the NATS API and, if a domain is configured, the JetStream-compatible API. */
+function startApis(serving: Serving, watches: Watches) {
+  const { config, nodeId, version, memory, bus, clock, logger, host, client, tracer } = serving;
+  const { cluster } = config;
+  const service = startService(bus, client, {
+    prefix: config.subjectPrefix,
+    cluster,
+    version,
+    nodeId,
+    clock: host.clusterClock,
+    map: () => host.maps.current,
+    watches,
+    tracer,
+    ...memory.service,
+  });
+  const { jetstreamDomain: domain } = config;
+  const { desk } = service;
+  host.counting.push(service.ranges, desk.refusals);
+  const jetStream = domain === undefined ? undefined : startJetStream(bus, client, { domain, desk, logger });
+  const roots = [config.subjectPrefix, `_kv.${cluster}`, ...(domain === undefined ? [] : [`$JS.${domain}.API`])];
+  const ownSubjects = roots.map((root) => `${root}.>`);
+  warnOfStreams(bus, ownSubjects, { clock, logger });
+  return { service, jetStream };
+}
+
+function startMirrors({ config, nodeId, clock, logger, host, client }: Serving): MirrorKeeper {
+  const mirrors = new MirrorKeeper({
+    clock,
+    clusterClock: host.clusterClock,
+    random: systemRandom,
+    logger,
+    nodeId,
+    client,
+    connect: (from, onFailing) => connectForChanges(remoteOf(config, from), onFailing),
+    map: () => host.maps.current,
+    leadsAt: (position) => host.homes.leaderOf(host.homes.shardAt(position)) === nodeId,
+    tokens: { joined: joinedTokens, greatestRevision, withoutLineage },
+    sites: {
+      settled: async (signal) => host.sites?.settled(signal),
+      hasSeen: (token, bucket, events) => hasSeen(token, bucket, host.homes.founding.shards, events as SiteEvents),
+      forget: (bucketId, beforeMs) => host.sites?.forget(bucketId, beforeMs),
+    },
+  });
+  host.mirrors = mirrors;
+  return mirrors;
+}

@@ -13,10 +13,10 @@ import type { BusyKeys } from './parts.js';
 import { addCounts, type Counted, msWithin, type Rate, ratesBetween } from './rates.js';
 
 const everyMs = 2000;
-const unseenEveryMs = 10_000;
+const idleEveryMs = 10_000;
 const keptMs = 10 * 60_000;
 /** The request timeout. It is short so that one unresponsive node or manager does not delay the whole poll. */
-const maxAnswerMs = 1500;
+const requestTimeoutMs = 1500;
 const shownChanges = 8;
 /** The poll interval for hot keys. Nodes measure them over half a minute, so they change slowly. */
 const busyEveryMs = 10_000;
@@ -35,10 +35,10 @@ function sumOf(rates: ReadonlyMap<string, Rate>, kind: 'reads' | 'writes', ownRa
   return Math.max(0, Math.round(sum - ownRate));
 }
 
-const shownPart = 0.99;
+const latencyQuantile = 0.99;
 
 const timeOf = (rates: ReadonlyMap<string, Rate>, kind: 'readTimes' | 'writeTimes'): number | null =>
-  msWithin(addCounts(Array.from(rates.values(), (rate) => rate[kind])), shownPart);
+  msWithin(addCounts(Array.from(rates.values(), (rate) => rate[kind])), latencyQuantile);
 
 type Seen = {
   readonly news: ClusterNews;
@@ -82,7 +82,7 @@ export class ClusterPoller {
       await pauseUnlessAborted(this.parts.clock, everyMs, signal);
       if (this.listeners.size > 0) continue;
       this.wake = new AbortController();
-      await pauseUnlessAborted(this.parts.clock, unseenEveryMs - everyMs, AbortSignal.any([signal, this.wake.signal]));
+      await pauseUnlessAborted(this.parts.clock, idleEveryMs - everyMs, AbortSignal.any([signal, this.wake.signal]));
     }
   }
 
@@ -96,7 +96,7 @@ export class ClusterPoller {
   private async look(): Promise<Look> {
     const atMs = Date.now();
     try {
-      const answer = await this.parts.client.map(maxAnswerMs);
+      const answer = await this.parts.client.map(requestTimeoutMs);
       const ownReadMs = await this.timeRead(answer.map);
       const lastMs = this.counted?.atMs ?? 0;
       const { news, rates, counted } = await this.newsOf(answer);
@@ -119,7 +119,10 @@ export class ClusterPoller {
   private async newsOf(answer: ClusterMapAnswer): Promise<Seen> {
     const { client, clock, words } = this.parts;
     const ids = answer.map.nodes.map(({ id }) => id);
-    const [view, nodes] = await Promise.all([viewIfManaged(client, maxAnswerMs), survey(client, ids, maxAnswerMs)]);
+    const [view, nodes] = await Promise.all([
+      viewIfManaged(client, requestTimeoutMs),
+      survey(client, ids, requestTimeoutMs),
+    ]);
     const counted = { atMs: clock.nowMs(), nodes };
     const rates = this.counted === undefined ? new Map<string, Rate>() : ratesBetween(this.counted, counted);
     this.counted = counted;
@@ -148,7 +151,7 @@ export class ClusterPoller {
   private async askChanges(epoch: number): Promise<void> {
     if (epoch === this.changes[0]?.epoch) return;
     try {
-      this.changes = await askHistory(this.parts.client, shownChanges, undefined, maxAnswerMs);
+      this.changes = await askHistory(this.parts.client, shownChanges, undefined, requestTimeoutMs);
     } catch {
       // There is no manager at the moment. The next poll retries.
     }
@@ -164,7 +167,7 @@ export class ClusterPoller {
     if (bucket === undefined) return null;
     const startedMs = clock.nowMs();
     try {
-      const options = { consistency: 'linearizable', available: false, timeoutMs: maxAnswerMs } as const;
+      const options = { consistency: 'linearizable', available: false, timeoutMs: requestTimeoutMs } as const;
       await client.exists(bucket.name, `console-probe-${this.probes++}`, options);
       // Discard the first probe, which includes the client's discovery of the route.
       return this.probes === 1 ? null : clock.nowMs() - startedMs;

@@ -31,7 +31,7 @@ export async function tellKeyChanges(
         break;
       }
       const changes = await Promise.all(
-        page.changes.filter(isShown).map((change) => toldChange(parts, bucket, change)),
+        page.changes.filter(isShown).map((change) => keyChangeOf(parts, bucket, change)),
       );
       stream.tell('changes', { changes, isCaughtUp, isReset: page.isReset } satisfies KeyChanges);
       await stream.drained();
@@ -42,13 +42,13 @@ export async function tellKeyChanges(
   stream.end();
 }
 
-async function toldChange({ client }: ConsoleParts, bucket: string, change: WatchedChange): Promise<KeyChange> {
+async function keyChangeOf({ client }: ConsoleParts, bucket: string, change: WatchedChange): Promise<KeyChange> {
   const { op, key, revision, expiresAtMs, siblings } = change;
   const id = key.toString('base64url');
   if (op !== 'put') return { id, row: null };
   // A watch response omits large values, so fetch them separately.
   const value = change.value ?? (await client.get(bucket, key))?.value;
   if (value === undefined) return { id, row: null };
-  const life = expiresAtMs > 0 ? { expiresAtMs } : {};
-  return { id, row: keyRow({ key, value, revision, ...life, ...(siblings && { siblings }) }) };
+  const expiry = expiresAtMs > 0 ? { expiresAtMs } : {};
+  return { id, row: keyRow({ key, value, revision, ...expiry, ...(siblings && { siblings }) }) };
 }

@@ -17,7 +17,7 @@ type Write = Orders['put' | 'put-back'];
  * Builds the write condition. `revision` 0 means that the key did not exist. A leaderless bucket uses the causal
  * context instead, and no condition for a new key.
  */
-async function upon(
+async function conditionOf(
   { client }: ConsoleParts,
   { bucket, revision, context }: Write | Orders['delete'],
 ): Promise<WriteOptions> {
@@ -37,7 +37,7 @@ async function upon(
 }
 
 /** Derives the TTL from the duration `ttl` or from `expiresAtMs`. With neither, the bucket's default applies. */
-function lifeOf({ ttl = '', expiresAtMs = null }: Write, wallMs: number): WriteOptions {
+function ttlOf({ ttl = '', expiresAtMs = null }: Write, wallMs: number): WriteOptions {
   if (ttl.trim() === '') return expiresAtMs === null ? {} : { ttlMs: Math.max(1, expiresAtMs - wallMs) };
   if (expiresAtMs !== null) throw wrongField('expiresAtMs', 'ttl and expiresAtMs exclude each other');
   return { ttlMs: parseDuration(ttl) };
@@ -69,7 +69,7 @@ async function leaseOf(
 
 async function optionsOf(parts: ConsoleParts, fields: Write, key: Buffer): Promise<WriteOptions> {
   const { clock, timeoutMs } = parts;
-  const options = { ...(await upon(parts, fields)), ...lifeOf(fields, clock.wallMs()), timeoutMs };
+  const options = { ...(await conditionOf(parts, fields)), ...ttlOf(fields, clock.wallMs()), timeoutMs };
   return { ...options, ...(await leaseOf(parts, fields, key)) };
 }
 
@@ -101,7 +101,7 @@ export async function deleteKey(parts: ConsoleParts, fields: Orders['delete']): 
   const { client, timeoutMs } = parts;
   const key = keyIn(fields);
   checkTyped(fields.typed, keyName(key));
-  return client.delete(fields.bucket, key, { ...(await upon(parts, fields)), timeoutMs });
+  return client.delete(fields.bucket, key, { ...(await conditionOf(parts, fields)), timeoutMs });
 }
 
 /** Applies an operation to a CRDT value (counter, set, flag or map), which cannot be replaced with a put. */

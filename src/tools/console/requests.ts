@@ -11,16 +11,16 @@ import type { Orders, Queries } from './messages/requests.js';
 import type { ConsoleParts } from './parts.js';
 import { EventStream } from './streams.js';
 
-type Parts = ConsoleParts & { readonly lookout: ClusterPoller };
+type Parts = ConsoleParts & { readonly poller: ClusterPoller };
 type Reads = {
   readonly [Path in keyof Queries]: (parts: Parts, query: Queries[Path], response: ServerResponse) => Promise<void>;
 };
 type Writes = { readonly [Path in keyof Orders]: (parts: Parts, fields: Orders[Path]) => Promise<object> };
 
 /** Sends the retained samples, then the result of each poll. A page that falls behind misses some results. */
-async function tellLooks(lookout: ClusterPoller, stream: EventStream): Promise<void> {
-  stream.tell('samples', lookout.samples);
-  const stop = lookout.listen((look) => {
+async function streamPolls(poller: ClusterPoller, stream: EventStream): Promise<void> {
+  stream.tell('samples', poller.samples);
+  const stop = poller.listen((look) => {
     if (!stream.isLate) stream.tell('look', look);
   });
   stream.signal.addEventListener('abort', stop);
@@ -31,7 +31,7 @@ const reads: Reads = {
   value: sendValue,
   file: sendFile,
   versions: sendVersions,
-  looks: ({ lookout }, _query, response) => tellLooks(lookout, new EventStream(response)),
+  looks: ({ poller }, _query, response) => streamPolls(poller, new EventStream(response)),
   changes: (parts, query, response) => tellKeyChanges(parts, query, new EventStream(response)),
 };
 

@@ -27,7 +27,7 @@ const policy = [
   ...["base-uri 'none'", "form-action 'none'", "frame-ancestors 'none'", "require-trusted-types-for 'script'"],
 ].join('; ');
 
-const everyAnswer = {
+const responseHeaders = {
   'content-security-policy': policy,
   'cache-control': 'no-store',
   'cross-origin-opener-policy': 'same-origin',
@@ -59,28 +59,28 @@ async function listen(server: ReturnType<typeof createServer>, port: number): Pr
 export async function startConsole(parts: ConsoleParts, port: number): Promise<RunningConsole> {
   const pages = readPageFiles();
   const token = randomBytes(24).toString('base64url');
-  const lookout = new ClusterPoller(parts);
+  const poller = new ClusterPoller(parts);
   const over = new AbortController();
 
   async function answer({ path, query }: Admitted, request: IncomingMessage, response: ServerResponse): Promise<void> {
     const { method } = request;
     const page = pages.get(path);
     if (method === 'POST' && isOrder(path)) {
-      await answerOrder({ ...parts, lookout }, path, { query, request, response });
+      await answerOrder({ ...parts, poller }, path, { query, request, response });
     } else if (method !== 'GET') {
       sendJson(response, 405, { error: { code: 'BAD_REQUEST', message: `no ${method} here`, happened: 'no' } });
     } else if (page !== undefined) {
       response.writeHead(200, { 'content-type': page.type });
       response.end(page.bytes);
     } else if (isQuery(path)) {
-      await answerQuery({ ...parts, lookout }, path, { query, request, response });
+      await answerQuery({ ...parts, poller }, path, { query, request, response });
     } else {
       throw new RingraftError('NOT_FOUND', `the console has no ${path}`);
     }
   }
 
   const server = createServer((request, response) => {
-    for (const [name, value] of Object.entries(everyAnswer)) response.setHeader(name, value);
+    for (const [name, value] of Object.entries(responseHeaders)) response.setHeader(name, value);
     const { host, origin } = request.headers;
     const admitted = admit({ url: request.url, host, origin }, token);
     if (!('status' in admitted) && request.url === `/${token}`) {
@@ -98,14 +98,14 @@ export async function startConsole(parts: ConsoleParts, port: number): Promise<R
   });
   server.maxConnections = maxConnections;
   await listen(server, port);
-  const looking = lookout.run(over.signal);
+  const polling = poller.run(over.signal);
   return {
     url: `http://${address}:${(server.address() as AddressInfo).port}/${token}/`,
     async close() {
       over.abort();
       server.close();
       server.closeAllConnections();
-      await looking;
+      await polling;
     },
   };
 }

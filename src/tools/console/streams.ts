@@ -4,18 +4,18 @@ import type { ServerResponse } from 'node:http';
 /** A page with more than this many bytes buffered counts as falling behind. */
 const maxWaitingBytes = 4 * 1024 * 1024;
 /** The keep-alive interval. Proxies close idle connections. */
-const beatMs = 15_000;
+const keepAliveMs = 15_000;
 
 export class EventStream {
   private readonly control = new AbortController();
-  private readonly beat: NodeJS.Timeout;
+  private readonly keepAlive: NodeJS.Timeout;
 
   constructor(private readonly response: ServerResponse) {
     response.writeHead(200, { 'content-type': 'text/event-stream' });
     response.write('retry: 2000\n\n');
-    this.beat = setInterval(() => response.write(':\n\n'), beatMs);
+    this.keepAlive = setInterval(() => response.write(':\n\n'), keepAliveMs);
     response.on('close', () => {
-      clearInterval(this.beat);
+      clearInterval(this.keepAlive);
       this.control.abort();
     });
   }

@@ -9,7 +9,7 @@ export type Row = readonly (string | number)[];
 
 const gap = 2;
 /** The number of initial rows that determine the column widths of a streamed table. */
-const usualMeasuredRows = 50;
+const defaultMeasuredRows = 50;
 
 /** Returns the width in terminal columns, ignoring colours. string-width is slow, so simple Latin text bypasses it. */
 const widthOf = (text: string): number => (/^[ -~À-ɏ…]*$/.test(text) ? text.length : stringWidth(withoutMarks(text)));
@@ -26,7 +26,7 @@ export class GrowingTable {
   constructor(
     private readonly columns: readonly Column[],
     private readonly colors: Colors,
-    private readonly measuredRows = usualMeasuredRows,
+    private readonly measuredRows = defaultMeasuredRows,
   ) {
     this.widths = columns.map(({ name }) => widthOf(name));
   }

@@ -23,7 +23,7 @@ export type Comparison = {
 
 type Compared = Pick<EarlierRun, 'perSecond' | 'failed' | 'unknown' | 'latencyMs'>;
 
-const figureOf = (run: Compared, name: ComparedFigure): number =>
+const metricOf = (run: Compared, name: ComparedFigure): number =>
   name === 'perSecond' || name === 'failed' || name === 'unknown' ? run[name] : run.latencyMs[name];
 
 export function changeOf(earlier: number, now: number): Change {
@@ -33,7 +33,7 @@ export function changeOf(earlier: number, now: number): Change {
 export function comparisonOf(earlier: EarlierRun, now: BenchResult): Comparison {
   const { date, version, isInterrupted } = earlier;
   const figures = comparedFigures.map(
-    (name) => [name, changeOf(figureOf(earlier, name), figureOf(now, name))] as const,
+    (name) => [name, changeOf(metricOf(earlier, name), metricOf(now, name))] as const,
   );
   return {
     earlier: { date, version, isInterrupted },

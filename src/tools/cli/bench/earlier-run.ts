@@ -4,7 +4,7 @@ import { messageOf, RingraftError, readTextFile } from '../../../base/index.js';
 import { problemsOf } from '../../../protocol/config/index.js';
 import { benchFormat } from './result.js';
 
-const figure = z.number().nonnegative();
+const metric = z.number().nonnegative();
 
 /** The fields that a comparison needs. Other fields in the file are ignored. */
 const earlierRunSchema = z.object({
@@ -13,10 +13,10 @@ const earlierRunSchema = z.object({
   date: z.iso.datetime(),
   setting: z.record(z.string(), z.union([z.string(), z.number()])),
   isInterrupted: z.boolean(),
-  perSecond: figure,
-  failed: figure,
-  unknown: figure,
-  latencyMs: z.object({ mean: figure, p50: figure, p90: figure, p99: figure, p999: figure, max: figure }),
+  perSecond: metric,
+  failed: metric,
+  unknown: metric,
+  latencyMs: z.object({ mean: metric, p50: metric, p90: metric, p99: metric, p999: metric, max: metric }),
 });
 
 export type EarlierRun = z.infer<typeof earlierRunSchema>;
@@ -35,8 +35,8 @@ export function parseEarlierRun(text: string, source: string): EarlierRun {
   if (parsed.success) return parsed.data;
   // Report one problem only, preferably a wrong `format`, which explains all the others.
   const problems = problemsOf(parsed.error, input, {});
-  const told = problems.find(({ path }) => path === 'format') ?? problems[0];
-  throw refuse(`${told?.path}: ${told?.message}`);
+  const problem = problems.find(({ path }) => path === 'format') ?? problems[0];
+  throw refuse(`${problem?.path}: ${problem?.message}`);
 }
 
 export function readEarlierRun(path: string): EarlierRun {

@@ -21,7 +21,7 @@ const latencyCells = ({ p50, p99, p999, max }: LatencyMs): readonly string[] => 
 
 export function reportOf(result: BenchResult, colors: Colors): string {
   return [
-    figuresTable(result, colors),
+    metricsTable(result, colors),
     ...(result.rate === undefined ? [] : [`${rateLine(result.rate)}\n`]),
     ...minutesLines(result),
     ...(result.clientCpuCores < busyClientCores ? [] : [clientLine(result.clientCpuCores)]),
@@ -29,7 +29,7 @@ export function reportOf(result: BenchResult, colors: Colors): string {
   ].join('');
 }
 
-function figuresTable(
+function metricsTable(
   { setting, rate, perSecond, latencyMs, sentLatencyMs, errors }: BenchResult,
   colors: Colors,
 ): string {
@@ -73,7 +73,7 @@ function minutesLines({ minutes }: BenchResult): readonly string[] {
 const clientLine = (cores: number): string =>
   `kvctl itself used ${cores.toFixed(2)} cores: it may be what limits these figures\n`;
 
-const figureNames: Readonly<Record<ComparedFigure, string>> = {
+const metricNames: Readonly<Record<ComparedFigure, string>> = {
   perSecond: 'per second',
   mean: 'mean ms',
   p50: 'p50 ms',
@@ -87,9 +87,9 @@ const figureNames: Readonly<Record<ComparedFigure, string>> = {
 
 export function comparisonTable({ figures }: Comparison, colors: Colors): string {
   const cell = (name: ComparedFigure, value: number): string =>
-    figureNames[name].endsWith(' ms') ? ms(value) : formatCount(value);
+    metricNames[name].endsWith(' ms') ? ms(value) : formatCount(value);
   const row = (name: ComparedFigure, { earlier, now, percent }: Change): readonly string[] => [
-    figureNames[name],
+    metricNames[name],
     cell(name, earlier),
     cell(name, now),
     signedPercent(percent),
@@ -103,9 +103,9 @@ export function comparisonTable({ figures }: Comparison, colors: Colors): string
 
 /** Returns one line for each reason why two runs may differ even though the cluster has not changed. */
 export function comparisonWarnings({ earlier, differences }: Comparison, isInterrupted: boolean): readonly string[] {
-  const said = (value: string | number | null): string => (value === null ? 'not set' : String(value));
+  const formatted = (value: string | number | null): string => (value === null ? 'not set' : String(value));
   return [
-    ...differences.map(({ setting, ...was }) => `${setting} was ${said(was.earlier)}, now ${said(was.now)}`),
+    ...differences.map(({ setting, ...was }) => `${setting} was ${formatted(was.earlier)}, now ${formatted(was.now)}`),
     ...(earlier.isInterrupted ? ['the earlier run was interrupted'] : []),
     ...(isInterrupted ? ['this run was interrupted'] : []),
   ];

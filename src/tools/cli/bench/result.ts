@@ -59,7 +59,7 @@ export type RunFacts = {
  * The fraction of the requested rate that counts as sustained. It is below 1 because the number of operations in flight
  * may differ between the start and the end of the measurement.
  */
-const keptShare = 0.99;
+const sustainedShare = 0.99;
 
 export function resultOf(measurements: Measurements, load: Load, facts: RunFacts): BenchResult {
   const { version, wallMs, nowMs, setting, isInterrupted, clientCpuSeconds } = facts;
@@ -92,6 +92,6 @@ export function resultOf(measurements: Measurements, load: Load, facts: RunFacts
 
 function rateResult(load: Load, asked: number, achieved: number, seconds: number): RateResult {
   const { mostInFlight, mostWaiting, neverSent } = load;
-  const isKept = neverSent === 0 && achieved * seconds + 1 >= keptShare * asked * seconds;
+  const isKept = neverSent === 0 && achieved * seconds + 1 >= sustainedShare * asked * seconds;
   return { asked, achieved, isKept, mostInFlight, mostWaiting, neverSent };
 }

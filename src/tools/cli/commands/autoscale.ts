@@ -83,7 +83,7 @@ async function keptStep(context: Context, policy: Policy): Promise<Step | undefi
   }
 }
 
-async function tellNextStep(context: Context, seen: Seen, policy: Policy): Promise<void> {
+async function printNextStep(context: Context, seen: Seen, policy: Policy): Promise<void> {
   const advice = adviceFor(seen, policy.targets);
   const begun = await keptStep(context, policy);
   const { step, why } = begun === undefined ? nextStep(seen, policy, advice) : { step: begun, why: 'that was begun' };
@@ -93,7 +93,7 @@ async function tellNextStep(context: Context, seen: Seen, policy: Policy): Promi
   await write(context.io.out, isJson ? json({ step: step ?? null, why, ...advice }) : `${lines.join('\n')}\n`);
 }
 
-const sayer =
+const loggerFor =
   ({ io, clock, args }: Context) =>
   (message: string): void => {
     const atMs = clock.wallMs();
@@ -108,7 +108,7 @@ async function partsFor(context: Context, policy: Policy, commands: Commands, he
   return {
     clock,
     signal,
-    say: sayer(context),
+    say: loggerFor(context),
     look: lookerAt(client, timeoutMs),
     order: (request) => order(client, request, timeoutMs),
     keptStep: () => keptStep(context, policy),
@@ -129,10 +129,10 @@ async function partsFor(context: Context, policy: Policy, commands: Commands, he
 }
 
 /** Waits for the lock that allows only one autoscaler to act. Returns undefined after Ctrl-C. */
-async function untilOnlyOne(context: Context): Promise<Held | undefined> {
+async function acquireLock(context: Context): Promise<Held | undefined> {
   const { clock, signal } = context;
-  const telling = clock.after(2 * retryMs, () =>
-    sayer(context)(`waiting for the lock ${lockName}: one autoscaler acts at a time`),
+  const waitNotice = clock.after(2 * retryMs, () =>
+    loggerFor(context)(`waiting for the lock ${lockName}: one autoscaler acts at a time`),
   );
   try {
     while (!signal.aborted) {
@@ -145,18 +145,18 @@ async function untilOnlyOne(context: Context): Promise<Held | undefined> {
     }
     return undefined;
   } finally {
-    telling.cancel();
+    waitNotice.cancel();
   }
 }
 
 async function scaleUntilStopped(context: Context, policy: Policy, commands: Commands): Promise<void> {
-  for (let held = await untilOnlyOne(context); held !== undefined; held = await untilOnlyOne(context)) {
+  for (let held = await acquireLock(context); held !== undefined; held = await acquireLock(context)) {
     try {
       await new Autoscaler(await partsFor(context, policy, commands, held), policy).run();
     } finally {
       await letGo(held);
     }
-    if (!context.signal.aborted) sayer(context)(`the lock ${lockName} was lost`);
+    if (!context.signal.aborted) loggerFor(context)(`the lock ${lockName} was lost`);
   }
 }
 
@@ -201,7 +201,7 @@ export const autoscale: Command = {
     const seen = await lookerAt(await context.connect(), context.timeoutMs)();
     await checkCluster(context, seen, policy);
     if (commands === undefined) {
-      await tellNextStep(context, seen, policy);
+      await printNextStep(context, seen, policy);
       return exitCodes.ok;
     }
     await scaleUntilStopped(context, policy, commands);

@@ -14,9 +14,9 @@ import { type Arguments, type Command, optionalText, text } from '../frame/comma
 import type { Context } from '../frame/context.js';
 import type { Argv } from '../frame/yargs.js';
 
-const usualConcurrency = 256;
+const defaultConcurrency = 256;
 /** The client's own limit on operations in flight. More would only queue inside the client. */
-const usualMaxInFlight = 8192;
+const defaultMaxInFlight = 8192;
 
 const optional = { type: 'string', requiresArg: true } as const;
 
@@ -26,7 +26,7 @@ const builder = (parser: Argv): Argv =>
     .option('concurrency', {
       ...optional,
       alias: 'C',
-      describe: `Closed loop: number of operations kept in flight [default: ${usualConcurrency}]`,
+      describe: `Closed loop: number of operations kept in flight [default: ${defaultConcurrency}]`,
     })
     .option('rate', {
       ...optional,
@@ -35,7 +35,7 @@ const builder = (parser: Argv): Argv =>
     })
     .option('max-in-flight', {
       ...optional,
-      describe: `With --rate: maximum operations in flight; further ones are queued [default: ${usualMaxInFlight}]`,
+      describe: `With --rate: maximum operations in flight; further ones are queued [default: ${defaultMaxInFlight}]`,
     })
     .option('value-size', { ...optional, alias: 'B', default: '256', describe: 'Value size: 256, 4KiB' })
     .option('seconds', { ...optional, alias: 'S', default: '10', describe: 'Duration of the run: 30, 90s, 10m' })
@@ -61,7 +61,7 @@ function pressureOf(args: Arguments): Pressure {
     }
     return {
       type: 'closed',
-      concurrency: parseCount(concurrency ?? String(usualConcurrency), '--concurrency', 1),
+      concurrency: parseCount(concurrency ?? String(defaultConcurrency), '--concurrency', 1),
     };
   }
   if (concurrency !== undefined) {
@@ -73,7 +73,7 @@ function pressureOf(args: Arguments): Pressure {
   return {
     type: 'open',
     rate: parseCount(rate, '--rate', 1),
-    maxInFlight: parseCount(maxInFlight ?? String(usualMaxInFlight), '--max-in-flight', 1),
+    maxInFlight: parseCount(maxInFlight ?? String(defaultMaxInFlight), '--max-in-flight', 1),
   };
 }
 
@@ -89,7 +89,11 @@ const workloadOf = ({ args: { bucket, consistency }, timeoutMs }: Context, args:
 /**
  * Defaults to quorum reads for a leaderless bucket, which does not order its writes and so has no linearizable reads.
  */
-async function fitting({ args }: Context, client: RingraftClient, workload: Workload): Promise<Workload> {
+async function withDefaultConsistency(
+  { args }: Context,
+  client: RingraftClient,
+  workload: Workload,
+): Promise<Workload> {
   if (args.consistency !== undefined || workload.operation === 'put') return workload;
   const { map } = await client.map(workload.timeoutMs);
   const bucket = map.buckets.find(({ name, isRemoved }) => name === workload.bucket && !isRemoved);
@@ -128,7 +132,7 @@ export const bench: Command = {
     // Read the file first, so that an invalid one fails before the benchmark runs.
     const earlier = comparedPath === undefined ? undefined : readEarlierRun(comparedPath);
     const client = await context.connect();
-    const options = { ...asked, workload: await fitting(context, client, asked.workload) };
+    const options = { ...asked, workload: await withDefaultConsistency(context, client, asked.workload) };
     if (options.workload.operation !== 'put') {
       const progress = startProgress(io, 'loading', options.workload.keys, 'keys');
       await loadKeys(client, options.workload, { signal: io.signal, onLoaded: (keys) => progress.advance(keys) });

@@ -8,7 +8,7 @@ import { type Command, flag, text } from '../frame/command.js';
 import { makeOrders } from '../quickstart/orders.js';
 import { runTour } from '../quickstart/tour.js';
 
-const usualRecords = 100_000;
+const defaultRecords = 100_000;
 
 const config = {
   cluster: 'demo',
@@ -20,13 +20,13 @@ const config = {
  * Returns a signal that aborts on Ctrl-C, SIGTERM or SIGHUP. The last two would otherwise end this process and leave
  * its cluster running.
  */
-function untilToldToEnd(interrupted: AbortSignal): { readonly signal: AbortSignal; forget(): void } {
-  const told = new AbortController();
-  const end = (): void => told.abort();
+function terminationSignal(interrupted: AbortSignal): { readonly signal: AbortSignal; forget(): void } {
+  const controller = new AbortController();
+  const end = (): void => controller.abort();
   const signals = ['SIGTERM', 'SIGHUP'] as const;
   for (const name of signals) process.on(name, end);
   return {
-    signal: AbortSignal.any([interrupted, told.signal]),
+    signal: AbortSignal.any([interrupted, controller.signal]),
     forget() {
       for (const name of signals) process.off(name, end);
     },
@@ -41,7 +41,7 @@ export const demo: Command = {
       .option('records', {
         type: 'string',
         requiresArg: true,
-        default: String(usualRecords),
+        default: String(defaultRecords),
         describe: 'Number of records to store',
       })
       .option('keep', { type: 'boolean', describe: 'Leave the cluster running, with its data' }),
@@ -52,7 +52,7 @@ export const demo: Command = {
     const configPath = join(directory, 'demo.config.json');
     writeFileSync(configPath, JSON.stringify(config));
     const kvctl = `kvctl --state-dir ${shellWord(directory)}`;
-    const { signal, forget } = untilToldToEnd(context.signal);
+    const { signal, forget } = terminationSignal(context.signal);
     let code: number = exitCodes.error;
     try {
       code = await runTour({

@@ -14,7 +14,7 @@ import { judgeCluster, leadersTold, shardsWithoutLeader, survey } from '../../he
 import { exitCodes, write } from '../../terminal/index.js';
 import { type Command, text } from '../frame/command.js';
 
-const usualAddress = '127.0.0.1:9717';
+const defaultAddress = '127.0.0.1:9717';
 
 type Seen = { readonly map: ClusterMap; readonly view: ClusterView | undefined };
 
@@ -64,19 +64,19 @@ export const exporter: Command = {
       .option('http', {
         type: 'string',
         requiresArg: true,
-        default: usualAddress,
+        default: defaultAddress,
         describe: 'Listen address: PORT or HOST:PORT',
       })
-      .example('$0 exporter', `serve http://${usualAddress}/metrics`)
+      .example('$0 exporter', `serve http://${defaultAddress}/metrics`)
       .example('$0 exporter --http 0.0.0.0:9717', 'allow scraping from other machines'),
   async run(context, args) {
     const client = await context.connect();
-    const door = await openHttpEndpoint(text(args, 'http'), {
+    const endpoint = await openHttpEndpoint(text(args, 'http'), {
       '/metrics': () => scrape(client, context.timeoutMs),
     });
-    await write(context.io.out, `${door.url}/metrics\n`);
+    await write(context.io.out, `${endpoint.url}/metrics\n`);
     await context.untilStopped();
-    await door.close();
+    await endpoint.close();
     return exitCodes.interrupted;
   },
 };

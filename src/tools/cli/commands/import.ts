@@ -82,14 +82,14 @@ function delimiterIn(args: Arguments): string | undefined {
 }
 
 /** Collects what the import reports when it ends. */
-type Told = {
+type ImportReport = {
   readonly notes: string[];
   readonly account: Account;
   /** Called once keys are or may be stored, so that no later error claims `happened: no`. */
   readonly onEffect: () => void;
 };
 
-type Work = Told & {
+type Work = ImportReport & {
   readonly opened: Opened;
   readonly records: Groups;
   readonly aside: RejectsFile | undefined;
@@ -97,7 +97,7 @@ type Work = Told & {
   readonly keys: DistinctKeys;
 };
 
-function importOptions(context: Context, args: Arguments, { notes, account }: Told): ImportOptions {
+function importOptions(context: Context, args: Arguments, { notes, account }: ImportReport): ImportOptions {
   return {
     format: optionalText(args, 'format') as ImportFormat | undefined,
     path: optionalText(args, 'file'),
@@ -141,9 +141,9 @@ async function runImport(context: Context, args: Arguments): Promise<number> {
   }
 }
 
-async function importSource(context: Context, args: Arguments, told: Told): Promise<number> {
+async function importSource(context: Context, args: Arguments, report: ImportReport): Promise<number> {
   refuseUrls(args, ['file', 'skipErrors', 'redisLeftOut']);
-  const options = importOptions(context, args, told);
+  const options = importOptions(context, args, report);
   const outputs = [options.redisLeftOut, optionalText(args, 'skipErrors')].map((path) => path && resolve(path));
   if (outputs[0] !== undefined && outputs[0] === outputs[1] && !outputs[0].startsWith('/dev/')) {
     throw new RingraftError('BAD_REQUEST', '--skip-errors and --redis-left-out need a file each');
@@ -159,14 +159,14 @@ async function importSource(context: Context, args: Arguments, told: Told): Prom
       args,
       { what: `bucket ${natsBucket} of JetStream`, records: inGroups(numbered(entries)) },
       progress,
-      told,
+      report,
     );
   }
   const { input, total } = await openInput(context, optionalText(args, 'file'));
   const progress = startProgress(context.io, 'importing', total, 'bytes');
   try {
     const opened = await openRecords(watched(input, progress), options);
-    return await importAll(context, args, opened, progress, told);
+    return await importAll(context, args, opened, progress, report);
   } finally {
     progress.stop();
     input.destroy();
@@ -178,7 +178,7 @@ async function importAll(
   args: Arguments,
   opened: Opened,
   progress: Progress,
-  told: Told,
+  report: ImportReport,
 ): Promise<number> {
   const { err } = context.io;
   const choice = {
@@ -192,17 +192,17 @@ async function importAll(
   const keys = await DistinctKeys.create();
   let code: number | undefined;
   try {
-    const all = whole(aside?.paced(opened.records) ?? opened.records, (text) => told.notes.push(text));
-    const work = { ...told, opened, records: chosen(all, choice, told.account), aside, keys };
+    const all = whole(aside?.paced(opened.records) ?? opened.records, (text) => report.notes.push(text));
+    const work = { ...report, opened, records: chosen(all, choice, report.account), aside, keys };
     code = flag(args, 'dryRun') ? await describe(context, work) : await store(context, args, work, progress);
     return code;
   } finally {
     progress.stop();
     keys.close();
-    for (const text of told.notes) err.write(`${text}\n`);
+    for (const text of report.notes) err.write(`${text}\n`);
     const hasAllRows = !flag(args, 'dryRun') && choice.fromLine === 1 && choice.prefix === undefined;
     const isOk = code === exitCodes.ok;
-    const isIdle = told.account.isEmpty && !(isOk && (args.file ?? args.fromNatsKv) !== undefined);
+    const isIdle = report.account.isEmpty && !(isOk && (args.file ?? args.fromNatsKv) !== undefined);
     await aside?.close(err, { hasStoredAll: isOk && hasAllRows, isIdle });
   }
 }
@@ -264,9 +264,9 @@ async function store(context: Context, args: Arguments, work: Work, progress: Pr
   const { stored, present, expired } = balance;
   const hasEffect = stored > 0 || done.hasUnknownWrites;
   if (hasEffect) work.onEffect();
-  const goOn = hasEffect ? howToGoOn(stored, done, balance.putAside > 0) : 'nothing was stored';
+  const advice = hasEffect ? resumeAdvice(stored, done, balance.putAside > 0) : 'nothing was stored';
   if (done.failure !== undefined) {
-    io.err.write(balance.read === 0 ? `${goOn}\n` : `${balanceText(balance)}\n${goOn}\n`);
+    io.err.write(balance.read === 0 ? `${advice}\n` : `${balanceText(balance)}\n${advice}\n`);
     throw done.failure;
   }
   const seconds = (performance.now() - started) / 1000;
@@ -277,11 +277,15 @@ async function store(context: Context, args: Arguments, work: Work, progress: Pr
   if (present > 0) io.err.write(`left as they were: ${counted(present, 'key')} that were there\n`);
   if (expired > 0) io.err.write(`left out: ${counted(expired, 'key')} whose time to live was over\n`);
   if (!io.signal.aborted) return exitCodes.ok;
-  io.err.write(`${goOn}\n`);
+  io.err.write(`${advice}\n`);
   return exitCodes.interrupted;
 }
 
-function howToGoOn(stored: number, { allBefore, lastStoredLine, hasUnknownWrites }: Stored, hasAside: boolean): string {
+function resumeAdvice(
+  stored: number,
+  { allBefore, lastStoredLine, hasUnknownWrites }: Stored,
+  hasAside: boolean,
+): string {
   if (stored === 0) return 'stopped: no record is confirmed as stored. To import the file again is safe';
   const aside = hasAside ? ', with another file for --skip-errors' : '';
   const from = allBefore > 1 ? `; --from-line ${allBefore} goes on from there${aside}` : '';

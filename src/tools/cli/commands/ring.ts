@@ -10,7 +10,7 @@ import { arcRange } from '../parts/arcs.js';
 import { describe, readLayout } from '../parts/ring-layout.js';
 import { plan } from './ring/plan.js';
 
-const usualColumns = 80;
+const defaultColumns = 80;
 
 async function print({ io, args }: Context, layout: Layout, show: { shards: boolean; draw: boolean }): Promise<void> {
   const nodes = sharesOf(layout);
@@ -45,7 +45,7 @@ async function print({ io, args }: Context, layout: Layout, show: { shards: bool
     const verb = layout.leaving.size === 1 ? 'is' : 'are';
     await write(io.out, `${counted(layout.leaving.size, 'shard')} ${verb} being moved: \`kvctl shard moves\`\n`);
   }
-  if (show.draw) await write(io.out, `\n${drawRing(layout, Math.min(io.out.columns ?? usualColumns, 120), colors)}`);
+  if (show.draw) await write(io.out, `\n${drawRing(layout, Math.min(io.out.columns ?? defaultColumns, 120), colors)}`);
   if (!show.shards) return;
   const arcs: (string | number)[][] = shards.map(({ id, start, end, replicas, leaving }) => [
     id,

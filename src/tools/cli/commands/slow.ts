@@ -14,7 +14,7 @@ import { type Command, text } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { askTraffic, bucketNameIn } from '../parts/node-traffic.js';
 
-type Told = SlowOperation & { readonly node: string };
+type NodeSlowOperation = SlowOperation & { readonly node: string };
 
 const milliseconds = (ms: number): string => `${ms < 10 ? ms.toFixed(1) : Math.round(ms)} ms`;
 
@@ -54,8 +54,8 @@ async function run(context: Context): Promise<number> {
   const limit = parseCount(text(args, 'limit'), '--limit');
   context.warnOfBucketOption();
   const { map, nodes, silent } = await askTraffic(await context.connect(), timeoutMs);
-  const told = nodes
-    .flatMap(({ node, slow }): readonly Told[] => slow.map((one) => ({ ...one, node })))
+  const slowest = nodes
+    .flatMap(({ node, slow }): readonly NodeSlowOperation[] => slow.map((one) => ({ ...one, node })))
     .sort((a, b) => b.tookMs - a.tookMs)
     .slice(0, limit)
     .map(({ key, ...one }) => ({
@@ -65,11 +65,11 @@ async function run(context: Context): Promise<number> {
       bucket: bucketNameIn(map, one.bucketId),
     }));
   if (args.output === 'json') {
-    await write(io.out, json({ slow: told.map(({ kind: _kind, bucketId: _id, ...shown }) => shown), silent }));
+    await write(io.out, json({ slow: slowest.map(({ kind: _kind, bucketId: _id, ...shown }) => shown), silent }));
     return exitCodes.ok;
   }
   const names = ['TOOK', 'WHEN', 'WHAT', 'KEY', 'BUCKET', 'SHARD', 'NODE', 'WHERE THE TIME WENT'];
-  const cells = told.map((one) => [
+  const cells = slowest.map((one) => [
     milliseconds(one.tookMs),
     formatTime(one.atMs),
     one.operation,

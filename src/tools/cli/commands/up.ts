@@ -35,12 +35,12 @@ import { writeFirstConfig } from '../parts/first-config.js';
 
 const longMs = 3_600_000;
 /** Progress is shown only after this delay, which a normal start does not reach. */
-const silentMs = 3000;
+const progressDelayMs = 3000;
 /**
  * The wait after a failed start before counting the running nodes. Nodes that fail for the same reason exit shortly
  * after one another.
  */
-const aftermathMs = 1000;
+const failureSettleMs = 1000;
 
 const count = (args: Arguments, name: string, min: number): number | undefined => {
   const given = optionalText(args, name);
@@ -113,12 +113,12 @@ function checkRunning(state: LocalState, founded: Founded | undefined, wanted: W
  * Waits until the cluster is ready, and shows what it waits for if that takes unusually long. Then lists the nodes that
  * do not use RocksDB.
  */
-async function untilReadyAloud(context: Context, state: LocalState): Promise<void> {
+async function untilReadyWithProgress(context: Context, state: LocalState): Promise<void> {
   const { clock, io } = context;
   const startedMs = clock.nowMs();
   let gauge: Gauge | undefined;
   const say = (missing: string): void => {
-    if (clock.nowMs() - startedMs < silentMs) return;
+    if (clock.nowMs() - startedMs < progressDelayMs) return;
     gauge ??= startGauge(io, 'waiting', '');
     gauge.show(0, undefined, missing);
   };
@@ -145,12 +145,12 @@ async function startAgain(
   io.err.write(`a local cluster runs already, at ${serverText(state)}\n`);
   if (started.length === 0) return state;
   io.err.write(`starting ${started.join(', ')} again ...\n`);
-  await untilReadyAloud(context, state);
+  await untilReadyWithProgress(context, state);
   return state;
 }
 
 /** Returns the configuration path for a new cluster. Writes a default configuration if the user has none. */
-function usualConfig(context: Context, args: Arguments): string {
+function defaultConfigPath(context: Context, args: Arguments): string {
   const { configPath, stateDirectory, io } = context;
   if (existsSync(configPath)) return configPath;
   io.err.write(`a new cluster, its data in ${stateDirectory}\n`);
@@ -163,7 +163,7 @@ function startOptions(context: Context, args: Arguments, founded: Founded | unde
   const secureDirectory = wanted.secureDirectory ?? (config === undefined ? founded?.secureDirectory : undefined);
   if (topology === 'clustered' && secureDirectory !== undefined) throw clusteredIsOpen();
   const isSecured = secureDirectory !== undefined;
-  const source = config ?? founded?.source ?? (isSecured ? context.configPath : usualConfig(context, args));
+  const source = config ?? founded?.source ?? (isSecured ? context.configPath : defaultConfigPath(context, args));
   const configPath = isSecured ? join(secureDirectory, fileNames.nodes) : source;
   if (founded !== undefined) {
     checkCounts(founded, wanted);
@@ -189,7 +189,7 @@ function startOptions(context: Context, args: Arguments, founded: Founded | unde
  */
 async function leaveOrStop(context: Context, isFounded: boolean): Promise<void> {
   const { stateDirectory, processes, clock, io } = context;
-  await pause(clock, aftermathMs);
+  await pause(clock, failureSettleMs);
   const nodes = readState(stateDirectory)?.nodes ?? [];
   const running = nodes.filter((node) => processes.isRunning(node)).map(({ id }) => id);
   if (!isFounded || 2 * running.length <= nodes.length) {
@@ -214,7 +214,7 @@ async function startFresh(
     const { brokers, nodes } = state;
     const servers = brokers.length === 1 ? 'nats-server' : `${brokers.length} nats-servers`;
     context.io.err.write(`starting ${servers} and ${nodes.length} nodes ...\n`);
-    await untilReadyAloud(context, state);
+    await untilReadyWithProgress(context, state);
     return state;
   } catch (error) {
     // After CONFLICT the running processes were not started by this command, so leave them alone.

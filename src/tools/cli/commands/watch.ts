@@ -21,7 +21,7 @@ function watchedKeys(context: Context, args: Arguments): { readonly prefix: Buff
 }
 
 /** Runs the `--exec` command for each change in order. Returns the exit code of the first failure, or 0. */
-async function carryOut(
+async function execForChanges(
   context: Context,
   command: string,
   { changes, isReset, resetReason }: ChangePage,
@@ -67,7 +67,7 @@ async function run(context: Context, args: Arguments): Promise<number> {
       warnOfLostBytes(context, page);
       await write(context.io.out, before + changes.map((change) => changeLine(context, change)).join(''));
     } else {
-      const code = await carryOut(context, command, page);
+      const code = await execForChanges(context, command, page);
       if (code !== exitCodes.ok) return code;
     }
     const behind = isNews ? tellSign(context, 'caughtUp') : '';

@@ -63,7 +63,7 @@ type Target = Omit<ConnectRequest, 'timeoutMs'>;
 
 const defaultConfig = 'cluster.config.json';
 export const defaultTimeout = '5s';
-const usualStallMs = 30_000;
+const defaultStallTimeoutMs = 30_000;
 
 const longMs = 3_600_000;
 
@@ -101,7 +101,7 @@ export class Context {
    * more than waiting.
    */
   get stallTimeoutMs(): number {
-    return this.args.timeout === undefined ? usualStallMs : this.timeoutMs;
+    return this.args.timeout === undefined ? defaultStallTimeoutMs : this.timeoutMs;
   }
 
   get configPath(): string {

@@ -56,7 +56,7 @@ export const otherTools: Readonly<Record<string, string>> = {
 };
 
 /** The minimum length for a prefix match. A shorter prefix matches too many commands. */
-const minBeginning = 2;
+const minPrefixLength = 2;
 
 /** Finds the command whose name is similar to `word` or starts with it. */
 function near(word: string, known: readonly CommandWord[]): string | undefined {
@@ -66,7 +66,7 @@ function near(word: string, known: readonly CommandWord[]): string | undefined {
   );
   const isMeant = ({ names }: CommandWord): boolean =>
     found === undefined
-      ? word.length >= minBeginning && names.some((name) => name.startsWith(word))
+      ? word.length >= minPrefixLength && names.some((name) => name.startsWith(word))
       : names.includes(found);
   return known.find(isMeant)?.names[0];
 }

@@ -53,11 +53,11 @@ export const storageIn = ({ io }: Pick<Context, 'io'>, args: Arguments): Storage
   openStorage(text(args, 'directory'), { env: io.env, sealKey: keyIn(optionalText(args, 'keyFile')) });
 
 /** Backups smaller than this need no progress bar. */
-const shortBytes = 16 * 1024 * 1024;
+const minProgressBytes = 16 * 1024 * 1024;
 
 export function fileProgress({ io }: Pick<Context, 'io'>, what: string, chain: Chain): Progress {
   const { bytes } = chain;
-  return bytes < shortBytes ? { advance: () => {}, stop: () => {} } : startProgress(io, what, bytes, 'bytes');
+  return bytes < minProgressBytes ? { advance: () => {}, stop: () => {} } : startProgress(io, what, bytes, 'bytes');
 }
 
 /** The fields of a backup in JSON output. */

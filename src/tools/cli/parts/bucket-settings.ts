@@ -112,7 +112,7 @@ function policyGiven(args: Arguments, name: string, option: string): PolicyWord 
   throw new RingraftError('BAD_REQUEST', `${option} is one of ${policyWords.join(', ')}, not ${word}`);
 }
 
-function boundsGiven(args: Arguments): BucketWish {
+function quotaGiven(args: Arguments): BucketWish {
   const maxBytes = optionalText(args, 'maxBytes');
   const evict = policyGiven(args, 'evict', '--evict');
   const cacheEvict = policyGiven(args, 'cacheEvict', '--cache-evict');
@@ -136,7 +136,7 @@ export function settingsGiven(args: Arguments): BucketWish {
     ...(ttl === undefined ? {} : { ttlMs: parseDuration(ttl, 0) }),
     ...(maxValue === undefined ? {} : { maxValueBytes: parseSize(maxValue) }),
     ...(share === undefined ? {} : { cacheShare: parseShare(share) }),
-    ...boundsGiven(args),
+    ...quotaGiven(args),
     ...(history === undefined ? {} : { history: parseCount(history, '--history', 1) }),
     ...(announce === undefined ? {} : { announce }),
     ...(args.merge === undefined ? {} : { merge: args.merge as MergeKind }),
@@ -155,9 +155,9 @@ const historyText = ({ merging, history = 1 }: MapBucket): string => (merging ==
 
 const shareText = ({ cacheShare }: MapBucket): string => (cacheShare === 0 ? 'common' : String(cacheShare));
 
-const boundText = ({ maxBytes }: MapBucket): string => (maxBytes === undefined ? 'none' : formatSize(maxBytes));
+const quotaText = ({ maxBytes }: MapBucket): string => (maxBytes === undefined ? 'none' : formatSize(maxBytes));
 
-const usualColumns = [
+const baseColumns = [
   { name: 'ID', right: true },
   { name: 'NAME' },
   { name: 'MODE' },
@@ -170,7 +170,7 @@ const mergingColumns = [{ name: 'MERGE' }, { name: 'W', right: true }, { name: '
 
 const yesOrNo = (isSo: boolean): string => (isSo ? 'yes' : 'no');
 
-const usualCells = (bucket: MapBucket): readonly (string | number)[] => [
+const baseCells = (bucket: MapBucket): readonly (string | number)[] => [
   bucket.id,
   bucket.name,
   bucket.mode,
@@ -190,18 +190,18 @@ export function bucketTable(buckets: readonly MapBucket[]) {
   const hasHistory = buckets.some(({ history }) => history !== undefined);
   const hasMerging = buckets.some(({ merging }) => merging !== undefined);
   const hasAnnounce = buckets.some(({ announce }) => announce === true);
-  const hasBound = buckets.some(({ maxBytes }) => maxBytes !== undefined);
+  const hasQuota = buckets.some(({ maxBytes }) => maxBytes !== undefined);
   return {
     columns: [
-      ...usualColumns,
-      ...(hasBound ? [{ name: 'MAX BYTES' }, { name: 'EVICT' }] : []),
+      ...baseColumns,
+      ...(hasQuota ? [{ name: 'MAX BYTES' }, { name: 'EVICT' }] : []),
       ...(hasHistory ? [{ name: 'HISTORY', right: true }] : []),
       ...(hasAnnounce ? [{ name: 'ANNOUNCE' }] : []),
       ...(hasMerging ? mergingColumns : []),
     ],
     rows: buckets.map((bucket) => [
-      ...usualCells(bucket),
-      ...(hasBound ? [boundText(bucket), bucket.evict ?? 'none'] : []),
+      ...baseCells(bucket),
+      ...(hasQuota ? [quotaText(bucket), bucket.evict ?? 'none'] : []),
       ...(hasHistory ? [historyText(bucket)] : []),
       ...(hasAnnounce ? [yesOrNo(bucket.announce === true)] : []),
       ...(hasMerging ? mergingCells(bucket) : []),
@@ -218,12 +218,12 @@ export const bucketLines = (bucket: MapBucket): readonly (readonly [string, stri
   ['max-value', maxValueText(bucket)],
   ['cache-share', shareText(bucket)],
   ...(bucket.cacheEvict === undefined ? [] : [['cache-evict', bucket.cacheEvict] as const]),
-  ...(bucket.maxBytes === undefined ? [] : boundLines(bucket)),
+  ...(bucket.maxBytes === undefined ? [] : quotaLines(bucket)),
   ...(bucket.merging === undefined ? ledLines(bucket) : mergingLines(bucket.merging)),
 ];
 
-const boundLines = (bucket: MapBucket): readonly (readonly [string, string])[] => [
-  ['max-bytes', boundText(bucket)],
+const quotaLines = (bucket: MapBucket): readonly (readonly [string, string])[] => [
+  ['max-bytes', quotaText(bucket)],
   ['evict', bucket.evict ?? 'none'],
 ];
 

@@ -14,7 +14,7 @@ export type Traffic = Rates & {
 };
 
 /** The minimum share of all traffic for a key or tag to count as hot. */
-const muchPart = 0.2;
+const minHotShare = 0.2;
 /** The minimum number of operations per second for anything to count as hot. */
 const minPerSecond = 100;
 /** A shard with fewer operations a second is not worth a split. */
@@ -23,7 +23,7 @@ const minSplitPerSecond = 500;
  * A shard is too hot if its load exceeds this multiple of the average load per node. No placement of leaders can
  * balance it.
  */
-const maxNodePart = 1.2;
+const maxNodeLoadRatio = 1.2;
 
 const sumOf = ({ readsPerSecond, writesPerSecond }: Rates): number => readsPerSecond + writesPerSecond;
 
@@ -68,7 +68,7 @@ export function trafficOf(nodes: readonly NodeTraffic[]): Traffic {
 
 const share = (part: number): string => `${Math.round(100 * part)} %`;
 
-const isMuch = (part: number, all: number): boolean => part >= minPerSecond && part >= muchPart * all;
+const isHot = (part: number, all: number): boolean => part >= minPerSecond && part >= minHotShare * all;
 
 type Shown = (key: Buffer) => string;
 
@@ -77,8 +77,8 @@ function keyAdvice(traffic: Traffic, shown: Shown): readonly string[] {
     const ofWrites = `${shown(key)} has ${share(writes / traffic.writesPerSecond)} of all writes, and one shard takes them all`;
     const ofReads = `${shown(key)} has ${share(reads / traffic.readsPerSecond)} of all reads`;
     return [
-      ...(isMuch(writes, traffic.writesPerSecond) ? [`${ofWrites}: spread it over several keys; no split helps`] : []),
-      ...(isMuch(reads, traffic.readsPerSecond)
+      ...(isHot(writes, traffic.writesPerSecond) ? [`${ofWrites}: spread it over several keys; no split helps`] : []),
+      ...(isHot(reads, traffic.readsPerSecond)
         ? [`${ofReads}: with --consistency one every replica answers them; no split helps`]
         : []),
     ];
@@ -88,8 +88,8 @@ function keyAdvice(traffic: Traffic, shown: Shown): readonly string[] {
 function tagAdvice(traffic: Traffic, shown: Shown): readonly string[] {
   return traffic.tags.flatMap((tag) => {
     const busiest = traffic.keys.find(({ key }) => placementBytes(key) !== key && placementBytes(key).equals(tag.key));
-    const isOneKey = busiest !== undefined && sumOf(busiest) >= (1 - muchPart) * sumOf(tag);
-    if (isOneKey || !isMuch(sumOf(tag), sumOf(traffic))) return [];
+    const isOneKey = busiest !== undefined && sumOf(busiest) >= (1 - minHotShare) * sumOf(tag);
+    if (isOneKey || !isHot(sumOf(tag), sumOf(traffic))) return [];
     const what = `keys with {${shown(tag.key)}} have ${share(sumOf(tag) / sumOf(traffic))} of all operations`;
     return [`${what}, and one shard takes them all: use smaller tags; no split helps`];
   });
@@ -102,7 +102,8 @@ function shardAdvice(traffic: Traffic, map: ClusterMap): readonly string[] {
   const nodes = map.nodes.filter(({ condition }) => condition === 'up').length;
   const splittable = traffic.shards.filter((shard) => {
     const rate = sumOf(shard);
-    const standsOut = rate > (maxNodePart * all) / nodes || (isMuch(rate, all) && rate > (2 * all) / map.shards.length);
+    const standsOut =
+      rate > (maxNodeLoadRatio * all) / nodes || (isHot(rate, all) && rate > (2 * all) / map.shards.length);
     const isOfOne = [...traffic.keys, ...traffic.tags].some(
       (one) => one.shardId === shard.shardId && sumOf(one) > rate / 2,
     );

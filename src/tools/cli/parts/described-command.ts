@@ -82,9 +82,9 @@ async function taken(context: Context, args: Arguments, { takes }: OperationDesc
   return takes === 'amount' && amount !== undefined ? { by: Number(amount) } : {};
 }
 
-type Told = NonNullable<BatchResult['result']>;
+type OperationResult = NonNullable<BatchResult['result']>;
 
-async function tellMembers(context: Context, key: Buffer, found: MembersResult): Promise<number> {
+async function printMembers(context: Context, key: Buffer, found: MembersResult): Promise<number> {
   const { out } = context.io;
   const { members } = found;
   const lines = members.map((member) => `${context.valueText(member)}\n`);
@@ -94,7 +94,7 @@ async function tellMembers(context: Context, key: Buffer, found: MembersResult):
   return exitCodes.ok;
 }
 
-async function tellWhether(context: Context, key: Buffer, answer: ContainsResult): Promise<number> {
+async function printMembership(context: Context, key: Buffer, answer: ContainsResult): Promise<number> {
   const { found } = answer;
   const isJson = context.args.output === 'json';
   await write(context.io.out, isJson ? json({ ...keyFields(key), found, ...servedFields(answer) }) : `${found}\n`);
@@ -103,16 +103,16 @@ async function tellWhether(context: Context, key: Buffer, answer: ContainsResult
 }
 
 /** Prints the result and returns the exit code. */
-async function tell(
+async function printResult(
   context: Context,
   key: Buffer,
-  result: Told,
+  result: OperationResult,
   tells: OperationDescription['tells'],
 ): Promise<number> {
   const { out } = context.io;
   const isJson = context.args.output === 'json';
-  if (tells === 'members') return tellMembers(context, key, result as MembersResult);
-  if (tells === 'membership') return tellWhether(context, key, result as ContainsResult);
+  if (tells === 'members') return printMembers(context, key, result as MembersResult);
+  if (tells === 'membership') return printMembership(context, key, result as ContainsResult);
   if (tells === 'done') {
     if (isJson) await write(out, json({ ...keyFields(key), ...writtenFields(result as DoneResult) }));
     warnIfMissed(context, result as DoneResult, 'stored on');
@@ -174,7 +174,7 @@ export function describedCommand(name: OperationName): Command {
       const client = await context.connect();
       const { result } = await client.run(context.args.bucket, operation);
       if (result === undefined) return reportMissing(context, text(args, 'key'));
-      return tell(context, key, result, description.tells);
+      return printResult(context, key, result, description.tells);
     },
   };
 }

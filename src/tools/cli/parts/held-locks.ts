@@ -11,14 +11,14 @@ import type { Context } from '../frame/context.js';
 import type { Argv } from '../frame/yargs.js';
 import { Job } from './job.js';
 
-const usualTtl = '10s';
+const defaultTtl = '10s';
 
 export const withHolding = (parser: Argv): Argv =>
   parser
     .option('ttl', {
       type: 'string',
       requiresArg: true,
-      describe: `Lease TTL: how long other clients wait if this process dies [default: ${usualTtl}]`,
+      describe: `Lease TTL: how long other clients wait if this process dies [default: ${defaultTtl}]`,
     })
     .option('wait', {
       type: 'string',
@@ -29,7 +29,7 @@ export const withHolding = (parser: Argv): Argv =>
 export function holdOptions(context: Context, args: Arguments): HoldOptions {
   const wait = optionalText(args, 'wait');
   return {
-    ttlMs: parseDuration(optionalText(args, 'ttl') ?? usualTtl),
+    ttlMs: parseDuration(optionalText(args, 'ttl') ?? defaultTtl),
     waitMs: wait === undefined ? undefined : parseDuration(wait, 0),
     signal: context.signal,
   };

@@ -8,7 +8,7 @@ import type { Seen, Targets } from '../../autoscale/index.js';
 import { type Arguments, optionalText } from '../frame/command.js';
 import type { Argv } from '../frame/yargs.js';
 
-const usualPercent = 60;
+const defaultPercent = 60;
 const minPercent = 20;
 
 export const targetOptions = (parser: Argv): Argv =>
@@ -16,7 +16,7 @@ export const targetOptions = (parser: Argv): Argv =>
     .option('target-cpu', {
       type: 'string',
       requiresArg: true,
-      describe: `Target maximum CPU usage per node, in percent of one core [default: ${usualPercent}, unless --target-ops is given]`,
+      describe: `Target maximum CPU usage per node, in percent of one core [default: ${defaultPercent}, unless --target-ops is given]`,
     })
     .option('target-ops', {
       type: 'string',
@@ -33,7 +33,7 @@ function processorShareIn(text: string): number {
 
 export function targetsOf(args: Arguments): Targets {
   const [cpu, ops] = [optionalText(args, 'targetCpu'), optionalText(args, 'targetOps')];
-  if (cpu === undefined && ops === undefined) return { processorShare: usualPercent / 100 };
+  if (cpu === undefined && ops === undefined) return { processorShare: defaultPercent / 100 };
   return {
     ...(cpu === undefined ? {} : { processorShare: processorShareIn(cpu) }),
     ...(ops === undefined ? {} : { operationsPerSecond: parseCount(ops, '--target-ops', minReportedPerSecond) }),

@@ -7,7 +7,7 @@ import { formatDuration, messageOf } from '../../../base/index.js';
 import type { Context } from '../frame/context.js';
 
 /** The grace period between SIGTERM and SIGKILL. */
-const patienceMs = 5000;
+const graceMs = 5000;
 
 export type MachineCommand = {
   readonly text: string;
@@ -35,7 +35,7 @@ export async function runMachineCommand(
   let isLate = false;
   const end = (): void => {
     kill('SIGTERM');
-    timers.push(clock.after(patienceMs, () => kill('SIGKILL')));
+    timers.push(clock.after(graceMs, () => kill('SIGKILL')));
   };
   const timers = [
     clock.after(timeoutMs, () => {

@@ -11,7 +11,7 @@ const listOf = (given: string | undefined): readonly string[] => given?.split(',
 const numberPattern = /^\d+(\.\d+)?$/;
 
 /** Parses the `host=m1` and `region=eu` parts of a node specification. */
-function parseWhereabouts(parts: readonly string[], given: string): Pick<PlacementNode, 'host' | 'region'> {
+function parseLocation(parts: readonly string[], given: string): Pick<PlacementNode, 'host' | 'region'> {
   const named: { host?: string; region?: string } = {};
   for (const part of parts) {
     const kind = part.slice(0, part.indexOf('='));
@@ -39,7 +39,7 @@ function parseNode(given: string): PlacementNode {
     id: parseNodeId(id, '--add'),
     zone: parseZone(zone, `--add ${given}`),
     weight: parseWeight(weightText, `--add ${given}`),
-    ...parseWhereabouts(
+    ...parseLocation(
       parts.filter((part) => part.includes('=')),
       given,
     ),

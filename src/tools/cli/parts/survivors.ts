@@ -37,10 +37,10 @@ type Bucket = { readonly name: string; readonly mode: string };
 type Reading = { readonly bucket: Bucket; readonly options: ScanOptions };
 type Replica = ShardStatus & { readonly nodeId: string };
 
-const lookAgainMs = 200;
+const pollMs = 200;
 const replicaFailures = ['NO_LEADER', 'NO_QUORUM', 'TIMEOUT', 'BUSY', 'CORRUPT'] as const;
 
-const homesOf = ({ replicas, leaving }: MapShard): string[] => [...replicas.map(({ nodeId }) => nodeId), ...leaving];
+const nodesOf = ({ replicas, leaving }: MapShard): string[] => [...replicas.map(({ nodeId }) => nodeId), ...leaving];
 
 /** A node that has just started is still replaying its log. */
 const isReplaying = ({ leaderNode, damage, appliedIndex, commitIndex }: ShardStatus): boolean =>
@@ -85,7 +85,7 @@ export class Survivors {
       const nodes = await survey(client, ids, timeoutMs);
       const isSettled = !nodes.some(({ status }) => status?.shards.some(isReplaying));
       if (isSettled || clock.nowMs() >= deadlineMs) return new Survivors(parts, map, nodes);
-      await pause(clock, lookAgainMs);
+      await pause(clock, pollMs);
     }
   }
 
@@ -156,7 +156,7 @@ export class Survivors {
   private sourcesOf(shard: MapShard): readonly string[] {
     const whole = this.map.shards.find(({ id }) => id === shard.split?.from);
     const mayBeUnsplit = this.surveyed
-      .filter((node) => homesOf(shard).includes(node.id) && replicaOf(node, shard.id) === undefined)
+      .filter((node) => nodesOf(shard).includes(node.id) && replicaOf(node, shard.id) === undefined)
       .map(({ id }): string => id);
     const unsplit = whole === undefined ? [] : this.sourcesOf(whole).filter((node) => mayBeUnsplit.includes(node));
     return [...this.replicasOf(shard.id).map(({ nodeId }) => nodeId), ...unsplit];
@@ -165,7 +165,7 @@ export class Survivors {
   private noteMissing(shard: MapShard): void {
     const { id, arcStart, arcEnd } = shard;
     const isWider = this.map.shards.some((present) => present.id === id && present.arcEnd !== arcEnd);
-    const range = { shard: id, arcStart, arcEnd, nodes: homesOf(shard), ...(isWider && { isLeaderless: true }) };
+    const range = { shard: id, arcStart, arcEnd, nodes: nodesOf(shard), ...(isWider && { isLeaderless: true }) };
     this.lost.set(`${arcStart}-${arcEnd}`, range);
   }
 

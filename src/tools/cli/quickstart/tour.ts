@@ -44,9 +44,9 @@ export type Tour = {
   readonly isThrownAway?: boolean;
 };
 
-type Voice = { readonly colors: Colors; say(text: string): void; heading(text: string): void };
+type Printer = { readonly colors: Colors; say(text: string): void; heading(text: string): void };
 
-function voiceOf({ out, env }: Io): Voice {
+function printerOf({ out, env }: Io): Printer {
   const colors = colorsFor(out, env);
   const say = (text: string): void => {
     out.write(`${text}\n`);
@@ -54,7 +54,7 @@ function voiceOf({ out, env }: Io): Voice {
   return { colors, say, heading: (text) => say(`\n${colors.bold(text)}`) };
 }
 
-async function begin({ io, configPath, stateDirectory, connect }: Tour, { say }: Voice): Promise<LocalState> {
+async function begin({ io, configPath, stateDirectory, connect }: Tour, { say }: Printer): Promise<LocalState> {
   const started = performance.now();
   const state = await startLocalCluster({ configPath, stateDirectory, port: 0, fresh: true }, process.env);
   if (io.signal.aborted) return state;
@@ -65,7 +65,7 @@ async function begin({ io, configPath, stateDirectory, connect }: Tour, { say }:
   return state;
 }
 
-async function showSome({ client }: Stage, { bucket, records, samples }: DataSet, { say }: Voice): Promise<void> {
+async function showSome({ client }: Stage, { bucket, records, samples }: DataSet, { say }: Printer): Promise<void> {
   const known = new Set(records.map(({ key }) => key));
   const shown = samples.filter((key) => known.has(key));
   for (const key of shown.length > 0 ? shown : records.slice(0, 3).map((record) => record.key)) {
@@ -75,7 +75,7 @@ async function showSome({ client }: Stage, { bucket, records, samples }: DataSet
   }
 }
 
-async function showFailover(stage: Stage, { say }: Voice): Promise<string> {
+async function showFailover(stage: Stage, { say }: Printer): Promise<string> {
   const { shard, killed, successor, awayMs, writes } = await killLeader(stage, 0);
   const away = `${Math.round(awayMs)} ms`;
   say(`  shard ${shard}: ${killed} killed, ${successor} leads now`);
@@ -86,8 +86,8 @@ async function showFailover(stage: Stage, { say }: Voice): Promise<string> {
 }
 
 /** Runs and checks the steps on the main cluster. Returns the rows for the summary. */
-async function show(stage: Stage, data: DataSet, voice: Voice): Promise<string[][]> {
-  const { say, heading } = voice;
+async function show(stage: Stage, data: DataSet, printer: Printer): Promise<string[][]> {
+  const { say, heading } = printer;
   const { bucket, what, title, records } = data;
   const { map } = await stage.client.map();
   heading(`2. Load ${title}`);
@@ -97,7 +97,7 @@ async function show(stage: Stage, data: DataSet, voice: Voice): Promise<string[]
   say(`  ${loadedIn} (${loadRate}), each on disk on a majority`);
 
   heading('3. Read some back');
-  await showSome(stage, data, voice);
+  await showSome(stage, data, printer);
 
   heading('4. Compare and swap');
   const record = records[0];
@@ -107,7 +107,7 @@ async function show(stage: Stage, data: DataSet, voice: Voice): Promise<string[]
   say(`  the same again on the old revision: CONFLICT, it has revision ${cas.refusedAt} (nothing changed)`);
 
   heading('5. Kill a leader with SIGKILL while writing');
-  const away = await showFailover(stage, voice);
+  const away = await showFailover(stage, printer);
 
   heading('6. Read every record back');
   const verified = await verify(stage, data);
@@ -132,8 +132,8 @@ function reportFailure(error: unknown, { err }: Io): void {
 /** Resolves with the exit code: 0 if all checks passed, 1 if one failed, 130 if interrupted. */
 export async function runTour(tour: Tour): Promise<number> {
   const { io, connect, stateDirectory, afterwards, next, hasCut = false, isThrownAway = false } = tour;
-  const voice = voiceOf(io);
-  const { say, heading, colors } = voice;
+  const printer = printerOf(io);
+  const { say, heading, colors } = printer;
   const aborted = new Promise<never>((_, reject) => {
     const end = (): void => reject(new Error('interrupted'));
     if (io.signal.aborted) end();
@@ -146,9 +146,9 @@ export async function runTour(tour: Tour): Promise<number> {
   try {
     say(colors.bold('Ringraft: a strongly consistent, sharded key-value store over NATS'));
     heading('1. Start a cluster on this machine');
-    const state = await Promise.race([begin(tour, voice), aborted]);
+    const state = await Promise.race([begin(tour, printer), aborted]);
     client = await connect(state, 10_000);
-    const shown = await Promise.race([show({ client, io, stateDirectory }, tour.data(), voice), aborted]);
+    const shown = await Promise.race([show({ client, io, stateDirectory }, tour.data(), printer), aborted]);
     if (hasCut) heading('7. Cut a cluster in two, and write on both sides');
     // `showCut` is not raced against the interrupt, because it must stop its own cluster before it rejects.
     const cut = hasCut ? await showCut({ ...tour, say, interrupted: aborted }) : [];

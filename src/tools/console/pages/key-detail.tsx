@@ -32,7 +32,7 @@ function useValue(bucket: string, id: string, version: string): [Found, () => vo
 }
 
 /** A countdown of the remaining TTL. */
-function Life({ expiresAtMs }: { readonly expiresAtMs: number }) {
+function TtlCountdown({ expiresAtMs }: { readonly expiresAtMs: number }) {
   const [nowMs, setNowMs] = useState(Date.now);
   useEffect(() => {
     const timer = setInterval(() => setNowMs(Date.now()), 1000);
@@ -55,13 +55,13 @@ function Facts({ value, merge }: { readonly value: KeyValue; readonly merge: Buc
     <p class="facts">
       {revision === 0 ? null : <span>revision {countText(revision)}</span>}
       <span>{sizeText(value, merge)}</span>
-      <span>{expiresAtMs === null ? 'no time to live' : <Life expiresAtMs={expiresAtMs} />}</span>
+      <span>{expiresAtMs === null ? 'no time to live' : <TtlCountdown expiresAtMs={expiresAtMs} />}</span>
     </p>
   );
 }
 
 /** Shows the siblings that concurrent writes have left, and lets the user keep one of them. */
-function SideBySide({ bucket, value, onDone }: { bucket: string; value: KeyValue; onDone: () => void }) {
+function Siblings({ bucket, value, onDone }: { bucket: string; value: KeyValue; onDone: () => void }) {
   const [failure, setFailure] = useState<string>();
   const keep = async (at: number): Promise<void> => {
     const { type, data } = value.shown[at] as KeyValue['shown'][number];
@@ -98,7 +98,7 @@ function Shown({ bucket, value, onDone }: { bucket: BucketNews; value: KeyValue;
     return <MergingValue bucket={bucket} value={value} onDone={onDone} />;
   }
   if (value.shown.length > 1 || only === undefined) {
-    return <SideBySide bucket={bucket.name} value={value} onDone={onDone} />;
+    return <Siblings bucket={bucket.name} value={value} onDone={onDone} />;
   }
   return <Value value={only} file={pathOf('file', { bucket: bucket.name, key: value.id })} />;
 }

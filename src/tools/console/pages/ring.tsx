@@ -178,7 +178,7 @@ function Moves({ moves, waitingMoves }: Pick<ClusterNews, 'moves' | 'waitingMove
 }
 
 /** The legend of node colours. */
-function Keepers({ nodes }: Pick<ClusterNews, 'nodes'>) {
+function Legend({ nodes }: Pick<ClusterNews, 'nodes'>) {
   return (
     <div>
       <p class="quiet">Each slice is a shard: outside who leads it, within who else holds it. Choose one.</p>
@@ -203,7 +203,7 @@ export function Ring({ cluster }: { readonly cluster: ClusterNews }) {
       <h2>Ring</h2>
       <Picture cluster={cluster} chosen={chosen} choose={(shard) => setChosenId(shard?.id)} />
       <div class="beside-ring">
-        {chosen === undefined ? <Keepers {...cluster} /> : <Shard key={chosen.id} cluster={cluster} shard={chosen} />}
+        {chosen === undefined ? <Legend {...cluster} /> : <Shard key={chosen.id} cluster={cluster} shard={chosen} />}
         {isMoving ? <Moves {...cluster} /> : null}
       </div>
     </section>

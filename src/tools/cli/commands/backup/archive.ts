@@ -8,7 +8,7 @@ import { type Command, text } from '../../frame/command.js';
 import { allowsPlaintext, plaintextOption, storageIn, withDirectory } from '../../parts/backup-options.js';
 import { backupReporter } from '../../parts/backup-reporter.js';
 
-const leastMs = 1000;
+const minIntervalMs = 1000;
 /** The minimum interval between lines of text output. One line summarizes all points since the previous one. */
 const lineEveryMs = 60_000;
 
@@ -52,13 +52,13 @@ export const archive: Command = {
   async run(context, args) {
     const { io, clock, signal, cluster } = context;
     const everyMs = parseDuration(text(args, 'every'));
-    if (everyMs < leastMs)
+    if (everyMs < minIntervalMs)
       throw new RingraftError('BAD_REQUEST', '--every is a second at least: writes wait each time');
     context.warnOfBucketOption();
     const client = await context.connect();
     const isJson = context.args.output === 'json';
     const sum = new Sum();
-    const said = (words: string | undefined): void =>
+    const print = (words: string | undefined): void =>
       void (words === undefined || write(io.out, words).catch(() => {}));
     const store = storageIn({ io }, args);
     const reporter = backupReporter(context, client, store.shown);
@@ -67,12 +67,12 @@ export const archive: Command = {
       allowsPlaintext: allowsPlaintext(args),
       onPoint(point) {
         reporter.onPoint(point.takenAtMs);
-        said(isJson ? jsonLine({ point }) : sum.add(point, clock.nowMs()));
+        print(isJson ? jsonLine({ point }) : sum.add(point, clock.nowMs()));
       },
       onBackup({ id, takenAtMs, bases, fullBecause }) {
         reporter.onBackup(takenAtMs);
         const backup = { id, takenAtMs, isFull: bases === undefined, fullBecause };
-        said(isJson ? jsonLine({ backup }) : `${id}: a new backup to stand on\n`);
+        print(isJson ? jsonLine({ backup }) : `${id}: a new backup to stand on\n`);
         if (fullBecause !== undefined) io.err.write(`kvctl: ${id} is a full backup: ${fullBecause}\n`);
       },
       onTrouble(error, sinceMs) {

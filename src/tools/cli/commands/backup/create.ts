@@ -21,7 +21,7 @@ import { isSalvage, partialOption, typedSalvage } from '../../parts/salvage.js';
 import { backupAdvice, withAdvice } from '../../parts/without-majority.js';
 
 /** Progress is shown only after this delay. */
-const shortMs = 2000;
+const progressDelayMs = 2000;
 /** The minimum for `--rate`. Nodes release the data that they hold for a backup if it is not fetched for too long. */
 const minBytesPerSecond = 64 * 1024;
 
@@ -51,7 +51,7 @@ export const create: Command = {
     if (isSalvage(context, args)) return createAtLevelOne(context, args, maxBytesPerSecond);
     const client = await context.connect();
     const gauge = startGauge(io, 'backup', 'shards');
-    const shownFromMs = clock.nowMs() + shortMs;
+    const shownFromMs = clock.nowMs() + progressDelayMs;
     try {
       const store = storageIn({ io }, args);
       const manifest = await createBackup({

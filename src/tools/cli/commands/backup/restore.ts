@@ -45,7 +45,7 @@ function lineOf(restored: Restored): string {
 }
 
 /** Restores the cluster settings. The buckets are already restored at this point, even if this step fails. */
-async function settingsBack(context: Context, kept: Manifest['settings']): Promise<Partial<ClusterSettings>> {
+async function restoreClusterSettings(context: Context, kept: Manifest['settings']): Promise<Partial<ClusterSettings>> {
   try {
     return kept === undefined ? {} : await restoreSettings(await context.connect(), kept);
   } catch (cause) {
@@ -127,7 +127,7 @@ async function runReal(context: Context, job: Job, withSettings: boolean): Promi
     const parts = { client, clock, signal, onFile, onChecked: onFile, onBegin, random: systemRandom };
     const restored = await restoreBackup(parts, chain, options);
     progress.stop();
-    const settings = withSettings ? await settingsBack(context, kept) : {};
+    const settings = withSettings ? await restoreClusterSettings(context, kept) : {};
     const lines = restored.map(lineOf);
     if (Object.keys(settings).length > 0) lines.push(`settings: ${settingsLine(settings)}\n`);
     await write(

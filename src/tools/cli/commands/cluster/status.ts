@@ -32,7 +32,7 @@ type Found = {
   readonly warnings: readonly string[];
 };
 
-function saidOf(
+function summarizeFindings(
   view: ClusterView,
   leaderless: readonly ShardId[],
   ofRecovery: readonly RecoveryFinding[],
@@ -54,7 +54,7 @@ const countsText = (names: readonly string[]): string =>
     .map(([name, count]) => `${count} ${name}`)
     .join(', ');
 
-function drawUnwell(nodes: readonly NodeView[], colors: Colors): string {
+function drawUnhealthy(nodes: readonly NodeView[], colors: Colors): string {
   if (nodes.length === 0) return '';
   const names = ['NODE', 'STATE', 'CONDITION', 'ZONE', 'REPLICAS', 'LEAVING', 'HEARD'];
   const right = ['REPLICAS', 'LEAVING', 'HEARD'];
@@ -89,7 +89,7 @@ function drawn({ cluster, view, shards, leaderless, problems, warnings }: Found,
   const unusual = nodes.filter((node) => node.condition !== 'up' || !isNodeWell(node));
   const parts = [
     `${lines.join('\n')}\n`,
-    drawUnwell(unusual, colors),
+    drawUnhealthy(unusual, colors),
     moves.length === 0 ? '' : `\n${drawMoves(moves, colors)}`,
     problems.length + warnings.length === 0 ? '' : '\n',
     ...problems.map((problem) => `${colors.red('problem:')} ${problem}\n`),
@@ -117,7 +117,11 @@ async function watched(context: Context): Promise<Watched<Found>> {
     async look(timeoutMs) {
       const view = await askView(client, timeoutMs);
       const { map, leaders } = await mapWithLeaders(client, timeoutMs);
-      const said = saidOf(view, shardsWithoutLeader(map, leaders), judgeRecovery(map, context.clock.wallMs()));
+      const said = summarizeFindings(
+        view,
+        shardsWithoutLeader(map, leaders),
+        judgeRecovery(map, context.clock.wallMs()),
+      );
       return {
         cluster: map.cluster,
         view,

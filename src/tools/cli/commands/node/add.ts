@@ -27,7 +27,7 @@ const joinTimeoutMs = 60_000;
  * The number of consecutive polls that must find no pending moves. The manager needs a moment to plan moves after a
  * join.
  */
-const settledLooks = 8;
+const settledPolls = 8;
 
 /** Returns the node's process, starting it unless an earlier attempt left it running. */
 function startJoining(context: Context, id: string, zone: string, weight: number): LocalNode {
@@ -77,7 +77,7 @@ async function untilSettled(context: Context, client: RingraftClient, id: string
     total = Math.max(total, left);
     settled = left === 0 ? settled + 1 : 0;
     if (total > 0) gauge.show(total - left, total, '');
-    return settled >= settledLooks;
+    return settled >= settledPolls;
   };
   const unmet = () => 'replicas are still being moved; they go on';
   const onSilence = (reason: string): void => gauge.show(0, undefined, reason);

@@ -10,12 +10,13 @@ import { warningLines } from '../../parts/findings.js';
 import { memberText, shardFindingText } from '../../parts/shard-findings.js';
 
 /** Names the node that hosts a replica. */
-const homeOf = (id: ReplicaId, detail: ShardDetail): string => memberText(memberOf(id, detail));
+const nodeNameOf = (id: ReplicaId, detail: ShardDetail): string => memberText(memberOf(id, detail));
 
 type Line = readonly [name: string, value: (replica: ShardStatus) => string | number | undefined];
 
 /** `votedFor` is 0 if the replica has not voted. */
-const voteText = (detail: ShardDetail): string => (detail.votedFor === 0 ? 'nobody' : homeOf(detail.votedFor, detail));
+const voteText = (detail: ShardDetail): string =>
+  detail.votedFor === 0 ? 'nobody' : nodeNameOf(detail.votedFor, detail);
 
 const lines: readonly Line[] = [
   ['replica', ({ replicaId }) => replicaId],
@@ -58,7 +59,7 @@ function configurationText(detail: ShardDetail): string {
   const named = (ids: readonly ReplicaId[]): string =>
     [...ids]
       .sort((a, b) => a - b)
-      .map((id) => `${homeOf(id, detail)} (${id})`)
+      .map((id) => `${nodeNameOf(id, detail)} (${id})`)
       .join(', ');
   const parts = [`voters ${named(detail.voters) || 'none'}`];
   if (detail.outgoing.length > 0) parts.push(`outgoing ${named(detail.outgoing)}`);
@@ -85,7 +86,7 @@ function followersOf({ nodeId, replica }: SeenReplica, colors: Colors): string {
   if (detail === undefined || detail.followers.length === 0) return '';
   const followers = [...detail.followers].sort((a, b) => a.replicaId - b.replicaId);
   const rows = followers.map(({ replicaId, state, matchIndex, nextIndex, isActive }) => [
-    homeOf(replicaId, detail),
+    nodeNameOf(replicaId, detail),
     replicaId,
     state,
     matchIndex,

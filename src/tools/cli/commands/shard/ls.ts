@@ -133,8 +133,8 @@ export const ls: Command = {
       only === undefined || replicas.some(({ nodeId }) => nodeId === only);
     const rows = map.shards.map((shard) => rowOf(shard, nodes)).filter(isShown);
     // Show the system shard only if a node reports it. Nodes of older releases do not.
-    const isTold = nodes.some((node) => replicaOf(node, map.system.id) !== undefined);
-    const system = isTold ? [rowOf(map.system, nodes)].filter(isShown) : [];
+    const isReported = nodes.some((node) => replicaOf(node, map.system.id) !== undefined);
+    const system = isReported ? [rowOf(map.system, nodes)].filter(isShown) : [];
     const { cluster, epoch } = map;
     const data = { cluster, epoch, system: system[0] ?? null, shards: rows };
     const isJson = context.args.output === 'json';

@@ -1,24 +1,25 @@
-/**
- * Exponential backoff with full jitter for retries after contention, so that the same contenders do not collide again.
- */
-import { type Clock, pause } from './clock.js';
+/** Exponential backoff: a delay that doubles with each retry, up to a maximum. `retries` counts from 0. */
 import { type Random, randomBetween } from './random.js';
 
-const firstMs = 4;
-const maxMs = 200;
-
 export class Backoff {
-  /** The upper limit of the next pause. */
-  longestMs = firstMs;
-
   constructor(
-    private readonly clock: Clock,
-    private readonly random: Random,
+    private readonly firstMs: number,
+    private readonly maxMs: number,
   ) {}
 
-  async rest(): Promise<void> {
-    const restMs = randomBetween(this.random, 0, this.longestMs);
-    this.longestMs = Math.min(2 * this.longestMs, maxMs);
-    await pause(this.clock, restMs);
+  /** The delay without jitter. */
+  delayMs(retries: number): number {
+    return Math.min(this.maxMs, this.firstMs * 2 ** retries);
+  }
+
+  /** Between half the delay and all of it, so that clients refused together do not retry together. */
+  equalJitterMs(random: Random, retries: number): number {
+    const delayMs = this.delayMs(retries);
+    return randomBetween(random, Math.ceil(delayMs / 2), delayMs);
+  }
+
+  /** Between 0 and the delay, so that the same contenders do not collide again. */
+  fullJitterMs(random: Random, retries: number): number {
+    return randomBetween(random, 0, this.delayMs(retries));
   }
 }

@@ -12,11 +12,11 @@ import { assert, type Clock, isRingraftError, type Random, RingraftError } from 
 import { type Bus, type BusMessage, type BusSubscription, maxHeaderBytes } from '../../protocol/transport/index.js';
 import { onceHeader } from '../../protocol/wire/index.js';
 import {
-  attemptTimeoutMs,
-  backOffMs,
+  attemptTimeout,
   LiveList,
   NumberedTable,
   nodesPerPatience,
+  refusalBackoff,
   streamIn,
   streamWords,
   sweepIntervalMs,
@@ -153,7 +153,7 @@ export class Exchange {
     }
     pending.state = RequestState.Sent;
     const steps = this.rollCall.isWithoutPass ? Math.floor(silences / nodesPerPatience) : silences;
-    pending.dueMs = nowMs + question.patience * attemptTimeoutMs(steps);
+    pending.dueMs = nowMs + question.patience * attemptTimeout.delayMs(steps);
   }
 
   private sendWaiting(): void {
@@ -221,7 +221,7 @@ export class Exchange {
     if (error.happened === 'unknown') pending.isUncertain = true;
     pending.refusal = error;
     const mayRepeat = isPassing(error) && (error.happened === 'no' || question.isRepeatable);
-    const dueMs = clock.nowMs() + backOffMs(random, pending.backOffs++);
+    const dueMs = clock.nowMs() + refusalBackoff.equalJitterMs(random, pending.backOffs++);
     if (!mayRepeat || dueMs >= deadlineMs - marginMs(timeoutMs)) {
       this.fail(pending, pending.asOutcome(error));
       return;

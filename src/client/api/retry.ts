@@ -1,17 +1,16 @@
 /** Retries a request after transient errors, with exponential backoff, until it succeeds. */
 import {
+  Backoff,
   type Clock,
   isRingraftError,
   pauseUnlessAborted,
   type Random,
   type RingraftError,
-  randomBetween,
 } from '../../base/index.js';
 import type { LongPolls } from './long-polls.js';
 import { isPassing } from './times.js';
 
-const firstPauseMs = 50;
-const maxPauseMs = 1000;
+const backoff = new Backoff(50, 1000);
 /** The number of failures in a row at which `onFailing` is called. With their pauses, they take about a second. */
 const worthTelling = 5;
 
@@ -32,7 +31,7 @@ export class Retry {
   /** Rejects on a final error, and once the signal is aborted or the client is closed. */
   async untilAnswered<Answer>(signal: AbortSignal, ask: () => Promise<Answer>): Promise<Answer> {
     const { clock, random, waiting, onFailing } = this.parts;
-    for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(2 * pauseMs, maxPauseMs)) {
+    for (let retries = 0; ; retries++) {
       try {
         const answer = await ask();
         this.failures = 0;
@@ -41,7 +40,7 @@ export class Retry {
         if (signal.aborted || waiting.isClosed || !isRingraftError(error) || !isPassing(error)) throw error;
         if (++this.failures === worthTelling) onFailing?.(error);
       }
-      await pauseUnlessAborted(clock, randomBetween(random, Math.ceil(pauseMs / 2), pauseMs), signal);
+      await pauseUnlessAborted(clock, backoff.equalJitterMs(random, retries), signal);
     }
   }
 }

@@ -10,7 +10,7 @@ import { assert } from '../../base/index.js';
 import type { NodeLink } from './node-link.js';
 import { NumberedTable } from './numbered-table.js';
 import { OperationState, type PendingOperation } from './pending-operation.js';
-import { attemptTimeoutMs } from './retry-policy.js';
+import { attemptTimeout } from './retry-policy.js';
 
 export class Attempts {
   /** The operations by the request ids of their attempts. */
@@ -29,7 +29,7 @@ export class Attempts {
     link.outstanding++;
     pending.attempts++;
     pending.state = OperationState.Sent;
-    pending.dueMs = sentMs + attemptTimeoutMs(pending.silences);
+    pending.dueMs = sentMs + attemptTimeout.delayMs(pending.silences);
   }
 
   /** Removes one attempt. Returns true if it was the operation's current attempt. */

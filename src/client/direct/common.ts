@@ -27,10 +27,11 @@ export { levelOf } from './outcome.js';
 export { addExpiries } from './page-expiries.js';
 export { checkReadNumbers } from './reads.js';
 export {
-  attemptTimeoutMs,
-  backOffMs,
+  attemptTimeout,
+  contentionBackoff,
   nodesPerPatience,
   provenMs,
+  refusalBackoff,
   sweepIntervalMs,
   waitingSweepIntervalMs,
 } from './retry-policy.js';

@@ -1,5 +1,6 @@
 /** Fetches the cluster map. Concurrent callers share one request. */
 import {
+  Backoff,
   type Clock,
   type ErrorCode,
   emptyBytes,
@@ -12,12 +13,8 @@ import type { BusMessage } from '../../protocol/transport/index.js';
 import { type ClusterMapAnswer, type ErrorBody, mapSubject } from '../../protocol/wire/index.js';
 import { type Inbox, isNoResponders, streamWords } from './inbox.js';
 
-/**
- * Timeout of the first attempt. It is short because NATS delivers the request to one node of many, which may be
- * unreachable.
- */
-const firstAttemptMs = 250;
-const longestAttemptMs = 1000;
+/** The first timeout is short because NATS delivers the request to one node of many, which may be unreachable. */
+const attemptTimeout = new Backoff(250, 1000);
 const pauseMs = 100;
 /**
  * After a timeout, the request is resent at this interval: on the minority side of a partition few copies reach a node.
@@ -71,15 +68,20 @@ export class MapSource {
   private async ask(timeoutMs: number): Promise<ClusterMapAnswer> {
     const deadlineMs = this.clock.nowMs() + timeoutMs;
     const subject = mapSubject(this.cluster);
-    let attemptMs = firstAttemptMs;
     // Kept over all attempts, since the last one can be too short for the stream's acknowledgement.
     let stream: unknown;
-    for (let noResponders = 0; ; attemptMs = Math.min(2 * attemptMs, longestAttemptMs)) {
+    for (let retries = 0, noResponders = 0; ; retries++) {
       const leftMs = deadlineMs - this.clock.nowMs();
       try {
-        const copies = this.isAwaited && attemptMs > firstAttemptMs ? copyIntervalMs : undefined;
+        const copies = this.isAwaited && retries > 0 ? copyIntervalMs : undefined;
         const answer = parseMapAnswer(
-          await this.inbox.request(subject, emptyBytes, Math.min(attemptMs, leftMs), false, copies),
+          await this.inbox.request(
+            subject,
+            emptyBytes,
+            Math.min(attemptTimeout.delayMs(retries), leftMs),
+            false,
+            copies,
+          ),
         );
         this.fetchedAtMs = this.clock.nowMs();
         this.onAnswer(answer);

@@ -30,13 +30,13 @@ import {
 import { OperationState, type PendingOperation, type Refusal } from './pending-operation.js';
 import type { Presence } from './presence.js';
 import {
-  attemptTimeoutMs,
-  backOffMs,
+  attemptTimeout,
   downMs,
   maxHops,
   maxResendSpanMs,
   nodesPerPatience,
   probeAfterMs,
+  refusalBackoff,
   sweepIntervalMs,
   waitingSweepIntervalMs,
 } from './retry-policy.js';
@@ -330,7 +330,7 @@ export class OperationPipeline {
     const { random, clock } = this.parts;
     pending.hops = 0;
     pending.state = OperationState.BackingOff;
-    pending.dueMs = clock.nowMs() + backOffMs(random, pending.backOffs++);
+    pending.dueMs = clock.nowMs() + refusalBackoff.equalJitterMs(random, pending.backOffs++);
   }
 
   /** The node's subject has no responders, so its outstanding attempts are retried elsewhere at once. */
@@ -411,7 +411,7 @@ export class OperationPipeline {
     const ageMs = nowMs - pending.sentMs;
     const wasHeard = link.lastHeardMs >= pending.sentMs;
     // A node that answers other requests is busy rather than down, so it gets twice the time.
-    if (wasHeard && ageMs < 2 * attemptTimeoutMs(pending.silences)) return;
+    if (wasHeard && ageMs < 2 * attemptTimeout.delayMs(pending.silences)) return;
     const { routes, onMapDoubted } = this.parts;
     if (!wasHeard) {
       // A leaderless operation may be waiting for other replicas, so its silence does not invalidate the cached leader.

@@ -1,5 +1,5 @@
 /** The retry policy: timeouts, backoff and limits. All times are in milliseconds. */
-import { type Random, randomBetween } from '../../base/index.js';
+import { Backoff } from '../../base/index.js';
 
 /** Interval at which deadlines, lost attempts and backoffs are checked while any operation is in flight. */
 export const sweepIntervalMs = 10;
@@ -25,17 +25,9 @@ export const nodesPerPatience = 4;
  */
 export const maxResendSpanMs = 30 * 60_000;
 
-const firstBackOffMs = 10;
-const maxBackOffMs = 100;
-const firstAttemptMs = 400;
-const maxAttemptMs = 3200;
-
-/** Exponential backoff with jitter, so that clients refused together do not retry together. `nth` counts from 0. */
-export function backOffMs(random: Random, nth: number): number {
-  const most = Math.min(maxBackOffMs, firstBackOffMs * 2 ** Math.min(nth + 1, 10));
-  return randomBetween(random, Math.ceil(most / 2), most);
-}
-
-/** The timeout of an attempt after `silences` earlier attempts have timed out. */
-export const attemptTimeoutMs = (silences: number): number =>
-  Math.min(maxAttemptMs, firstAttemptMs * 2 ** Math.min(silences, 10));
+/** The pause after a refused attempt. */
+export const refusalBackoff: Backoff = new Backoff(20, 100);
+/** The pause after a transaction has lost to another one. */
+export const contentionBackoff: Backoff = new Backoff(4, 200);
+/** The timeout of an attempt, by the number of earlier attempts that have timed out. */
+export const attemptTimeout: Backoff = new Backoff(400, 3200);

@@ -3,10 +3,10 @@
  * during which this process did not run is not counted against a node.
  */
 import type { Clock } from '../../base/index.js';
-import { attemptTimeoutMs } from './retry-policy.js';
+import { attemptTimeout } from './retry-policy.js';
 
 /** The timeout of a page request. A page is more work than an operation, so it gets more time. */
-const patienceMs = (silences: number): number => 4 * attemptTimeoutMs(silences);
+const patienceMs = (silences: number): number => 4 * attemptTimeout.delayMs(silences);
 /** A node never queues a page request this long, so a request omits a timeout that is at least as long. */
 export const usualPatienceMs = patienceMs(0);
 /** The share of a page's time limit that caps its first request, which leaves time to retry a lost message. */

@@ -30,7 +30,7 @@ import {
 import { type Inbox, isNoResponders } from './inbox.js';
 import type { NodeLink } from './node-link.js';
 import type { Presence } from './presence.js';
-import { backOffMs, downMs, maxHops } from './retry-policy.js';
+import { downMs, maxHops, refusalBackoff } from './retry-policy.js';
 import type { NodeShards, RoutingTable, ShardRoute } from './routing-table.js';
 import { boundsAfter, type ScanBounds } from './scan-bounds.js';
 import { outOfTime } from './scan-hooks.js';
@@ -257,7 +257,7 @@ export class ScanSource {
       attempt.throwIfOver();
       if (replica !== undefined) attempt.replica = undefined;
       else if (attempt.hops++ >= maxHops || page !== undefined) {
-        await pause(clock, backOffMs(random, backOffs++));
+        await pause(clock, refusalBackoff.equalJitterMs(random, backOffs++));
         attempt.hops = 0;
       }
     }

@@ -5,6 +5,7 @@
  * therefore acquired however short the wait is.
  */
 import {
+  Backoff,
   type Clock,
   isRingraftError,
   messageOf,
@@ -13,8 +14,7 @@ import {
   type Timer,
 } from '../../base/index.js';
 
-const minRetryMs = 100;
-const maxRetryMs = 1000;
+const backoff = new Backoff(100, 1000);
 
 export const isTransient = (error: unknown): boolean =>
   isRingraftError(error) && error.code !== 'CLOSED' && (error.mayRetry || error.happened === 'unknown');
@@ -85,14 +85,14 @@ export class Wait {
 
   /** Retries an idempotent call until it succeeds or fails permanently. `signal` must include this wait's own. */
   async retry<T>(call: () => Promise<T>, signal = this.signal): Promise<T> {
-    for (let pauseMs = minRetryMs; ; pauseMs = Math.min(2 * pauseMs, maxRetryMs)) {
+    for (let retries = 0; ; retries++) {
       try {
         return await unlessAborted(signal, call);
       } catch (error) {
         signal.throwIfAborted();
         if (!isTransient(error)) throw error;
         this.noteObstacle(error);
-        await pauseUnlessAborted(this.clock, pauseMs, signal);
+        await pauseUnlessAborted(this.clock, backoff.delayMs(retries), signal);
       }
     }
   }

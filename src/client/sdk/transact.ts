@@ -9,7 +9,6 @@
  */
 import { deserialize, serialize } from 'node:v8';
 import {
-  Backoff,
   type Clock,
   checkArgument,
   checkedOptions,
@@ -17,10 +16,11 @@ import {
   isRingraftError,
   messageOf,
   optionKinds,
+  pause,
   type Random,
   RingraftError,
 } from '../../base/index.js';
-import type { KeyClient, TransactionRequest, TransactionResult } from '../direct/index.js';
+import { contentionBackoff, type KeyClient, type TransactionRequest, type TransactionResult } from '../direct/index.js';
 import { unlessAborted } from './aborting.js';
 import { millisecondsOf } from './options.js';
 import { type BucketAndKey, Footprint, Transacting } from './transacting.js';
@@ -61,16 +61,17 @@ class Call<T> {
 
   async outcome(): Promise<Outcome<T>> {
     const { clock, random, keys } = this.parts;
-    const between = new Backoff(clock, random);
-    for (;;) {
+    for (let retries = 0; ; retries++) {
       const footprint = new Footprint(keys, this.leftMs);
       const outcome = await this.run(footprint);
       this.firstKey ??= footprint.firstKey;
       if (this.firstKey === undefined) return outcome;
       const final = await this.settle(outcome, footprint, this.firstKey);
       if (final !== undefined) return final;
-      if (clock.nowMs() + between.longestMs >= this.deadlineMs) throw contended();
-      await unlessAborted(this.options.signal, 'no', () => between.rest());
+      if (clock.nowMs() + contentionBackoff.delayMs(retries) >= this.deadlineMs) throw contended();
+      await unlessAborted(this.options.signal, 'no', () =>
+        pause(clock, contentionBackoff.fullJitterMs(random, retries)),
+      );
     }
   }
 

@@ -1,12 +1,12 @@
 /** `Bucket.update`: read-modify-write of one key, retried after a conflict. */
 import {
+  Backoff,
   checkArgument,
   checkedOptions,
   isRingraftError,
   optionKinds,
   pause,
   RingraftError,
-  randomBetween,
   systemClock,
   systemRandom,
 } from '../../base/index.js';
@@ -22,9 +22,7 @@ export type UpdateParts<Read, Write, Key> = {
   readonly put: (value: Write, options: PutOptions<Write>) => Promise<PutResult>;
 };
 
-/** The initial and maximum bound of the random backoff between conflicting attempts. */
-const firstBackoffMs = 5;
-const maxBackoffMs = 200;
+const conflictBackoff = new Backoff(5, 200);
 
 export async function update<Read, Write, Key>(
   parts: UpdateParts<Read, Write, Key>,
@@ -36,7 +34,7 @@ export async function update<Read, Write, Key>(
   const { initial, timeout, ...others } = checkedOptions(options, known.update);
   const deadlineMs = systemClock.nowMs() + (timeout === undefined ? parts.timeoutMs : millisecondsOf(timeout));
   const leftMs = (): number => Math.max(1, deadlineMs - systemClock.nowMs());
-  for (let backoffMs = firstBackoffMs; ; backoffMs = Math.min(2 * backoffMs, maxBackoffMs)) {
+  for (let retries = 0; ; retries++) {
     const { signal, field, strict } = options;
     const read = { timeout: leftMs(), signal, field, strict, available: false };
     let found = await parts.lookUp(read);
@@ -55,9 +53,9 @@ export async function update<Read, Write, Key>(
       return { key, value, ...written };
     } catch (error) {
       const isRefused = isRingraftError(error, 'CONFLICT') && error.happened === 'no';
-      if (!isRefused || systemClock.nowMs() + backoffMs >= deadlineMs) throw error;
+      if (!isRefused || systemClock.nowMs() + conflictBackoff.delayMs(retries) >= deadlineMs) throw error;
     }
-    await pause(systemClock, randomBetween(systemRandom, 0, backoffMs));
+    await pause(systemClock, conflictBackoff.fullJitterMs(systemRandom, retries));
   }
 }
 

@@ -10,11 +10,11 @@
  * 3. On a lock conflict, an attempt aborts at once and releases its locks. No transaction waits for another.
  */
 import {
-  Backoff,
   type Clock,
   emptyBytes,
   isRingraftError,
   lowest,
+  pause,
   type Random,
   RingraftError,
   type ShardId,
@@ -30,6 +30,7 @@ import {
   type TransactionAnswer,
   TransactionStatus,
 } from '../../../protocol/wire/index.js';
+import { contentionBackoff } from '../retry-policy.js';
 import type { RoutingTable } from '../routing-table.js';
 import { GateReleases } from './gate-releases.js';
 import { type RefusableTransaction, recordedRefusal, unlessRefused } from './recorded-refusals.js';
@@ -140,8 +141,7 @@ export class Coordinator {
   ): Promise<TransactionAnswer> {
     const { clock, random, routes, submit } = this.parts;
     const deadlineMs = clock.nowMs() + timeoutMs;
-    const between = new Backoff(clock, random);
-    for (;;) {
+    for (let retries = 0; ; retries++) {
       const leftMs = deadlineMs - clock.nowMs();
       if (leftMs <= 0) throw locked();
       const [own, ...others] = partsByShard(transaction, routes) as [ShardPart, ...ShardPart[]];
@@ -158,7 +158,7 @@ export class Coordinator {
         const answer = await this.attempt(transaction, own, others, request, leftMs);
         if (answer !== undefined) return answer;
       }
-      await between.rest();
+      await pause(clock, contentionBackoff.fullJitterMs(random, retries));
     }
   }
 

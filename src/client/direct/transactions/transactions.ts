@@ -1,9 +1,9 @@
 /** Implements `transact`: validates the request, resolves its buckets, runs the coordinator and builds the result. */
 import {
-  Backoff,
   type Clock,
   checkedOptions,
   type Feature,
+  pause,
   type Random,
   RingraftError,
   supports,
@@ -21,6 +21,7 @@ import { type BucketNames, isGone } from '../bucket-names.js';
 import { type LevelWait, lacksLevel } from '../feature-gates.js';
 import { identityOf, readOperation } from '../operation-builder.js';
 import { transactionOptions } from '../options-taken.js';
+import { contentionBackoff } from '../retry-policy.js';
 import type { RoutingTable } from '../routing-table.js';
 import { isUnlookedForIn } from '../unique/writes.js';
 import type { BoundSteps } from './bound-steps.js';
@@ -127,12 +128,11 @@ export class Transactions {
     };
     const read = async ({ bucketId, key }: KeyName) =>
       steps.submit(readOperation(bucketId, key, { consistency: 'linearizable' }), leftMs());
-    const between = new Backoff(clock, random);
-    for (let failed: readonly FailedCondition[] = []; ; ) {
+    for (let retries = 0, failed: readonly FailedCondition[] = []; ; retries++) {
       const answer = await this.decide(steps, assuming(transaction, conditions, failed), identity, leftMs());
       if (answer.status !== TransactionStatus.Outdated) return answer;
       const assumed = failed;
-      await between.rest();
+      await pause(clock, contentionBackoff.fullJitterMs(random, retries));
       failed = await failedConditions(conditions, read);
       // With a receipt, the caller's comparisons are required too. If the assumptions still hold, one of those has
       // failed.

@@ -2,7 +2,7 @@
  * Writes that add a value to a unique index. A shard refuses them as plain writes, so they run as transactions that
  * first look the value up.
  */
-import { Backoff, type Clock, emptyBytes, isRingraftError, type Random, RingraftError } from '../../../base/index.js';
+import { type Clock, emptyBytes, isRingraftError, pause, type Random, RingraftError } from '../../../base/index.js';
 import {
   Branch,
   blankResult,
@@ -25,6 +25,7 @@ import type { MapSource } from '../map-source.js';
 import type { OperationPipeline } from '../operation-pipeline.js';
 import { conflictAt } from '../outcome.js';
 import type { PendingOperation } from '../pending-operation.js';
+import { contentionBackoff } from '../retry-policy.js';
 import type { Coordinator } from '../transactions/coordinator.js';
 import type { RefusableTransaction } from '../transactions/recorded-refusals.js';
 import type { KnownTransaction } from '../transactions/request.js';
@@ -90,10 +91,9 @@ export class UniqueWrites {
     let name = identity && nextIdentity(identity);
     // An outdated comparison may be one of the caller's, which only the caller can renew.
     const hasNeeds = asked.comparisons.some(({ isNeeded }) => isNeeded);
-    const between = new Backoff(clock, random);
-    for (let isFirst = true; ; isFirst = false) {
+    for (let retries = 0; ; retries++) {
       this.parts.checkHistory();
-      const checked = await this.check(asked, { timeoutMs: leftMs(), mayBeStale: isFirst && !hasNeeds });
+      const checked = await this.check(asked, { timeoutMs: leftMs(), mayBeStale: retries === 0 && !hasNeeds });
       const answer = checked && (await coordinator.run(checked, name, leftMs()));
       if (answer === undefined || isUnlookedForIn(answer)) {
         // The shards and the cached map disagree about the indexes. A shard's refusal uses up the identity.
@@ -101,7 +101,7 @@ export class UniqueWrites {
         if (answer !== undefined) name &&= nextIdentity(name);
         await maps.fetch(leftMs());
       } else if (answer.status !== TransactionStatus.Outdated || hasNeeds) return answer;
-      await between.rest();
+      await pause(clock, contentionBackoff.fullJitterMs(random, retries));
     }
   }
 

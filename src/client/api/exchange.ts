@@ -13,19 +13,17 @@ import { type Bus, type BusMessage, type BusSubscription, maxHeaderBytes } from 
 import { onceHeader } from '../../protocol/wire/index.js';
 import {
   attemptTimeout,
-  LiveList,
   NumberedTable,
   nodesPerPatience,
+  RequestQueue,
   refusalBackoff,
   streamIn,
   streamWords,
-  sweepIntervalMs,
   type TraceSource,
   waitingSweepIntervalMs,
 } from '../direct/index.js';
 import { type NamedAttempt, PendingAnswer, type PendingRequest, RequestState } from './pending-request.js';
 import type { Question } from './question.js';
-import { RequestLine } from './request-line.js';
 import { RollCall } from './roll-call.js';
 import { isPassing, marginMs, nodeTimeMs } from './times.js';
 
@@ -53,35 +51,32 @@ export class Exchange {
   private readonly root: string;
   private readonly subscription: BusSubscription;
   private readonly numbers = new NumberedTable<PendingRequest>();
-  private readonly live = new LiveList<PendingRequest>();
-  private readonly waiting = new RequestLine();
+  private readonly queue: RequestQueue<PendingRequest>;
   private weight = 0;
   private sent = 0;
   private isAdmitting = false;
-  private isSweepScheduled = false;
-  private nextExpiryMs = 0;
-  private isClosed = false;
 
   constructor(private readonly parts: ExchangeParts) {
     const { bus, clock, prefix } = parts;
+    this.queue = new RequestQueue(clock, (nowMs) => this.sweep(nowMs));
     this.root = bus.newInbox();
     const replyRoot = `${this.root}.${rollCallMark}`;
     this.rollCall = new RollCall({ bus, clock, prefix, replyRoot, onResult: () => this.sendWaiting() });
     const subject = `${this.root}.*`;
     bus.onError((lane, error) => {
-      if (lane !== 'client' || error.code !== 'DENIED' || this.isClosed) return;
+      if (lane !== 'client' || error.code !== 'DENIED' || this.queue.isClosed) return;
       if (error.fields.subject === subject) this.onDeaf(error);
       else this.onDenied(error);
       this.rollCall.onDenied(error.fields.subject);
     });
     bus.onConnectionChange((lane, isConnected) => {
-      if (lane === 'client' && isConnected && !this.isClosed) this.onConnected();
+      if (lane === 'client' && isConnected && !this.queue.isClosed) this.onConnected();
     });
     this.subscription = bus.subscribe('client', subject, (message) => this.receive(message));
   }
 
   checkOpen(): void {
-    if (this.isClosed) throw new RingraftError('CLOSED', 'the client is closed');
+    if (this.queue.isClosed) throw new RingraftError('CLOSED', 'the client is closed');
   }
 
   /** Rejects with the error in the response, or with the reason why no response came. */
@@ -97,9 +92,9 @@ export class Exchange {
       const deadlineMs = this.parts.clock.nowMs() + timeoutMs;
       const pending = new PendingAnswer(question, timeoutMs, deadlineMs, resolve, reject);
       pending.traceparent = this.parts.traceparent?.();
-      this.waiting.push(pending);
+      this.queue.waiting.push(pending);
       this.admit();
-      this.scheduleSweep();
+      this.queue.scheduleSweep();
     });
   }
 
@@ -111,10 +106,11 @@ export class Exchange {
     if (this.isAdmitting) return;
     this.isAdmitting = true;
     while (this.weight < this.parts.maxInFlight) {
-      const pending = this.waiting.shift();
+      const pending = this.queue.waiting.peek();
       if (pending === undefined) break;
+      this.queue.waiting.shift();
       pending.number = this.numbers.add(pending);
-      this.live.add(pending);
+      this.queue.live.add(pending);
       this.weight += pending.question.weight;
       this.send(pending);
     }
@@ -157,8 +153,8 @@ export class Exchange {
   }
 
   private sendWaiting(): void {
-    if (this.isClosed) return;
-    for (const pending of this.live.all.filter(({ state }) => state === RequestState.Waiting)) this.send(pending);
+    if (this.queue.isClosed) return;
+    for (const pending of this.queue.live.all.filter(({ state }) => state === RequestState.Waiting)) this.send(pending);
   }
 
   private sendCopy(pending: PendingRequest, named: NamedAttempt, nowMs: number): void {
@@ -240,7 +236,7 @@ export class Exchange {
     // The server escapes special characters in the subject, so compare only the part before the first escape.
     const escaped = subject.indexOf('\\');
     let refused: PendingRequest | undefined;
-    for (const pending of this.live.all) {
+    for (const pending of this.queue.live.all) {
       if (pending.state !== RequestState.Sent || pending.order < (refused?.order ?? 0)) continue;
       const isSame = escaped < 0 ? pending.subject === subject : pending.subject.startsWith(subject.slice(0, escaped));
       if (isSame) refused = pending;
@@ -253,7 +249,7 @@ export class Exchange {
 
   /** NATS denied the reply subscription: requests are delivered, but responses are not. */
   private onDeaf({ code, message, fields }: RingraftError): void {
-    this.live.forEach((pending) => {
+    this.queue.live.forEach((pending) => {
       const happened = pending.mayHaveHappened ? 'unknown' : 'no';
       this.fail(pending, new RingraftError(code, message, { fields, happened }));
     });
@@ -263,7 +259,7 @@ export class Exchange {
   private onConnected(): void {
     this.parts.onConnected();
     this.rollCall.forget();
-    this.live.forEach((pending) => {
+    this.queue.live.forEach((pending) => {
       const { state, question } = pending;
       if (state !== RequestState.Waiting && !question.isRepeatable) return;
       if (state === RequestState.Sent) pending.isUncertain = true;
@@ -271,28 +267,15 @@ export class Exchange {
     });
   }
 
-  private scheduleSweep(): void {
-    if (this.isSweepScheduled || this.isClosed || this.live.size + this.waiting.length === 0) return;
-    this.isSweepScheduled = true;
-    this.parts.clock.after(sweepIntervalMs, () => {
-      this.isSweepScheduled = false;
-      if (this.isClosed) return;
-      this.sweep(this.parts.clock.nowMs());
-      this.scheduleSweep();
-    });
-  }
-
   private sweep(nowMs: number): void {
-    this.live.forEach((pending) => {
+    this.queue.live.forEach((pending) => {
       if (nowMs >= pending.deadlineMs) this.fail(pending, this.errorOfDeadline(pending));
       else if (nowMs >= pending.dueMs) this.onDue(pending, nowMs);
       else if (pending.state === RequestState.Sent && pending.named !== undefined && nowMs >= pending.named.copyDueMs) {
         this.sendCopy(pending, pending.named, nowMs);
       }
     });
-    if (nowMs < this.nextExpiryMs) return;
-    this.nextExpiryMs = nowMs + waitingSweepIntervalMs;
-    for (const pending of this.waiting.expire(nowMs)) pending.fail(this.errorOfDeadline(pending));
+    this.queue.expireWaiting(nowMs, (pending) => pending.fail(this.errorOfDeadline(pending)));
   }
 
   private onDue(pending: PendingRequest, nowMs: number): void {
@@ -331,22 +314,22 @@ export class Exchange {
 
   private settle(pending: PendingRequest): void {
     this.numbers.delete(pending.number);
-    this.live.remove(pending);
+    this.queue.live.remove(pending);
     this.weight -= pending.question.weight;
     this.admit();
   }
 
   /** Fails everything with CLOSED. */
   close(): void {
-    assert(!this.isClosed, 'an exchange closes once');
-    this.isClosed = true;
+    assert(!this.queue.isClosed, 'an exchange closes once');
+    this.queue.isClosed = true;
     this.isAdmitting = true;
     this.subscription.unsubscribe();
     const closed = (pending: PendingRequest): RingraftError =>
       new RingraftError('CLOSED', 'the client was closed', { happened: pending.mayHaveHappened ? 'unknown' : 'no' });
-    this.live.forEach((pending) => {
+    this.queue.live.forEach((pending) => {
       this.fail(pending, closed(pending));
     });
-    for (const pending of this.waiting.expire(Number.POSITIVE_INFINITY)) pending.fail(closed(pending));
+    this.queue.waiting.clear((pending) => pending.fail(closed(pending)));
   }
 }

@@ -7,7 +7,6 @@ export { batchResult, valueIn } from './batch.js';
 export { isGone } from './bucket-names.js';
 export { defaultTimeoutMs } from './client.js';
 export { streamIn, streamWords } from './inbox.js';
-export { type Listed, LiveList } from './live-list.js';
 export { type ManyKeys, ManyMethods } from './many-methods.js';
 export { type Method, methods } from './methods.js';
 export { NumberedTable } from './numbered-table.js';
@@ -26,13 +25,13 @@ export {
 export { levelOf } from './outcome.js';
 export { addExpiries } from './page-expiries.js';
 export { checkReadNumbers } from './reads.js';
+export { RequestQueue } from './request-queue.js';
 export {
   attemptTimeout,
   contentionBackoff,
   nodesPerPatience,
   provenMs,
   refusalBackoff,
-  sweepIntervalMs,
   waitingSweepIntervalMs,
 } from './retry-policy.js';
 export { toScanItem } from './scan.js';

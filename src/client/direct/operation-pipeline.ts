@@ -16,7 +16,6 @@ import { AnyNode } from './any-node.js';
 import { Attempts } from './attempts.js';
 import { BatchRouter } from './batch-router.js';
 import { BatchSender } from './batch-sender.js';
-import { LiveList } from './live-list.js';
 import { type NodeLink, silentMs } from './node-link.js';
 import {
   errorOfAge,
@@ -29,6 +28,7 @@ import {
 } from './outcome.js';
 import { OperationState, type PendingOperation, type Refusal } from './pending-operation.js';
 import type { Presence } from './presence.js';
+import { RequestQueue } from './request-queue.js';
 import {
   attemptTimeout,
   downMs,
@@ -37,14 +37,11 @@ import {
   nodesPerPatience,
   probeAfterMs,
   refusalBackoff,
-  sweepIntervalMs,
-  waitingSweepIntervalMs,
 } from './retry-policy.js';
 import type { RoutingTable, ShardRoute } from './routing-table.js';
 import type { SeenIndexes } from './seen-indexes.js';
 import { SendPacing } from './send-pacing.js';
 import { SequenceWindow } from './sequence-window.js';
-import { WaitingLine } from './waiting-line.js';
 
 export type PipelineParts = {
   readonly bus: Bus;
@@ -69,9 +66,8 @@ export type PipelineParts = {
 };
 
 export class OperationPipeline {
-  private readonly live = new LiveList<PendingOperation>();
+  private readonly queue: RequestQueue<PendingOperation>;
   private readonly attempts = new Attempts();
-  private readonly waiting = new WaitingLine();
   private readonly sequences = new SequenceWindow();
   private readonly sender: BatchSender;
   private readonly pacing: SendPacing;
@@ -79,12 +75,10 @@ export class OperationPipeline {
   private outgoing: PendingOperation[] = [];
   /** The operations that were live when the cluster's history changed; undefined if it never has. */
   private stranded: WeakSet<PendingOperation> | undefined;
-  private sweepScheduled = false;
-  private nextExpiryMs = 0;
-  private closed = false;
   private readonly noteSent = (pending: PendingOperation): void => this.attempts.begin(pending);
 
   constructor(private readonly parts: PipelineParts) {
+    this.queue = new RequestQueue(parts.clock, (nowMs) => this.sweep(nowMs));
     parts.routes.onNewArcs = (halves) => {
       this.sequences.noteNewArcs();
       // After a split, the new shard's log indexes continue from those of its parent.
@@ -92,18 +86,18 @@ export class OperationPipeline {
     };
     this.anyNode = new AnyNode(parts.routes, parts.door?.nodeId, parts.node);
     const post = new BatchRouter(parts, (link, batch) => {
-      if (this.closed) return;
+      if (this.queue.isClosed) return;
       link.hear(parts.clock.nowMs());
       this.onResults(batch, link.lastHeardMs);
     });
     this.sender = new BatchSender(parts.bus, post, this.sequences, (id, error) => this.onTooLarge(id, error));
-    const load = () => ({ toSend: this.outgoing.length, inFlight: this.live.size });
+    const load = () => ({ toSend: this.outgoing.length, inFlight: this.queue.live.size });
     this.pacing = new SendPacing(parts.clock, load, () => this.flush());
   }
 
   /** The number of live and waiting operations. */
   get unsettled(): number {
-    return this.live.size + this.waiting.length;
+    return this.queue.size;
   }
 
   get batchesSent(): number {
@@ -111,28 +105,28 @@ export class OperationPipeline {
   }
 
   submit(pending: PendingOperation): void {
-    if (this.waiting.length === 0 && this.hasRoomFor(pending)) this.admit(pending);
-    else this.waiting.push(pending);
-    this.scheduleSweep();
+    if (this.queue.waiting.length === 0 && this.hasRoomFor(pending)) this.admit(pending);
+    else this.queue.waiting.push(pending);
+    this.queue.scheduleSweep();
   }
 
   /** Submits operations that are created one by one as capacity frees up. Each timeout starts at that moment. */
   submitLazily(count: number, make: (at: number) => PendingOperation | undefined): void {
-    this.waiting.pushLazily(count, make);
+    this.queue.waiting.pushLazily(count, make);
     this.admitWaiting();
-    this.scheduleSweep();
+    this.queue.scheduleSweep();
   }
 
   private hasRoomFor(pending: PendingOperation): boolean {
-    if (this.live.size >= this.parts.maxInFlight) return false;
+    if (this.queue.live.size >= this.parts.maxInFlight) return false;
     return !pending.takesSequence || this.sequences.hasRoom(this.parts.routes.routeAt(pending.ringPosition).id);
   }
 
   private admitWaiting(): void {
     for (;;) {
-      const next = this.waiting.peek();
+      const next = this.queue.waiting.peek();
       if (next === undefined || !this.hasRoomFor(next)) return;
-      this.waiting.shift();
+      this.queue.waiting.shift();
       this.admit(next);
     }
   }
@@ -142,7 +136,7 @@ export class OperationPipeline {
       pending.shard = this.parts.routes.routeAt(pending.ringPosition).id;
       pending.operation.sequence = this.sequences.take(pending.shard);
     }
-    this.live.add(pending);
+    this.queue.live.add(pending);
     this.sendSoon(pending);
   }
 
@@ -154,7 +148,7 @@ export class OperationPipeline {
 
   private flush(): void {
     const { outgoing } = this;
-    if (outgoing.length === 0 || this.closed) return;
+    if (outgoing.length === 0 || this.queue.isClosed) return;
     this.outgoing = [];
     const { routes, bus, clock } = this.parts;
     const nowMs = clock.nowMs();
@@ -206,7 +200,7 @@ export class OperationPipeline {
 
   /** A node answered a ping, so the increments that were waiting for a reachable node can be sent. */
   private onPong(): void {
-    for (const pending of this.live.all) {
+    for (const pending of this.queue.live.all) {
       if (pending.state === OperationState.BackingOff && pending.attempts === 0) this.sendSoon(pending);
     }
   }
@@ -214,7 +208,7 @@ export class OperationPipeline {
   /** Handles a message on the reply subject of a `NodeLink`. */
   onMessage(token: string, message: BusMessage): void {
     const link = this.parts.routes.linkOfToken(token);
-    if (link === undefined || this.closed) return;
+    if (link === undefined || this.queue.isClosed) return;
     if (message.noResponders) {
       if (link.isProbe(token)) {
         this.onNoResponders(link, false);
@@ -339,7 +333,7 @@ export class OperationPipeline {
     const nowMs = clock.nowMs();
     routes.onUnreachable(link, nowMs + downMs);
     onMapDoubted();
-    for (const pending of this.live.all) {
+    for (const pending of this.queue.live.all) {
       if (allRefused) this.attempts.endLost(pending, link);
       if (pending.state !== OperationState.Sent || pending.link !== link) continue;
       if (!allRefused && !pending.isRepeatable) continue;
@@ -351,17 +345,6 @@ export class OperationPipeline {
     }
   }
 
-  private scheduleSweep(): void {
-    if (this.sweepScheduled || this.closed || this.unsettled === 0) return;
-    this.sweepScheduled = true;
-    this.parts.clock.after(sweepIntervalMs, () => {
-      this.sweepScheduled = false;
-      if (this.closed) return;
-      this.sweep(this.parts.clock.nowMs());
-      this.scheduleSweep();
-    });
-  }
-
   private deadlineError(pending: PendingOperation, isConnected: boolean): RingraftError {
     const { routes } = this.parts;
     const { id } = routes.routeAt(pending.ringPosition);
@@ -371,15 +354,12 @@ export class OperationPipeline {
 
   private sweep(nowMs: number): void {
     const isConnected = this.parts.bus.isConnected('client');
-    this.live.forEach((pending) => {
+    this.queue.live.forEach((pending) => {
       if (nowMs >= pending.deadlineMs) this.fail(pending, this.deadlineError(pending, isConnected));
       else if (nowMs >= pending.dueMs) this.onDue(pending, nowMs);
     });
     if (isConnected) this.probeSilentNodes(nowMs);
-    if (nowMs >= this.nextExpiryMs) {
-      this.nextExpiryMs = nowMs + waitingSweepIntervalMs;
-      this.waiting.expire(nowMs, (pending) => pending.sink.fail(pending, this.deadlineError(pending, isConnected)));
-    }
+    this.queue.expireWaiting(nowMs, (pending) => pending.sink.fail(pending, this.deadlineError(pending, isConnected)));
     this.admitWaiting();
   }
 
@@ -428,7 +408,7 @@ export class OperationPipeline {
 
   /** Retries after a reconnect, because responses may have been lost with the old connection. */
   onConnected(): void {
-    for (const pending of this.live.all) {
+    for (const pending of this.queue.live.all) {
       if (pending.state === OperationState.Sent && pending.isRepeatable) this.attempts.lose(pending);
       if (pending.state === OperationState.BackingOff) this.sendSoon(pending);
     }
@@ -439,10 +419,10 @@ export class OperationPipeline {
    * outstanding attempt may still be refused, which proves that it has not happened.
    */
   onNewHistory(): void {
-    this.stranded = new WeakSet(this.live.all);
+    this.stranded = new WeakSet(this.queue.live.all);
     this.sequences.noteNewArcs();
-    this.waiting.expire(Number.POSITIVE_INFINITY, (pending) => pending.sink.fail(pending, errorOfLostHistory('no')));
-    for (const pending of this.live.all) if (pending.state === OperationState.BackingOff) this.sendSoon(pending);
+    this.queue.waiting.clear((pending) => pending.sink.fail(pending, errorOfLostHistory('no')));
+    for (const pending of this.queue.live.all) if (pending.state === OperationState.BackingOff) this.sendSoon(pending);
   }
 
   private fail(pending: PendingOperation, error: RingraftError): void {
@@ -456,19 +436,19 @@ export class OperationPipeline {
     this.attempts.abandon(pending);
     pending.state = OperationState.Settled;
     if (operation.sequence > 0 && pending.takesSequence) this.sequences.settle(pending.shard, operation.sequence);
-    this.live.remove(pending);
+    this.queue.live.remove(pending);
   }
 
   /** Fails everything with CLOSED; nothing may be submitted afterwards. */
   close(): void {
-    this.closed = true;
+    this.queue.isClosed = true;
     this.pacing.stop();
     const closedError = (pending: PendingOperation): RingraftError =>
       new RingraftError('CLOSED', 'the client was closed', { happened: happenedSoFar(pending) });
-    this.live.forEach((pending) => {
+    this.queue.live.forEach((pending) => {
       this.fail(pending, closedError(pending));
     });
-    this.waiting.expire(Number.POSITIVE_INFINITY, (pending) => pending.sink.fail(pending, closedError(pending)));
+    this.queue.waiting.clear((pending) => pending.sink.fail(pending, closedError(pending)));
   }
 }
 

@@ -22,17 +22,18 @@ import {
 } from '../../protocol/wire/index.js';
 import { BatchRouter } from './batch-router.js';
 import { inBatches } from './batch-sender.js';
-import { type Listed, LiveList } from './live-list.js';
+import type { Listed } from './live-list.js';
 import { NodeLatency } from './node-latency.js';
 import type { NodeLink } from './node-link.js';
 import { NumberedTable } from './numbered-table.js';
 import { errorOfLostHistory } from './outcome.js';
 import { judge } from './quorum-proof.js';
+import { RequestQueue } from './request-queue.js';
+import { sweepIntervalMs } from './retry-policy.js';
 import type { RoutingTable, ShardRoute } from './routing-table.js';
 import type { SeenIndexes } from './seen-indexes.js';
 import { SendPacing } from './send-pacing.js';
 
-const sweepMs = 10;
 /** The sweep interval while a hedged request is about to be due. */
 const secondSweepMs = 2;
 /** Delay of the next quorum round when the replicas only have to apply entries. */
@@ -101,7 +102,7 @@ type Live = Listed & {
 type Question = { readonly live: Live; readonly link: NodeLink; sentMs: number };
 
 export class ReplicaReads {
-  private readonly live = new LiveList<Live>();
+  private readonly queue: RequestQueue<Live>;
   /**
    * Requests by request id. Only those of live reads are kept, because a request retains its read and its responses.
    */
@@ -111,11 +112,10 @@ export class ReplicaReads {
   private readonly post: BatchRouter;
   private readonly pacing: SendPacing;
   private readonly nearness = new NodeLatency();
-  private sweepScheduled = false;
   private turns = 0;
-  private closed = false;
 
   constructor(private readonly parts: ReplicaReadsParts) {
+    this.queue = new RequestQueue(parts.clock, (nowMs) => this.sweep(nowMs));
     this.post = new BatchRouter(parts, (_, batch) => this.onResults(batch));
     const load = () => ({ toSend: this.toSend.length, inFlight: this.asked.size });
     this.pacing = new SendPacing(parts.clock, load, () => this.flush());
@@ -126,7 +126,7 @@ export class ReplicaReads {
    * BAD_REQUEST or another final error from a node.
    */
   read(read: ReplicaRead): Promise<OperationResult> {
-    if (this.closed) return Promise.reject(new RingraftError('CLOSED', 'the client is closed'));
+    if (this.queue.isClosed) return Promise.reject(new RingraftError('CLOSED', 'the client is closed'));
     return new Promise((resolve, reject) => {
       const deadlineMs = this.parts.clock.nowMs() + read.timeoutMs;
       const live: Live = {
@@ -144,9 +144,9 @@ export class ReplicaReads {
         damaged: nobody,
         slot: -1,
       };
-      this.live.add(live);
+      this.queue.live.add(live);
       this.begin(live);
-      this.scheduleSweep();
+      this.queue.scheduleSweep();
     });
   }
 
@@ -249,7 +249,7 @@ export class ReplicaReads {
     const { outgoing, toSend } = this;
     this.outgoing = new Map();
     this.toSend = [];
-    if (this.closed) return;
+    if (this.queue.isClosed) return;
     const nowMs = this.parts.clock.nowMs();
     for (const question of toSend) question.sentMs = nowMs;
     for (const [link, operations] of outgoing) {
@@ -269,7 +269,7 @@ export class ReplicaReads {
   }
 
   onMessage(token: string, message: BusMessage): void {
-    if (this.closed) return;
+    if (this.queue.isClosed) return;
     if (message.noResponders) {
       this.onNobody(token);
       return;
@@ -284,7 +284,7 @@ export class ReplicaReads {
   }
 
   private onResults({ results, mapEpoch }: ResultBatch): void {
-    if (this.closed) return;
+    if (this.queue.isClosed) return;
     if (mapEpoch < this.parts.routes.map.epoch) this.parts.onMapOutdated();
     for (const result of results) this.onResult(result);
   }
@@ -296,7 +296,7 @@ export class ReplicaReads {
     const nowMs = this.parts.clock.nowMs();
     this.parts.routes.onUnreachable(link, nowMs + patienceMs);
     this.parts.onMapDoubted();
-    this.live.forEach((live) => {
+    this.queue.live.forEach((live) => {
       if (live.round.get(link) !== null) return;
       live.round.delete(link);
       if (live.read.operation.level === ConsistencyLevel.Quorum) this.weigh(live);
@@ -356,7 +356,7 @@ export class ReplicaReads {
     // A request to another replica is still outstanding and may succeed.
     if (live.round.size > 0) return;
     live.dueMs = this.parts.clock.nowMs() + (this.hasTriedAll(live) ? retryMs : 0);
-    this.scheduleSweep(0);
+    this.queue.scheduleSweep(0);
   }
 
   /** Evaluates the responses of a quorum read, and settles it or schedules another round. */
@@ -394,22 +394,15 @@ export class ReplicaReads {
     return read.readQuorum ?? this.route(live).majority;
   }
 
-  private scheduleSweep(afterMs = sweepMs): void {
-    if (this.sweepScheduled || this.closed || this.live.size === 0) return;
-    this.sweepScheduled = true;
-    this.parts.clock.after(afterMs, () => {
-      this.sweepScheduled = false;
-      if (this.closed) return;
-      const nowMs = this.parts.clock.nowMs();
-      let isSecondDue = false;
-      this.live.forEach((live) => {
-        if (nowMs >= live.deadlineMs) this.expire(live);
-        else if (nowMs >= live.dueMs) this.begin(live);
-        else if (nowMs >= live.secondDueMs) this.askSecond(live, nowMs);
-        else if (nowMs + sweepMs > live.secondDueMs) isSecondDue = true;
-      });
-      this.scheduleSweep(isSecondDue ? secondSweepMs : sweepMs);
+  private sweep(nowMs: number): void {
+    let isSecondDue = false;
+    this.queue.live.forEach((live) => {
+      if (nowMs >= live.deadlineMs) this.expire(live);
+      else if (nowMs >= live.dueMs) this.begin(live);
+      else if (nowMs >= live.secondDueMs) this.askSecond(live, nowMs);
+      else if (nowMs + sweepIntervalMs > live.secondDueMs) isSecondDue = true;
     });
+    if (isSecondDue) this.queue.scheduleSweep(secondSweepMs);
   }
 
   /**
@@ -460,22 +453,22 @@ export class ReplicaReads {
 
   /** Forgets the read, so that late responses are ignored. */
   private end(live: Live): void {
-    this.live.remove(live);
+    this.queue.live.remove(live);
     for (const requestId of live.asked) this.asked.delete(requestId);
   }
 
   onNewHistory(): void {
     this.outgoing = new Map();
     this.toSend = [];
-    this.live.forEach((live) => {
+    this.queue.live.forEach((live) => {
       this.fail(live, errorOfLostHistory('no'));
     });
   }
 
   close(): void {
-    this.closed = true;
+    this.queue.isClosed = true;
     this.pacing.stop();
-    this.live.forEach((live) => {
+    this.queue.live.forEach((live) => {
       this.fail(live, new RingraftError('CLOSED', 'the client was closed'));
     });
   }

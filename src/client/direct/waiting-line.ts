@@ -1,48 +1,61 @@
 /**
- * The FIFO queue of operations that wait for admission. A multi-key batch is one item, and its operations are created
- * only as they are admitted, so that a million keys do not need a million objects.
+ * The FIFO queue of requests that wait for admission. A multi-key batch is one item, and its requests are created only
+ * as they are admitted, so that a million keys do not need a million objects.
  */
-import type { PendingOperation } from './pending-operation.js';
+export type Expiring = { readonly deadlineMs: number };
 
-type Lazy = { readonly count: number; next: number; readonly make: (at: number) => PendingOperation | undefined };
-type Item = { readonly pending: PendingOperation } | Lazy;
+class LazyBatch<Request> {
+  private next = 0;
+
+  constructor(
+    private readonly count: number,
+    private readonly make: (at: number) => Request | undefined,
+  ) {}
+
+  /** Creates the next request. Returns undefined at the end. */
+  take(): Request | undefined {
+    let made: Request | undefined;
+    while (made === undefined && this.next < this.count) made = this.make(this.next++);
+    return made;
+  }
+}
 
 /** The number of consumed slots at the front from which the array is compacted. */
 const compactAt = 1024;
 
-export class WaitingLine {
+export class WaitingLine<Request extends Expiring> {
   /** Slots before `head` are consumed and cleared, because one item may retain a batch of many megabytes. */
-  private items: (Item | undefined)[] = [];
+  private items: (Request | LazyBatch<Request> | undefined)[] = [];
   private head = 0;
-  /** The next operation of the lazy item at the head, created but not yet taken. */
-  private made: PendingOperation | undefined;
+  /** The next request of the batch at the head, created but not yet taken. */
+  private made: Request | undefined;
 
   /** The number of queued items. A batch counts as one. */
   get length(): number {
     return this.items.length - this.head;
   }
 
-  push(pending: PendingOperation): void {
-    this.items.push({ pending });
+  push(request: Request): void {
+    this.items.push(request);
   }
 
   /** `make(at)` is called once for each position below `count`, in order. It returns undefined to skip a position. */
-  pushLazily(count: number, make: (at: number) => PendingOperation | undefined): void {
-    if (count > 0) this.items.push({ count, next: 0, make });
+  pushLazily(count: number, make: (at: number) => Request | undefined): void {
+    if (count > 0) this.items.push(new LazyBatch(count, make));
   }
 
-  peek(): PendingOperation | undefined {
+  peek(): Request | undefined {
     while (this.head < this.items.length) {
-      const item = this.items[this.head] as Item;
-      if ('pending' in item) return item.pending;
-      while (this.made === undefined && item.next < item.count) this.made = item.make(item.next++);
+      const item = this.items[this.head];
+      if (!(item instanceof LazyBatch)) return item;
+      this.made ??= item.take();
       if (this.made !== undefined) return this.made;
       this.drop();
     }
     return undefined;
   }
 
-  /** Removes the operation that `peek` returned. */
+  /** Removes the request that `peek` returned. */
   shift(): void {
     if (this.made !== undefined) this.made = undefined;
     else this.drop();
@@ -55,31 +68,31 @@ export class WaitingLine {
     this.head = 0;
   }
 
-  /**
-   * Removes the operations that are past their deadline. Operations not yet created expire only if `nowMs` is infinite.
-   */
-  expire(nowMs: number, onExpired: (pending: PendingOperation) => void): void {
+  /** Removes the requests that are past their deadline. A request that is not yet created has no deadline. */
+  expire(nowMs: number, onExpired: (request: Request) => void): void {
     if (this.length === 0) return;
-    const isEnd = nowMs === Number.POSITIVE_INFINITY;
-    const expired: PendingOperation[] = [];
+    const expired: Request[] = [];
     if (this.made !== undefined && nowMs >= this.made.deadlineMs) {
       expired.push(this.made);
       this.made = undefined;
     }
-    const isExpired = (item: Item): boolean => 'pending' in item && nowMs >= item.pending.deadlineMs;
-    const line = this.items.slice(this.head) as Item[];
-    for (const item of line) {
-      if ('pending' in item) {
-        if (isExpired(item)) expired.push(item.pending);
-      } else if (isEnd) {
-        while (item.next < item.count) {
-          const pending = item.make(item.next++);
-          if (pending !== undefined) expired.push(pending);
-        }
-      }
-    }
-    this.items = isEnd ? [] : line.filter((item) => !isExpired(item));
+    const line = this.items.slice(this.head) as (Request | LazyBatch<Request>)[];
+    this.items = [];
     this.head = 0;
-    for (const pending of expired) onExpired(pending);
+    for (const item of line) {
+      if (!(item instanceof LazyBatch) && nowMs >= item.deadlineMs) expired.push(item);
+      else this.items.push(item);
+    }
+    for (const request of expired) onExpired(request);
+  }
+
+  /** Removes all requests, and creates the rest of each batch to do so. */
+  clear(onRemoved: (request: Request) => void): void {
+    const removed: Request[] = [];
+    for (let next = this.peek(); next !== undefined; next = this.peek()) {
+      this.shift();
+      removed.push(next);
+    }
+    for (const request of removed) onRemoved(request);
   }
 }

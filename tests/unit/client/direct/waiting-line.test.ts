@@ -6,7 +6,7 @@ import { countHeld } from '../../../support/reachable.js';
 
 const operation = (index: number, deadlineMs: number): PendingOperation => ({ index, deadlineMs }) as PendingOperation;
 
-function drain(line: WaitingLine): number[] {
+function drain(line: WaitingLine<PendingOperation>): number[] {
   const order: number[] = [];
   for (let next = line.peek(); next !== undefined; next = line.peek()) {
     line.shift();
@@ -16,7 +16,7 @@ function drain(line: WaitingLine): number[] {
 }
 
 test('first come, first served, batches in their place', (t) => {
-  const line = new WaitingLine();
+  const line = new WaitingLine<PendingOperation>();
   line.push(operation(1, 10));
   line.pushLazily(3, (at) => (at === 1 ? undefined : operation(10 + at, 10)));
   line.push(operation(2, 10));
@@ -25,7 +25,7 @@ test('first come, first served, batches in their place', (t) => {
 });
 
 test('a batch makes its operations only when they are next', (t) => {
-  const line = new WaitingLine();
+  const line = new WaitingLine<PendingOperation>();
   let made = 0;
   line.pushLazily(1_000_000, (at) => {
     made++;
@@ -38,7 +38,7 @@ test('a batch makes its operations only when they are next', (t) => {
 });
 
 test('a long line gives everything out', (t) => {
-  const line = new WaitingLine();
+  const line = new WaitingLine<PendingOperation>();
   for (let at = 0; at < 10_000; at++) line.push(operation(at, 10));
   t.deepEqual(
     drain(line),
@@ -47,7 +47,7 @@ test('a long line gives everything out', (t) => {
 });
 
 test('a line holds nothing that was taken, however short it is and whatever still waits', async (t) => {
-  const line = new WaitingLine();
+  const line = new WaitingLine<PendingOperation>();
   const taken: WeakRef<object>[] = [];
   for (let at = 0; at < 10; at++) {
     const batch = { bytes: Buffer.alloc(10) };
@@ -61,7 +61,7 @@ test('a line holds nothing that was taken, however short it is and whatever stil
 });
 
 test('what is past its deadline leaves the line, the rest keeps its order', (t) => {
-  const line = new WaitingLine();
+  const line = new WaitingLine<PendingOperation>();
   line.push(operation(1, 5));
   line.push(operation(2, 20));
   line.pushLazily(2, (at) => operation(10 + at, 100));
@@ -73,12 +73,12 @@ test('what is past its deadline leaves the line, the rest keeps its order', (t) 
 });
 
 test('at the end everything leaves, operations that were never made included', (t) => {
-  const line = new WaitingLine();
+  const line = new WaitingLine<PendingOperation>();
   line.pushLazily(3, (at) => operation(at, 10));
   line.peek();
   line.push(operation(9, 10));
   const expired: number[] = [];
-  line.expire(Number.POSITIVE_INFINITY, ({ index }) => expired.push(index));
+  line.clear(({ index }) => expired.push(index));
   t.deepEqual(
     expired.sort((a, b) => a - b),
     [0, 1, 2, 9],

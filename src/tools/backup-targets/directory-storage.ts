@@ -1,4 +1,4 @@
-/** Files in a directory. A file gets its name once all of it is on the disk. */
+/** Backup storage in a local directory. A file is written under a temporary name, synced, and then renamed. */
 import { randomUUID } from 'node:crypto';
 import type { Dirent } from 'node:fs';
 import { mkdir, open, readdir, readFile, rename, rm, rmdir, stat } from 'node:fs/promises';
@@ -14,7 +14,7 @@ const codes: Readonly<Record<string, 'DENIED' | 'DISK_FULL'>> = {
   ENOSPC: 'DISK_FULL',
 };
 
-/** With all above it that are missing, durably. */
+/** Creates a directory and its missing parents, durably. */
 async function makeDirectory(path: string): Promise<void> {
   const isMade = await mkdir(path).then(
     () => true,
@@ -29,7 +29,7 @@ async function makeDirectory(path: string): Promise<void> {
   if (isMade) await syncDirectory(dirname(path));
 }
 
-/** None where the directory is not there, or no more. */
+/** Returns no entries if the directory does not exist. */
 async function entriesIn(path: string): Promise<readonly Dirent[]> {
   try {
     return await readdir(path, { withFileTypes: true });
@@ -60,7 +60,7 @@ export class DirectoryStorage implements Storage {
 
   async put(name: string, bytes: Buffer): Promise<void> {
     const path = this.pathOf(name);
-    // Of two who write it at once the last one has it, whole.
+    // The temporary name is unique, so that of two concurrent writers the last one wins with a complete file.
     const part = `${path}.${randomUUID()}${unfinished}`;
     try {
       await makeDirectory(dirname(path));
@@ -94,7 +94,7 @@ export class DirectoryStorage implements Storage {
       for (const entry of await entriesIn(this.root)) {
         const { name } = entry;
         if (isWhole(entry)) names.push(name);
-        // Not `lost+found`, which only root may read.
+        // This skips `lost+found`, which only root may read.
         if (!entry.isDirectory() || !isName(name)) continue;
         if (!`${name}/`.startsWith(prefix) && !prefix.startsWith(`${name}/`)) continue;
         for (const below of await entriesIn(join(this.root, name)))
@@ -119,7 +119,7 @@ export class DirectoryStorage implements Storage {
     return sizes;
   }
 
-  /** With its last file a directory goes, and what was never finished in it. */
+  /** Deleting the last file of a directory also removes the directory and any temporary files in it. */
   async delete(name: string): Promise<void> {
     try {
       const path = this.pathOf(name);
@@ -128,7 +128,7 @@ export class DirectoryStorage implements Storage {
       const left = await entriesIn(dirname(path));
       if (!left.every((entry) => entry.isFile() && !isWhole(entry))) return;
       for (const entry of left) await rm(join(dirname(path), entry.name), { force: true });
-      // Somebody may have written into it meanwhile.
+      // Another process may have written into the directory meanwhile.
       await rmdir(dirname(path)).catch(() => {});
     } catch (error) {
       throw this.failure(`${this.shown}${name} was not deleted`, error);

@@ -13,14 +13,17 @@ export { isName, maxFileBytes, type Sizes, type Storage } from './storage.js';
 export { isUrlLike } from './url-like.js';
 
 export type StorageOptions = {
-  /** Keys, region and endpoint of S3. For those that it lacks, the SDK reads the environment of the process. */
+  /**
+   * The environment with the S3 credentials, region and endpoint. For anything missing, the SDK reads the environment
+   * of the process.
+   */
   readonly env: NodeJS.ProcessEnv;
-  /** See `sealKeyIn`; undefined: files are not encrypted. */
+  /** The encryption key, from `sealKeyIn`. If undefined, files are not encrypted. */
   readonly sealKey?: Buffer | undefined;
   readonly clock?: Clock;
 };
 
-/** `place`: a directory, or `s3://BUCKET/FOLDER`. */
+/** `place` is a directory or `s3://BUCKET/FOLDER`. */
 export function openStorage(place: string, { env, sealKey, clock = systemClock }: StorageOptions): Storage {
   if (!isS3Url(place) && (isUrlLike(place) || isRepositoryLike(place))) {
     throw new RingraftError('CONFIG', `${place} is not supported: give a directory or s3://BUCKET/FOLDER`);

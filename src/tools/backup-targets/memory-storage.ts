@@ -1,4 +1,4 @@
-/** Files that are gathered before they go anywhere. */
+/** In-memory storage, for files that are assembled before they are written elsewhere. */
 import { RingraftError } from '../../base/index.js';
 import type { Sizes, Storage } from './storage.js';
 
@@ -9,7 +9,7 @@ export class MemoryStorage implements Storage {
 
   constructor(private readonly maxBytes: number) {}
 
-  /** Rejects with TOO_LARGE. */
+  /** Rejects with TOO_LARGE if the files together exceed `maxBytes`. */
   async put(name: string, bytes: Buffer): Promise<void> {
     this.bytes += bytes.length - (this.files.get(name)?.length ?? 0);
     if (this.bytes > this.maxBytes) throw new RingraftError('TOO_LARGE', `more than ${this.maxBytes} bytes of files`);

@@ -25,7 +25,7 @@ export type Attempt =
   | { readonly type: 'silent' | 'broken'; readonly error: unknown };
 
 export type AttemptLimits = {
-  /** The server may be silent for so long. */
+  /** The idle timeout: how long the server may send nothing. */
   readonly silenceMs: number;
   /** Extra time before the response begins. The progress of an upload cannot be observed. */
   readonly uploadMs: number;
@@ -67,12 +67,12 @@ function watch<Input extends ServiceInputTypes, Output extends ServiceOutputType
         onResponse({ status: response.statusCode, headers: response.headers, body });
         return { ...result, response: withoutDates(response, body, commandName === 'ListObjectsV2Command') };
       },
-    // Next to the socket, before the SDK parses anything.
+    // This places the middleware next to the socket, before the SDK parses anything.
     { step: 'deserialize', priority: 'low' },
   );
 }
 
-/** Never rejects. With a response, `error` is what the SDK made of it. */
+/** Never rejects. If there is a response, `error` is the error that the SDK derived from it, if any. */
 export async function attempt<Input extends ServiceInputTypes, Output extends ServiceOutputTypes>(
   client: S3Client,
   command: S3Command<Input, Output>,
@@ -96,7 +96,7 @@ export async function attempt<Input extends ServiceInputTypes, Output extends Se
     (failure: unknown) => ({ output: undefined, error: failure }),
   );
   timer.cancel();
-  // An abort ends a body without Content-Length as if it were whole.
+  // The timeout is checked first, because an abort makes a body without Content-Length look complete.
   if (silence.signal.aborted) return { type: 'silent', error };
   return response === undefined ? { type: 'broken', error } : { type: 'answered', response, output, error };
 }

@@ -12,23 +12,24 @@ import {
 const defaultRegion = 'us-east-1';
 
 const commonOptions: S3ClientConfig = {
-  // `auto` in a profile would ask the instance metadata service.
+  // The mode `auto` in a profile would query the instance metadata service.
   defaultsMode: 'standard',
-  // S3Requests retries: the SDK does not retry a body that is cut, nor OperationAborted.
+  // `S3Requests` does the retries, because the SDK retries neither a truncated body nor OperationAborted.
   maxAttempts: 1,
   retryMode: 'standard',
-  // Many servers know neither the SDK's default CRC32 nor `Expect`. Uploads carry Content-MD5 instead.
+  // Many servers support neither the SDK's default CRC32 nor `Expect`. Uploads carry Content-MD5 instead.
   requestChecksumCalculation: 'WHEN_REQUIRED',
   responseChecksumValidation: 'WHEN_REQUIRED',
   expectContinueHeader: false,
-  // S3Requests limits how long S3 may be silent, and the SDK how long a source of credentials may be.
+  // There is no socket timeout: `S3Requests` has the idle timeout for S3, and the SDK has its own for credential
+  // providers.
   requestHandler: { connectionTimeout: 10_000, socketTimeout: 0 },
 };
 
-/** The SDK refuses other regions. Servers other than AWS allow any name. */
+/** The SDK accepts only regions that are valid host labels. Servers other than AWS allow any name. */
 const isHostLabel = (region: string): boolean => /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/i.test(region);
 
-/** Unlike the SDK's default, this never asks the instance metadata service. */
+/** Unlike the SDK's default, this never queries the instance metadata service. */
 const regionOfProfile = (): Promise<string> =>
   loadConfig(
     {
@@ -44,10 +45,10 @@ async function endpointOfProfile(): Promise<string | undefined> {
   return endpoint ? checkedEndpoint(endpoint, 'endpoint_url of the profile') : undefined;
 }
 
-/** Addresses the bucket by path, and signs for the region as it is written. */
+/** The options for a custom endpoint: path-style addressing, and signatures for the region exactly as given. */
 const serverOptions = (endpoint: string, bucket: string, region: string): S3ClientConfig => ({
   endpoint,
-  // The SDK checks this one by the rules of AWS, and asks STS in it.
+  // The SDK validates this region by the rules of AWS, and uses it for STS requests.
   region: isHostLabel(region) && !/fips/.test(region) ? region : defaultRegion,
   forcePathStyle: true,
   useFipsEndpoint: false,
@@ -69,7 +70,7 @@ export class S3Connection {
 
   private constructor(
     private readonly place: S3Place,
-    /** undefined: AWS. */
+    /** The custom endpoint, or undefined for AWS. */
     readonly endpoint: string | undefined,
     private currentRegion: string,
   ) {
@@ -78,7 +79,7 @@ export class S3Connection {
   }
 
   static async open(place: S3Place): Promise<S3Connection> {
-    // The region of the default profile is not meant for a server that the environment describes completely.
+    // If the environment gives both endpoint and credentials, the region of the default profile does not apply.
     const ignoresProfile = place.keys !== undefined && place.endpoint !== undefined && place.profile === undefined;
     const region = place.region ?? (ignoresProfile ? defaultRegion : await regionOfProfile());
     const endpoint = place.endpoint ?? (await endpointOfProfile());
@@ -101,14 +102,17 @@ export class S3Connection {
     return this.place.keys === undefined;
   }
 
-  /** Later requests go to this region. */
+  /** Sends later requests to this region. */
   moveTo(region: string): void {
     if (region === this.currentRegion) return;
     this.currentRegion = region;
     this.current = this.newClient();
   }
 
-  /** Forgets the credentials of `refused`, unless a concurrent request has done so. The next request asks their source again. */
+  /**
+   * Discards the credentials of the client `refused`, unless a concurrent request has done so. The next request loads
+   * them again.
+   */
   renewCredentials(refused: S3Client): void {
     if (refused !== this.current) return;
     this.credentials = this.newCredentials();

@@ -1,4 +1,7 @@
-/** The operations on objects by their keys. Each succeeds only on a response that S3 would give. Importing this file loads the SDK. */
+/**
+ * Put, get, delete and list for S3 objects. Each succeeds only on a response that a real S3 server would send.
+ * Importing this file loads the SDK.
+ */
 import { createHash } from 'node:crypto';
 import { unescape as percentDecoded } from 'node:querystring';
 import { type Clock, systemRandom } from '../../base/index.js';
@@ -14,7 +17,7 @@ import {
   PutObjectCommand,
 } from './s3-sdk.js';
 
-/** Object Lock needs a checksum. Every server knows MD5, which Node lacks in FIPS mode. */
+/** Object Lock requires a checksum. Every server supports MD5, but Node lacks it in FIPS mode. */
 function checksumOf(bytes: Buffer): { ContentMD5: string } | { ChecksumSHA256: string } {
   try {
     return { ContentMD5: createHash('md5').update(bytes).digest('base64') };
@@ -24,8 +27,8 @@ function checksumOf(bytes: Buffer): { ContentMD5: string } | { ChecksumSHA256: s
 }
 
 /**
- * Servers differ in whether they encode the keys of a listing when asked, whether they say so, and whether `+` is a space. The right
- * reading begins with the prefix. undefined: none does.
+ * Decodes a key in a listing. Servers differ in whether they URL-encode keys on request, whether they declare it, and
+ * whether `+` is a space. The right decoding is the one that begins with the prefix; returns undefined if none does.
  */
 function keyIn({ EncodingType }: ListObjectsV2CommandOutput, listed: string, prefix: string): string | undefined {
   const decoded = [percentDecoded(listed.replaceAll('+', ' ')), percentDecoded(listed)];
@@ -51,12 +54,13 @@ export class S3Objects {
     const input = { Bucket: this.bucket, Key: key, Body: bytes, ...checksumOf(bytes) };
     const command = () => new PutObjectCommand(input);
     const { response } = await this.requests.send({ ...about, uploadBytes: bytes.length }, command);
-    // S3 acknowledges an upload with an ETag and no body. After any other response, the object has to be there.
+    // S3 acknowledges an upload with an ETag and no body. After any other response, the object is read back to confirm
+    // it.
     if (response.headers.etag !== undefined && response.body.length === 0) return;
     if (!(await this.get(key))?.equals(bytes)) throw s3Error(about, notS3);
   }
 
-  /** undefined: there is no such object. */
+  /** Returns undefined if there is no such object. */
   async get(key: string): Promise<Buffer | undefined> {
     const about = { shown: this.shown(key), verb: 'read' } as const;
     const command = () => new GetObjectCommand({ Bucket: this.bucket, Key: key });
@@ -64,7 +68,7 @@ export class S3Objects {
     if (status === 404) return undefined;
     if (status !== 200) throw s3Error(about, `status ${status}: ${notS3}`);
     if (body.length > 0) return body;
-    // Any server can send nothing. The listing has to confirm that the object is empty.
+    // Any server can send an empty body, so a listing has to confirm that the object is empty.
     const sizes = await this.sizes(key);
     if (!sizes.has(key) || (sizes.get(key) ?? 0) > 0) throw s3Error(about, notS3);
     return body;
@@ -74,7 +78,8 @@ export class S3Objects {
     const about = { shown: this.shown(key), verb: 'deleted' } as const;
     const command = () => new DeleteObjectCommand({ Bucket: this.bucket, Key: key });
     const { status } = (await this.requests.send(about, command)).response;
-    // S3 acknowledges with 204, and some servers with 200. So do web servers, so the object has to be gone.
+    // S3 acknowledges with 204, and some compatible servers with 200. Plain web servers send 200 too, so a listing has
+    // to confirm the delete.
     if (status !== 204 && status !== 404 && (await this.sizes(key)).has(key)) throw s3Error(about, notS3);
   }
 

@@ -1,4 +1,4 @@
-/** What an `s3://` URL and the environment say about a bucket. The SDK is not needed for that. */
+/** Parses the S3 settings from an `s3://` URL and the environment, without loading the SDK. */
 import { RingraftError } from '../../base/index.js';
 
 export type S3Keys = {

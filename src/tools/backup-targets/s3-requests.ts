@@ -1,6 +1,6 @@
 /**
- * Repeats a request to S3 while another attempt may do better: after a transient failure, in the bucket's own region, or with renewed
- * credentials. Every request is idempotent.
+ * Retries S3 requests: after a transient failure, in the bucket's own region, or with renewed credentials. Every
+ * request is idempotent.
  */
 import {
   type Clock,
@@ -34,7 +34,7 @@ export type S3Request = {
   readonly uploadBytes?: number;
 };
 
-/** Sends a new command of the SDK. */
+/** Makes one attempt, with a new SDK command. */
 type Send = (client: S3Client, limits: AttemptLimits) => Promise<Attempt>;
 
 /** A response with a status of 2xx, or S3's NoSuchKey to a read or a delete. `output` is undefined if the SDK could not parse it. */
@@ -44,26 +44,26 @@ type Failure = {
   readonly code: ErrorCode;
   readonly text: string;
   readonly cause?: unknown;
-  /** `later`: after a backoff. */
+  /** `later` means after a backoff. */
   readonly retry: 'never' | 'now' | 'later';
 };
 
-/** What the attempts of one request have met. */
+/** The state carried between the attempts of one request. */
 type History = {
   timeouts: number;
   hasRenewed: boolean;
   /** The region that the server named. */
   region: string | undefined;
-  /** A request was sent and its response was lost. */
+  /** Whether an attempt was sent and its response was lost. */
   mayHaveArrived: boolean;
 };
 
 const maxAttempts = 8;
 const firstBackoffMs = 200;
 const maxBackoffMs = 10_000;
-/** A hanging server is noticed soon, and a slow one gets more time after each timeout. */
+/** The idle timeouts. The first detects a hanging server soon, and a slow server gets more time after each timeout. */
 const silenceLimitsMs = [20_000, 60_000, 300_000] as const;
-/** 1.8 Mbit/s. */
+/** The slowest upload rate that the timeout allows for: 1.8 Mbit/s. */
 const minUploadBytesPerMs = 225;
 
 type SdkError = Partial<NodeJS.ErrnoException> & {
@@ -85,7 +85,9 @@ function errorOf({ shown, verb }: S3Request, { code, text, cause }: Failure, his
 }
 
 export class S3Requests {
-  /** An index of `silenceLimitsMs`. It stays raised, so that a slow link does not send every file twice. */
+  /**
+   * The current index into `silenceLimitsMs`. It never decreases, so that on a slow link not every file is sent twice.
+   */
   private patience = 0;
   private hadCredentials = false;
 
@@ -111,7 +113,7 @@ export class S3Requests {
     }
   }
 
-  /** The SDK caches them, and renews them before they expire. */
+  /** The SDK caches credentials, and renews them before they expire. */
   private async loadCredentials(client: S3Client): Promise<Failure | undefined> {
     try {
       await client.config.credentials();
@@ -127,7 +129,7 @@ export class S3Requests {
       this.connection.renewCredentials(client);
       if (isNetwork || isBusy) return { code: 'UNREACHABLE', text, cause, retry: 'later' };
       if (status >= 400) return { code: 'DENIED', text, cause, retry: 'never' };
-      // A source that has worked may be restarting, or its file may be half written.
+      // A credential provider that has worked before is retried: it may be restarting, or its file may be half written.
       return {
         code: this.hadCredentials ? 'DENIED' : 'CONFIG',
         text,
@@ -169,7 +171,7 @@ export class S3Requests {
     history: History,
   ): S3Result | Failure {
     const { $metadata } = (error ?? {}) as SdkError;
-    // The SDK reports an error document in a response of 200 as 503.
+    // The SDK's status is preferred: it reports a 200 response that contains an error document as 503.
     const status = $metadata?.httpStatusCode ?? response.status;
     if (status < 300)
       return isWebPage(response) ? { code: 'UNREACHABLE', text: notS3, retry: 'never' } : { response, output };

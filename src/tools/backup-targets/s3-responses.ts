@@ -1,4 +1,4 @@
-/** Tells S3's responses from those of other servers, and says what a refusal means. */
+/** Classifies HTTP responses: tells those of S3 from those of other servers, and interprets S3's errors. */
 import type { ErrorCode } from '../../base/index.js';
 
 export type S3Response = {
@@ -9,11 +9,11 @@ export type S3Response = {
 
 export type S3Refusal = {
   readonly status: number;
-  /** S3's error code. undefined: the body is no error document of S3. */
+  /** S3's error code, or undefined if the body is not an S3 error document. */
   readonly code: string | undefined;
-  /** For people. */
+  /** The description for error messages. */
   readonly text: string;
-  /** The bucket's region, if the request was refused for its region and the server names the right one. */
+  /** The bucket's region, if the request went to the wrong region and the server names the right one. */
   readonly region: string | undefined;
 };
 
@@ -21,7 +21,7 @@ export const notS3 = 'the response is not an S3 response; check AWS_ENDPOINT_URL
 
 const transientCodes = new Set([
   ...['RequestTimeout', 'OperationAborted', 'ConditionalRequestConflict', 'SlowDown', 'InternalError'],
-  // The body was damaged on its way.
+  // The body was damaged in transit.
   ...['IncompleteBody', 'BadDigest', 'XAmzContentSHA256Mismatch'],
 ]);
 const expiredCodes = new Set(['ExpiredToken', 'ExpiredTokenException', 'TokenRefreshRequired']);
@@ -34,7 +34,10 @@ const configCodes = new Set(['InvalidBucketName', 'KeyTooLongError', 'XMinioInva
 const elementIn = (xml: string, name: string): string | undefined =>
   new RegExp(`<${name}>([^<]*)</${name}>`).exec(xml)?.[1];
 
-/** No file of a backup begins with `<`. S3 marks its responses with a request id, also if an object does hold a page. */
+/**
+ * Whether the response is an HTML page from a server other than S3. No backup file begins with `<`, and S3 adds a
+ * request id even if an object does hold a page.
+ */
 export function isWebPage({ headers, body }: S3Response): boolean {
   if (headers['x-amz-request-id'] !== undefined) return false;
   const start = body.subarray(0, 1024).toString().trimStart();
@@ -56,7 +59,7 @@ export function refusalIn({ status, headers, body }: S3Response): S3Refusal {
     status,
     code,
     text: code === undefined ? plain : [code, message].filter(Boolean).join(': '),
-    // The region becomes part of a host name.
+    // The region is validated, because it becomes part of a host name.
     region: isMisdirected({ status, code }) && /^[\w-]+$/.test(named ?? '') ? named : undefined,
   };
 }
@@ -66,15 +69,18 @@ export const isTransient = ({ status, code = '' }: S3Refusal): boolean =>
 
 export const isExpired = ({ code = '' }: S3Refusal): boolean => expiredCodes.has(code);
 
-/** Newer credentials from the same source may be accepted. */
+/** Whether fresh credentials from the same provider may be accepted. */
 export const isOfStaleCredentials = (refusal: S3Refusal): boolean =>
   isExpired(refusal) || invalidKeyCodes.has(refusal.code ?? '');
 
-/** Only S3 can say that an object does not exist: the 404 of a web server says nothing about it. */
+/**
+ * Whether S3 reports that the object does not exist. A 404 without an S3 error code may come from any web server, and
+ * proves nothing.
+ */
 export const isNoSuchKey = ({ status, code }: S3Refusal): boolean =>
   status === 404 && code !== undefined && code !== 'NoSuchBucket';
 
-/** CONFIG and DENIED end an archive. After the others it tries again. */
+/** CONFIG and DENIED stop an archive. It retries after the other codes. */
 export function errorCodeOf(refusal: S3Refusal): ErrorCode {
   const { status, code } = refusal;
   if (status === 401 || status === 403 || isOfStaleCredentials(refusal)) return 'DENIED';

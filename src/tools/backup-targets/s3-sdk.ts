@@ -1,7 +1,6 @@
 /**
- * What the storage uses of the AWS SDK. The only file that imports it.
- *
- * scripts/bundle.mjs bundles this file by itself into `dist/s3`, so it imports nothing of Ringraft.
+ * Re-exports the parts of the AWS SDK that are used. No other file imports the SDK. scripts/bundle.mjs bundles this
+ * file separately into `dist/s3`, so it must import nothing from Ringraft.
  */
 export {
   type $Command,

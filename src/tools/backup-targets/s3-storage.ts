@@ -1,4 +1,4 @@
-/** Files as objects in a bucket of a server that speaks S3, under a prefix. The first operation loads the SDK. */
+/** Backup storage in an S3-compatible bucket, under a prefix. The first operation loads the SDK. */
 import type { Clock } from '../../base/index.js';
 import type { S3Objects } from './s3-objects.js';
 import { type S3Place, s3UrlOf } from './s3-place.js';

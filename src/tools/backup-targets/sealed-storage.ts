@@ -1,8 +1,10 @@
 /**
- * Files that nobody reads without the key: AES-256-GCM, with a key of its own for each file.
+ * Encryption at rest for backups: AES-256-GCM, with a separate key for each file.
  *
- * A file: `KVS1`, 32 random bytes, what was encrypted, 16 bytes that prove that all of it, and the name, are as they were written. Its key
- * is HKDF-SHA256 of the backup's key with the random bytes, so a nonce is never used twice. Names are not secret.
+ *   file = `KVS1`, salt (32 random bytes), ciphertext, tag (16 bytes)
+ *
+ * The tag authenticates the content and the file's name. The file's key is derived from the backup key and the salt
+ * with HKDF-SHA256, so a nonce is never reused with the same key. File names are not encrypted.
  */
 import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:crypto';
 import { RingraftError } from '../../base/index.js';
@@ -14,10 +16,10 @@ const tagBytes = 16;
 const headBytes = magic.length + saltBytes;
 const minKeyBytes = 32;
 const cipher = 'aes-256-gcm';
-/** Each key encrypts one file. */
+/** A constant nonce is safe, because each key encrypts only one file. */
 const nonce = Buffer.alloc(12);
 
-/** What stands in a key file: at least 32 bytes that nobody can guess, as `openssl rand -base64 32` writes them. */
+/** Parses a key file: at least 32 unguessable bytes, such as the output of `openssl rand -base64 32`. */
 export function sealKeyIn(content: Buffer, shown: string): Buffer {
   const key = Buffer.from(content.toString('latin1').trim(), 'latin1');
   if (key.length >= minKeyBytes) return key;
@@ -29,7 +31,7 @@ export function sealKeyIn(content: Buffer, shown: string): Buffer {
 
 export const isSealed = (file: Buffer): boolean => file.subarray(0, magic.length).equals(magic);
 
-/** The file does not begin like an encrypted one. */
+/** The file lacks the magic number of an encrypted file. */
 export class NotSealed extends RingraftError {
   readonly #file: Buffer;
 
@@ -44,7 +46,7 @@ export class NotSealed extends RingraftError {
   }
 }
 
-/** Decryption cannot tell another key from a changed byte. */
+/** Decryption failed. It cannot tell a wrong key from a changed byte. */
 export class WrongKey extends RingraftError {
   constructor(shown: string, cause: unknown) {
     super('CORRUPT', `${shown} was encrypted with another key, or is damaged`, { cause });

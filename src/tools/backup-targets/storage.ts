@@ -1,36 +1,43 @@
 /**
- * Where backups lie: whole files by names such as `2026/manifest.json`. They are written once, never changed, and small enough for memory.
+ * The interface of a backup target: whole files with names such as `2026/manifest.json`. A file is never modified in
+ * place, and is small enough to fit in memory.
  *
- * Invariant: who finds a file finds all of it, whatever became of whoever wrote it.
+ * Invariant: writes are atomic. A reader never sees a partial file, even if the writer crashed.
  */
 import { assert } from '../../base/index.js';
 
-/** Whoever writes more cuts it into several: every place takes a file of this size in one request. */
+/** The maximum size of a file; callers split larger data. Every target accepts this size in one request. */
 export const maxFileBytes = 64 * 1024 * 1024;
 
-/** The length in bytes of each file, in the order of the names. undefined: the server did not report it. */
+/** The length in bytes of each file, sorted by name. A length is undefined if the server did not report it. */
 export type Sizes = ReadonlyMap<string, number | undefined>;
 
 export type Storage = {
-  /** For people. */
+  /** The location, for messages. */
   readonly shown: string;
-  /** `put` encrypts, and `get` decrypts. */
+  /** Whether `put` encrypts and `get` decrypts. */
   readonly isEncrypted?: boolean;
-  /** Replaces what has the name. */
+  /** Replaces any existing file of that name. */
   put(name: string, bytes: Buffer): Promise<void>;
-  /** undefined: there is none. */
+  /** Returns undefined if there is no such file. */
   get(name: string): Promise<Buffer | undefined>;
-  /** Names that begin so, in order. What lies deeper, or is called otherwise than `isName` allows, is somebody else's. */
+  /**
+   * Returns the sorted names that begin with `prefix`. Names that `isName` refuses, such as deeper paths, belong to
+   * other programs and are omitted.
+   */
   list(prefix: string): Promise<readonly string[]>;
   /** The files of `list`, each with the length that `get` would return. No file is read. */
   sizes(prefix: string): Promise<Sizes>;
-  /** One that is not there is no error. */
+  /** Deleting a missing file is not an error. */
   delete(name: string): Promise<void>;
 };
 
 const part = /^[\w-][\w.-]*$/;
 
-/** A file at the top, or in a directory there. Such names are the same in a directory, a URL and an XML document. */
+/**
+ * Whether a name is valid: at most one directory deep, and only characters that need no escaping in a path, a URL or
+ * XML.
+ */
 export function isName(name: string): boolean {
   const parts = name.split('/');
   return parts.length <= 2 && parts.every((one) => part.test(one));

@@ -1,6 +1,6 @@
 /**
- * Checks that everything an archive's next point builds on is still there. Each check lists the backup that the points stand on, and one of
- * that backup's bases in turn, so its cost does not grow with the chain.
+ * Checks that every file that an archive's next point builds on still exists. Each check lists the archive's current
+ * backup and, round-robin, one of that backup's bases, so its cost does not grow with the chain.
  */
 import { isRingraftError, RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';
@@ -11,7 +11,7 @@ import { type Point, pointsBefore, pointsIn, readPoint } from './points.js';
 import { verifyLayer } from './verify.js';
 
 export class ArchiveCheck {
-  /** The sizes of the points that were written or read through. */
+  /** The sizes of the points that this process has written or verified, by file name. */
   private sizes = new Map<string, number | undefined>();
   private turn = 0;
 
@@ -21,7 +21,10 @@ export class ArchiveCheck {
     this.sizes.set(name, bytes);
   }
 
-  /** `lastMs`: the time of the last point, or of the backup. undefined: no fault was found. Rejects where the storage fails. */
+  /**
+   * Returns a description of the first fault found, or undefined. `lastMs` is the time of the last point, or of the
+   * backup if it has none. Rejects if the storage fails.
+   */
   async faultBelow(backup: Manifest, lastMs: number): Promise<string | undefined> {
     const catalog = await Catalog.open(this.store, backup.id);
     try {

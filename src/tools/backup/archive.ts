@@ -1,11 +1,13 @@
 /**
- * Keeps an archive: points in time, one after the other, on a backup that is renewed now and then.
+ * Continuous archiving for point-in-time recovery: writes a sequence of points on top of a backup, and renews that
+ * backup periodically.
  *
  * Invariants:
- * 1. A point says what changed since the one before it, or since its backup, of all shards at one moment. Whatever a node or this program
- *    misses is in the next one: nothing is left out, but for moments in between.
- * 2. While a new backup is made, points go on to stand on the old one.
- * 3. Once a file below the last point is found missing or short, no point is taken until a new backup is there.
+ * 1. A point holds the changes of all shards, at one consistent cut, since the previous point or its backup. If a point
+ *    fails, the next one includes its changes, so only the ability to restore to the time in between is lost.
+ * 2. While a new backup is being made, new points still build on the old one.
+ * 3. Once a file that the last point depends on is found missing or truncated, no point is taken until there is a new
+ *    backup.
  */
 import { append, isRingraftError, pauseUnlessAborted, RingraftError } from '../../base/index.js';
 import { MemoryStorage, type Storage } from '../backup-targets/index.js';
@@ -24,40 +26,45 @@ import { refusePlaintext } from './plaintext.js';
 import { encodePoint, type Point, pointName, pointsIn, readPoint, timeInName } from './points.js';
 import { ignoreDenied, Unfinished } from './unfinished.js';
 
-/** Whoever restores reads all points that stand on a backup. */
+/** The default interval between backups. It bounds the number of points that a restore has to read. */
 const usualRenewMs = 3_600_000;
-/** A point is one file, and is gathered in memory. What is more becomes a backup. */
+/** The maximum size of a point, which is one file and is assembled in memory. Larger changes trigger a new backup. */
 const maxPointBytes = 48 * 1024 * 1024;
 const retryMs = 2000;
-/** The next point has what this one lacks. */
+/** The timeout for an unresponsive node. It is short, because the next point includes the changes of a failed one. */
 const patienceMs = 3000;
-/** `prune` leaves alone what is younger than an hour. */
+/** A last point older than this is looked up in the storage again. `prune` spares only the points of the last hour. */
 const staleMs = 1_800_000;
-/** Ended by these, since nothing gets better by itself. */
+/** The error codes that stop the archive, because a retry cannot help. */
 const lasting = ['CONFIG', 'DENIED', 'BAD_REQUEST'] as const;
 
 export type ArchiveParts = Omit<CreateParts, 'onProgress' | 'isFull' | 'over'> & {
   readonly everyMs: number;
-  /** How old a backup gets that points stand on; absent: an hour. */
+  /** The age at which the archive's backup is renewed. The default is an hour. */
   readonly renewMs?: number;
   readonly onPoint: (point: ArchivedPoint) => void;
   readonly onBackup: (manifest: Manifest) => void;
-  /** It is tried again. `sinceMs`: when the last point was taken, by the wall clock; undefined: there is none. */
+  /**
+   * Called for an error that will be retried. `sinceMs` is the wall-clock time of the last point, or undefined if there
+   * is none.
+   */
   readonly onTrouble: (error: RingraftError, sinceMs: number | undefined) => void;
 };
 
 export type ArchivedPoint = {
   readonly takenAtMs: number;
-  /** From that moment until it was stored. */
+  /** The time from the point's cut until its file was stored. */
   readonly lagMs: number;
   readonly records: number;
   readonly bytes: number;
 };
 
-/** What the next point builds on. */
+/** The head of the archive: its current backup, and the last point (or that backup), which the next point builds on. */
 type Standing = { readonly backup: Manifest; readonly last: Base & Pick<Manifest, 'takenAtMs'> };
 
-/** Some shard does not know any more what has changed, or it is too much. */
+/**
+ * Whether the error calls for a new backup: a shard has lost track of its changes, or they are too large for a point.
+ */
 const isTooMuch = (error: unknown): boolean => isRingraftError(error, 'TOO_LARGE') || error instanceof LostTrack;
 
 class LostTrack extends RingraftError {
@@ -70,13 +77,16 @@ export class Archive {
   private standing: Standing | undefined;
   private renewing: Promise<void> | undefined;
   private needsRenewal = false;
-  /** Cuts that were built on, and shards remember still. */
+  /** Superseded cuts that the shards still remember, and will be told to forget. */
   private over: string[] = [];
-  /** A new backup is going to be of this moment. */
+  /** The cut of the backup that is being folded from points. The shards must not forget it. */
   private pinned: string | undefined;
-  /** Since a new backup was begun. undefined: there is none, or not all are known. */
+  /**
+   * The points taken since the new backup was started. Undefined if no backup is in progress, or if not all of those
+   * points are known.
+   */
   private taken: TakenPoint[] | undefined;
-  /** Of the new backup; undefined: it is made of points. */
+  /** The cut of the new backup. Undefined if that backup is folded from points. */
   private newCut: Cut | undefined;
   private failure: unknown;
   private readonly check: ArchiveCheck;
@@ -85,7 +95,7 @@ export class Archive {
     this.check = new ArchiveCheck(parts.store);
   }
 
-  /** Until the signal. Rejects with what no other try would change. */
+  /** Runs until the signal is aborted. Rejects on an error that a retry cannot fix. */
   async run(): Promise<void> {
     const { clock, signal, everyMs } = this.parts;
     await mapWithFeature(this.parts, 'incrementalBackups', 'an archive needs');
@@ -99,7 +109,7 @@ export class Archive {
     await this.renewing;
   }
 
-  /** False: it failed, and may go well later. */
+  /** Returns false if the work failed with an error that may be transient. */
   private async attempt(work: () => Promise<void>): Promise<boolean> {
     const { clock, signal, onTrouble } = this.parts;
     try {
@@ -110,7 +120,7 @@ export class Archive {
       if (!isRingraftError(error) || lasting.some((code) => isRingraftError(error, code))) throw error;
       const sinceMs = this.standing?.last.takenAtMs;
       onTrouble(error, sinceMs);
-      // Old points may have been removed by now.
+      // `prune` may have removed the last point by now.
       if (sinceMs !== undefined && clock.wallMs() - sinceMs > staleMs) {
         this.standing = undefined;
         this.taken = undefined;
@@ -137,7 +147,7 @@ export class Archive {
 
   private async checkFiles(standing: Standing): Promise<void> {
     const fault = await this.check.faultBelow(standing.backup, standing.last.takenAtMs);
-    // A backup that was finished meanwhile has its own check.
+    // If a new backup was finished during the check, the next step checks that one.
     if (fault === undefined || this.standing !== standing) return;
     this.needsRenewal = true;
     this.reportDamage(fault, standing.last.takenAtMs);
@@ -147,7 +157,9 @@ export class Archive {
     this.parts.onTrouble(new RingraftError('CORRUPT', `${fault}; the archive goes on with a new backup`), sinceMs);
   }
 
-  /** Where an earlier run has ended. undefined: the archive begins with a backup. */
+  /**
+   * Finds where an earlier run of the archive ended. Returns undefined if the archive has to start with a new backup.
+   */
   private async find(): Promise<Standing | undefined> {
     const { store, cluster } = this.parts;
     await refusePlaintext(this.parts);
@@ -177,7 +189,7 @@ export class Archive {
     const { store, onBackup } = this.parts;
     const { standing } = this;
     const mayFold = standing !== undefined && !this.needsRenewal && standing.last.id !== standing.backup.id;
-    // Before anything is waited for: the next point may say that nobody needs it.
+    // The cut is pinned before the first await. Otherwise the next point could tell the shards to forget it.
     this.pinned = mayFold ? standing.last.cut : undefined;
     this.taken = [];
     this.newCut = undefined;
@@ -192,13 +204,13 @@ export class Archive {
     onBackup(backup);
   }
 
-  /** What is next may build on the others. */
+  /** The superseded cuts that the shards may forget: all but those that the next point or backup may build on. */
   private get notNeeded(): readonly string[] {
     const needed = new Set([this.pinned, this.standing?.last.cut, this.standing?.backup.cut]);
     return this.over.filter((cut) => !needed.has(cut));
   }
 
-  /** From what changed since the last one where that is known. */
+  /** Takes a new backup from the nodes. It is incremental if the shards know their changes since the last one. */
   private async copyAnew(): Promise<Manifest> {
     const over = this.notNeeded;
     const onCut = (cut: Cut): void => {
@@ -225,7 +237,7 @@ export class Archive {
     const over = this.notNeeded;
     const moment = await takeMoment({ ...this.parts }, { base: last, over, fullBecause: undefined });
     const { cut } = moment;
-    // By this it is found again, so it rises.
+    // A point is identified by its time, so the times must strictly increase.
     const takenAtMs = Math.max(moment.manifest.takenAtMs, last.takenAtMs + 1);
     const { bases, whole } = moment.manifest;
     if (bases === undefined || (whole?.arcs.length ?? 0) > 0) {
@@ -253,7 +265,7 @@ export class Archive {
       this.standing = { backup, last: manifest };
       this.taken?.push({ name, manifest, copies: cut.copies });
     } else {
-      // A new backup was finished meanwhile. The next point stands on that, and has what this one had.
+      // A new backup was finished meanwhile. The next point builds on that backup and covers this point's changes.
       append(this.over, cutsOf(manifest));
       await store.delete(name).catch(ignoreDenied);
       return;
@@ -263,13 +275,13 @@ export class Archive {
   }
 }
 
-/** The name says when it is found. */
+/** The time in the file name overrides the one in the manifest, because points are looked up by name. */
 const manifestOfPoint = async (store: Storage, point: Point): Promise<Manifest> => ({
   ...(await readPoint(store, point)).manifest,
   takenAtMs: point.takenAtMs,
 });
 
-/** undefined: a file is damaged, or gone. What comes next does without. */
+/** Returns undefined if a file is damaged or missing, so that the caller can fall back. */
 async function soundOrNone<Kind>(read: () => Promise<Kind>): Promise<Kind | undefined> {
   try {
     return await read();

@@ -1,10 +1,10 @@
 /**
- * The backups in a storage, checked against the files that are there.
+ * The catalog of the backups in a storage, checked against the files that exist.
  *
  * Invariants:
- * 1. A fault of one backup is a result and not an error, so it stops no work on the other backups.
- * 2. An error of the storage is never taken for damage: the backup is `unreadable`.
- * 3. Only files of one listing count, so a backup that is finished meanwhile does not appear to lack files.
+ * 1. A fault in one backup is returned, not thrown, so it does not stop work on the other backups.
+ * 2. A storage error is never reported as damage: the backup is `unreadable`.
+ * 3. The catalog uses a single listing, so a backup that is finished meanwhile does not appear to lack files.
  */
 import { isRingraftError, type RingraftError } from '../../base/index.js';
 import type { Sizes, Storage } from '../backup-targets/index.js';
@@ -16,8 +16,11 @@ import { readMark } from './unfinished.js';
 import { verifyLayer } from './verify.js';
 
 /**
- * Why a backup cannot be restored. `unfinished`: it is being written, or was interrupted. `half-removed`: its removal was interrupted.
- * `no-manifest`: only data files are there. `unreadable`: the storage failed, or the format is newer than this build.
+ * Why a backup cannot be restored:
+ * - `unfinished`: it is being written, or was interrupted.
+ * - `half-removed`: its removal was interrupted.
+ * - `no-manifest`: only data files exist.
+ * - `unreadable`: the storage failed, or the format is newer than this build.
  */
 export type Fault =
   | { readonly kind: 'unfinished' | 'half-removed' | 'no-manifest' | 'damaged' | ForeignSeal; readonly reason: string }
@@ -26,17 +29,20 @@ export type Fault =
 export type KnownBackup = {
   readonly id: string;
   readonly manifest: Manifest | undefined;
-  /** Absent: none was found. */
+  /** Absent if no fault was found. */
   readonly fault?: Fault;
-  /** What an unfinished backup is going to build on. */
+  /** The ids of the backups that an unfinished backup builds on. */
   readonly bases?: readonly string[];
 };
 
-/** `sizes` reads no data file. `contents` also compares checksums. `contents-if-small` does so for a chain of up to `maxSmallBytes`. */
+/**
+ * How thoroughly a backup is checked. `sizes` reads no data file. `contents` also verifies checksums.
+ * `contents-if-small` verifies them only for a chain of up to `maxSmallBytes`.
+ */
 export type Depth = 'sizes' | 'contents-if-small' | 'contents';
 
 const maxSmallBytes = 64 * 1024 * 1024;
-/** Data files that are tried, beside the manifest, to tell another key from damage. */
+/** The number of data files that are tried, besides the manifest, to tell a wrong encryption key from damage. */
 const maxTriedFiles = 2;
 
 const sealWords: Readonly<Record<ForeignSeal, string>> = {
@@ -66,7 +72,7 @@ function remembered<Value>(known: Map<string, Value>, id: string, find: () => Va
 
 export class Catalog {
   readonly names: readonly string[];
-  /** The oldest first. */
+  /** The ids of the backups, oldest first. */
   readonly ids: readonly string[];
   private readonly entries = new Map<string, Promise<KnownBackup>>();
   private readonly sizeFaults = new Map<string, Promise<string | undefined>>();
@@ -80,17 +86,17 @@ export class Catalog {
     this.ids = idsIn(this.names);
   }
 
-  /** `only`: the id of the one backup to list. */
+  /** With `only`, lists just the backup with that id. */
   static async open(store: Storage, only?: string): Promise<Catalog> {
     return new Catalog(store, await store.sizes(only === undefined ? '' : fileOf(only, '')));
   }
 
-  /** The backup by its manifest alone. */
+  /** Describes a backup from its manifest, without checking its files. */
   entry(id: string): Promise<KnownBackup> {
     return remembered(this.entries, id, () => this.read(id).catch((error) => unreadable(id, undefined, error)));
   }
 
-  /** The backup by its files, and those of all that it builds on. */
+  /** Describes a backup after checking its files and those of its bases. */
   async checked(id: string, depth: Depth = 'sizes'): Promise<KnownBackup> {
     const known = await this.entry(id);
     if (known.manifest === undefined) return known;
@@ -102,7 +108,9 @@ export class Catalog {
     }
   }
 
-  /** `manifest` need not be stored yet. Rejects where the storage fails. */
+  /**
+   * Returns the first fault in a backup or its bases. `manifest` need not be stored yet. Rejects if the storage fails.
+   */
   async faultInChain(manifest: Manifest, depth: Depth): Promise<string | undefined> {
     const chain = [manifest];
     for (const base of await inOrder(manifest.bases ?? [], (id) => this.link(id))) {
@@ -121,13 +129,13 @@ export class Catalog {
     return undefined;
   }
 
-  /** One backup without those that it builds on, by sizes. Rejects where the storage fails. */
+  /** Checks the file sizes of one backup, without its bases. Rejects if the storage fails. */
   async faultInLink(id: string): Promise<string | undefined> {
     const link = await this.link(id);
     return typeof link === 'string' ? link : this.faultInSizes(link);
   }
 
-  /** The manifest, or why there is none. */
+  /** Returns the manifest, or the reason why there is none. */
   private async link(id: string): Promise<Manifest | string> {
     if (!this.ids.includes(id)) return `backup ${id} is missing`;
     const { manifest, fault } = await this.entry(id);
@@ -147,7 +155,10 @@ export class Catalog {
     });
   }
 
-  /** For a server whose listings have no sizes. A file that does not decrypt has no usable bytes. */
+  /**
+   * Reads a file to get its size, for servers whose listings have no sizes. A file that fails to decrypt counts as
+   * empty.
+   */
   private async lengthOf(name: string): Promise<number> {
     try {
       return (await this.store.get(name))?.length ?? 0;
@@ -194,12 +205,12 @@ export class Catalog {
     return { ...without(id, 'unfinished', `backup ${id} is being written, or was interrupted`), bases };
   }
 
-  /** The oldest first, checked by sizes. */
+  /** Returns all backups, oldest first, with their file sizes checked. */
   all(): Promise<readonly KnownBackup[]> {
     return inOrder(this.ids, (id) => this.checked(id));
   }
 
-  /** The newest backup that was taken by then, and in which a quick check finds no fault. */
+  /** Returns the newest backup taken at or before `atMs` that passes a quick check. */
   async newestSound(atMs: number): Promise<Manifest | undefined> {
     for (const id of this.ids.filter(isId).reverse()) {
       const { manifest } = await this.entry(id);

@@ -1,4 +1,6 @@
-/** A backup, or a point in time, with all that it builds on. */
+/**
+ * A backup chain: a backup or point in time, with everything that it builds on. Each element of the chain is a layer.
+ */
 import { RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';
 import { inOrder } from './in-order.js';
@@ -7,18 +9,18 @@ import { type Point, pointsBefore, readPoint } from './points.js';
 
 export type Layer = {
   readonly manifest: Manifest;
-  /** A file that the manifest names; undefined: it is not there. */
+  /** Reads a file named in the manifest. Returns undefined if it is missing. */
   readonly read: (name: string) => Promise<Buffer | undefined>;
 };
 
 export type Chain = {
   readonly newest: Layer;
-  /** The id of the newest backup: `newest` itself, or the one that the points stand on. */
+  /** The id of the newest backup: `newest` itself or, if that is a point, the backup that it builds on. */
   readonly backup: string;
   readonly length: number;
-  /** Bytes of the files of all backups; points in time are small. */
+  /** The total size of the backups' files. Points are small and are not counted. */
   readonly bytes: number;
-  /** The newest first; the last one has everything itself. Each is read when it is its turn, or a little before. */
+  /** Yields the layers, newest first; the last one is a full backup. They are fetched lazily, with some read-ahead. */
   readonly layers: () => AsyncGenerator<Layer>;
 };
 
@@ -34,7 +36,7 @@ async function* inTurn(fetches: readonly (() => Promise<Layer>)[]): AsyncGenerat
   for (let at = 0; at < fetches.length; at++) {
     for (const fetch of fetches.slice(at + fetched.length, at + readAhead)) {
       const layer = fetch();
-      // Nobody may come to ask.
+      // This prevents an unhandled rejection if the consumer stops before this layer.
       layer.catch(() => {});
       fetched.push(layer);
     }
@@ -50,7 +52,7 @@ const chainOf = (newest: Layer, older: readonly (() => Promise<Layer>)[], manife
   layers: () => inTurn([async () => newest, ...older]),
 });
 
-/** Those that a backup builds on. Throws CORRUPT where one of them is not there. */
+/** Returns the manifests of a backup's bases. Throws CORRUPT if one is missing. */
 async function olderThan(store: Storage, { id, bases = [] }: Manifest): Promise<readonly Manifest[]> {
   return inOrder(bases, async (base) => {
     const manifest = await readManifest(store, base);
@@ -65,7 +67,10 @@ export async function openChain(store: Storage, manifest: Manifest): Promise<Cha
   return chainOf(layerOf(store, manifest), layers, [manifest, ...older]);
 }
 
-/** `points`: all that stand on the same backup. undefined: that one is not there, or not whole. */
+/**
+ * Opens the chain of a point. `points` are all points on the same backup. Returns undefined if that backup has no
+ * manifest.
+ */
 export async function openPoint(store: Storage, point: Point, points: readonly Point[]): Promise<Chain | undefined> {
   const backup = await readManifest(store, point.backup);
   if (backup === undefined) return undefined;

@@ -1,24 +1,30 @@
-/** Which backup the next one builds on: the newest of the same cluster, unless its chain is damaged, long, or as large as its beginning. */
+/**
+ * Chooses the base of an incremental backup: the newest backup of the same cluster, unless its chain is damaged, too
+ * long, or has increments that outweigh the full backup.
+ */
 import type { Storage } from '../backup-targets/index.js';
 import { Catalog, isUnderAnotherKey, type KnownBackup } from './catalog.js';
 import { inOrder } from './in-order.js';
 import { bytesIn, isId, type Manifest } from './manifest.js';
 import type { ChosenBase } from './moment.js';
 
-/** Of backups on top of a full one. A restore reads them all. */
+/** The maximum number of incremental backups on top of a full one. A restore reads them all. */
 export const maxIncrements = 30;
-/** While they are less than this together they may be larger than the full one. */
+/** Up to this total size, the increments may be larger than the full backup. */
 const smallBytes = 64 * 1024 * 1024;
-/** Names begin with the time, so these are the newest. */
+/** The number of newest backups that are considered as a base. Ids begin with the time, so they sort by age. */
 const lookedAt = 8;
 
 export const noBase: ChosenBase = { base: undefined, over: [], fullBecause: undefined };
 
-/** It may have been the newest finished backup of the cluster. */
+/** Whether a backup's manifest is missing or unreadable. It may have been the cluster's newest finished backup. */
 const isLost = ({ id, fault }: KnownBackup): boolean =>
   isId(id) && (fault?.kind === 'damaged' || fault?.kind === 'no-manifest' || fault?.kind === 'unreadable');
 
-/** The newest backup of the cluster that another can build on, if its chain is sound. Otherwise `fullBecause` names the fault, if any. */
+/**
+ * Returns the cluster's newest backup that can be a base, if its chain is intact. Otherwise `fullBecause` names the
+ * fault, if there is one.
+ */
 export async function findSoundBase(
   catalog: Catalog,
   cluster: string,
@@ -39,7 +45,7 @@ export async function chooseBase(store: Storage, cluster: string): Promise<Chose
   return fullBecause === undefined ? found : { ...found, base: undefined, fullBecause };
 }
 
-/** Whether another backup can build on this one. */
+/** Whether a backup can be the base of another one. */
 export async function canBuildOn(store: Storage, base: Manifest): Promise<boolean> {
   const catalog = await Catalog.open(store);
   const { fault } = await catalog.checked(base.id, 'contents-if-small');

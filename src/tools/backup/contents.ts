@@ -1,4 +1,4 @@
-/** Everything that a backup has, from the copies of the shards to its files. */
+/** Copies the contents of a backup from the shards' checkpoints into its files. */
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { DecidedAttempt } from '../../protocol/wire/index.js';
 import { Copying, type CopyingParts, linesOf, streamOf } from './copying.js';
@@ -8,7 +8,7 @@ import type { Unfinished } from './unfinished.js';
 
 type TransactionLine = { readonly attempt: string; readonly isOpen?: boolean; readonly branch?: number };
 
-/** What was decided at that moment of transactions that had keys elsewhere, by shard. */
+/** Returns, for each shard, the cross-shard transactions that were prepared there and already decided at the cut. */
 export async function decidedAt(
   parts: Pick<CopyingParts, 'client' | 'clock' | 'signal'>,
   { name, copies }: Cut,
@@ -30,13 +30,13 @@ export async function decidedAt(
 
 export type ContentsParts = CopyingParts & {
   readonly client: RingraftClient;
-  /** All keys of a shard are copied. */
+  /** Called when all keys of a shard have been copied. */
   readonly onShard: () => void;
-  /** Leaderless buckets are left to an earlier backup. */
+  /** If true, leaderless buckets are skipped. A restore takes them from an earlier backup. */
   readonly isLedAlone?: boolean;
 };
 
-/** Gives the nodes that had nothing to say of leaderless buckets. */
+/** Returns the nodes that did not respond while leaderless buckets were read. */
 export async function copyContents(parts: ContentsParts, unfinished: Unfinished): Promise<readonly string[]> {
   const { onShard, isLedAlone = false } = parts;
   const { cut } = unfinished;
@@ -54,7 +54,7 @@ export async function copyContents(parts: ContentsParts, unfinished: Unfinished)
   return isLedAlone ? [] : copyLeaderless(parts, unfinished, copying);
 }
 
-/** The same. */
+/** Copies the leaderless buckets. Returns the nodes that did not respond. */
 export async function copyLeaderless(
   parts: CopyingParts & Pick<ContentsParts, 'client'>,
   unfinished: Unfinished,

@@ -1,4 +1,7 @@
-/** From the copies that nodes keep to the files of a backup: several at a time, each from where the last file ended. */
+/**
+ * Streams the nodes' checkpoints ("copies") into the files of a backup. Several streams run in parallel, and each
+ * resumes after its last stored file.
+ */
 import { gunzipSync } from 'node:zlib';
 import { type Clock, highest, isRingraftError, pause, RingraftError, type TokenBucket } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
@@ -11,7 +14,10 @@ import type { StreamName, Unfinished } from './unfinished.js';
 
 const workers = 4;
 const answerMs = 10_000;
-/** A node may be cut off for a moment. It keeps its copies for longer. */
+/**
+ * The default timeout for an unresponsive node. It outlasts a short partition, and the node keeps its checkpoints for
+ * longer.
+ */
 const usualPatienceMs = 60_000;
 const betweenMs = 500;
 
@@ -21,9 +27,9 @@ export type CopyingParts = {
   readonly store: Storage;
   readonly signal: AbortSignal;
   readonly onRecords: (records: number, bytes: number) => void;
-  /** For how long a node may be silent; absent: a minute. */
+  /** How long a node may be unresponsive. The default is a minute. */
   readonly patienceMs?: number;
-  /** Of lines, before they are packed; absent: as fast as the nodes give them. */
+  /** The rate limit, in uncompressed bytes. If absent, there is none. */
   readonly pace?: TokenBucket | undefined;
 };
 
@@ -37,20 +43,23 @@ export const pieceIn = ({ records, next, isPacked = false }: CopyPieceHead, line
   next,
 });
 
-/** A list of lines that can be read on from any place. */
+/** A sequence of lines that is read page by page, and can be resumed at any cursor. */
 export type Stream = {
   readonly name: StreamName;
   readonly read: (after: string | undefined) => Promise<Piece>;
 };
 
-/** The node that kept a copy has it no more: the backup has to begin anew. */
+/** A node has lost its checkpoint or stays unreachable, so the backup has to start again. */
 export class LostCopy extends RingraftError {
   constructor(nodeId: string, cause: unknown) {
     super('UNREACHABLE', `node ${nodeId} has no copies for the backup any more`, { cause });
   }
 }
 
-/** The node cannot read its copy. Its replica makes no more copies, so the next moment is copied from another one. */
+/**
+ * A node cannot read its checkpoint. That replica makes no further checkpoints, so the next cut is copied from another
+ * replica.
+ */
 export class DamagedCopy extends RingraftError {
   constructor(cause: RingraftError) {
     super('CORRUPT', cause.message, { fields: cause.fields, cause });
@@ -65,11 +74,11 @@ export class Copying {
     private readonly parts: CopyingParts,
     private readonly unfinished: Unfinished,
   ) {
-    // There may be gaps: a file that was named earlier than others was never written.
+    // Numbering continues after the highest number. There may be gaps, where a file got its name but was never written.
     this.files = highest([0, ...unfinished.manifest.files.map(({ name }) => Number(/\d+/.exec(name)))]);
   }
 
-  /** Everything that the streams have, as files. */
+  /** Writes the remaining lines of all streams to files. */
   async copy(holds: Holds, streams: readonly Stream[], onStream: () => void = () => {}): Promise<void> {
     const { store } = this.parts;
     const left = [...streams];
@@ -83,12 +92,12 @@ export class Copying {
       await this.unfinished.note(await writer.finish(), places);
     };
     const working = Array.from({ length: Math.min(workers, streams.length) }, () => this.orStop(work));
-    // Nobody writes any more once this is over, however it ended.
+    // All workers are awaited, even after a failure, so that none is still writing when this method returns.
     const outcomes = await Promise.allSettled(working);
     for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
   }
 
-  /** What fails ends the others as well. */
+  /** Runs a worker. If it fails, the other workers stop too. */
   private async orStop(work: () => Promise<void>): Promise<void> {
     try {
       await work();
@@ -121,13 +130,13 @@ export class Copying {
 
 type Wanted = {
   readonly decided?: readonly DecidedAttempt[] | undefined;
-  /** Buckets of which all is wanted, where else it is only what has changed. */
+  /** The buckets to copy in full, although the backup is incremental. */
   readonly whole?: readonly number[] | undefined;
-  /** Absent: all. */
+  /** The buckets to copy. The default is all. */
   readonly buckets?: readonly number[];
 };
 
-/** A part of what a node has of a shard. */
+/** The stream of one part of a shard's checkpoint. */
 export const streamOf = (
   parts: AskingParts,
   cut: string,
@@ -185,7 +194,7 @@ async function askOn(
   }
 }
 
-/** All lines of a stream, which are few. */
+/** Reads a whole stream into memory. Use it only for short streams. */
 export async function linesOf<T>(stream: Stream): Promise<readonly T[]> {
   const found: T[] = [];
   for (let after: string | undefined; ; ) {

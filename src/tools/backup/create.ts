@@ -1,12 +1,13 @@
 /**
- * Takes a backup of a whole cluster: of all there is, or of what has changed since an earlier one.
+ * Takes a full or incremental backup of a whole cluster.
  *
  * Invariants:
- * 1. All buckets with leaders are as they were at one moment, also what transactions over several shards have changed there.
- * 2. The manifest is written last: without it nobody takes the files for a backup.
- * 3. Only what a shard itself says it knows is left to the base: it remembers the very moment of that one, and everything that has changed
- *    since (`Checkpoint`). Of the others, and of buckets that the base did not have, all is copied, and the manifest says so.
- * 4. The manifest is written only if every file of the backup, and of all that it builds on, is there with its size.
+ * 1. All Raft buckets are captured at one consistent cut, including the effects of cross-shard transactions.
+ * 2. The manifest is written last. Files without a manifest do not count as a backup.
+ * 3. A shard is copied incrementally only if it reports that it remembers the base's cut and every change since
+ *    (`Checkpoint`). The other shards, and buckets that the base lacks, are copied in full, and the manifest records
+ *    that.
+ * 4. The manifest is written only if every file of the backup and of its bases exists with the right size.
  */
 import { isRingraftError, pause, RingraftError, TokenBucket } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
@@ -20,9 +21,9 @@ import { letGo, type MomentParts, takeMoment } from './moment.js';
 import { type PlaintextParts, refusePlaintext } from './plaintext.js';
 import { ignoreDenied, removeBackup, Unfinished } from './unfinished.js';
 
-/** Of moments whose copies were lost or damaged. */
+/** The maximum number of attempts, when checkpoints or files are lost or damaged. */
 const maxBeginnings = 3;
-/** From looking for a name to having written it. */
+/** The time allowed for a concurrent backup to go from choosing its id to writing its progress file. */
 const othersMs = 200;
 
 export type BackupProgress = {
@@ -35,11 +36,11 @@ export type BackupProgress = {
 export type CreateParts = MomentParts &
   PlaintextParts & {
     readonly onProgress: (progress: BackupProgress) => void;
-    /** It builds on no other one. */
+    /** If true, a full backup is taken even if there is a base. */
     readonly isFull?: boolean;
-    /** Of lines, before they are packed. */
+    /** The rate limit, in uncompressed bytes. */
     readonly maxBytesPerSecond?: number | undefined;
-    /** Told of the moment that it is going to be of. */
+    /** Called with the backup's cut before copying starts. */
     readonly onCut?: (cut: Cut) => void;
   };
 
@@ -75,7 +76,10 @@ async function isWorthBeginningAnew({ client }: CreateParts, error: unknown): Pr
   );
 }
 
-/** One whose copies the nodes still have. Others are worth nothing any more, and go. */
+/**
+ * Finds an interrupted backup that can be resumed because the nodes still have its checkpoints. Removes this cluster's
+ * interrupted backups that are passed over.
+ */
 async function findUnfinished({
   store,
   client,
@@ -84,9 +88,9 @@ async function findUnfinished({
   isFull = false,
 }: CreateParts): Promise<Unfinished | undefined> {
   for (const id of unfinishedIn(await store.list(''))) {
-    // One that another user left may not be readable.
+    // A backup left by another user may not be readable.
     const unfinished = await Unfinished.find(store, id).catch((error: unknown) => void ignoreDenied(error));
-    // Somebody else's, who may be at work.
+    // A backup of another cluster is left alone: it may be in progress.
     if (unfinished?.manifest.cluster !== cluster) continue;
     if (!(await unfinished.isLeft(clock))) continue;
     const isWanted = !isFull || unfinished.manifest.bases === undefined;
@@ -113,7 +117,7 @@ async function hasCopies(client: RingraftClient, { name: cut, copies }: Cut): Pr
   return copies.every(({ nodeId, shardId }) => there.has(`${nodeId} ${shardId}`));
 }
 
-/** `2026-12-23T04-05-06Z`; a number behind it where there is such a one. */
+/** Returns an id such as `2026-12-23T04-05-06Z`, with a numeric suffix if that id is taken. */
 export async function newId(
   { store, clock }: Pick<CreateParts, 'store' | 'clock'>,
   takenAtMs: number,
@@ -127,7 +131,7 @@ export async function newId(
   }
 }
 
-/** A file of the backup, or of one that it builds on, was removed or damaged while the backup was taken. */
+/** A file of the backup or of one of its bases was removed or damaged while the backup was being taken. */
 class LostFile extends RingraftError {
   constructor(id: string, reason: string) {
     super('CONFLICT', `backup ${id} was not finished, because it could not be restored: ${reason}`);
@@ -141,7 +145,10 @@ async function begin(parts: CreateParts): Promise<Unfinished> {
   return beginFiles(parts, manifest, cut);
 }
 
-/** Another one that began in the same second may have taken the same name: the last who wrote has it. */
+/**
+ * Claims an id. A backup started in the same second may have chosen the same one; the last writer keeps it, and the
+ * other chooses again.
+ */
 async function beginFiles(parts: CreateParts, manifest: Omit<Manifest, 'files' | 'id'>, cut: Cut): Promise<Unfinished> {
   const { store, clock } = parts;
   for (;;) {
@@ -171,7 +178,7 @@ async function finish(parts: CreateParts, unfinished: Unfinished, isGoneOnWith: 
   const silentNodes = await copyContents(contents, unfinished);
   letGo(client, unfinished.cut);
   const manifest = { ...unfinished.manifest, ...(silentNodes.length === 0 ? {} : { silentNodes }) };
-  // The files that an interrupted run wrote have not been checked since.
+  // A resumed backup is checked more thoroughly, because the files of the interrupted run may have changed since.
   const depth = isGoneOnWith ? 'contents-if-small' : 'sizes';
   const fault = await (await Catalog.open(store)).faultInChain(manifest, depth);
   if (fault !== undefined) throw new LostFile(manifest.id, fault);

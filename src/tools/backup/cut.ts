@@ -1,11 +1,13 @@
 /**
- * Has all shards of a cluster cut at one moment: every leader holds its writes, and when all do, each puts a barrier into its log. A leader
- * that changes, or a node that is late, makes it fail, and it is tried again with more time (docs/protocol.md, "Backups").
+ * Takes a consistent cut of all shards. Every leader holds back its writes; once all do, each appends a barrier to its
+ * log. A leader change or a slow node fails the attempt, which is retried with a longer hold (docs/protocol.md,
+ * "Backups").
  *
  * Invariants:
- * 1. No barrier is asked for before every shard is held.
- * 2. A cut counts only where each shard has its barrier in the term of its hold, and the copy after it is there.
- * 3. The copies have the arcs of one map: where a shard was split meanwhile, a half would be missing.
+ * 1. No barrier is requested before every shard is held.
+ * 2. A cut is valid only if each shard has its barrier in the term of its hold, and a checkpoint at that barrier.
+ * 3. The checkpoints cover the ring ranges of one cluster map. If a shard was split meanwhile, a half would be missing,
+ *    so the attempt fails.
  */
 import {
   type Clock,
@@ -35,9 +37,9 @@ export type CutParts = {
   readonly clock: Clock;
   readonly random: Random;
   readonly signal: AbortSignal;
-  /** An earlier cut, on which the backup is to build: copies say since when they know what has changed. */
+  /** The cut of the base backup. Each checkpoint reports whether it knows its changes since that cut. */
   readonly base?: string | undefined;
-  /** Earlier cuts on which no backup will build any more. */
+  /** Earlier cuts that the shards may forget, because no backup will build on them. */
   readonly over?: readonly string[] | undefined;
 };
 
@@ -48,10 +50,12 @@ const leastHoldMs = 50;
 const mostHoldMs = 1000;
 const maxTries = 12;
 const answerMs = 1000;
-/** A follower hears a moment later that the barrier is committed. */
+/**
+ * The time to wait for the checkpoints. A follower learns a little later than the leader that the barrier is committed.
+ */
 const maxCopyMs = 5000;
 const lookEveryMs = 50;
-/** A new cluster has its feature level a moment after it can be written to. */
+/** The time to wait for a feature level. A new cluster reaches its level shortly after it accepts writes. */
 const maxLevelWaitMs = 3000;
 
 type Answers = ReadonlyMap<string, BackupAnswer>;
@@ -61,7 +65,10 @@ const nodesOf = ({ shards }: ClusterMap): readonly string[] => [
   ...new Set(shards.flatMap(({ replicas, leaving }) => [...replicas.map(({ nodeId }) => nodeId), ...leaving])),
 ];
 
-/** Rejects with CONFIG where the cluster goes on lacking the feature. `needs` begins the message. */
+/**
+ * Returns the cluster map once it supports the feature. Rejects with CONFIG after `maxLevelWaitMs`; `needs` is the
+ * start of that message.
+ */
 export async function mapWithFeature(
   { client, clock }: Pick<CutParts, 'client' | 'clock'>,
   feature: Feature,
@@ -76,11 +83,11 @@ export async function mapWithFeature(
   }
 }
 
-/** Rejects with what stood in the way the last time. */
+/** If all attempts fail, rejects with BUSY and the reason of the last failure. */
 export async function takeCut(parts: CutParts): Promise<Cut> {
   const { clock, signal } = parts;
   let failure: unknown;
-  // What came of earlier attempts nobody needs.
+  // The cuts of failed attempts are added, so that the shards forget them too.
   const over = [...(parts.over ?? [])];
   for (let tries = 0; tries < maxTries && !signal.aborted; tries++) {
     const map = await mapWithFeature(parts, 'backups', 'backups need');
@@ -114,7 +121,7 @@ class Attempt {
     this.nodes = nodesOf(map);
   }
 
-  /** Shards remember the moments of backups. */
+  /** Whether shards remember the cuts of earlier backups. */
   private get knowsCuts(): boolean {
     return supports(levelOf(this.map), 'incrementalBackups');
   }
@@ -135,7 +142,7 @@ class Attempt {
     const byNode = new Map<string, { shardId: number; term: number; nodeId?: string }[]>();
     for (const [at, { id, replicas }] of map.shards.entries()) {
       const { term, nodeId } = held.get(id) as Held;
-      // Leaders have enough to do; the others take turns.
+      // Followers keep the checkpoints, round-robin, to spare the leaders.
       const others = replicas.filter((replica) => replica.nodeId !== nodeId);
       const keeper = others[(at + this.tries) % Math.max(1, others.length)];
       const shard = { shardId: id, term, ...(keeper === undefined ? {} : { nodeId: keeper.nodeId }) };
@@ -152,7 +159,7 @@ class Attempt {
     return { name: cut, takenAtMs, copies: await this.copiesAfter(barriers) };
   }
 
-  /** Resolves as soon as every shard is held: one that is dead need not answer. */
+  /** Resolves as soon as every shard is held, so that a dead node does not delay the cut. */
   private async hold(forMs: number): Promise<ReadonlyMap<number, Held>> {
     const { cut, map, nodes } = this;
     const held = new Map<number, Held>();
@@ -163,7 +170,7 @@ class Attempt {
         forMs,
         (nodeId, answer) => {
           for (const { shardId, term } of 'held' in answer ? answer.held : []) {
-            // Who was deposed may not know it.
+            // The highest term wins, because a deposed leader may still claim to lead.
             if (term > (held.get(shardId)?.term ?? 0)) held.set(shardId, { term, nodeId });
           }
           if (map.shards.every(({ id }) => held.has(id))) resolve();
@@ -179,7 +186,7 @@ class Attempt {
     if (missing !== undefined) throw new RingraftError('BUSY', `shard ${missing.id} ${what}`);
   }
 
-  /** What the copies say of themselves, once all are there. */
+  /** Waits until every shard has a checkpoint at its barrier, and returns their descriptions. */
   private async copiesAfter(barriers: readonly CutShard[]): Promise<readonly ShardCopy[]> {
     const { cut } = this;
     const { clock, base } = this.parts;
@@ -209,7 +216,10 @@ class Attempt {
     return [shard.arcStart, shard.arcEnd];
   }
 
-  /** Those that answer. Rejects only with what no other try would change. */
+  /**
+   * Sends a request to each node, and returns the successful responses. Rejects only on an error that is not a
+   * `RingraftError`.
+   */
   private async askAll(
     nodes: readonly string[],
     request: (node: string) => BackupRequest,

@@ -1,10 +1,10 @@
-/** Gathers lines into files of a backup: each is whole by itself, packed with gzip, and known by its checksum. */
+/** Writes lines into the data files of a backup. Each file is self-contained, gzipped, and listed with its checksum. */
 import { createHash } from 'node:crypto';
 import type { Storage } from '../backup-targets/index.js';
 import { gzip } from './gzip.js';
 import { type BackupFile, fileOf, type Holds } from './manifest.js';
 
-/** Of lines, before they are packed. */
+/** The uncompressed size at which a file is closed. */
 const fileBytes = 8 * 1024 * 1024;
 const bucketPattern = /^\{"bucket":(\d+)/gm;
 
@@ -35,11 +35,11 @@ export class FileWriter {
     private readonly files: Storage,
     private readonly id: string,
     private readonly holds: Holds,
-    /** Of a file that nobody else writes. */
+    /** Returns a file name that no other writer uses. */
     private readonly nextName: () => string,
   ) {}
 
-  /** Gives the file that is full with this. */
+  /** Appends lines. If they fill the current file, stores that file and returns its manifest entry. */
   async add(lines: Buffer, records: number): Promise<BackupFile | undefined> {
     if (records === 0) return undefined;
     this.begun ??= new BegunFile();
@@ -47,7 +47,7 @@ export class FileWriter {
     return this.begun.lineBytes >= fileBytes ? this.finish() : undefined;
   }
 
-  /** Gives the file with the rest; undefined: there is none. */
+  /** Stores the current file and returns its manifest entry, or undefined if no lines are pending. */
   async finish(): Promise<BackupFile | undefined> {
     const { begun } = this;
     if (begun === undefined) return undefined;

@@ -1,9 +1,9 @@
 /**
- * Makes a backup of the moment of a point in time out of the points up to there, and of nothing else: no node has to look at its data. It
- * builds on the backup that they stand on.
+ * Folds the points of an archive into one incremental backup on top of their backup. The nodes read no data of Raft
+ * buckets for it; only leaderless buckets are copied again.
  *
- * Invariant: whoever reads it and its base finds what he finds by the points. Of each key it has what was said last; `gone` has the others that
- * any of them names.
+ * Invariant: restoring the folded backup gives the same keys as restoring its last point. It has the latest line of
+ * each key, and `gone` lists the other keys that any of the points names.
  */
 import type { RingraftClient } from '../../client/direct/index.js';
 import { MemoryStorage } from '../backup-targets/index.js';
@@ -19,7 +19,7 @@ import { readLines } from './reading.js';
 import type { Line } from './records.js';
 import { markUnderWay, removeBackup, Unfinished } from './unfinished.js';
 
-/** Notes of how far leaderless buckets have come, which nobody reads. */
+/** The capacity of the in-memory storage for the progress file of the leaderless copy, which is never read. */
 const notesBytes = 64 * 1024 * 1024;
 
 export type FoldParts = Omit<CopyingParts, 'client' | 'onRecords'> & { readonly client: RingraftClient };
@@ -52,12 +52,12 @@ class Files {
   }
 }
 
-/** `chain`: of the last point that is to be in it. */
+/** `chain` is the chain of the last point to include. */
 export async function foldPoints(parts: FoldParts, chain: Chain, base: Manifest): Promise<Manifest> {
   const { store } = parts;
   const { isLedAlone: _, ...last } = chain.newest.manifest;
   const id = await newId(parts, last.takenAtMs);
-  // What is left of it where it is broken off goes with the next `prune`.
+  // If the fold is interrupted, the next `prune` removes its files.
   const mark = await markUnderWay(store, id, parts.clock);
   try {
     const manifest = await foldInto(parts, chain, base, { ...last, id });

@@ -1,15 +1,18 @@
-/** Where an archive has nothing for long, by names alone. */
+/** Finds gaps in an archive from its file names alone. */
 import { idsIn } from './manifest.js';
 import { timeOfId } from './moments.js';
 import { pointsIn } from './points.js';
 
 export type Gap = { readonly fromMs: number; readonly toMs: number };
 
-/** Who is late by less than this has not missed anything. */
+/** The slack added to the threshold: a delay shorter than this is never a gap. */
 const patienceMs = 5000;
 const usualTimes = 3;
 
-/** Stretches after a point, or after a backup that points stand on, which are far longer than points are apart as a rule. */
+/**
+ * Returns the intervals that are far longer than the median interval between points. Only intervals that start at a
+ * point, or at a backup that has points, count.
+ */
 export function gapsIn(names: readonly string[]): readonly Gap[] {
   const points = pointsIn(names);
   const distances = points.map(({ takenAtMs, afterMs }) => takenAtMs - afterMs).sort((one, other) => one - other);

@@ -1,4 +1,4 @@
-/** Several at a time, since places like S3 take long for each; what comes of them is in the order that was given. */
+/** A concurrent `map` that keeps the order of the results. Concurrency hides the latency of storage such as S3. */
 const atOnce = 8;
 
 export async function inOrder<From, To>(

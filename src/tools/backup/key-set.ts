@@ -1,9 +1,12 @@
-/** A set of keys that are many: of each it has 16 bytes of a hash, side by side in one stretch of memory. No two keys ever share these. */
+/**
+ * A compact set for many keys: an open-addressing table of 16-byte hashes in one typed array. Hash collisions are
+ * assumed not to occur.
+ */
 import { createHash } from 'node:crypto';
 
 const wordsPerKey = 4;
 const firstSlots = 1024;
-/** Of the slots, before there are twice as many. */
+/** The load factor at which the table doubles. */
 const maxFullness = 0.6;
 
 export class KeySet {
@@ -14,7 +17,7 @@ export class KeySet {
     return this.words.length / wordsPerKey;
   }
 
-  /** Where the hash stands, or is to stand. */
+  /** Returns the offset of the slot that holds the hash, or of the free slot where it belongs. */
   private placeOf(hash: Uint32Array): number {
     const { words, slots } = this;
     for (let slot = (hash[0] as number) % slots; ; slot = (slot + 1) % slots) {
@@ -50,7 +53,7 @@ export class KeySet {
   }
 }
 
-/** Its last word is never 0: that is a free slot. */
+/** The last word of a hash is never 0, because 0 marks a free slot. */
 function hashOf(bucket: number, key: Buffer): Uint32Array {
   const bytes = createHash('sha256').update(`${bucket}/`).update(key).digest();
   const hash = new Uint32Array(wordsPerKey);

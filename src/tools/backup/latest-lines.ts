@@ -1,9 +1,9 @@
 /**
- * Which lines of a backup and of those that it builds on hold: of each key what was said last.
+ * Merges the layers of a backup chain: for each key, only the line in the newest layer counts.
  *
  * Invariants:
- * 1. Backups are read from the newest to the oldest, each as a whole before the next: first its keys, then what is gone.
- * 2. Nothing holds that an older one has of a key which a newer one names, or of a part of the ring or a bucket that it has as a whole.
+ * 1. Layers are read from newest to oldest, each completely before the next: first its keys, then its `gone` lines.
+ * 2. A line is superseded if a newer layer names its key, or holds its ring range or bucket in full.
  */
 import { append } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
@@ -17,10 +17,10 @@ export class LatestLines {
   private readonly arcs: Whole['arcs'][number][] = [];
   private isNewest = true;
 
-  /** `older`: backups that are still to be read after this one. */
+  /** `older` is the number of layers still to be read after the current one. */
   constructor(private older: number) {}
 
-  /** Whether it holds. Ask once of each line. */
+  /** Whether the line is the latest for its key. Call it once per line. */
   take(line: Line): boolean {
     const key = keyIn(line);
     if (key === undefined || (this.isNewest && this.older === 0)) return true;
@@ -29,7 +29,10 @@ export class LatestLines {
     return holds;
   }
 
-  /** What older ones say of the key does not count any more. False: that was so. */
+  /**
+   * Supersedes the key's lines in older layers. Returns false if they were already superseded, or if there are no older
+   * layers.
+   */
   forget(line: Line): boolean {
     const key = keyIn(line);
     if (key === undefined || this.older === 0 || this.isCovered(line.bucket, key)) return false;
@@ -46,7 +49,7 @@ export class LatestLines {
     return this.known.has(bucket, key);
   }
 
-  /** All of this backup was read. */
+  /** Moves on to the next older layer, after the current one has been read completely. */
   next({ whole }: Pick<Manifest, 'whole'>): void {
     this.isNewest = false;
     this.older--;

@@ -1,4 +1,7 @@
-/** Keys of a leaderless bucket, merged from all nodes. They have no single moment: each is as it is found. */
+/**
+ * Reads the keys of a leaderless bucket, merged from all replicas. This is not a snapshot: each key has the value that
+ * it had when it was read.
+ */
 import { isRingraftError, pause, RingraftError } from '../../base/index.js';
 import type { ShownBucket } from '../../client/admin/index.js';
 import { type CopyingParts, pieceIn, type Stream } from './copying.js';
@@ -7,7 +10,7 @@ const answerMs = 10_000;
 const maxTries = 20;
 const betweenMs = 300;
 
-/** Any of the nodes can tell. `onSilent`: these did not answer it. */
+/** Any of `nodes` can coordinate the read. `onSilent` gets the nodes that did not respond to the coordinator. */
 export const leaderlessStream = (
   { client, clock }: Pick<CopyingParts, 'client' | 'clock'>,
   nodes: readonly string[],

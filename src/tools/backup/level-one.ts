@@ -1,8 +1,8 @@
 /**
- * Takes a backup without a majority, from scans at level one. It changes nothing in the cluster.
+ * Takes a backup without a majority, from scans at consistency level `one`. It changes nothing in the cluster.
  *
  * Invariants:
- * 1. The manifest is marked, and has a format version that older releases refuse.
+ * 1. The manifest has `consistency: 'one'`, and a format version that older releases refuse.
  * 2. The manifest has no `cut`, so no other backup builds on it.
  * 3. The manifest names every range that was not read.
  */
@@ -26,12 +26,12 @@ import {
 import { keptSettings } from './settings.js';
 import { markUnderWay, removeBackup } from './unfinished.js';
 
-/** The replicas that still run. */
+/** The replicas that are still running. */
 export type SurvivingReplicas = {
   readonly map: ClusterMap;
   /** The nodes that respond. */
   readonly nodes: readonly string[];
-  /** Grows with `check` and `scan`, unless they throw for a range without a replica. */
+  /** The ranges without a replica that `check` and `scan` have found, unless they throw for such a range. */
   readonly missing: readonly MissingRange[];
   check(buckets: readonly ShownBucket[]): void;
   scan(bucket: ShownBucket): AsyncIterable<ScanItem>;
@@ -54,7 +54,7 @@ async function* ledPieces({ survivors }: LevelOneParts, bucket: ShownBucket, fou
   for await (const item of survivors.scan(bucket)) {
     const { key, value, revision, expiresAtMs, lease } = item;
     found.revision = Math.max(found.revision, revision);
-    // A scan does not give the TTL of a lease, and the key must not become permanent.
+    // Leased keys are left out: a scan does not return the TTL of a lease, and the key must not become permanent.
     if (lease !== undefined) {
       found.leasedLeftOut++;
       continue;
@@ -103,17 +103,23 @@ async function copyBuckets(
   return files.flatMap((file) => file ?? []);
 }
 
-/** Shards that were read at different moments may both have a unique value. A restore reports that of an index in this state, and goes on. */
+/**
+ * Marks unique indexes as unverified. Shards read at different times may both hold a unique value. For an index in this
+ * state, a restore reports duplicates and continues.
+ */
 function withUncheckedIndexes(bucket: ShownBucket): ShownBucket {
   const indexes = bucket.indexes?.map((index) => (index.unique ? { ...index, unique: false } : index));
   return indexes === undefined ? bucket : { ...bucket, indexes };
 }
 
-/** Beside them a backup at level one would be restored by default, and older releases could not list the directory. */
+/**
+ * Whether the storage has consistent backups. A level-one backup must not be put beside them: it would be restored by
+ * default, and older releases could not list the directory.
+ */
 export async function hasOrdinaryBackups(store: LevelOneParts['store']): Promise<boolean> {
   const catalog = await Catalog.open(store);
   const known = await inOrder(catalog.ids, (id) => catalog.entry(id));
-  // A finished backup under another key may be an ordinary one.
+  // A finished backup with another encryption key may be a consistent one.
   return known.some((one) =>
     one.manifest === undefined
       ? isUnderAnotherKey(one) && catalog.sizes.has(manifestOf(one.id))
@@ -143,7 +149,7 @@ export async function createLevelOneBackup(parts: LevelOneParts): Promise<Manife
       ...(found.silentNodes.size > 0 && { silentNodes: [...found.silentNodes].sort() }),
     };
     await store.put(manifestOf(id), encodeJson(manifest));
-    // A mark that stays beside a manifest does no harm.
+    // A progress file left beside a manifest is harmless.
     await mark.stop().catch(() => {});
     return manifest;
   } catch (error) {

@@ -1,18 +1,27 @@
-/** What says that a backup is whole, and what it holds (docs/data-format.md, "Backups"). Written last. */
+/**
+ * The manifest lists the contents of a backup (docs/data-format.md, "Backups"). It is written last, so its presence
+ * shows that the backup is complete.
+ */
 import { RingraftError } from '../../base/index.js';
 import type { ShownBucket } from '../../client/admin/index.js';
 import { isName, isSealed, type Storage } from '../backup-targets/index.js';
 import type { KeptSettings } from './settings.js';
 
-/** Of what builds on other backups. One that has everything itself is of the first, as it always was. */
+/** The format version of incremental backups and points. A full backup has `fullFormatVersion`. */
 export const formatVersion = 2;
 export const fullFormatVersion = 1;
-/** Of a backup that is not of one moment, so that older releases refuse it. */
+/**
+ * The format version of a backup at consistency level `one`. Older releases refuse it, because it is not a consistent
+ * snapshot.
+ */
 export const levelOneFormatVersion = 3;
 
 /**
- * `keys` of buckets with leaders, `leases` with the keys that hang on them, `merging`: keys of leaderless buckets. `gone`: keys of which
- * older backups count no more.
+ * What a data file holds:
+ * - `keys`: keys of Raft buckets.
+ * - `leases`: leases and the keys attached to them.
+ * - `merging`: keys of leaderless buckets.
+ * - `gone`: keys whose lines in older backups no longer apply.
  */
 export type Holds = 'keys' | 'leases' | 'merging' | 'gone';
 
@@ -22,24 +31,28 @@ export type BackupFile = {
   readonly records: number;
   readonly bytes: number;
   readonly sha256: string;
-  /** Ids of the buckets that it has something of. */
+  /** The ids of the buckets that have lines in the file. */
   readonly buckets: readonly number[];
 };
 
-/** What is here as a whole, so that nothing counts which older backups have of it: parts of the ring, and buckets by their ids. */
+/**
+ * The ring ranges and bucket ids that an incremental backup holds in full. Their lines in older backups are ignored.
+ */
 export type Whole = {
   readonly arcs: readonly (readonly [start: number, end: number])[];
   readonly buckets: readonly number[];
 };
 
-/** A range of the ring of which no replica could be read. */
+/** A range of the ring for which no replica could be read. */
 export type MissingRange = {
   readonly shard: number;
   readonly arcStart: number;
   readonly arcEnd: number;
-  /** Where its replicas were. */
+  /** The nodes that had its replicas. */
   readonly nodes: readonly string[];
-  /** Only leaderless buckets lack all of it: they keep the range that the shard had before it was split. */
+  /**
+   * If true, only leaderless buckets lack the whole range. They keep the range that the shard had before it was split.
+   */
   readonly isLeaderless?: boolean;
 };
 
@@ -48,37 +61,40 @@ export type Manifest = {
   readonly version: number;
   readonly id: string;
   readonly cluster: string;
-  /** When all shards were so, by the clock of whoever took it. */
+  /** The time of the cut, by the clock of the machine that took the backup. */
   readonly takenAtMs: number;
   readonly shards: number;
-  /** No shard had given a greater one. */
+  /** An upper bound on the revisions that the shards had assigned. */
   readonly revision: number;
   readonly buckets: readonly ShownBucket[];
-  /** How the cluster managed itself. Absent: that is not known. */
+  /** The cluster's settings, if they were recorded. */
   readonly settings?: KeptSettings;
-  /** By this name the shards know the moment. Absent: no other backup can build on this one. */
+  /** The name under which the shards remember the cut. If absent, no backup can build on this one. */
   readonly cut?: string;
-  /** The generation of the cluster map. Absent: the cluster was never recovered by force. */
+  /** The generation of the cluster map. Absent if the cluster never had a forced recovery. */
   readonly generation?: number;
-  /** Ids of the backups that it builds on, the newest first. Absent: it has everything itself. */
+  /** The ids of the backups that this one builds on, newest first. Absent in a full backup. */
   readonly bases?: readonly string[];
   readonly whole?: Whole;
-  /** Leaderless buckets are as the newest backup has them that it builds on. */
+  /** If true, this layer has only Raft buckets. Leaderless buckets come from the newest backup that it builds on. */
   readonly isLedAlone?: boolean;
-  /** Why it has everything itself, where it was to build on another one. */
+  /** Why a full backup was taken instead of an incremental one. */
   readonly fullBecause?: string;
-  /** They did not answer while leaderless buckets were read: what they alone had is not here. Absent: all did. */
+  /**
+   * The nodes that did not respond while leaderless buckets were read. Writes that only they had are missing. Absent if
+   * all responded.
+   */
   readonly silentNodes?: readonly string[];
-  /** It was read at level one and is not of one moment. */
+  /** Set if the backup was read at consistency level `one`, and so is not a consistent snapshot. */
   readonly consistency?: 'one';
-  /** Keys on a lease that a backup at level one does not have. */
+  /** The number of leased keys that a level-one backup left out. */
   readonly leasedLeftOut?: number;
-  /** What a backup at level one lacks, in the order of the ring. Absent: every range was read. */
+  /** The ranges that a level-one backup lacks, in ring order. Absent if every range was read. */
   readonly missing?: readonly MissingRange[];
   readonly files: readonly BackupFile[];
 };
 
-/** What a bucket is called until all of it is restored. `run`: 16 hex digits that no other restore has. */
+/** The temporary name of a bucket during a restore. `run` is 16 hex digits that identify the restore. */
 export const interimName = (id: number, run: string): string => `restoring-${id}-${run}`;
 export const isInterim = (name: string): boolean => /^restoring-\d+-[0-9a-f]{16}$/.test(name);
 
@@ -95,7 +111,7 @@ export const bytesIn = ({ files }: Pick<Manifest, 'files'>): number => files.red
 
 export const encodeJson = (value: object): Buffer => Buffer.from(`${JSON.stringify(value, undefined, 2)}\n`);
 
-/** undefined: there is none. Throws CORRUPT for one that does not read. */
+/** Returns undefined if the backup has no manifest. Throws CORRUPT if it is invalid. */
 export async function readManifest(files: Storage, id: string): Promise<Manifest | undefined> {
   const bytes = await files.get(manifestOf(id));
   const manifest = bytes && manifestIn(bytes, manifestOf(id));
@@ -117,7 +133,10 @@ const isFileEntry = (file: Partial<BackupFile> | null): boolean =>
   typeof file?.sha256 === 'string' &&
   Array.isArray(file.buckets);
 
-/** Valid JSON may still lack what readers rely on. An incremental backup without `bases` would pass for a full one. */
+/**
+ * Checks the fields that readers rely on. For example, an incremental backup without `bases` would be mistaken for a
+ * full one.
+ */
 const isComplete = ({ id, version, takenAtMs, buckets, files, bases }: Partial<Manifest>): boolean =>
   typeof id === 'string' &&
   Number.isFinite(takenAtMs) &&
@@ -127,7 +146,10 @@ const isComplete = ({ id, version, takenAtMs, buckets, files, bases }: Partial<M
   files.every(isFileEntry) &&
   (bases === undefined ? version !== formatVersion : Array.isArray(bases) && bases.every(isDirectoryName));
 
-/** `name`: where it stands. Throws CORRUPT, and CONFIG for one of a later version. */
+/**
+ * Parses the manifest in the file `name`. Throws CORRUPT if it is invalid, and CONFIG if it is encrypted or has a newer
+ * version.
+ */
 export function manifestIn(bytes: Buffer, name: string): Manifest {
   let manifest: Partial<Manifest> | null;
   try {
@@ -149,7 +171,7 @@ export function manifestIn(bytes: Buffer, name: string): Manifest {
 
 const idOf = (name: string): string => name.slice(0, name.lastIndexOf('/'));
 
-/** Whether a directory has a name that kvctl gives to backups. */
+/** Whether a directory name has the form of a backup id. */
 export const isId = (name: string): boolean => /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\dZ(?:-\d+)?$/.test(name);
 
 const dataFile = /\/(?:(?:keys|leases|merging|gone)-\d+\.ndjson\.gz|point-[^/]+)$/;
@@ -157,17 +179,20 @@ const dataFile = /\/(?:(?:keys|leases|merging|gone)-\d+\.ndjson\.gz|point-[^/]+)
 const isOfBackup = (name: string): boolean =>
   name.endsWith(`/${manifestName}`) || name.endsWith(`/${unfinishedName}`) || (dataFile.test(name) && isId(idOf(name)));
 
-/** Names begin with the time: in order. Those that are not finished, or have lost their manifest, are included. */
+/**
+ * Returns the backup ids in a listing, oldest first. Backups that are unfinished or have lost their manifest are
+ * included.
+ */
 export const idsIn = (names: readonly string[]): readonly string[] =>
   [...new Set(names.filter(isOfBackup).map(idOf))].sort();
 
-/** Those without a manifest. */
+/** Returns the ids of the backups that have no manifest. */
 export function unfinishedIn(names: readonly string[]): readonly string[] {
   const there = new Set(names);
   return idsIn(names).filter((id) => !there.has(manifestOf(id)));
 }
 
-/** Throws NOT_FOUND. */
+/** Throws NOT_FOUND if the backup is missing or unfinished. */
 export async function findBackup(files: Storage, id: string): Promise<Manifest> {
   const isThere = idsIn(await files.list('')).includes(id);
   const found = isThere ? await readManifest(files, id) : undefined;

@@ -1,4 +1,7 @@
-/** What all shards are copied at, and what a manifest says of that moment: on which earlier one it builds, and what is copied as a whole. */
+/**
+ * Takes the cut for a backup or point, and builds its manifest: which base it builds on, and what has to be copied in
+ * full.
+ */
 import { highest } from '../../base/index.js';
 import { askBuckets, type ShownBucket, shownBucket } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
@@ -8,17 +11,17 @@ import { formatVersion, fullFormatVersion, isInterim, type Manifest } from './ma
 import { keptSettings } from './settings.js';
 
 const managerMs = 10_000;
-/** Of moments between which buckets came and went. */
+/** The maximum number of cuts taken when the list of buckets changes during a cut. */
 const maxTries = 3;
 
 export type Base = Pick<Manifest, 'id' | 'cut' | 'generation' | 'bases' | 'buckets'>;
 
 export type ChosenBase = {
-  /** undefined: there is none. */
+  /** Undefined for a full backup. */
   readonly base: Base | undefined;
-  /** Cuts of backups that none will build on once this one is there. */
+  /** The cuts of older backups that no backup will build on once this one exists. */
   readonly over: readonly string[];
-  /** Why there is no base although there are backups. */
+  /** Why there is no base although the storage has backups. */
   readonly fullBecause: string | undefined;
 };
 
@@ -34,7 +37,7 @@ export async function takeMoment(parts: MomentParts, chosen: ChosenBase): Promis
     const usable = inGeneration(chosen, generation);
     const cut = await takeCut({ ...parts, base: usable.base?.cut, over: usable.over });
     const after = await askBuckets(client, managerMs);
-    // A bucket that came or went meanwhile may be in some shards and not in others.
+    // A bucket that was created or removed during the cut may be in some checkpoints and not in others.
     if (JSON.stringify(before.buckets) !== JSON.stringify(after.buckets) && tries < maxTries) {
       letGo(client, cut);
       continue;
@@ -70,7 +73,7 @@ function inGeneration(chosen: ChosenBase, generation: number | undefined): Chose
   };
 }
 
-/** What the manifest says of the base. */
+/** Returns the manifest fields that describe the base. */
 function builtOn(
   { base, fullBecause }: ChosenBase,
   { copies }: Cut,
@@ -85,13 +88,16 @@ function builtOn(
   return { version: formatVersion, bases: [base.id, ...(base.bases ?? [])], whole };
 }
 
-/** Those of which nothing counts that the base has. What was being restored then has revisions of another time. */
+/**
+ * Returns the buckets to copy in full: those that the base lacks, and those that were being restored when it was taken.
+ * Restored keys keep their old revisions, so they would not show up as changes.
+ */
 export function wholeBuckets(base: Pick<Base, 'buckets'>, buckets: readonly ShownBucket[]): readonly number[] {
   const known = new Set(base.buckets.filter(({ name }) => !isInterim(name)).map(({ id }) => id));
   return buckets.map(({ id }) => id).filter((id) => !known.has(id));
 }
 
-/** Nobody needs the copies any more. */
+/** Tells the nodes to release the checkpoints of a cut. */
 export function letGo(client: RingraftClient, { name: cut, copies }: Cut): void {
   for (const node of new Set(copies.map(({ nodeId }) => nodeId))) {
     client.askForBackup(node, { op: 'letGo', cut }).catch(() => {});

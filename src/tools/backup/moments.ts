@@ -1,4 +1,7 @@
-/** Finds what was taken last before a time, by names: places like S3 are slow to ask for many files. */
+/**
+ * Finds the newest backup or point at or before a given time. It goes by file names, because reading many files from
+ * storage such as S3 is slow.
+ */
 import { isRingraftError, RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';
 import { type Chain, openChain, openPoint } from './chain.js';
@@ -7,18 +10,21 @@ import { pointsIn } from './points.js';
 
 const secondMs = 999;
 
-/** When it was taken, to the second; as late as can be where the name does not say it. */
+/** Returns the time in a backup id, to the second, or infinity if the id has no time. */
 export function timeOfId(id: string): number {
   const [, day, hour, minute, second] = /^(\d{4}-\d\d-\d\dT)(\d\d)-(\d\d)-(\d\dZ)/.exec(id) ?? [];
   return day === undefined ? Number.POSITIVE_INFINITY : Date.parse(`${day}${hour}:${minute}:${second}`);
 }
 
 export type FoundChain = Chain & {
-  /** Newer backups without a manifest, the newest first. The caller has to name them. */
+  /** Newer backups that were skipped because they have no manifest, newest first. The caller must report them. */
   readonly passedOver: readonly string[];
 };
 
-/** Another program's directory may have a `manifest.json` too. */
+/**
+ * Ignores an invalid manifest in a directory that is not named like a backup: another program may have a
+ * `manifest.json` too.
+ */
 const manifestUnlessForeign = (store: Storage, id: string): Promise<Manifest | undefined> =>
   readManifest(store, id).catch((error: unknown) => {
     if (isId(id) || !isRingraftError(error, 'CORRUPT')) throw error;
@@ -26,8 +32,8 @@ const manifestUnlessForeign = (store: Storage, id: string): Promise<Manifest | u
   });
 
 /**
- * The newest backup or point in time that was taken by then. Throws NOT_FOUND. Where that one is damaged or has another key, it throws too,
- * and takes no older one.
+ * Returns the chain of the newest backup or point taken at or before `atMs`. Throws NOT_FOUND if there is none. If that
+ * one is damaged or has another encryption key, it also throws, and does not fall back to an older one.
  */
 export async function findMoment(store: Storage, atMs = Number.POSITIVE_INFINITY): Promise<FoundChain> {
   const names = await store.list('');
@@ -36,8 +42,9 @@ export async function findMoment(store: Storage, atMs = Number.POSITIVE_INFINITY
     ...idsIn(names).map((id) => ({ id, point: undefined, atMs: timeOfId(id) })),
     ...points.map((point) => ({ id: point.backup, point, atMs: point.takenAtMs })),
   ].filter((one) => one.atMs <= atMs || one.atMs === Number.POSITIVE_INFINITY);
-  // Of two in the same second the later one has the greater name, and comes first: so `reverse`.
-  // The first point says when its backup was taken. Others count as the last of their second, and say themselves when it was.
+  // Of two backups in the same second, the later one has the greater id and must come first, hence `reverse` below. A
+  // backup's first point gives its exact time. A backup without points sorts at the end of its second, and its manifest
+  // is checked for the exact time.
   const exact = new Map([...points].reverse().map(({ backup, afterMs }) => [backup, afterMs]));
   const timeOf = ({ id, atMs: time, point }: (typeof found)[number]): number =>
     point === undefined ? (exact.get(id) ?? time + secondMs) : time;
@@ -56,7 +63,7 @@ export async function findMoment(store: Storage, atMs = Number.POSITIVE_INFINITY
   throw new RingraftError('NOT_FOUND', `there is no backup${when}${unfinished}`);
 }
 
-/** The backup of this name, or what was taken last by a time. */
+/** Returns the chain of the backup `id` or, without an id, of the newest backup or point at or before `atMs`. */
 export async function findChain(store: Storage, id: string | undefined, atMs?: number): Promise<FoundChain> {
   if (id === undefined) return findMoment(store, atMs);
   return { ...(await openChain(store, await findBackup(store, id))), passedOver: [] };

@@ -1,11 +1,11 @@
 /**
- * While a new backup was made, points were taken that stand on the old one. They stand on the new one as well, so nobody has to ask the nodes
- * for all that has changed since it began.
+ * Copies onto a new backup the points that were taken on the old one while the new one was being made. The next point
+ * then need not fetch all changes since the new backup's cut.
  *
  * Invariants:
- * 1. A point is put on a backup only if all shards were cut for it later. What the first of them has from before that moment the backup has, too:
- *    the keys are as they were when the point was taken.
- * 2. Each of them builds on the one before it: `taken` has all, in order, since the new backup was begun.
+ * 1. A point is put on a backup only if its cut is later on every shard. The first such point may repeat changes that
+ *    the backup has too. That is harmless, because it holds each key as of its own cut.
+ * 2. Each point builds on the previous one: `taken` has all points since the new backup was started, in order.
  */
 import type { Storage } from '../backup-targets/index.js';
 import type { Cut } from './cut.js';
@@ -21,8 +21,8 @@ const isAfter = (copies: Cut['copies'], cut: Cut): boolean =>
   );
 
 /**
- * Gives the last point that stands on the backup now; undefined: there is none. `cut`: of the backup; undefined: all points are later. `taken`
- * may grow meanwhile.
+ * Returns the last point that is now on the backup, or undefined if there is none. `cut` is the backup's cut; if it is
+ * undefined, all points are known to be later. `taken` may grow during the call.
  */
 export async function movePoints(
   store: Storage,
@@ -36,7 +36,7 @@ export async function movePoints(
     const { name, manifest, copies } = taken[at] as TakenPoint;
     if (last === undefined && cut !== undefined && !isAfter(copies, cut)) continue;
     const bytes = await store.get(name);
-    // The others build on it.
+    // The later points build on the missing one, so they cannot be moved either.
     if (bytes === undefined) break;
     const takenAtMs = Math.max(manifest.takenAtMs, afterMs + 1);
     await store.put(pointName({ backup: backup.id, takenAtMs, afterMs }), bytes);

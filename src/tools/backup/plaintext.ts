@@ -1,4 +1,4 @@
-/** Keeps a forgotten `--key-file` from putting the data in plain text beside encrypted backups. */
+/** Prevents a forgotten `--key-file` from writing an unencrypted backup beside encrypted ones. */
 import { RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';
 import { Catalog, type KnownBackup } from './catalog.js';
@@ -6,26 +6,32 @@ import { inOrder } from './in-order.js';
 
 export type PlaintextParts = {
   readonly store: Storage;
-  /** The operator has asked for plain text, whatever the storage holds. */
+  /** Whether the operator has explicitly asked for an unencrypted backup (`--plaintext`). */
   readonly allowsPlaintext?: boolean;
-  /** A full backup needs no other one, so it is also taken where the storage serves none, as from an archival storage class. */
+  /**
+   * A full backup needs no base, so it is allowed even if the existing backups cannot be read, as in an archival
+   * storage class.
+   */
   readonly isFull?: boolean;
 };
 
 const advice = 'give --key-file, or --plaintext to put an unencrypted backup beside it';
 
-/** Backups that the storage does not serve may be encrypted, unless another one is seen to be in plain text. */
+/** Throws if a backup cannot be read, since it may be encrypted, unless another backup is known to be unencrypted. */
 function refuseUnread(known: readonly KnownBackup[]): void {
   if (known.some(({ manifest }) => manifest !== undefined)) return;
   for (const { id, fault } of known) {
-    // CONFIG: the manifest is plain text of a newer format.
+    // CONFIG means that the manifest is unencrypted, but has a newer format.
     if (fault?.kind !== 'unreadable' || fault.error.code === 'CONFIG') continue;
     const message = `${fault.reason}; backup ${id} may be encrypted: ${advice}`;
     throw new RingraftError(fault.error.code, message, { cause: fault.error });
   }
 }
 
-/** Rejects with CONFIG where `store` has no key and holds an encrypted backup, and with the storage's error where that cannot be told. */
+/**
+ * Rejects with CONFIG if `store` has no key but holds an encrypted backup. Rejects with the storage's error if that
+ * cannot be determined.
+ */
 export async function refusePlaintext({
   store,
   allowsPlaintext = false,

@@ -1,9 +1,10 @@
 /**
- * Points in time: what changed within some seconds, as one file beside the backup that they stand on. Its name says when it was taken, and how
- * long after the one before it. So who looks for a time, or for a gap, needs no more than a list of names.
+ * The files for point-in-time recovery. A point holds the changes of a few seconds, as one file in the directory of the
+ * backup that it builds on. Its name has its time and the interval since the previous point, so a listing is enough to
+ * find a time or a gap.
  *
  *   name = BACKUP/point-TIME-MILLISECONDS
- *   file = length:u32 manifest, packed with gzip, then the files that it names, one after another
+ *   file = length:u32, the gzipped manifest, then the files that it names, concatenated
  */
 import { RingraftError } from '../../base/index.js';
 import type { Sizes, Storage } from '../backup-targets/index.js';
@@ -13,23 +14,23 @@ import { fileOf, type Manifest, manifestIn } from './manifest.js';
 
 export type Point = {
   readonly name: string;
-  /** Id of the backup that it stands on. */
+  /** The id of the backup that the point builds on. */
   readonly backup: string;
   readonly takenAtMs: number;
-  /** When the one before it was taken, or the backup. */
+  /** The time of the previous point or, for the first point, of the backup. */
   readonly afterMs: number;
 };
 
 const pattern = /^(.+)\/point-(\d{4}-\d\d-\d\dT)(\d\d)-(\d\d)-(\d\d\.\d{3}Z)-(\d+)$/;
 const lengthBytes = 4;
 
-/** No file may have a colon everywhere. */
+/** Colons are replaced, because some file systems do not allow them. */
 export const timeInName = (timeMs: number): string => new Date(timeMs).toISOString().replaceAll(':', '-');
 
 export const pointName = ({ backup, takenAtMs, afterMs }: Omit<Point, 'name'>): string =>
   `${backup}/point-${timeInName(takenAtMs)}-${takenAtMs - afterMs}`;
 
-/** In the order of their times. */
+/** Returns the points in a listing, oldest first. */
 export const pointsIn = (names: readonly string[]): readonly Point[] =>
   names
     .flatMap((name): Point | readonly Point[] => {
@@ -40,7 +41,10 @@ export const pointsIn = (names: readonly string[]): readonly Point[] =>
     })
     .sort((one, other) => one.takenAtMs - other.takenAtMs);
 
-/** The points that `point` builds on, the newest first. `points`: all on its backup. Throws CORRUPT where one is missing. */
+/**
+ * Returns the points that `point` builds on, newest first. `points` are all points on its backup. Throws CORRUPT if one
+ * is missing.
+ */
 export function pointsBefore(point: Point, points: readonly Point[], backup: Manifest): readonly Point[] {
   const byTime = new Map(points.map((one) => [one.takenAtMs, one]));
   const older: Point[] = [];
@@ -56,7 +60,7 @@ export function pointsBefore(point: Point, points: readonly Point[], backup: Man
   return older;
 }
 
-/** Those of a backup's points that lead back to it without a missing or empty one. No file is read. */
+/** Returns the points whose chain back to the backup has no missing or empty file. No file is read. */
 export function reachablePoints(points: readonly Point[], backup: Manifest, sizes: Sizes): readonly Point[] {
   const reached = new Set([backup.takenAtMs]);
   for (const { name, afterMs, takenAtMs } of points) {
@@ -75,7 +79,7 @@ export async function encodePoint(store: Storage, manifest: Manifest): Promise<B
   return Buffer.concat([length, head, ...files.flatMap((bytes) => bytes ?? [])]);
 }
 
-/** Rejects with CORRUPT where it is not there, or does not read. */
+/** Rejects with CORRUPT if the file is missing or invalid. */
 export async function readPoint(store: Storage, { name }: Point): Promise<Layer> {
   const bytes = await store.get(name);
   if (bytes === undefined) throw new RingraftError('CORRUPT', `${name} is not there`);

@@ -1,12 +1,12 @@
 /**
- * Which backups stay, and which go.
+ * The retention policy: decides which backups `prune` keeps and which it removes.
  *
  * Invariants:
- * 1. Of each cluster, the newest backup that was read through without a fault stays, and so does every later one. Where the cluster has
- *    none, all its backups stay.
- * 2. A backup stays while one that stays, or is being written, builds on it.
- * 3. A damaged backup does not take the place of a sound one.
- * 4. Backups under another key are neither counted nor removed.
+ * 1. For each cluster, the newest backup that passes a full verification is kept, as is every later one. If no backup
+ *    passes, all are kept.
+ * 2. A backup is kept while it is a base of one that is kept or being written.
+ * 3. A damaged backup does not displace an intact one.
+ * 4. Backups with another encryption key are neither counted nor removed.
  */
 import { append, type Clock, RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';
@@ -17,7 +17,10 @@ import { pointsIn } from './points.js';
 import { type Removed, removeOld } from './removal.js';
 import { isUnderWay } from './unfinished.js';
 
-/** The newest ones, and the newest of each of the last days, weeks and months that have any. */
+/**
+ * How many backups to keep: the newest ones, and the newest one in each of the last days, weeks and months that have a
+ * backup.
+ */
 export type Keeping = {
   readonly newest: number;
   readonly daily: number;
@@ -26,7 +29,7 @@ export type Keeping = {
 };
 
 const dayMs = 86_400_000;
-/** The first of January 1970 was a Thursday, and weeks begin on Mondays. */
+/** 1 January 1970 was a Thursday, and weeks begin on Monday. */
 const weekOf = (takenAtMs: number): number => Math.floor((takenAtMs / dayMs + 3) / 7);
 
 const periods: Readonly<Record<Exclude<keyof Keeping, 'newest'>, (takenAtMs: number) => number | string>> = {
@@ -35,7 +38,7 @@ const periods: Readonly<Record<Exclude<keyof Keeping, 'newest'>, (takenAtMs: num
   monthly: (takenAtMs) => new Date(takenAtMs).toISOString().slice(0, 7),
 };
 
-/** `backups`: those of one cluster, the oldest first. */
+/** `backups` are those of one cluster, oldest first. */
 function keptOf(backups: readonly KnownBackup[], keeping: Keeping): readonly string[] {
   const newestFirst = backups.toReversed();
   const kept = newestFirst.slice(0, keeping.newest).map(({ id }) => id);
@@ -50,7 +53,10 @@ function keptOf(backups: readonly KnownBackup[], keeping: Keeping): readonly str
   return kept;
 }
 
-/** A backup at level one replaces no other, and may be the last copy of its keys. A directory of another name may not be a backup at all. */
+/**
+ * Whether `prune` must ignore a backup. A level-one backup replaces no other, and may be the last copy of its keys. A
+ * directory that is not named like a backup may not be one.
+ */
 const isUntouchable = (one: KnownBackup): boolean =>
   isUnderAnotherKey(one) || (one.manifest === undefined ? !isId(one.id) : one.manifest.consistency === 'one');
 
@@ -58,22 +64,23 @@ const clustersIn = (known: readonly KnownBackup[]): readonly string[] => [
   ...new Set(known.flatMap((one) => (one.manifest === undefined || isUntouchable(one) ? [] : [one.manifest.cluster]))),
 ];
 
-/** Such a backup may be of any cluster. */
+/** A backup that has lost its manifest may belong to any cluster. */
 const hasLostManifest = ({ manifest, fault }: KnownBackup): boolean =>
   manifest === undefined && (fault?.kind === 'damaged' || fault?.kind === 'no-manifest');
 
 function keptOfCluster(backups: readonly KnownBackup[], keeping: Keeping): readonly string[] {
   const lastSound = backups.findLastIndex(({ fault }) => fault === undefined);
   const sound = backups.filter(({ fault }) => fault === undefined);
-  // A damaged backup stays as long as it would otherwise: some of its buckets may still be restored.
+  // A damaged backup is kept as long as an intact one would be: some of its buckets may still be restorable.
   const finished = backups.filter(({ fault }) => fault?.kind !== 'no-manifest');
   const latest = backups.slice(Math.max(0, lastSound)).map(({ id }) => id);
   return [...keptOf(sound, keeping), ...keptOf(finished, keeping), ...latest];
 }
 
 /**
- * `known`: the oldest first. `needed`: ids of others that stay. Periods are in UTC. `chosen` are those that stay for their own sake. An
- * unfinished backup goes, unless it is the last of all: the next `create` may continue it.
+ * Applies the policy to `known`, oldest first, with periods in UTC. The ids in `needed` are always kept. Returns
+ * `chosen`, the backups kept in their own right and not only as a base, and `old`, those to remove. An unfinished
+ * backup is removed unless it is the newest of all, which the next `create` may resume.
  */
 export function chooseOld(
   known: readonly KnownBackup[],
@@ -99,29 +106,32 @@ export function chooseOld(
   return { chosen, old: known.map(({ id }) => id).filter((id) => !kept.has(id)) };
 }
 
-/** In a dry run, `backups` and `points` are those that would go. */
+/** In a dry run, `backups` and `points` describe what would be removed. */
 export type Pruned = Removed & {
-  /** Ids of the backups that were to go, including those that the storage kept. */
+  /** The ids of the backups chosen for removal, including those that the storage refused to delete. */
   readonly old: readonly string[];
-  /** Backups that stay, and that this command could not restore. */
+  /** The backups that are kept, but that this command could not restore. */
   readonly faulty: readonly KnownBackup[];
 };
 
-/** An archive that is being kept needs the points that it stands on. */
+/** The minimum retention of points. A running archive needs its recent ones. */
 const underWayMs = 3_600_000;
 
 export type PruneOptions = {
-  /** False: nothing happens. */
+  /** False for a dry run. */
   readonly isReal: boolean;
   readonly clock: Clock;
   /**
-   * Every point in time stays for so long, with what it needs. Absent: points stay with the backups that are kept, and not with such as stay
-   * for the sake of others alone.
+   * The retention period of points, including everything that they build on. If absent, points are kept with the
+   * backups that the policy chooses, but not with those kept only as a base.
    */
   readonly pointsMs?: number | undefined;
 };
 
-/** Nothing is removed while it is unknown what a backup builds on, or where the key opens no backup at all. */
+/**
+ * Throws, so that nothing is removed, if a backup's bases cannot be determined or if the encryption key opens no backup
+ * at all.
+ */
 function refuseUnknown(known: readonly KnownBackup[]): void {
   for (const { fault } of known) if (fault?.kind === 'unreadable') throw fault.error;
   const foreign = known.findLast(isUnderAnotherKey)?.fault;
@@ -129,7 +139,10 @@ function refuseUnknown(known: readonly KnownBackup[]): void {
   throw new RingraftError(foreign.kind === 'encrypted' ? 'CONFIG' : 'CORRUPT', foreign.reason);
 }
 
-/** Reads each cluster's backups through, from the newest back to the first sound one. Sizes do not show a changed byte. */
+/**
+ * Verifies the checksums of each cluster's backups, from the newest back to the first intact one. Sizes alone do not
+ * reveal a changed byte.
+ */
 async function readThrough(catalog: Catalog, listed: readonly KnownBackup[]): Promise<readonly KnownBackup[]> {
   const read = new Map<string, KnownBackup>();
   const open = new Set(clustersIn(listed));
@@ -144,7 +157,9 @@ async function readThrough(catalog: Catalog, listed: readonly KnownBackup[]): Pr
   return known;
 }
 
-/** Backups that are being written, or were finished since they were listed, with what the finished ones build on. */
+/**
+ * Returns the backups that are being written or were finished after the listing, and the bases of the finished ones.
+ */
 async function idsInUse(store: Storage, known: readonly KnownBackup[], clock: Clock): Promise<readonly string[]> {
   const ids: string[] = [];
   for (const { id, fault } of known) {
@@ -170,7 +185,7 @@ export async function pruneBackups(
   const untouchable = new Set(listed.filter(isUntouchable).map(({ id }) => id));
   const planFor = (known: readonly KnownBackup[]) => {
     const { chosen, old } = chooseOld(known, keeping, needed);
-    // A point needs those before it on the same backup: they stay, or go, together.
+    // A point needs the earlier points on the same backup, so they are kept or removed together.
     const keptOn = new Set([...old, ...untouchable, ...(pointsMs === undefined ? chosen : needed)]);
     return { old, oldPoints: points.filter(({ backup }) => !keptOn.has(backup)) };
   };

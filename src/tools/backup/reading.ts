@@ -1,4 +1,4 @@
-/** Lines of backups, file by file. Each is held against its checksum first. */
+/** Reads the lines of a backup chain, file by file. Each file's checksum is verified first. */
 import { RingraftError } from '../../base/index.js';
 import type { Chain, Layer } from './chain.js';
 import { sha256Of } from './file-writer.js';
@@ -8,11 +8,11 @@ import { LatestLines } from './latest-lines.js';
 import type { BackupFile, Holds, Manifest } from './manifest.js';
 import { keyIn, type Line, linesIn } from './records.js';
 
-/** Those that have something of the buckets. */
+/** Returns the files of one kind that have lines of any of the buckets. */
 export const filesWith = ({ files }: Manifest, holds: Holds, buckets: ReadonlySet<number>): readonly BackupFile[] =>
   files.filter((file) => file.holds === holds && file.buckets.some((id) => buckets.has(id)));
 
-/** Throws CORRUPT where the file is not the one that was written. */
+/** Throws CORRUPT if the file is missing or its checksum is wrong. */
 async function readFile({ manifest: { id }, read }: Layer, file: BackupFile): Promise<Buffer> {
   const bytes = await read(file.name);
   if (bytes === undefined) throw new RingraftError('CORRUPT', `backup ${id} lacks its file ${file.name}`);
@@ -28,7 +28,7 @@ export async function readLines(layer: Layer, file: BackupFile): Promise<Iterabl
 
 type OnFile = (file: BackupFile) => void;
 
-/** Reads every file that a restore of the buckets needs, and no other. Throws CORRUPT for a missing or changed one. */
+/** Verifies exactly the files that a restore of the buckets needs. Throws CORRUPT for a missing or changed one. */
 export async function checkFiles(chain: Chain, buckets: ReadonlySet<number>, onFile: OnFile): Promise<void> {
   let lacksMerging = true;
   for await (const layer of chain.layers()) {
@@ -48,7 +48,7 @@ export async function checkFiles(chain: Chain, buckets: ReadonlySet<number>, onF
   }
 }
 
-/** Those of the keys of one bucket that hold, a file at a time. */
+/** Yields the latest line of each key of one bucket, a file at a time. */
 export async function* keyLines(chain: Chain, bucketId: number, onFile: OnFile): AsyncGenerator<readonly Line[]> {
   const ids = new Set([bucketId]);
   const latest = new LatestLines(chain.length - 1);
@@ -62,7 +62,7 @@ export async function* keyLines(chain: Chain, bucketId: number, onFile: OnFile):
   }
 }
 
-/** How many keys of the bucket with this prefix were on a lease. */
+/** Counts the leased keys of a bucket that have the prefix. */
 export async function countLeased({ newest }: Chain, bucketId: number, prefix: Buffer): Promise<number> {
   let count = 0;
   for (const file of filesWith(newest.manifest, 'leases', new Set([bucketId]))) {
@@ -73,7 +73,10 @@ export async function countLeased({ newest }: Chain, bucketId: number, prefix: B
   return count;
 }
 
-/** All keys of this backup were taken: what follows is of older ones. */
+/**
+ * Finishes a layer after its keys have been read: applies its `gone` lines, and moves `latest` on to the next older
+ * layer.
+ */
 export async function passLayer(
   layer: Layer,
   latest: LatestLines,
@@ -87,7 +90,10 @@ export async function passLayer(
   latest.next(layer.manifest);
 }
 
-/** Of a leaderless bucket the newest backup that has any has all. */
+/**
+ * Yields the lines of a leaderless bucket. Such buckets are always copied in full, so only the newest layer that has
+ * them is read.
+ */
 export async function* mergingLines(chain: Chain, bucketId: number, onFile: OnFile): AsyncGenerator<readonly Line[]> {
   for await (const layer of chain.layers()) {
     if (layer.manifest.isLedAlone === true) continue;

@@ -1,11 +1,11 @@
-/** Lines of a backup's files, and what a client makes of them again. */
+/** The line format of a backup's data files, and its conversion to restorable keys. */
 import { type MemberExpiries, RingraftError } from '../../base/index.js';
 import { changeOfWord, KeyChange, type RestoredKey, type Version } from '../../protocol/wire/index.js';
 
 type VersionLine = {
   readonly revision?: number;
   readonly writtenAtMs?: number;
-  /** What became of the key, where it has no value. */
+  /** The kind of change, if this version has no value. */
   readonly op?: string;
   readonly value?: string;
   readonly valueB64?: string;
@@ -17,17 +17,19 @@ export type Line = VersionLine & {
   readonly keyB64?: string;
   readonly expiresAtMs?: number;
   readonly history?: readonly VersionLine[];
-  /** Of a key: the lease that it hangs on. Without a key: a lease. */
+  /** With a key, the lease that the key is attached to. Without a key, the line describes the lease itself. */
   readonly lease?: string;
   readonly leaseB64?: string;
-  /** Of a leased key: its writer gave it `expiresAtMs`. Without this mark that may be the TTL of its bucket. */
+  /**
+   * Whether the writer of a leased key set `expiresAtMs`. Without this flag, the time may come from the bucket's TTL.
+   */
   readonly isOwnExpiry?: boolean;
   readonly ttlMs?: number;
-  /** What older backups have of the key counts no more, and there is nothing else. */
+  /** If true, the key's lines in older backups no longer apply, and it has no new value. */
   readonly gone?: boolean;
-  /** Of a leaderless bucket: all values, where several stand side by side. */
+  /** All values of a key in a leaderless bucket that has siblings. */
   readonly siblings?: readonly { readonly value?: string; readonly valueB64?: string }[];
-  /** Of a leaderless set or map whose members or fields do not all expire together. */
+  /** The expiry times in a leaderless set or map whose members or fields do not all expire together. */
   readonly memberExpiries?: MemberExpiries;
 };
 
@@ -48,7 +50,10 @@ const versionIn = (line: VersionLine): Version => ({
   value: valueIn(line),
 });
 
-/** undefined: its time is over, and nothing is left of it. */
+/**
+ * Returns undefined if there is nothing to restore: the line has no key, or the key is gone, or it has expired and has
+ * no history.
+ */
 export function restoredKey(line: Line, floor: number, nowMs: number): RestoredKey | undefined {
   const key = keyIn(line);
   if (key === undefined || line.gone === true) return undefined;

@@ -1,8 +1,8 @@
 /**
  * Removes what `prune` has chosen, from a storage that may refuse some deletes.
  *
- * Invariant: the newest goes first, and what a refused backup or point builds on stays. So what is left can be restored, wherever this
- * is interrupted.
+ * Invariant: removal goes from newest to oldest, and the bases of a backup or point that could not be deleted are kept.
+ * So whatever remains can be restored, even after an interruption.
  */
 import { isRingraftError, type RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';
@@ -11,15 +11,15 @@ import type { Point } from './points.js';
 import { removeBackup } from './unfinished.js';
 
 export type Removed = {
-  /** Ids, the oldest first. */
+  /** The ids of the removed backups, oldest first. */
   readonly backups: readonly string[];
-  /** How many points in time, beside those that stood on these backups. */
+  /** The number of removed points, not counting those of the removed backups. */
   readonly points: number;
-  /** A DENIED for each backup whose files or points the storage did not delete. */
+  /** One DENIED error for each backup whose files or points the storage refused to delete. */
   readonly refusals: readonly RingraftError[];
 };
 
-/** `old` and `oldPoints` are in the order of time. */
+/** `old` and `oldPoints` must be sorted oldest first. */
 export async function removeOld(
   store: Storage,
   old: readonly KnownBackup[],

@@ -1,10 +1,13 @@
 /**
- * Brings back what a backup has: whole buckets, into a cluster of any shape, or keys of one bucket that begin alike.
+ * Restores from a backup: whole buckets, into a cluster with any number of nodes and shards, or the keys of one bucket
+ * that have a given prefix.
  *
  * Invariants:
- * 1. A bucket that is restored as a whole gets its name once all of it is there. Until then nothing that users see has changed.
- * 2. No two restores fill the same bucket. A later one removes what an earlier one has of it, and that one fails.
- * 3. Every file that the restore needs is compared with its checksum before the cluster is changed.
+ * 1. A whole bucket is restored under a temporary name, and renamed when it is complete. Until then, users see no
+ *    change.
+ * 2. No two restores fill the same bucket. A later restore removes the temporary bucket of an earlier one, which then
+ *    fails.
+ * 3. The checksum of every file that the restore needs is verified before the cluster is changed.
  */
 import { isRingraftError, messageOf, type Random, RingraftError, randomId } from '../../base/index.js';
 import { askBuckets, createUniqueIndex, orderBucket, type ShownBucket } from '../../client/admin/index.js';
@@ -26,37 +29,42 @@ import { RestoringKeys, type RestoringParts } from './restoring-keys.js';
 const managerMs = 10_000;
 
 export type RestoreOptions = {
-  /** Absent: all that the backup has. */
+  /** The bucket to restore. The default is all user buckets in the backup. */
   readonly bucket: string | undefined;
-  /** What the bucket is to be called; absent: as it was. */
+  /** A new name for the restored bucket. */
   readonly as: string | undefined;
-  /** Keys that begin so alone, as new writes to a bucket that is there. */
+  /** If set, only keys with this prefix are restored, as new writes to an existing bucket. */
   readonly prefix: Buffer | undefined;
-  /** Buckets of that name go, with all they hold. */
+  /** Whether an existing bucket of the same name is replaced even if it has keys. */
   readonly replaces: boolean;
 };
 
 export type Restored = {
   readonly bucket: string;
   readonly keys: number;
-  /** Keys of the backup that were on a lease and were not restored. Absent: none. */
+  /** The number of leased keys that were not restored, if any. */
   readonly leasedLeftOut?: number;
-  /** The cluster that it followed as a mirror. It follows none now. */
+  /** The cluster that the bucket mirrored when it was backed up. The restored bucket is not a mirror. */
   readonly followed?: string;
-  /** Indexes that refuse new duplicates, but have some, as they had in the bucket that was backed up. Absent: none. */
+  /**
+   * Unique indexes that refuse new duplicates, but still have those of the original bucket. Absent if there are none.
+   */
   readonly indexesWithDuplicates?: readonly string[];
-  /** Indexes that refuse new duplicates, but cannot hold all elements of some keys. Absent: none. */
+  /**
+   * Unique indexes that refuse new duplicates, but cannot hold all list elements of some keys. Absent if there are
+   * none.
+   */
   readonly indexesWithLongLists?: readonly string[];
 };
 
 type Wanted = {
   readonly bucket: ShownBucket;
-  /** What it will be called, and what it is called until then. */
+  /** The bucket's final name. `interim` is its name during the restore. */
   readonly name: string;
   readonly interim: string;
 };
 
-/** How far mirrors are is true of the buckets that were, and of no others. */
+/** Excludes temporary buckets, and the bucket of mirror positions, which are valid only for the original buckets. */
 const isOfUsers = (name: string): boolean => !isInterim(name) && name !== mirrorsBucket;
 
 const isLeaderless = ({ bucket }: Wanted): boolean => bucket.mode === 'leaderless';
@@ -66,7 +74,7 @@ const leftOutOf = (leasedLeftOut: number) => leasedLeftOut > 0 && { leasedLeftOu
 type IndexFlaws = Pick<Restored, 'indexesWithDuplicates' | 'indexesWithLongLists'>;
 
 export type PlanParts = Pick<RestoringParts, 'client' | 'signal'> & {
-  /** Called for each file that was found as it was written. */
+  /** Called for each file that passes its checksum. */
   readonly onChecked?: (file: BackupFile) => void;
 };
 
@@ -78,9 +86,9 @@ export type RestoreParts = RestoringParts &
   };
 
 export type PlannedBucket = {
-  /** The name that it gets. */
+  /** The name of the restored bucket. */
   readonly bucket: string;
-  /** `write`: keys are written into the bucket that is there. */
+  /** `write` means that keys are written into an existing bucket. */
   readonly action: 'create' | 'replace' | 'write';
 };
 
@@ -136,7 +144,7 @@ export async function restoreBackup(
     const flaws = new Map<number, IndexFlaws>();
     for (const one of wanted) flaws.set(one.bucket.id, await addIndexes(parts, one));
     if (parts.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
-    // Somebody may have begun to use an empty one.
+    // The check is repeated: a client may have written to an empty bucket meanwhile.
     await checkNames(parts.client, wanted, options.replaces);
     await checkInterims(parts.client, wanted);
     await giveNames(parts.client, wanted);
@@ -160,7 +168,7 @@ async function checkInterims(client: RingraftClient, wanted: readonly Wanted[]):
   throw new RingraftError('CONFLICT', `nothing was restored: another restore, or somebody, removed ${gone.interim}`);
 }
 
-/** One bucket after the other: an error says how far it came. */
+/** Renames the buckets one at a time. An error lists those that were already restored. */
 async function giveNames(client: RingraftClient, wanted: readonly Wanted[]): Promise<void> {
   const named: string[] = [];
   for (const { name, interim } of wanted) {
@@ -168,7 +176,7 @@ async function giveNames(client: RingraftClient, wanted: readonly Wanted[]): Pro
       await orderBucket(client, { op: 'renameBucket', name: interim, to: name, replace: true }, managerMs);
     } catch (cause) {
       if (!isRingraftError(cause)) throw cause;
-      // An order whose answer was lost is given again, and finds no bucket then.
+      // The rename may have succeeded: if its response is lost, the retry no longer finds the temporary bucket.
       const message = `${messageOf(cause)}; restored: ${[...named, `perhaps ${name}`].join(', ')}`;
       throw new RingraftError(cause.code, message, { happened: 'unknown', cause });
     }
@@ -187,7 +195,7 @@ async function restoreKeys(parts: RestoringParts, chain: Chain, wanted: Wanted, 
   return { bucket: name, keys, ...leftOutOf(leftOut) };
 }
 
-/** What is in use is not replaced unless somebody says so. */
+/** Throws CONFLICT if a target bucket has keys and `replaces` is false. Returns the cluster's buckets. */
 async function checkNames(
   client: RingraftClient,
   wanted: readonly Pick<Wanted, 'name'>[],
@@ -217,14 +225,17 @@ async function createInterim(
   { bucket, interim }: Wanted,
   known: readonly MapBucket[],
 ): Promise<void> {
-  // Of a restore that was broken off.
+  // These temporary buckets were left by an interrupted restore.
   const left = known.filter(({ name }) => isInterim(name) && name.startsWith(interimName(bucket.id, '')));
   for (const { name } of left) await removeIfThere(client, name);
   const { map } = await client.map();
   await orderBucket(client, { op: 'createBucket', name: interim, ...wishOf(bucket, map.replication) }, managerMs);
 }
 
-/** As an order has it: a leaderless bucket has none of what only leaders can do. There may be fewer replicas here. */
+/**
+ * The settings for creating the bucket. A leaderless bucket omits those that need a leader, and its quorums are capped,
+ * because this cluster may have fewer replicas.
+ */
 function wishOf(bucket: ShownBucket, replication: number): BucketWish {
   const { mode, ttlMs, maxValueBytes, cacheShare, defaultLevel, history, announce } = bucket;
   const common = { mode, ttlMs, maxValueBytes, cacheShare, ...boundsOfBucket(bucket) };
@@ -240,7 +251,7 @@ function wishOf(bucket: ShownBucket, replication: number): BucketWish {
   };
 }
 
-/** Gives how many keys each bucket got. */
+/** Writes the keys, and returns how many were restored and left out in each bucket. */
 async function fill(
   parts: RestoringParts,
   chain: Chain,
@@ -256,13 +267,16 @@ async function fill(
     const lines = mergingLines(chain, bucket.id, parts.onFile);
     counts.set(bucket.id, await putRecords(parts, interim, { lines, prefix: Buffer.alloc(0), merge: bucket.merge }));
   }
-  // Their time runs from here on.
+  // Leases come last, because their TTLs start to run when they are restored.
   await restoring.restoreLeases();
   for (const [id, count] of restoring.counts) counts.set(id, count);
   return { counts, leftOut: restoring.leftOut };
 }
 
-/** A mirror may have duplicates, and so may a bucket after a forced promotion. Any bucket of release 0.2 may have too long a list. */
+/**
+ * Recreates the indexes. A unique index may not hold: a mirror may have duplicates, as may a bucket after a forced
+ * promotion, and any bucket of release 0.2 may have a list that is too long.
+ */
 async function addIndexes(
   { client, clock, signal }: RestoringParts,
   { bucket, interim: name }: Wanted,

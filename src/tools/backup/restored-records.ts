@@ -1,4 +1,4 @@
-/** Keys of a backup as new writes: they get new revisions, and whoever watches the bucket is told. */
+/** Restores keys as ordinary writes: they get new revisions, and watchers of the bucket see them. */
 import { afterEffect, type Clock, RingraftError } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { MergeKind } from '../../protocol/wire/index.js';
@@ -14,13 +14,13 @@ export type RecordParts = {
 export type WantedRecords = {
   readonly lines: AsyncIterable<readonly Line[]>;
   readonly prefix: Buffer;
-  /** Of a leaderless bucket. */
+  /** The merge kind, if the bucket is leaderless. */
   readonly merge: MergeKind | undefined;
 };
 
 const writeMs = 30_000;
 
-/** What has no value any more is left out, and what hung on a lease: nobody would end it. */
+/** Skips deleted keys. Also skips leased keys, which would never expire without their lease. */
 function recordIn(line: Line, number: number): ImportedRecord | undefined {
   const key = keyIn(line);
   if (key === undefined || line.gone === true || line.op !== undefined || leaseIn(line) !== undefined) return undefined;
@@ -31,7 +31,7 @@ function recordIn(line: Line, number: number): ImportedRecord | undefined {
   return { key, value, line: number, ...several, ...(expiresAtMs === undefined ? {} : { expiresAtMs }) };
 }
 
-/** Gives how many were written. */
+/** Returns the number of keys written. */
 export async function putRecords(
   { client, clock, signal }: RecordParts,
   target: string,
@@ -51,7 +51,7 @@ export async function putRecords(
     holdsSiblings: merge === 'siblings',
     wallMs: () => clock.wallMs(),
   });
-  // An interruption is no failure to `storeRecords`, though not all is there.
+  // `storeRecords` does not report an interruption as a failure, although keys are missing.
   const failure = done.failure ?? (signal.aborted ? new RingraftError('CLOSED', 'interrupted') : undefined);
   if (failure === undefined) return done.stored;
   throw done.stored > 0 && prefix.length > 0 ? afterEffect(failure, 'some keys were restored') : failure;

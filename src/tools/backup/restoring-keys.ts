@@ -1,8 +1,9 @@
 /**
- * Keys of buckets with leaders as a backup has them, with revisions and versions. Nobody watches meanwhile: the bucket gets its name once all
- * is there.
+ * Restores the keys of Raft buckets with their original revisions and history. No watcher sees these writes, because
+ * the bucket has a temporary name until it is complete.
  *
- * Invariant: before the first key every shard knows which revisions were given out, so whatever is written later has a greater one.
+ * Invariant: before the first key is restored, every shard's revision floor is raised above the revisions of the old
+ * cluster, so every later write gets a greater revision.
  */
 import { type Clock, isRingraftError, RingraftError, supports } from '../../base/index.js';
 import type { RingraftClient, Settled } from '../../client/direct/index.js';
@@ -20,7 +21,10 @@ const batchesInFlight = 6;
 const filesAtOnce = 2;
 const writeMs = 30_000;
 
-/** Those who saw revisions of the old cluster may have seen some that were given out after the backup: no shard gives more a millisecond. */
+/**
+ * An upper bound on the revisions that a shard assigns per millisecond. The floor allows for them, because clients may
+ * have seen revisions that the old cluster assigned after the backup.
+ */
 const revisionsPerMs = 100;
 const spareRevisions = 1_000_000;
 const maxFloor = 2 ** 46;
@@ -37,14 +41,14 @@ export type RestoringParts = {
   readonly onFile: (file: BackupFile) => void;
 };
 
-/** By the ids that buckets have in the backup: where their keys go. */
+/** Maps a bucket's id in the backup to the name of the bucket that receives its keys. */
 export type Targets = ReadonlyMap<number, string>;
 
 export class RestoringKeys {
   private readonly inFlight = new Set<Promise<void>>();
   private failure: unknown;
   readonly counts = new Map<number, number>();
-  /** By bucket: leased keys that were not restored. */
+  /** The number of leased keys that were not restored, by bucket id. */
   readonly leftOut = new Map<number, number>();
   private keepsLeasedRevisions = false;
   private writtenAnew: Promise<unknown> = Promise.resolve();
@@ -58,7 +62,7 @@ export class RestoringKeys {
     this.floor = floorOf(chain.newest.manifest, parts.clock.wallMs());
   }
 
-  /** One key in each shard says it; nothing becomes of the keys. */
+  /** Raises each shard's revision floor by sending it a dummy key without versions, which is not stored. */
   async raiseFloors(): Promise<void> {
     const [target] = this.targets.values();
     if (target === undefined) return;
@@ -81,7 +85,7 @@ export class RestoringKeys {
     return new Set(this.targets.keys());
   }
 
-  /** Each key as it was last, the newest backup first. */
+  /** Restores the latest state of each key, reading the newest layer first. */
   async restore(): Promise<void> {
     const latest = new LatestLines(this.chain.length - 1);
     for await (const layer of this.chain.layers()) {
@@ -121,7 +125,7 @@ export class RestoringKeys {
     for (const [bucket, { keys }] of gathered) await this.post(bucket, keys);
   }
 
-  /** Waits for a place, not for the answer. */
+  /** Sends a batch. Waits for a free slot among the batches in flight, but not for the response. */
   private async post(bucket: number, keys: readonly RestoredKey[]): Promise<void> {
     while (this.inFlight.size >= batchesInFlight) await Promise.race(this.inFlight);
     if (this.parts.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
@@ -140,7 +144,7 @@ export class RestoringKeys {
     this.inFlight.add(sending);
   }
 
-  /** Gives how many keys were left out, because their lease ended before they were written. */
+  /** Returns the number of keys that were left out because their lease ended before they were written. */
   private async send(target: string, keys: readonly RestoredKey[]): Promise<number> {
     const outcomes = await this.write(target, keys);
     for (const outcome of outcomes) {
@@ -152,8 +156,8 @@ export class RestoringKeys {
   private async write(target: string, keys: readonly RestoredKey[]): Promise<readonly Settled<unknown>[]> {
     const { client } = this.parts;
     if (keys[0]?.lease === undefined || this.keepsLeasedRevisions) return client.restoreMany(target, keys, writeMs);
-    // A legacy record is filed under the revision of its key, and would overwrite that of a live key. So the keys get new revisions, in
-    // the order of their old ones: that is their order in the line of a lock.
+    // A legacy lease record is stored under the revision of its key, and could overwrite that of a live key. So the
+    // keys get new revisions, in the order of their old ones, which preserves the order of a lock's waiters.
     const written = this.writtenAnew.then(() => this.putInOrder(target, keys));
     this.writtenAnew = written.catch(() => {});
     return written;
@@ -175,7 +179,7 @@ export class RestoringKeys {
     return outcomes;
   }
 
-  /** They begin anew, with their whole time; then come the keys that hang on them. */
+  /** Grants each lease again with its full TTL, and then restores the keys attached to it. */
   async restoreLeases(): Promise<void> {
     const layer = this.chain.newest;
     this.keepsLeasedRevisions = supports(levelOf((await this.parts.client.map()).map), 'leaseRecords');

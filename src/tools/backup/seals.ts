@@ -1,20 +1,25 @@
-/** Tells a backup under another key from a damaged one. Encrypted files do not name their key, so several files of the backup are tried. */
+/**
+ * Tells a backup with another encryption key from a damaged one. Encrypted files do not identify their key, so several
+ * files of the backup are tried.
+ */
 import { isRingraftError } from '../../base/index.js';
 import { isSealed, NotSealed, type Storage, WrongKey } from '../backup-targets/index.js';
 
 /**
- * `encrypted`: the command has no key. `other-key`: the command's key opens none of the files. `plaintext`: the command has a key, and the
- * files are not encrypted.
+ * How a backup's encryption differs from the command's:
+ * - `encrypted`: the files are encrypted, and the command has no key.
+ * - `other-key`: the command's key opens none of the files.
+ * - `plaintext`: the command has a key, and the files are not encrypted.
  */
 export type ForeignSeal = 'encrypted' | 'other-key' | 'plaintext';
 
 const gzipMagic = Buffer.of(0x1f, 0x8b);
 
-/** A JSON file, a data file, or a point in time, whose gzip data follow a length of 4 bytes. */
+/** Recognizes a JSON file, a gzipped data file, or a point, whose gzip data follows a 4-byte length. */
 const isPlaintext = (file: Buffer): boolean =>
   /^\{\s*"/.test(file.toString('latin1', 0, 8)) || [0, 4].some((at) => file.subarray(at, at + 2).equals(gzipMagic));
 
-/** undefined: the file is missing, or too damaged to tell. */
+/** Returns undefined if the file is missing, or too damaged to tell. */
 async function sealOf(store: Storage, name: string): Promise<ForeignSeal | 'ours' | undefined> {
   try {
     const file = await store.get(name);
@@ -29,7 +34,10 @@ async function sealOf(store: Storage, name: string): Promise<ForeignSeal | 'ours
   }
 }
 
-/** `names`: files of one backup, tried in order. undefined: nothing suggests that the backup has another key than `store`. */
+/**
+ * Tries `names`, the files of one backup, in order. Returns undefined if nothing suggests that the backup has another
+ * key than `store`.
+ */
 export async function foreignSealOf(store: Storage, names: readonly string[]): Promise<ForeignSeal | undefined> {
   let found: ForeignSeal | undefined;
   for (const name of names) {

@@ -1,4 +1,4 @@
-/** How a cluster manages itself, in a backup and out of it. */
+/** Saves the cluster settings in a backup, and restores them. */
 import { supports } from '../../base/index.js';
 import { askMap, order } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
@@ -6,7 +6,10 @@ import { type ClusterSettings, levelOf } from '../../protocol/wire/index.js';
 
 const managerMs = 10_000;
 
-/** A feature level is held for the sake of the programs that run, not of the data. Replicas and shards go by the nodes that a cluster has. */
+/**
+ * The settings that a backup keeps. A pinned feature level depends on the software that runs, not on the data.
+ * Replication and shard count depend on the cluster's nodes.
+ */
 export type KeptSettings = Omit<ClusterSettings, 'level' | 'replication' | 'minShards'>;
 
 export function keptSettings(settings: ClusterSettings): KeptSettings {
@@ -14,7 +17,10 @@ export function keptSettings(settings: ClusterSettings): KeptSettings {
   return kept;
 }
 
-/** Gives those that were otherwise here. Zones and regions in which this cluster has no node are left out, and so are settings that it does not know. */
+/**
+ * Applies the settings, and returns those that changed. Skips zones and regions in which this cluster has no node, and
+ * settings that it does not support.
+ */
 export async function restoreSettings(client: RingraftClient, kept: KeptSettings): Promise<Partial<KeptSettings>> {
   const map = await askMap(client, managerMs);
   const { nodes, settings } = map;

@@ -1,30 +1,33 @@
-/** How far a backup has come, kept beside its files: so it can be gone on with for as long as the nodes have the copies. */
+/**
+ * The progress file of a backup (`unfinished.json`). It lets an interrupted backup resume for as long as the nodes keep
+ * their checkpoints. Its heartbeat shows whether a process is still writing the backup.
+ */
 import { type Clock, isRingraftError, pause, RingraftError, type Timer } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';
 import type { Cut } from './cut.js';
 import { type BackupFile, encodeJson, fileOf, type Manifest, manifestOf, unfinishedOf } from './manifest.js';
 
-/** What is copied, from one end to the other. */
+/** Identifies a stream of lines: a part of a shard's checkpoint, or a leaderless bucket. */
 export type StreamName = string;
 
 type State = {
   readonly manifest: Omit<Manifest, 'files'>;
   readonly cut: Cut;
   readonly files: readonly BackupFile[];
-  /** Where to go on; null: it is done. */
+  /** The cursor at which each stream resumes, or null if the stream is done. */
   readonly places: Readonly<Record<StreamName, string | null>>;
-  /** Rises while somebody is at it; absent: nobody is. */
+  /** A heartbeat counter that increases while a process is writing the backup. Absent if that process has stopped. */
   readonly beat?: number;
 };
 
 const beatEveryMs = 3000;
-/** Whose beat is the same for so long has died. */
+/** A writer whose heartbeat does not change for this long is considered dead. */
 const silentMs = 4 * beatEveryMs;
 const lookEveryMs = 500;
 
 export type Places = ReadonlyMap<StreamName, string | null>;
 
-/** undefined: there is no mark, or it is damaged or has another key. */
+/** Returns undefined if the progress file is missing, damaged, or has another encryption key. */
 async function stateOf(store: Storage, id: string): Promise<Partial<State> | undefined> {
   try {
     const bytes = await store.get(unfinishedOf(id));
@@ -35,14 +38,17 @@ async function stateOf(store: Storage, id: string): Promise<Partial<State> | und
   }
 }
 
-/** What the mark of a backup without a manifest says. A removal leaves an empty object. */
+/** Reads the progress file of a backup that has no manifest. An interrupted removal leaves an empty object in it. */
 export async function readMark(store: Storage, id: string): Promise<{ isRemoval: boolean; bases: readonly string[] }> {
   const state = await stateOf(store, id);
   const bases = state?.manifest?.bases;
   return { isRemoval: JSON.stringify(state) === '{}', bases: Array.isArray(bases) ? bases : [] };
 }
 
-/** For deletes that only tidy up: a storage that refuses deletes still takes backups. What is left is harmless, and `prune` finds it. */
+/**
+ * Ignores DENIED from a cleanup delete, so that backups also work on a storage that refuses deletes. The leftovers are
+ * harmless, and `prune` finds them.
+ */
 export function ignoreDenied(error: unknown): void {
   if (!isRingraftError(error, 'DENIED')) throw error;
 }
@@ -57,31 +63,31 @@ export class Unfinished {
   ) {}
 
   static async begin(store: Storage, manifest: Omit<Manifest, 'files'>, cut: Cut): Promise<Unfinished> {
-    // Somebody is at it from the first moment on.
+    // The first write already has a heartbeat, so that the backup never looks abandoned.
     const unfinished = new Unfinished(store, { manifest, cut, files: [], places: {}, beat: 0 });
     await unfinished.note(undefined, new Map());
     return unfinished;
   }
 
-  /** undefined: there is none of this name, or it does not read. */
+  /** Returns undefined if the backup has no valid progress file. */
   static async find(store: Storage, id: string): Promise<Unfinished | undefined> {
     const state = await stateOf(store, id);
     const isWhole = state?.manifest?.id === id && Array.isArray(state.cut?.copies) && Array.isArray(state.files);
     return isWhole && state.places !== undefined ? new Unfinished(store, state as State) : undefined;
   }
 
-  /** Says every few seconds that somebody is at it, until `leave`. */
+  /** Writes a heartbeat every few seconds, until `leave` or `forget`. */
   keep(clock: Clock): void {
     const beat = (): void => {
       this.state = { ...this.state, beat: (this.state.beat ?? 0) + 1 };
-      // What a beat could not say the next one does; a file's note says it as well.
+      // A failed write is ignored: the next heartbeat or `note` saves the state.
       this.save().catch(() => {});
       this.timer = clock.after(beatEveryMs, beat);
     };
     beat();
   }
 
-  /** It can be gone on with at once. */
+  /** Stops and clears the heartbeat, so that another process can resume the backup at once. */
   async leave(): Promise<void> {
     this.timer?.cancel();
     const { beat: _, ...state } = this.state;
@@ -95,7 +101,10 @@ export class Unfinished {
     return saved;
   }
 
-  /** Resolves once nobody is at it: true: it is still there. BUSY: somebody is, and goes on. */
+  /**
+   * Waits to see whether the backup was abandoned. Returns true if so, and false if its progress file disappears.
+   * Throws BUSY if its heartbeat advances.
+   */
   async isLeft(clock: Clock): Promise<boolean> {
     const { beat } = this.state;
     if (beat === undefined) return true;
@@ -126,7 +135,7 @@ export class Unfinished {
     return this.state.places[stream];
   }
 
-  /** A file is there, and what it has of these streams need not be copied again. */
+  /** Records a stored file and the new stream cursors, so that a resumed backup does not copy those lines again. */
   async note(file: BackupFile | undefined, places: Places): Promise<void> {
     const { state } = this;
     const files = file === undefined ? state.files : [...state.files, file];
@@ -134,7 +143,7 @@ export class Unfinished {
     await this.save();
   }
 
-  /** It is whole, or given up. */
+  /** Deletes the progress file, when the backup is complete or given up. */
   async forget(): Promise<void> {
     this.timer?.cancel();
     await this.saving;
@@ -142,13 +151,13 @@ export class Unfinished {
   }
 }
 
-/** Says every few seconds that somebody is at a backup that nobody else can go on with. */
+/** Writes a progress file with only a heartbeat, for a backup that cannot be resumed. */
 export async function markUnderWay(store: Storage, id: string, clock: Clock): Promise<{ stop(): Promise<void> }> {
   let timer: Timer | undefined;
   let saving: Promise<void> = Promise.resolve();
   const beat = (number: number): void => {
     saving = store.put(unfinishedOf(id), encodeJson({ beat: number }));
-    // What one beat could not say the next one does.
+    // A failed write is ignored: the next heartbeat replaces it.
     saving.catch(() => {});
     timer = clock.after(beatEveryMs, () => beat(number + 1));
   };
@@ -165,7 +174,7 @@ export async function markUnderWay(store: Storage, id: string, clock: Clock): Pr
 
 const beatOf = async (store: Storage, id: string): Promise<number | undefined> => (await stateOf(store, id))?.beat;
 
-/** Whether somebody is at it, or has finished it just now. */
+/** Whether a process is writing the backup, or has just finished it. */
 export async function isUnderWay(store: Storage, id: string, clock: Clock): Promise<boolean> {
   const beat = await beatOf(store, id);
   if (beat === undefined) return false;
@@ -175,12 +184,16 @@ export async function isUnderWay(store: Storage, id: string, clock: Clock): Prom
   return false;
 }
 
-/** Where that is broken off, it is not finished from then on, and the next `prune` removes the rest. */
+/**
+ * Deletes the manifest first. If the removal is interrupted, the backup counts as unfinished, and the next `prune`
+ * removes the rest.
+ */
 export async function removeBackup(store: Storage, id: string): Promise<void> {
   const [mark, manifest] = [unfinishedOf(id), manifestOf(id)];
   const others = (await store.list(fileOf(id, ''))).filter((name) => name !== mark && name !== manifest);
   await store.put(mark, encodeJson({})).catch((error: unknown) => {
-    // Removing backups is the way out of a full disk or quota, which S3 servers report in many ways. Files without a mark are listed and removed too.
+    // A failed write is ignored: removing backups is the remedy for a full disk or quota, which S3 servers report in
+    // many ways. Files without a progress file are still listed and pruned.
     if (!isRingraftError(error)) throw error;
   });
   for (const name of [manifest, ...others, mark]) await store.delete(name);

@@ -1,4 +1,4 @@
-/** Whether the files of a backup are those that its manifest names. */
+/** Verifies the files of a backup against the checksums in its manifest. */
 import { isRingraftError } from '../../base/index.js';
 import type { Layer } from './chain.js';
 import { sha256Of } from './file-writer.js';

@@ -1,16 +1,19 @@
-/** A lost write may have given a unique value up, and a surviving one in another shard may have taken it. Then two keys have it. */
+/**
+ * Finds violations of unique indexes after a forced recovery. If a lost write released a unique value and a surviving
+ * write in another shard took it, two keys now have that value.
+ */
 import { isRingraftError } from '../../base/index.js';
 import { type EqualValues, findEqual } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { ClusterMap } from '../../protocol/wire/index.js';
 
-/** `problem`: why the index could not be searched. */
+/** `problem` is the reason why the index could not be searched. */
 export type Duplicates = { readonly bucket: string; readonly index: string } & (
   | EqualValues
   | { readonly problem: string }
 );
 
-/** Only the unique indexes that have duplicates, or could not be searched. */
+/** Returns only the unique indexes that have duplicates or could not be searched. */
 export async function findDuplicates(client: RingraftClient, map: ClusterMap): Promise<readonly Duplicates[]> {
   const found: Duplicates[] = [];
   const isWhole = map.shards.every(({ isLost }) => isLost !== true);

@@ -1,7 +1,9 @@
 /**
- * The first map of the next generation. It holds the whole decision of a recovery: each node carries it out when it starts with the map.
+ * Builds the first cluster map of the next generation. The map holds the whole decision of a forced recovery, and each
+ * node carries it out when it starts with that map.
  *
- * Terms, revisions, the epoch and bucket ids leap over what the lost nodes may have given. Shard ids cannot, since they count the shards.
+ * Terms, revisions, the epoch and bucket ids jump past any values that the lost nodes may have assigned. Shard ids
+ * cannot jump, because they number the shards consecutively.
  */
 import {
   type BucketId,
@@ -62,27 +64,30 @@ export class NextMap {
       nodes: old.nodes.filter(({ id }) => survivors.includes(id)).map((node) => ({ ...node, condition: 'up' })),
       system: next(old.system),
       shards: old.shards.map(next),
-      // Maps that the lost nodes made after the old one are of another history.
+      // A new branch starts here: maps that the lost nodes made after the old one belong to another history.
       branches: withBranch(old.branches, [old.epoch + 1, random.nextU32() || 1]),
       recovery: {
         ...{ generation: generationOf(old) + 1, atMs: wallMs, fromEpoch: old.epoch, survivors },
         lost: [...new Set([...(old.recovery?.lost ?? []), ...plan.lost])],
         revision: this.firstRevision(),
         shardCount: old.shards.length,
-        // The operator's clock may be behind.
+        // The time of the last write counts too, because the operator's clock may be behind.
         locksHeldUntilMs:
           this.replicas.reduce((max, { lastWriteMs }) => Math.max(max, lastWriteMs), wallMs) + lockHoldMs,
       },
     };
   }
 
-  /** Above the leap of an earlier recovery too, which the chosen replica may not have applied. */
+  /**
+   * The first revision of the new generation. It is also above the jump of an earlier recovery, which the chosen
+   * replica may not have applied.
+   */
   firstRevision(): number {
     const before = this.old.recovery?.revision ?? 0;
     return this.replicas.reduce((max, { revision }) => Math.max(max, revision), before) + revisionLeap;
   }
 
-  /** A bucket that a shard has dropped was removed, even if that change of the map is lost. */
+  /** A bucket that any shard has dropped counts as removed, even if the map that removed it is lost. */
   private buckets(): Pick<ClusterMap, 'buckets' | 'removedBuckets' | 'lineage'> {
     const { buckets, lineage } = this.old;
     const dropped = this.replicas.reduce(
@@ -113,7 +118,8 @@ export class NextMap {
       return { ...shard, replicas, isSplitting: true, ...(outcome === 'forced' && forced && { forced }) };
     }
     if (outcome === 'forced') return this.forcedOn(shard, source);
-    // A move that was under way is planned again. The replicas that it has made are tolerated until the leader has dropped them.
+    // A replica move that was in progress is planned again. The replicas that it created are listed as leaving until
+    // the leader has dropped them.
     const order = plan.shard.replicas.map(({ nodeId }) => nodeId);
     const homes = [...new Set([...order.filter((node) => voters.includes(node)), ...voters])];
     const leaving = this.holdersOf(shard).filter((nodeId) => !homes.includes(nodeId));
@@ -127,8 +133,9 @@ export class NextMap {
   }
 
   /**
-   * The other survivors stay homes of the shard, so each keeps its old state until the chosen replica leads, and is copied to at once.
-   * A replica that has a split to repeat stays alone, because its halves inherit its voters. So does the system shard: every node has the map.
+   * Forces the shard onto `source`. The other survivors stay assigned to the shard, so each keeps its old state until
+   * the chosen replica leads, and then gets its data at once. A replica that has to repeat a split stays alone, because
+   * its halves inherit its voters. So does that of the system shard, because every node has the map.
    */
   private forcedOn(shard: MapShard, source: Source): MapShard {
     const { nodeId, replicaId, arcEnd } = source;
@@ -142,7 +149,10 @@ export class NextMap {
     return { ...shard, replicas, forced, ...(replicas.length > 1 && { adding: replicas.length - 1 }) };
   }
 
-  /** A half gets a greater term than the shard that it was cut off, so a half that this one splits off again is given up. */
+  /**
+   * A split-off half gets a greater term than its parent shard, so that if the parent repeats the split, the duplicate
+   * half is discarded.
+   */
   private termOf({ split }: MapShard): number {
     return split === undefined ? this.firstTerm : this.termOf(this.shards.get(split.from) as MapShard) + termLeap;
   }
@@ -151,11 +161,15 @@ export class NextMap {
     const nodeId = this.homeFor(shard);
     const forced: ForcedReplica = { nodeId, replicaId: drawReplicaId(this.random), term: this.termOf(shard) };
     if (outcome === 'lost') return { ...shard, replicas: [{ nodeId }], forced, isLost: true };
-    // As a move, which ends when the leader has reported: only then does the manager take `isEmpty` back and add replicas.
+    // `adding` makes this a replica move, which ends when the leader has reported. Only then does the manager clear
+    // `isEmpty` and add replicas.
     return { ...shard, replicas: [{ nodeId }], forced: { ...forced, isEmpty: true }, adding: 1 };
   }
 
-  /** Not a node whose replica of another shard still has the range, from before a split. */
+  /**
+   * Chooses the node for a shard that has no surviving replica. It avoids nodes where another shard's replica still
+   * covers the range from before a split.
+   */
   private homeFor({ id, arcStart }: MapShard): NodeId {
     const startOf = (shardId: ShardId): number =>
       this.old.shards.find((one) => one.id === shardId)?.arcStart ?? arcStart;

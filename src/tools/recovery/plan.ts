@@ -1,11 +1,13 @@
 /**
- * Decides what becomes of each shard, from a survey of the survivors. Pure.
+ * Plans a forced recovery: decides the outcome for each shard from a survey of the surviving nodes. It does no I/O.
  *
  * Invariants:
- * 1. A forced shard goes on with the newest surviving log, by Raft's own comparison (§5.4.1). That log has every committed entry that any survivor has.
- *    Only the last copy of a half goes before it (`sourceOf`).
- * 2. Every position of the ring has one source. A chosen replica that has not applied a split still has the keys of the upper half. It splits
- *    again; its half is kept only if no replica of that half survives, and the half is forced otherwise.
+ * 1. A forced shard continues from the newest surviving log, by Raft's own comparison (§5.4.1). That log has every
+ *    committed entry that any survivor has. The one exception is an older replica with the last copy of a split-off
+ *    half (`sourceOf`).
+ * 2. Every position on the ring has one source. A chosen replica that has not applied a split still has the keys of the
+ *    upper half, and splits again. Its new half is kept only if no replica of that half survives; otherwise the
+ *    surviving half is forced.
  */
 import { type BucketId, type NodeId, noReplica, type ShardId, systemShardId } from '../../base/index.js';
 import {
@@ -22,15 +24,21 @@ export type Source = SurveyedReplica & { readonly nodeId: NodeId };
 export const hasLog = ({ replicaId }: SurveyedReplica): boolean => replicaId !== noReplica;
 
 /**
- * `majority`: Raft goes on by itself. `forced`: `source` becomes the sole voter. `lost`: no replica survives, and the range stays unavailable.
- * `emptied`: the same, but it begins again without data.
+ * The outcome for one shard:
+ * - `majority`: a majority survives, and Raft continues by itself.
+ * - `forced`: `source` becomes the sole voter.
+ * - `lost`: no replica survives, and the range stays unavailable.
+ * - `emptied`: no replica survives, and the shard starts again without data.
  */
 export type ShardPlan = { readonly shard: MapShard } & (
   | {
       readonly outcome: 'majority' | 'forced';
-      /** The newest replica. It is of another shard where the split that creates this one is still to be applied. */
+      /**
+       * The replica that the shard continues from. It belongs to the parent shard if the split that creates this one
+       * has yet to be applied.
+       */
       readonly source: Source;
-      /** The survivors whose replicas vote. */
+      /** The surviving nodes whose replicas are voters. */
       readonly voters: readonly NodeId[];
     }
   | { readonly outcome: 'lost' | 'emptied' }
@@ -38,16 +46,18 @@ export type ShardPlan = { readonly shard: MapShard } & (
 
 export type RecoveryPlan = {
   readonly survey: Survey;
-  /** The named nodes that the map still has. */
+  /** The nodes named as lost that are still in the map. */
   readonly lost: readonly NodeId[];
-  /** In the order of their ids, the system shard first. */
+  /** The plans in the order of shard ids, the system shard first. */
   readonly shards: readonly ShardPlan[];
-  /** Keys of transactions that may end up applied in part. Up to 100 of each shard. */
+  /** The keys of prepared transactions, which may end up partly applied. Up to 100 per shard are listed. */
   readonly prepared: readonly PreparedKey[];
   readonly preparedCount: number;
-  /** The greatest id of a bucket that survivors have keys of, and that no surviving map knows; 0: none. Such keys are dropped. */
+  /**
+   * The greatest id of a bucket that has keys on the survivors but is in no surviving map, or 0. Such keys are dropped.
+   */
   readonly unknownBucketId: number;
-  /** False: there is nothing that a recovery would change in a shard. */
+  /** False if a recovery would change no shard. */
   readonly isNeeded: boolean;
 };
 
@@ -68,7 +78,7 @@ export class Planner {
   plan(named: readonly NodeId[]): RecoveryPlan {
     const { survey } = this;
     const { map } = survey;
-    // A half has a greater id than the shard that it was cut off.
+    // Parents are planned first: a split-off half has a greater id than its parent shard.
     for (const shard of [map.system, ...map.shards].sort((a, b) => a.id - b.id))
       this.plans.set(shard.id, this.planOf(shard));
     const shards = [...this.plans.values()];
@@ -92,7 +102,7 @@ export class Planner {
     return isKnown ? 0 : last;
   }
 
-  /** The newest first. */
+  /** Sorts replicas by their logs, newest first. */
   inOrderOfLogs(replicas: readonly Source[]): readonly Source[] {
     return replicas.toSorted(
       (a, b) =>
@@ -107,7 +117,10 @@ export class Planner {
     return this.inOrderOfLogs((this.replicas.get(shardId) ?? []).filter(({ lastIndex }) => lastIndex > 0));
   }
 
-  /** A learner keeps no half of a split that it applies, so an older replica may have the last copy of that half's keys. */
+  /**
+   * Chooses the newest replica that still has the keys of every split-off half without a survivor. A learner discards
+   * the half when it applies a split, so an older replica may have the last copy of those keys.
+   */
   private sourceOf({ id }: MapShard, newestFirst: readonly Source[]): Source | undefined {
     const starts = this.survey.map.shards
       .filter((half) => half.split?.from === id && this.candidatesOf(half.id).length === 0)
@@ -124,12 +137,13 @@ export class Planner {
     const cover = whole !== undefined && 'source' in whole && whole.source.arcEnd > shard.arcStart ? whole : undefined;
     if (source === undefined) {
       if (cover !== undefined) return { ...cover, shard };
-      // The system shard is written anew from the map.
+      // The system shard is rebuilt from the map, so it can always start empty.
       return { shard, outcome: this.mayEmpty || shard.id === systemShardId ? 'emptied' : 'lost' };
     }
     const { voters, nodes = {} } = source.configuration;
     const voting = all.filter(({ replicaId, nodeId }) => voters.includes(replicaId) && nodes[replicaId] === nodeId);
-    // A state that is newer than every log has committed entries that an elected leader would lack.
+    // A replica without a log whose state is newer than every log has committed entries that an elected leader would
+    // lack.
     const isElectable = hasLog(source) && canElect(candidates, all);
     const isSound = isElectable && cover?.outcome !== 'forced' && !hasLostSplit(all, this.survey.map);
     return isSound
@@ -138,14 +152,17 @@ export class Planner {
   }
 }
 
-/** In both halves of a joint configuration. */
+/** Whether a majority of voters is among `all`. A joint configuration needs a majority on both sides. */
 function hasMajority({ configuration: { voters, outgoing } }: Source, all: readonly Source[]): boolean {
   const isMajority = (side: readonly number[]): boolean =>
     2 * side.filter((id) => all.some(({ replicaId }) => replicaId === id)).length > side.length;
   return isMajority(voters) && (outgoing.length === 0 || isMajority(outgoing));
 }
 
-/** The newest log may be a learner's, and a candidate counts votes by its own configuration. */
+/**
+ * Whether the survivors can elect a leader. The newest log may be a learner's, and a candidate counts votes by its own
+ * configuration.
+ */
 function canElect(newestFirst: readonly Source[], all: readonly Source[]): boolean {
   const candidate = newestFirst.find(({ replicaId, configuration: { voters, outgoing } }) =>
     [...voters, ...outgoing].includes(replicaId),
@@ -158,6 +175,9 @@ function canElect(newestFirst: readonly Source[], all: readonly Source[]): boole
   return hasMajority(candidate, willing) && hasMajority(newestFirst[0] as Source, all);
 }
 
-/** A replica would wait for ever for the map that has the half. Forcing takes the entry out of the log. */
+/**
+ * Whether a log has a split that is in no surviving map. Its replica would wait forever for a map with the new half.
+ * Forcing the shard removes that entry from the log.
+ */
 const hasLostSplit = (all: readonly Source[], { shards }: ClusterMap): boolean =>
   all.some(({ splitsInto }) => splitsInto > shards.length);

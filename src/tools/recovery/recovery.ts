@@ -24,14 +24,14 @@ export type RecoveryOptions = SurveyParts & {
   readonly client: RingraftClient;
   readonly random: Random;
   readonly lost: readonly NodeId[];
-  /** Ranges without a survivor begin again, empty. */
+  /** Whether ranges without a surviving replica start again empty. */
   readonly mayEmpty: boolean;
 };
 
 export class Recovery {
   constructor(private readonly options: RecoveryOptions) {}
 
-  /** Changes nothing. */
+  /** Surveys the survivors and returns a plan, without changing anything. */
   async plan(): Promise<RecoveryPlan> {
     const { options } = this;
     const { lost, mayEmpty } = options;
@@ -47,7 +47,7 @@ export class Recovery {
     return new Planner({ map, survivors }, mayEmpty).plan(lost);
   }
 
-  /** An interrupted recovery spreads from survivor to survivor by itself. */
+  /** Retries while an interrupted recovery is still spreading among the survivors, which it does by itself. */
   private async settledSurvivors(): ReturnType<typeof findSurvivors> {
     const { clock, timeoutMs, lost } = this.options;
     for (const deadlineMs = clock.nowMs() + timeoutMs; ; await pause(clock, retryMs)) {
@@ -60,8 +60,8 @@ export class Recovery {
   }
 
   /**
-   * Freezes the survivors of `shown`, plans again from what they have then, and commits that plan. `onFinal` is called before anything is
-   * committed. An error says by `happened` whether the recovery may have taken place.
+   * Freezes the survivors of `shown`, plans again from their frozen state, and commits that plan. `onFinal` is called
+   * before anything is committed. An error's `happened` says whether the recovery may have taken place.
    */
   async carryOut(shown: RecoveryPlan, onFinal: (plan: RecoveryPlan) => void): Promise<RecoveryPlan> {
     const { options } = this;
@@ -77,7 +77,7 @@ export class Recovery {
     const commits = plan.survey.survivors.map(({ nodeId, incarnation }) =>
       askSurvivor(options, nodeId, { op: 'recovery', step: 'commit', attempt, incarnation, map: next }),
     );
-    // One is enough. A repeated request is refused by a node that has restarted with the first one.
+    // One acknowledgement is enough. A node that has already restarted after the first request refuses a retry.
     await Promise.any(commits).catch((error: AggregateError) => {
       throw afterEffect(error.errors[0], 'the recovery may have begun; run the command again');
     });
@@ -95,7 +95,10 @@ export class Recovery {
     return new Planner({ map, survivors }, mayEmpty).plan(lost);
   }
 
-  /** Resolves with the map once the generation has a manager and each of its shards a leader; undefined: the signal was aborted. */
+  /**
+   * Resolves with the map once the generation has a manager and each of its shards has a leader. Resolves with
+   * undefined if the signal is aborted.
+   */
   async untilServing(generation: number, timeoutMs: number | undefined): Promise<ClusterMap | undefined> {
     const { client } = this.options;
     let map: ClusterMap | undefined;

@@ -25,7 +25,7 @@ export type SurveyParts = {
   readonly client: Pick<RingraftClient, 'map' | 'askForRecovery'>;
   readonly clock: Clock;
   readonly signal: AbortSignal;
-  /** For one request to a survivor, with its repetitions. */
+  /** The timeout of one request to a survivor, including its retries. */
   readonly timeoutMs: number;
 };
 
@@ -36,7 +36,7 @@ export type Survivor = {
 };
 
 export type Survey = {
-  /** The newest that any survivor has. */
+  /** The newest map that any survivor has. */
   readonly map: ClusterMap;
   readonly survivors: readonly Survivor[];
 };
@@ -44,7 +44,7 @@ export type Survey = {
 const isSilence = (error: unknown): boolean =>
   isRingraftError(error, 'TIMEOUT') || isRingraftError(error, 'UNREACHABLE');
 
-/** Repeats the request while the node is silent or busy. Every step of a recovery is idempotent. */
+/** Retries the request while the node is unreachable or busy. Every step of a recovery is idempotent. */
 export async function askSurvivor(
   { client, clock, signal, timeoutMs }: SurveyParts,
   nodeId: NodeId,
@@ -68,7 +68,7 @@ export async function askSurvivor(
   }
 }
 
-/** Throws CONFLICT if one of the nodes answers, even with an error. */
+/** Throws CONFLICT if a node named as lost responds, even with an error. */
 export async function checkSilent({ client }: SurveyParts, lost: readonly NodeId[]): Promise<void> {
   const answers = async (nodeId: NodeId): Promise<boolean> => {
     for (let tries = 0; tries < 2; tries++) {
@@ -101,7 +101,7 @@ function checkLevel(map: ClusterMap): void {
 
 async function mapOf(parts: SurveyParts, nodeId: NodeId, known: ClusterMap): Promise<ClusterMap> {
   const answer = await askSurvivor(parts, nodeId, { op: 'recovery', step: 'map' }).catch((error: unknown) => {
-    // A released node does not know the request.
+    // A node of an older release does not know this request.
     if (isRingraftError(error, 'BAD_REQUEST')) checkLevel(known);
     throw error;
   });
@@ -109,7 +109,10 @@ async function mapOf(parts: SurveyParts, nodeId: NodeId, known: ClusterMap): Pro
   throw new RingraftError('BAD_REQUEST', `${nodeId} did not answer with a map`);
 }
 
-/** A newer map may have more nodes, and those a still newer one. Throws BUSY while a recovery has reached only some survivors. */
+/**
+ * Finds the newest map and its surviving nodes. It iterates, because a newer map may list more nodes, which may have a
+ * still newer map. Throws BUSY while a recovery has reached only some survivors.
+ */
 export async function findSurvivors(
   parts: SurveyParts,
   lost: readonly NodeId[],
@@ -128,7 +131,7 @@ export async function findSurvivors(
     await Promise.all(unasked.map(ask));
     newest = [...maps.values()].sort((a, b) => b.epoch - a.epoch)[0] ?? newest;
     if (unasked.length > 0) continue;
-    // A node that the newest map has removed need not answer.
+    // Only the nodes in the newest map have to respond.
     for (const id of nodeIds) if (silent.has(id)) throw silent.get(id);
     if (nodeIds.length === 0)
       throw new RingraftError('BAD_REQUEST', '--lost names every node: restore a backup into a new cluster');
@@ -140,7 +143,7 @@ export async function findSurvivors(
   }
 }
 
-/** With `attempt`, the node must have stayed frozen for it. */
+/** Lists a node's replicas. With `attempt`, the node must have stayed frozen for that attempt. */
 export async function surveyNode(parts: SurveyParts, nodeId: NodeId, attempt?: string): Promise<Survivor> {
   const replicas: SurveyedReplica[] = [];
   for (;;) {

@@ -1,28 +1,31 @@
-/** How many nodes the load wants, and why. Pure. Nodes count alike, whatever their weights. */
+/** Scaling advice: how many nodes the load needs, and why. All nodes count equally, whatever their weights. Pure. */
 import { highest, levelFor, RingraftError } from '../../base/index.js';
 import { counted, formatCount, shortList } from '../../base/text/index.js';
 import type { ClusterView, LoadView, NodeLoad, NodeView } from '../../protocol/wire/index.js';
 
-/** What one node should have to do. One of them at least is given. */
+/** The target load of one node. At least one of the two is given. */
 export type Targets = { readonly processorShare?: number; readonly operationsPerSecond?: number };
 
 export type Seen = { readonly view: ClusterView; readonly shards: number; readonly replication: number };
 
 export type Advice = {
-  /** That are up. */
+  /** The number of nodes that are up. */
   readonly nodes: number;
   readonly wantedNodes: number;
-  /** As many as there are, or more. */
+  /** Never less than the current number of shards. */
   readonly wantedShards: number;
-  /** Why so many nodes, for people. */
+  /** Human-readable reasons for `wantedNodes`. */
   readonly reasons: readonly string[];
-  /** What nodes alone do not put right. */
+  /** Hints about problems that adding nodes does not solve. */
   readonly hints: readonly string[];
 };
 
-/** Fewer nodes are wanted only where they would stay below this part of the target. Else the next rise would bring them back. */
+/**
+ * Hysteresis: scaling in is advised only if the remaining nodes would stay below this fraction of the target. Otherwise
+ * the next rise in load would reverse it.
+ */
 const shrinkPart = 0.8;
-/** With fewer, leaders cannot be spread evenly. */
+/** With fewer shards per node, leaders cannot be spread evenly. */
 const minShardsPerNode = 4;
 
 type Measure = {
@@ -54,7 +57,7 @@ const totalOf = ({ nodes }: LoadView, { of }: Measure): number => nodes.reduce((
 const isBeyond = (load: NodeLoad, measures: readonly Measure[]): boolean =>
   measures.some(({ of, target }) => of(load) > target);
 
-/** Why no node should go, however little load there is; undefined: one may. */
+/** Returns why no node should be removed however low the load is, or undefined. */
 export function obstacleToFewer(view: ClusterView): string | undefined {
   const up = upNodes(view);
   const away = up.filter(({ liveness }) => liveness !== 'alive').map(({ id }) => id);
@@ -87,7 +90,7 @@ function nodesFor(seen: Seen, load: LoadView, measures: readonly Measure[]): Pic
   return neededAt(shrinkPart) < replication ? wanting(replication, ofReplicas) : wanting(neededAt(shrinkPart));
 }
 
-/** Of shards that are more than a node should have, each by itself. */
+/** Returns hints for hot shards, each of which alone exceeds a node's target. */
 function hotShardHints(load: LoadView, measures: readonly Measure[]): readonly string[] {
   const operations = load.nodes.reduce((sum, node) => sum + node.operationsPerSecond, 0);
   const isTooMuch = (rate: number): boolean =>
@@ -101,7 +104,7 @@ function hotShardHints(load: LoadView, measures: readonly Measure[]): readonly s
     );
 }
 
-/** Throws CONFLICT where the manager knows no load. */
+/** Throws CONFLICT if the manager has no load reports. */
 export function adviceFor(seen: Seen, targets: Targets): Advice {
   const { view, shards, replication } = seen;
   const { load } = view;
@@ -119,7 +122,7 @@ export function adviceFor(seen: Seen, targets: Targets): Advice {
   const wantedNodes = Math.min(byLoad.wantedNodes, Math.max(nodes, replication, shards));
   const ofShards = `with ${counted(shards, 'shard')} further nodes would lead nothing, though the load is for ${byLoad.wantedNodes}`;
   const minShards = byLoad.wantedNodes > replication ? minShardsPerNode * byLoad.wantedNodes : 1;
-  // Doubling keeps the arcs equal.
+  // The shard count is doubled, so that the ring ranges stay equal.
   const wantedShards = shards * 2 ** Math.max(0, Math.ceil(Math.log2(minShards / shards)));
   const tooFew = `too few shards for the nodes that the load wants: \`kvctl cluster grow-shards ${wantedShards}\``;
   return {

@@ -1,11 +1,13 @@
 /**
- * Adds and removes nodes as the load wants: look, take one small part of one step, pause, repeat.
+ * The autoscaler's control loop. It adds and removes nodes to match the load: observe the cluster, advance the current
+ * step a little, pause, repeat.
  *
  * Invariants:
- * 1. A step is kept in the cluster before anything of it is done, and until all of it is. So another autoscaler goes on with it, and a
- *    command may run twice for one node.
- * 2. The command that removes a node runs only when the cluster does not have that node.
- * 3. A drain begins only with more than the minimum of nodes, and is called off when the others turn out too few.
+ * 1. A step is stored in the cluster before it starts, and until it is complete. Another autoscaler can therefore
+ *    resume it, and a command may run twice for one node.
+ * 2. The remove command runs only when the node is no longer a member of the cluster.
+ * 3. A drain starts only if there are more than the minimum number of nodes, and is cancelled if the remaining nodes
+ *    turn out to be too few.
  */
 import { type Clock, formatDuration, isRingraftError, pauseUnlessAborted } from '../../base/index.js';
 import { isPassing, nodeIn } from '../../client/admin/index.js';
@@ -14,28 +16,28 @@ import { adviceFor, obstacleToFewer, type Seen, upNodes } from './advice.js';
 import { hasSiblings, minNodesOf, nextStep, type Policy, type Step, stepWords } from './steps.js';
 
 const lookEveryMs = 1000;
-/** After a command has failed, no step begins for so long. */
+/** The backoff after a failed command. */
 const restAfterFailureMs = 60_000;
 const maxRemoveTries = 3;
 const hintEveryMs = 3_600_000;
 
 export type AutoscalerParts = {
   readonly clock: Clock;
-  /** Ends it, in the midst of a step as well. */
+  /** Stops the autoscaler, even in the middle of a step. */
   readonly signal: AbortSignal;
   readonly look: () => Promise<Seen>;
   readonly order: (request: ManagerRequest) => Promise<unknown>;
   readonly keptStep: () => Promise<Step | undefined>;
-  /** undefined: none is under way. */
+  /** Stores the current step in the cluster, or clears it if `step` is undefined. */
   readonly keepStep: (step: Step | undefined) => Promise<void>;
-  /** Resolves with how the command failed; undefined: it did not. */
+  /** Resolves with a description of the command's failure, or undefined on success. */
   readonly runCommand: (command: 'add' | 'remove', step: Step) => Promise<string | undefined>;
   readonly say: (message: string) => void;
 };
 
 export class Autoscaler {
   private step: Step | undefined;
-  /** False: the cluster may have another step than `step`. */
+  /** False if the step stored in the cluster may differ from `step`. */
   private isStepKnown = false;
   private stepSinceMs = 0;
   private wish: { readonly action: Step['action']; readonly sinceMs: number } | undefined;
@@ -49,7 +51,7 @@ export class Autoscaler {
     private readonly policy: Policy,
   ) {}
 
-  /** Until the signal is aborted. Rejects with what will not pass, such as DENIED. */
+  /** Runs until the signal is aborted. Rejects on a permanent error, such as DENIED. */
   async run(): Promise<void> {
     const { clock, signal } = this.parts;
     while (!signal.aborted) {
@@ -79,7 +81,7 @@ export class Autoscaler {
     else await this.add(step, seen);
   }
 
-  /** Said when it changes. */
+  /** Logs the state if it has changed. */
   private tellState(state: string): void {
     if (state !== this.lastState) this.parts.say(state);
     this.lastState = state;
@@ -132,7 +134,10 @@ export class Autoscaler {
     if (action === 'remove') await this.order({ op: 'drain', node: step.node });
   }
 
-  /** What the manager refuses has changed since the last look. The next one shows how. */
+  /**
+   * Sends an admin command. A refusal is only logged: it means that the cluster has changed, which the next iteration
+   * will see.
+   */
   private async order(request: ManagerRequest): Promise<void> {
     if (this.parts.signal.aborted) return;
     try {
@@ -147,7 +152,7 @@ export class Autoscaler {
     const { clock, signal, runCommand } = this.parts;
     const { stepTimeoutMs, maxNodes } = this.policy;
     const { node } = step;
-    // A machine may have been started all the same.
+    // A failed addition becomes a removal, because a machine may have been started anyway.
     const undo = (why: string): Promise<void> =>
       this.keep({ ...step, action: 'remove' }, `${why}; what there may be of ${node} will be removed`);
     if (nodeIn(view, node) !== undefined) return this.keep(undefined, `${node} has joined`);
@@ -168,7 +173,7 @@ export class Autoscaler {
     if (hasSiblings(seen.view, step.node))
       return this.keep(undefined, `${step.node} shares its machine with other nodes, and stays`);
     if (node === undefined) return this.endMachine(step);
-    // It was recommissioned, or joined late, or its drain was never ordered. Whether it should go is decided anew.
+    // The node was recommissioned, joined late, or was never told to drain. Its removal is decided again from scratch.
     if (node.condition === 'up') return this.keep(undefined, `${node.id} is up, and stays`);
     const need = this.needFor(node, seen);
     if (need !== undefined) {
@@ -180,16 +185,16 @@ export class Autoscaler {
     await this.order({ op: 'decommission', node: node.id });
   }
 
-  /** Why a node that is going has to stay; undefined: it need not. */
+  /** Returns why a node that is being removed has to stay, or undefined. */
   private needFor(node: NodeView, seen: Seen): string | undefined {
     const others = upNodes(seen.view).length;
     const isTooFew = others < minNodesOf(seen, this.policy);
-    // One that is gone itself helps only by ending the step, so that another one is added.
+    // Keeping a dead node helps only in that it ends this step, so that another node can be added.
     if (node.liveness !== 'alive')
       return isTooFew && node.condition === 'draining' ? 'too few others are up' : undefined;
     if (node.condition === 'down') return undefined;
     if (isTooFew) return 'too few others are up';
-    // Moving replicas is work too, and may ask for this one node.
+    // One node of slack is allowed, because moving the replicas is load too.
     if (adviceFor(seen, this.policy.targets).wantedNodes > others + 1) return 'the load has risen';
     return obstacleToFewer(seen.view);
   }

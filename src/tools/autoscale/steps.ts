@@ -1,7 +1,7 @@
 /**
- * Which node is to come or go next. Pure.
+ * Chooses the autoscaler's next step: which node to add or remove. Pure.
  *
- * Invariant: only nodes whose names the autoscaler has given are ever removed.
+ * Invariant: the autoscaler removes only nodes that it has named itself.
  */
 import { isNodeId } from '../../base/index.js';
 import { counted } from '../../base/text/index.js';
@@ -13,25 +13,28 @@ export type Policy = {
   readonly minNodes: number;
   readonly maxNodes: number;
   readonly targets: Targets;
-  /** Nodes are called this, a dash and a number. */
+  /** New nodes are named `PREFIX-NUMBER`. */
   readonly prefix: string;
-  /** Of new nodes; empty: those that nodes are in. */
+  /** The zones for new nodes. If empty, the zones of the existing nodes are used. */
   readonly zones: readonly string[];
-  /** A step is wanted for so long before it is taken. */
+  /** How long the need for a step must persist before the step is taken. */
   readonly growAfterMs: number;
   readonly shrinkAfterMs: number;
-  /** For a command to end, and then again for its node to join. */
+  /** The timeout for a command to finish, and then again for its node to join. */
   readonly stepTimeoutMs: number;
 };
 
 export type Step = {
-  /** `await`: the command that adds the node has run. `remove`: the node is drained and taken out, and then its command runs. */
+  /**
+   * `await`: the add command has run, and the node has yet to join. `remove`: the node is drained and decommissioned,
+   * and then the remove command runs.
+   */
   readonly action: 'add' | 'await' | 'remove';
   readonly node: string;
   readonly zone: string;
 };
 
-/** Without a step `why` says why there is none. */
+/** `why` explains the step, or why there is none. */
 export type Choice = { readonly step?: Step; readonly why: string };
 
 const actions: readonly unknown[] = ['add', 'await', 'remove'] satisfies Step['action'][];
@@ -39,17 +42,20 @@ const actions: readonly unknown[] = ['add', 'await', 'remove'] satisfies Step['a
 const isOwn = (node: string, { prefix }: Policy): boolean =>
   node.startsWith(`${prefix}-`) && /^\d+$/.test(node.slice(prefix.length + 1));
 
-/** Those that `kvd --processes` runs beside it. They would end with its machine, and are not drained with it. */
+/**
+ * Whether `kvd --processes` runs further nodes beside this one. They would stop with its machine, but are not drained
+ * with it.
+ */
 export const hasSiblings = (view: ClusterView, node: string): boolean =>
   view.nodes.some(({ id }) => id.startsWith(`${node}-p`));
 
 export const minNodesOf = ({ replication }: Seen, { minNodes }: Policy): number => Math.max(minNodes, replication);
 
-/** The step in what was kept as JSON; undefined: it is none that this autoscaler could have begun. */
+/** Validates a step stored as JSON. Returns undefined unless this autoscaler could have started it. */
 export function stepIn(kept: unknown, policy: Policy): Step | undefined {
   if (!isObject(kept)) return undefined;
   const { action, node, zone } = kept;
-  // Zones are written as the names of nodes are.
+  // Zone names have the same syntax as node names.
   const isName = (name: unknown): name is string => typeof name === 'string' && isNodeId(name);
   if (!actions.includes(action) || !isName(node) || !isName(zone) || !isOwn(node, policy)) return undefined;
   return { action: action as Step['action'], node, zone };
@@ -60,7 +66,10 @@ export const stepWords = ({ action, node, zone }: Step): string =>
 
 const nodesIn = (view: ClusterView, zone: string): number => upNodes(view).filter((node) => node.zone === zone).length;
 
-/** In the zone that has fewest. Its number is the epoch of the map, so no node that was ever in the cluster had its name. */
+/**
+ * Adds a node in the zone with the fewest nodes. Its number is the epoch of the cluster map, so no earlier node had the
+ * same name.
+ */
 function addition(view: ClusterView, { prefix, zones }: Policy): Step {
   const known = zones.length > 0 ? zones : view.nodes.map(({ zone }) => zone);
   const [zone] = known.toSorted((a, b) => nodesIn(view, a) - nodesIn(view, b));
@@ -69,7 +78,10 @@ function addition(view: ClusterView, { prefix, zones }: Policy): Step {
 
 const removal = ({ id, zone }: NodeView): Step => ({ action: 'remove', node: id, zone });
 
-/** The newest of the zone that has most. The last of a zone stays where replicas would else have to share zones. */
+/**
+ * Chooses the newest node in the zone with the most nodes. The last node of a zone stays if replicas would otherwise
+ * have to share zones.
+ */
 function leaver({ view, replication }: Seen, policy: Policy): NodeView | undefined {
   const up = upNodes(view);
   const hasSpareZones = new Set(up.map(({ zone }) => zone)).size > replication;
@@ -91,7 +103,7 @@ export function nextStep(seen: Seen, policy: Policy, { nodes, wantedNodes }: Adv
   const { view } = seen;
   const minNodes = minNodesOf(seen, policy);
   const there = `${counted(nodes, 'node')} up`;
-  // Moves may be waiting for this very node.
+  // This check comes first, because pending moves may be waiting for the missing node.
   if (nodes < minNodes) return { step: addition(view, policy), why: `${there}, and ${minNodes} is the minimum` };
   if (movesLeft(view) > 0 || view.nodes.some(({ condition }) => condition === 'draining'))
     return { why: `${there}; replicas are being moved` };

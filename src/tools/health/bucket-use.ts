@@ -1,9 +1,12 @@
-/** What a bucket with a bound holds, by what the leaders of its shards say. */
+/** The usage of a bucket with a quota, summed over the reports of its shard leaders. */
 import type { BucketId } from '../../base/index.js';
 import type { BucketUse } from '../../protocol/wire/index.js';
 import type { SurveyedNode } from './survey.js';
 
-/** `part` is below 1 where a leader did not answer or is still counting, and above where a shard was told twice while it changed hands. */
+/**
+ * `part` is the fraction of the ring that the reports cover. It is below 1 if a leader did not respond or is still
+ * counting, and above 1 if a shard was reported twice during a leader change.
+ */
 export type UsedOfBucket = Omit<BucketUse, 'id'>;
 
 export function usedOfBucket(bucketId: BucketId, nodes: readonly SurveyedNode[]): UsedOfBucket {

@@ -1,18 +1,18 @@
-/** Whether a cluster is well, by what its manager sees. Pure. */
+/** Cluster health checks, from the manager's view. Pure. */
 import type { NodeId, ShardId } from '../../base/index.js';
 import type { ClusterMap, ClusterView, NodeView } from '../../protocol/wire/index.js';
 import { judgeToldRoom } from './disks.js';
 import type { ClusterFinding } from './finding.js';
 
-/** A drained node may be stopped. */
+/** A drained node counts as healthy even if it is stopped. */
 export const isNodeWell = ({ condition, liveness }: NodeView): boolean =>
   condition === 'drained' || (liveness === 'alive' && condition !== 'down');
 
-/** Shards that nobody leads, or nobody who answers. */
+/** The shards that have no leader, or none that responds. */
 export const shardsWithoutLeader = ({ shards }: ClusterMap, leaders: readonly (NodeId | null)[]): readonly ShardId[] =>
   shards.filter((_, at) => leaders[at] == null).map(({ id }) => id);
 
-/** Nothing of severity `problem`: it is well. */
+/** The cluster is healthy if no finding has the severity `problem`. */
 export function judgeCluster({ nodes, problems }: ClusterView, unled: readonly ShardId[]): readonly ClusterFinding[] {
   const unwell = nodes
     .filter((node) => !isNodeWell(node))

@@ -1,4 +1,4 @@
-/** Whether the replicas of shards hold the same, as the nodes that lead them tell. */
+/** Collects the results of replica comparisons (consistency checks) from the nodes that ran them. */
 import { highest, isRingraftError, type NodeId, type ShardId } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import {
@@ -11,20 +11,20 @@ import {
   type ShardComparisons,
 } from '../../protocol/wire/index.js';
 
-/** As `survey` has it. */
+/** The maximum wait for a node's response, the same as in `survey`. */
 const maxAnswerMs = 2000;
 
-/** By shard: the newest comparison of each, and those that are being compared. */
+/** The latest comparison of each shard, and the shards whose comparison is in progress. */
 export type ToldComparisons = {
   readonly found: ReadonlyMap<ShardId, ShardComparison>;
   readonly underWay: ReadonlySet<ShardId>;
 };
 
-/** Replicas of buckets with a leader, and leaderless copies: they are compared apart. */
+/** The replicas of Raft buckets (`led`) and those of leaderless buckets are compared separately. */
 export type ComparisonKind = 'led' | 'leaderless';
 
 export type AllComparisons = Readonly<Record<ComparisonKind, ToldComparisons>> & {
-  /** Nodes of an earlier version, which compare no leaderless copies. */
+  /** The nodes of an earlier release, which do not compare leaderless replicas. */
   readonly unaware: readonly NodeId[];
 };
 
@@ -36,14 +36,17 @@ function gathered(told: readonly (ShardComparisons | undefined)[]): ToldComparis
   for (const one of told) {
     for (const id of one?.underWay ?? []) underWay.add(id);
     for (const comparison of one?.comparisons ?? []) {
-      // Who has not heard that another one leads, or compares, knows less.
+      // The highest index wins: a node that no longer leads or compares the shard may report a stale result.
       if ((found.get(comparison.shardId)?.index ?? 0) <= comparison.index) found.set(comparison.shardId, comparison);
     }
   }
   return { found, underWay };
 }
 
-/** Asks every node. Those in `order` are compared anew; then a refusal is thrown, else whoever does not answer tells nothing. */
+/**
+ * Queries every node, and starts a new comparison of the shards in the last argument. Unreachable nodes are skipped. A
+ * node's refusal is thrown only if a new comparison was requested.
+ */
 export async function askComparisons(
   client: RingraftClient,
   { nodes }: ClusterMap,
@@ -68,12 +71,12 @@ export async function askComparisons(
   };
 }
 
-/** Of the replicas of all shards, what concerns one bucket. */
+/** The comparison results of all shards, as they concern one bucket. */
 export type BucketReplicas = {
   readonly shards: number;
-  /** How many of them were compared. */
+  /** The number of shards that were compared. */
   readonly compared: number;
-  /** The one that was compared first; null: none was. */
+  /** The age of the oldest comparison, or null if there is none. */
   readonly checkedAgoMs: number | null;
   readonly differing: readonly { readonly shard: ShardId; readonly difference: ReplicaDifference }[];
   /** Nodes whose replicas could not be compared. */

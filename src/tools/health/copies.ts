@@ -1,21 +1,21 @@
-/** Leaderless copies that differ, or wait for too long, by what their nodes tell. Pure. */
+/** Health checks for leaderless replicas: divergence, stalled backfill and stalled hinted handoff. Pure. */
 import type { NodeId } from '../../base/index.js';
 import type { NodeStatus } from '../../protocol/wire/index.js';
 import type { CopiesFinding } from './finding.js';
 
-/** Of a node's leaderless copies, those that wait, and for how long none of them got done. */
+/** A node's leaderless replicas that have pending work, and how long it has been since any of them finished. */
 export type WaitingCopies = {
   /** Replicas that are being filled. */
   readonly incomplete: number;
   readonly incompleteForMs: number;
-  /** Held for nodes that were away, and to be given back. */
+  /** Fallback replicas that hold writes for unavailable nodes and await hinted handoff. */
   readonly guests: number;
   readonly guestsForMs: number;
-  /** Shards whose copies did not hold the same when the node compared them last. */
+  /** The number of shards whose replicas differed in the node's last comparison. */
   readonly differing: number;
 };
 
-/** Nodes of the first release have none, and tell nothing of them. */
+/** Nodes of release 0.1 have no leaderless replicas and do not report these counters. */
 export const waitingCopiesOf = ({ counters }: Pick<NodeStatus, 'counters'>): WaitingCopies => ({
   incomplete: counters.leaderlessIncomplete ?? 0,
   incompleteForMs: counters.leaderlessIncompleteWaitMs ?? 0,
@@ -24,7 +24,9 @@ export const waitingCopiesOf = ({ counters }: Pick<NodeStatus, 'counters'>): Wai
   differing: counters.leaderlessDiffering ?? 0,
 });
 
-/** A large copy is filled in less; a node that is away for longer may not come back. */
+/**
+ * The threshold for a warning. Even a large replica fills faster, and a node that is down for longer may not come back.
+ */
 const usualWaitMs = 10 * 60_000;
 
 export function judgeCopies(node: NodeId, waiting: WaitingCopies | undefined): readonly CopiesFinding[] {

@@ -1,11 +1,17 @@
-/** Certificates and logins that expire soon, each once however many nodes depend on it. Pure. */
+/**
+ * Health checks for certificates and credentials that expire soon. Each is reported once, however many nodes use it.
+ * Pure.
+ */
 import { type Credentials, isExpiring } from '../../protocol/wire/index.js';
 import type { CredentialFinding } from './finding.js';
 
 /** `id` is a node, or a program such as kvctl. */
 export type CredentialUser = { readonly id: string; readonly credentials?: Credentials | undefined };
 
-/** Always warnings: open connections outlive a certificate, and a cluster that serves is healthy. */
+/**
+ * These findings are only warnings: open connections outlive a certificate, and a cluster that serves requests is
+ * healthy.
+ */
 export function judgeCredentials(users: readonly CredentialUser[]): readonly CredentialFinding[] {
   const found = new Map<string, CredentialFinding>();
   const note = (identity: readonly unknown[], finding: CredentialFinding): void => {

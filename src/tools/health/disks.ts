@@ -1,9 +1,9 @@
-/** Which disks have no room, or soon none, and which are slow. Pure. */
+/** Health checks for disks that are full, nearly full or slow. Pure. */
 import type { NodeId } from '../../base/index.js';
 import type { NodeStatus, NodeView } from '../../protocol/wire/index.js';
 import type { DiskFinding } from './finding.js';
 
-/** By what the node itself says now. */
+/** Checks free space from the node's own status. */
 export function judgeRoom(node: NodeId, disk: NodeStatus['disk'], isLogFull: boolean): readonly DiskFinding[] {
   if (disk?.state === 'full') return [{ type: 'diskFull', severity: 'problem', node, freeBytes: disk.freeBytes }];
   if (isLogFull) return [{ type: 'logFull', severity: 'problem', node }];
@@ -14,7 +14,7 @@ export function judgeRoom(node: NodeId, disk: NodeStatus['disk'], isLogFull: boo
 export const judgeSpeed = (node: NodeId, speed: NodeStatus['diskSpeed']): readonly DiskFinding[] =>
   speed?.isSlow === true ? [{ type: 'diskSlow', severity: 'warning', node, speed }] : [];
 
-/** By what the nodes have told the manager: those that are full, then those that soon are. */
+/** Checks free space from the nodes' reports to the manager. Full disks are listed first. */
 export function judgeToldRoom(nodes: readonly NodeView[]): readonly DiskFinding[] {
   const told = (state: 'full' | 'nearlyFull') => nodes.filter(({ facts }) => facts?.diskRoom === state);
   const facts = ({ id, facts }: NodeView) => ({ node: id, freeBytes: facts?.diskFreeBytes ?? null });

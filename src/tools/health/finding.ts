@@ -1,4 +1,4 @@
-/** What is wrong in a cluster, as data: what, where, how bad. The words are made by whoever shows it. */
+/** The results of health checks, as data: type, location and severity. The CLI and the console turn them into text. */
 import type { NodeId, ReplicaId, ShardId } from '../../base/index.js';
 import type {
   ComparedDiskSpeed,
@@ -11,8 +11,10 @@ import type {
 } from '../../protocol/wire/index.js';
 
 /**
- * `problem`: something is not served, or would not be after one more failure. `warning`: it may become a problem. `notice`: it is under
- * way and ends by itself, or is for information.
+ * The severity of a finding:
+ * - `problem`: something is unavailable, or would be after one more failure.
+ * - `warning`: it may become a problem.
+ * - `notice`: it is temporary and resolves by itself, or is informational.
  */
 export type Severity = 'problem' | 'warning' | 'notice';
 
@@ -23,28 +25,28 @@ type Found<Type extends string, How extends Severity, Facts extends object = obj
 
 type OfNode = { node: NodeId };
 
-/** What a node has heard of another one. */
+/** When the node `by` last heard from a given peer. */
 export type Heard = { readonly by: NodeId; readonly heardAgoMs: number | null; readonly isSilent: boolean };
 
 export type DiskFinding =
-  /** It takes no writes. `freeBytes` null: not known. */
+  /** The node refuses writes. `freeBytes` is null if it is unknown. */
   | Found<'diskFull', 'problem', OfNode & { freeBytes: number | null }>
   | Found<'diskNearlyFull', 'warning', OfNode & { freeBytes: number | null }>
   | Found<'logFull', 'problem', OfNode>
   | Found<'diskSlow', 'warning', OfNode & { speed: ComparedDiskSpeed }>;
 
 export type LinkFinding =
-  /** Some nodes hear it, and others have not for clearly longer. */
+  /** A partial partition: some peers hear from the node, and the `deaf` ones have not for clearly longer. */
   | Found<'heardBySome', 'warning', OfNode & { hearing: readonly NodeId[]; deaf: readonly Heard[] }>
-  /** It answers us, and no other node hears it. */
+  /** The node responds to this client, but no peer hears from it. */
   | Found<'heardByNobody', 'warning', OfNode>;
 
 export type CopiesFinding =
-  /** The node found so many shards whose leaderless copies do not hold the same. */
+  /** The node found that the leaderless replicas of `shards` shards differ. */
   | Found<'copiesDiffer', 'problem', OfNode & { shards: number }>
-  /** None of the copies got done for so long: replicas of leaderless data that are being filled. */
+  /** Leaderless replicas are being filled, and none has finished for `forMs`. */
   | Found<'copiesIncomplete', 'warning', OfNode & { copies: number; forMs: number }>
-  /** The same: leaderless data that the node keeps for others, and cannot give back. */
+  /** Hinted handoff is stalled: none of the node's fallback replicas has been handed off for `forMs`. */
   | Found<'guestsWaiting', 'warning', OfNode & { copies: number; forMs: number }>;
 
 /** The nodes and programs that depend on a certificate or login. */
@@ -54,7 +56,7 @@ export type CredentialFinding =
   | Found<'credentialExpires', 'warning', OfUsers & Expiry>
   | Found<'credentialUnreadable', 'warning', OfUsers & UnreadableCredential>;
 
-/** A warning if the backup is old. `backup` null: none is recorded. */
+/** The last backup; a warning if it is old. `backup` is null if none is recorded. */
 export type BackupFinding = Found<'lastBackup', 'warning' | 'notice', { backup: LastBackup | null }>;
 
 export type NodeFinding =
@@ -62,55 +64,55 @@ export type NodeFinding =
   | CopiesFinding
   | DiskFinding
   | LinkFinding
-  /** Its wall clock is so far ahead of the cluster's time, or behind if negative. */
+  /** The node's wall clock is `errorMs` ahead of the cluster's time, or behind if that is negative. */
   | Found<'clockWrong', 'warning', OfNode & { errorMs: number }>
-  /** It started from an older copy of its disk. `rebuilding`: its replicas that do not vote again yet. */
+  /** The node started from an older copy of its disk. `rebuilding` counts its replicas that do not vote again yet. */
   | Found<'olderDisk', 'warning', OfNode & { rebuilding: number }>
-  /** The manager and we see it differently. */
+  /** The manager and this client disagree on whether the node is alive. */
   | Found<'aliveButSilent', 'warning', OfNode>
   | Found<'deadButAnswering', 'warning', OfNode>;
 
 export type RecoveryFinding =
-  /** At least half of the replicas of these shards are on nodes that do not answer, or have no usable replica. */
+  /** At least half of the replicas of these shards are on nodes that do not respond or have no usable replica. */
   | Found<'majorityLost', 'problem', { shards: readonly ShardId[]; silent: readonly NodeId[] }>
   /** A forced recovery found no replica of these shards. */
   | Found<'rangesLost', 'problem', { shards: readonly ShardId[] }>
-  /** Forced shards get no further replicas until there are `replication` nodes. */
+  /** Shards that a forced recovery restarted get no further replicas until there are `replication` nodes. */
   | Found<'tooFewNodes', 'problem', { nodes: number; replication: number }>
   | Found<'locksHeld', 'warning', { untilMs: number }>;
 
 export type ClusterFinding =
   | RecoveryFinding
   | DiskFinding
-  /** By its condition in the map and by the manager's failure detector: one of them is not as it should be. */
+  /** The node is unhealthy according to its condition in the cluster map, or to the manager's failure detector. */
   | Found<
       'nodeUnwell',
       'problem',
       OfNode & { condition: NodeCondition; liveness: Liveness; lastHeardAgoMs: number | null }
     >
   | Found<'noLeader', 'problem', { shards: readonly ShardId[] }>
-  /** It leads so many shards whose replicas do not hold the same. */
+  /** The node leads `count` shards whose replicas differ. */
   | Found<'shardsDiffer', 'problem', OfNode & { count: number }>
-  /** Found by the manager, in its own words. */
+  /** A problem that the manager reported as text. */
   | Found<'reported', 'problem', { text: string }>;
 
-/** Under load followers are some hundred entries behind at any moment. */
+/** The replication lag that counts as normal. Under load, followers are always some hundred entries behind. */
 export const usualLagEntries = 1000;
 
-/** A replica, and where it lives; undefined: nobody told. */
+/** A replica and its node, which is undefined if it was not reported. */
 export type Member = { readonly replicaId: ReplicaId; readonly node: NodeId | undefined };
 
 type Leader = { readonly node: NodeId; readonly term: number };
 
-/** Of one shard. Entries are those that a replica lacks; 0: no more than usual. */
+/** A finding about one shard. `entries` is a replica's lag, or 0 if the lag is normal. */
 export type ShardFinding =
   | Found<'noLeader', 'problem'>
-  /** Must never be. */
+  /** This violates Raft's election safety and must never happen. */
   | Found<'leadersOfOneTerm', 'problem', { leaders: readonly Leader[] }>
-  /** Only the last can commit; the others have not heard of it. */
+  /** Only the leader of the highest term can commit; the others have not yet learned of that term. */
   | Found<'olderLeaders', 'warning', { leaders: readonly Leader[] }>
   | Found<'noMajority', 'problem', { present: number; voters: number }>
-  /** They do not hold the same, though each reads well. */
+  /** The replicas hold different data, although none is damaged. */
   | Found<'replicasDiffer', 'problem', Pick<ReplicaDifference, 'sides' | 'isDecided'>>
   | Found<'joint', 'notice', { coming: readonly Member[]; going: readonly Member[] }>
   | Found<'learner', 'notice', { member: Member }>
@@ -119,7 +121,7 @@ export type ShardFinding =
   | Found<'nodeSilent', 'warning', OfNode>
   | Found<'noReplica', 'warning', OfNode>
   | Found<'replicaDamaged', 'warning', OfNode & { damage: string | null }>
-  /** Its replica leads all the same, since no other can. */
+  /** The replica's state is damaged, but it leads anyway because no other replica can. */
   | Found<'stateDamaged', 'problem', OfNode & { damage: string }>
   | Found<'applyingLate', 'warning', OfNode & { entries: number }>
   | Found<'election', 'notice', OfNode & { term: number; leaderTerm: number }>

@@ -1,4 +1,4 @@
-/** How far the indexes of a bucket are built, as nodes tell it. */
+/** The build progress of a bucket's indexes, from the nodes' reports. */
 import { lowest } from '../../base/index.js';
 import type { ClusterMap, MapBucket } from '../../protocol/wire/index.js';
 import type { SurveyedNode } from './survey.js';
@@ -6,13 +6,13 @@ import type { SurveyedNode } from './survey.js';
 export type IndexProgress = {
   readonly name: string;
   readonly on: string;
-  /** From 0 to 1, on the node that has the least of it; null: no node tells. */
+  /** The progress from 0 to 1 on the slowest node, or null if no node reports it. */
   readonly built: number | null;
-  /** False: it is to be, and not all values are compared yet. Absent: several keys may have a value. */
+  /** False while a unique index is still being verified. Absent if the index is not unique. */
   readonly unique?: boolean;
 };
 
-/** Of nodes that hold replicas: the others have nothing to build. */
+/** Only nodes with replicas count: the other nodes have nothing to build. */
 export function indexProgress(
   { indexes = [] }: MapBucket,
   { shards }: ClusterMap,

@@ -1,13 +1,16 @@
-/** The last good backup, by what the nodes report. Pure. */
+/** Health check for the age of the last successful backup, from the nodes' reports. Pure. */
 import type { LastBackup } from '../../protocol/wire/index.js';
 import type { BackupFinding } from './finding.js';
 
-/** A daily backup, and two hours for it to finish. The alert `RingraftBackupOld` has the same figure. */
+/** Allows for a daily backup plus two hours for it to finish. The alert `RingraftBackupOld` has the same threshold. */
 const maxBackupAgeMs = 26 * 3_600_000;
 
 type Reported = { readonly lastBackup?: LastBackup | null | undefined };
 
-/** The newest, since a replica may lag. null: none is recorded. undefined: no node that responds knows. */
+/**
+ * Returns the newest report, since a replica may lag. Returns null if no backup is recorded, and undefined if no
+ * responding node knows.
+ */
 export function lastBackupOf(statuses: readonly (Reported | undefined)[]): LastBackup | null | undefined {
   const reported = statuses.map((status) => status?.lastBackup).filter((backup) => backup !== undefined);
   return reported.sort((one, other) => (other?.takenAtMs ?? 0) - (one?.takenAtMs ?? 0))[0];

@@ -1,10 +1,10 @@
-/** Who leads what, over the whole cluster: a node knows only of the shards it holds a replica of. */
+/** Finds the leaders of all shards. A single node knows only the leaders of the shards that it has a replica of. */
 import { isRingraftError, type NodeId } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { ClusterMap, ClusterMapAnswer, ShardStatus } from '../../protocol/wire/index.js';
 import { leaderAmong, type SurveyedNode } from './survey.js';
 
-/** By shard of the map, as the replicas say that answer; null: none of them leads. */
+/** Returns the leader of each shard in the map, or null if none of the responding replicas leads it. */
 export function leadersTold({ shards }: ClusterMap, nodes: readonly SurveyedNode[]): readonly (NodeId | null)[] {
   const told = new Map<number, { readonly node: NodeId; readonly shard: ShardStatus }[]>();
   for (const { id: node, status } of nodes) {
@@ -21,7 +21,7 @@ export function leadersTold({ shards }: ClusterMap, nodes: readonly SurveyedNode
   });
 }
 
-/** The map, its leaders completed by asking every node that answers where one node alone does not know. */
+/** Returns the cluster map and its leaders. If the first response lacks some leaders, every node is queried. */
 export async function mapWithLeaders(client: RingraftClient, timeoutMs: number): Promise<ClusterMapAnswer> {
   const { map, leaders } = await client.map(timeoutMs);
   if (leaders.every((leader) => leader !== null)) return { map, leaders };

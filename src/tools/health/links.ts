@@ -1,12 +1,12 @@
-/** What nodes tell of each other and what does not fit together. Pure. */
+/** Detects network partitions by comparing what the nodes report about each other. Pure. */
 import { lowest, type NodeId } from '../../base/index.js';
 import type { Heard, LinkFinding } from './finding.js';
 import type { SurveyedNode } from './survey.js';
 
-/** A node that dies is noticed by one a little before the other: that is no disagreement. */
+/** The minimum difference that counts as disagreement. Peers notice a node's death at slightly different times. */
 const clearlyMs = 500;
 
-/** What the nodes that answer tell of one of them. */
+/** Returns what the responding nodes report about the node `id`. */
 export const heardOf = (id: NodeId, nodes: readonly SurveyedNode[]): readonly Heard[] =>
   nodes.flatMap((node) =>
     (node.status?.peers ?? [])

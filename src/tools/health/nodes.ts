@@ -1,4 +1,4 @@
-/** What is off with the nodes, by what they tell themselves and of each other, and what the manager says of them. Pure. */
+/** Health checks for nodes, from their own status, their peers' reports and the manager's view. Pure. */
 import type { NodeId } from '../../base/index.js';
 import type { ClusterView, NodeStatus } from '../../protocol/wire/index.js';
 import { judgeCopies, waitingCopiesOf } from './copies.js';
@@ -8,7 +8,7 @@ import type { NodeFinding } from './finding.js';
 import { judgeLinks } from './links.js';
 import type { SurveyedNode } from './survey.js';
 
-/** What the manager and we see differently. */
+/** Reports a node on whose liveness the manager and this client disagree. */
 function disagreements({ id, state }: SurveyedNode, view: ClusterView | undefined): readonly NodeFinding[] {
   const liveness = view?.nodes.find((node) => node.id === id)?.liveness;
   if (liveness === 'alive' && state !== 'up') return [{ type: 'aliveButSilent', severity: 'warning', node: id }];
@@ -22,11 +22,11 @@ export const judgeClock = (node: NodeId, errorMs = 0): readonly NodeFinding[] =>
 export const judgeRollback = (node: NodeId, rebuilding: number, rollbacksFound = 0): readonly NodeFinding[] =>
   rollbacksFound === 0 ? [] : [{ type: 'olderDisk', severity: 'warning', node, rebuilding }];
 
-/** The replicas that wait to be replaced, and the new ones that do not vote yet. */
+/** Counts the replicas that wait to be replaced, and the new ones that do not vote yet. */
 export const rebuildingOf = ({ shards }: NodeStatus): number =>
   shards.filter(({ role }) => role === 'damaged' || role === 'learner').length;
 
-/** `view` undefined: no manager answers. */
+/** `view` is undefined if no manager responds. */
 export const judgeNodes = (nodes: readonly SurveyedNode[], view: ClusterView | undefined): readonly NodeFinding[] => [
   ...judgeLinks(nodes),
   ...nodes.flatMap(({ id, status }) => judgeRoom(id, status?.disk, status?.wal.isFull === true)),

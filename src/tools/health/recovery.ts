@@ -1,9 +1,12 @@
-/** When a forced recovery is the way on, and what one has left to do. Pure. */
+/** Health checks around forced recovery: when one is needed, and what remains to be done after one. Pure. */
 import type { NodeId } from '../../base/index.js';
 import { areLocksHeld, type ClusterMap, type MapShard } from '../../protocol/wire/index.js';
 import type { RecoveryFinding } from './finding.js';
 
-/** `silent`: the nodes that do not answer, or have no usable replica. A shard with a leader has a majority, whatever the map says during a move. */
+/**
+ * Finds shards that have lost their majority. `silent` are the nodes that do not respond or have no usable replica. A
+ * shard with a leader has a majority, whatever the map says during a move.
+ */
 export function judgeMajorities(
   { system, shards }: ClusterMap,
   leaders: readonly (NodeId | null)[],

@@ -1,9 +1,11 @@
 /**
- * Whether a node may be stopped, and whether it is back. Pure.
+ * Safety checks for a rolling restart or rolling upgrade: whether a node may be stopped, and whether it is back. Pure.
  *
- * Invariants of a rolling restart: 1. a node is stopped only while, without it, every shard it holds keeps a majority of
- * replicas that follow their leader closely; 2. a node counts as back only when all its own replicas do; 3. the same
- * holds of leaderless copies: those count that are complete, and as many are needed as writes and reads ask for.
+ * Invariants:
+ * 1. A node is stopped only if, without it, each of its shards keeps a majority of caught-up replicas.
+ * 2. A node counts as back only when all its own replicas have caught up.
+ * 3. The same holds for leaderless replicas: only complete ones count, and enough must remain for the write and read
+ *    quorums.
  */
 import { highest, type NodeId, type ShardId } from '../../base/index.js';
 import {
@@ -24,13 +26,13 @@ export type Situation = {
   readonly nodes: readonly SurveyedNode[];
 };
 
-/** What keeps a replica from taking part fully. */
+/** Why a replica does not count as caught up. */
 export type ReplicaLack =
   | { readonly type: 'noLeader' | 'untold' | 'damaged' | 'learner' | 'leaderUnknown'; readonly shard: ShardId }
   | { readonly type: 'behind'; readonly shard: ShardId; readonly entries: number }
   | CopyLack;
 
-/** Why a node's leaderless copies do not count. Nodes tell how many are being filled, not which. */
+/** Why a node's leaderless replicas do not count. A node reports how many are being filled, but not which. */
 type CopyLack = { readonly type: 'silentCopies' } | { readonly type: 'incompleteCopies'; readonly copies: number };
 
 /** Why a node does not count as back yet. */
@@ -39,14 +41,17 @@ export type NotBack =
   | { readonly type: 'notAlive'; readonly liveness: Liveness }
   | ReplicaLack;
 
-/** A shard that would have no majority without the node, or too few leaderless copies; and why the others do not do. */
+/**
+ * A shard that would lose its majority or its leaderless quorum without the node. `others` says why its other replicas
+ * do not count.
+ */
 export type Needed = {
   readonly type: 'majority' | 'copies';
   readonly shard: ShardId;
   readonly others: readonly { readonly node: NodeId; readonly lack: ReplicaLack }[];
 };
 
-/** Shards with a replica on the node. The system shard only where nodes tell of it. */
+/** Returns the shards with a replica on the node. The system shard is included only if some node reports it. */
 function shardsOn(id: string, { map, nodes }: Situation): readonly MapShard[] {
   const isTold = nodes.some((node) => replicaOf(node, map.system.id) !== undefined);
   return [...(isTold ? [map.system] : []), ...map.shards].filter(({ replicas }) =>
@@ -62,7 +67,7 @@ const leaderOf = (shard: ShardId, { nodes }: Situation): ShardStatus | undefined
     }),
   );
 
-/** Of the node's replica of a shard; undefined: it takes part fully. */
+/** Returns why the node's replica of a shard does not count as caught up, or undefined if it does. */
 function lackOf(id: string, shard: ShardId, situation: Situation): ReplicaLack | undefined {
   const leader = leaderOf(shard, situation);
   if (leader === undefined) return { type: 'noLeader', shard };
@@ -77,7 +82,7 @@ function lackOf(id: string, shard: ShardId, situation: Situation): ReplicaLack |
   return entries > usualLagEntries ? { type: 'behind', shard, entries } : undefined;
 }
 
-/** Why the node does not count as back yet; undefined: it does. */
+/** Returns why the node does not count as back yet, or undefined if it is back. */
 export function missingOf(id: string, situation: Situation): NotBack | undefined {
   const { view, nodes } = situation;
   if (nodes.find((node) => node.id === id)?.state !== 'up') return { type: 'silent' };
@@ -93,7 +98,7 @@ export function missingOf(id: string, situation: Situation): NotBack | undefined
   return copyLackOf(id, situation);
 }
 
-/** Replicas that writes and reads of leaderless buckets ask for, at most; 0: there are no such buckets. */
+/** The largest write or read quorum of any leaderless bucket, or 0 if there is no such bucket. */
 const copiesAsked = ({ buckets }: ClusterMap): number =>
   highest(
     buckets.flatMap(({ merging, isRemoved }) =>
@@ -110,7 +115,10 @@ function copyLackOf(id: string, { map, nodes }: Situation): CopyLack | undefined
   return incomplete > 0 ? { type: 'incompleteCopies', copies: incomplete } : undefined;
 }
 
-/** Which shard stopping the node now would take away; undefined: none. A shard of one replica always goes. */
+/**
+ * Returns a shard that would become unavailable if the node stopped now, or undefined. A shard with a single replica is
+ * ignored, since any restart interrupts it.
+ */
 export function reasonToKeep(id: string, situation: Situation): Needed | undefined {
   for (const { id: shard, replicas } of shardsOn(id, situation)) {
     const others = replicas.filter(({ nodeId }) => nodeId !== id);
@@ -125,7 +133,10 @@ export function reasonToKeep(id: string, situation: Situation): Needed | undefin
   return copiesNeeding(id, situation);
 }
 
-/** Where a bucket asks for all replicas, any restart leaves it one short: then all the others have to be complete. */
+/**
+ * The same check for leaderless quorums. If a quorum needs all replicas, any restart breaks it; the check then requires
+ * all other replicas to be complete.
+ */
 function copiesNeeding(id: string, situation: Situation): Needed | undefined {
   const asked = copiesAsked(situation.map);
   if (asked === 0) return undefined;

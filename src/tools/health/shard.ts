@@ -1,4 +1,4 @@
-/** What is off with one shard, from what all its nodes tell. Pure. */
+/** Health checks for one shard, from the reports of all its nodes. Pure. */
 import type { NodeId, ReplicaId } from '../../base/index.js';
 import type { FollowerStatus, ShardDetail, ShardStatus } from '../../protocol/wire/index.js';
 import { type Member, type ShardFinding, usualLagEntries } from './finding.js';
@@ -7,7 +7,7 @@ import { leaderAmong, type NodeState } from './survey.js';
 export type SeenReplica = {
   readonly nodeId: NodeId;
   readonly state: NodeState;
-  /** undefined: its node does not answer, or holds none. */
+  /** Undefined if the node does not respond or has no replica of the shard. */
   readonly replica: ShardStatus | undefined;
 };
 

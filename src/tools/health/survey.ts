@@ -1,19 +1,19 @@
-/** What every node tells about itself, asked directly and all at once. */
+/** Queries the status of every node directly and in parallel. */
 import { isRingraftError, type NodeId } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { NodeStatus, ShardStatus } from '../../protocol/wire/index.js';
 
-/** `silent`: it listens on its subject and does not answer. `down`: nobody listens there. */
+/** `silent`: the node is subscribed to its subject but does not respond. `down`: the subject has no subscriber. */
 export type NodeState = 'up' | 'silent' | 'down';
 
 export type SurveyedNode = {
   readonly id: NodeId;
   readonly state: NodeState;
-  /** Of a node that is up. */
+  /** Set only if the node is up. */
   readonly status: NodeStatus | undefined;
 };
 
-/** Longer than any node that is well takes; a listing should not wait for those that are not. */
+/** The maximum wait for a response. A healthy node is faster, and a listing should not wait for unhealthy ones. */
 const maxAnswerMs = 2000;
 
 async function surveyedNode(
@@ -31,7 +31,7 @@ async function surveyedNode(
   }
 }
 
-/** In the order of `ids`. With `shardId` the nodes tell of that shard alone, in detail. */
+/** Returns the results in the order of `ids`. With `shardId`, the nodes report only that shard, in detail. */
 export const survey = (
   client: RingraftClient,
   ids: readonly NodeId[],
@@ -42,7 +42,7 @@ export const survey = (
 export const replicaOf = (node: SurveyedNode, shardId: number): ShardStatus | undefined =>
   node.status?.shards.find((shard) => shard.shardId === shardId);
 
-/** Of several that believe they lead, the one of the latest term does. */
+/** If several replicas claim to lead, returns the one with the highest term. */
 export const leaderAmong = (replicas: readonly ShardStatus[]): ShardStatus | undefined =>
   replicas
     .filter(({ role }) => role === 'leader')

@@ -1,9 +1,12 @@
-/** What a load costs the process that makes it, while answers are counted: near its limits, it is what is measured. */
+/**
+ * Measures the CPU use of the load generator itself. If it is near saturation, the results show the generator's limit
+ * and not the cluster's.
+ */
 import { performance } from 'node:perf_hooks';
 
 export type ClientWork = {
   readonly cpuSeconds: number;
-  /** Part of the time in which the event loop had something to do. */
+  /** The event loop utilization, from 0 to 1. */
   readonly busy: number;
 };
 
@@ -12,13 +15,13 @@ export class ClientMeter {
   private loop = performance.eventLoopUtilization();
   private found: ClientWork | undefined;
 
-  /** From here on. */
+  /** Starts the measurement again from now. */
   begin(): void {
     this.cpu = process.cpuUsage();
     this.loop = performance.eventLoopUtilization();
   }
 
-  /** Up to the first call. */
+  /** Ends the measurement. Later calls return the same result. */
   end(): ClientWork {
     if (this.found === undefined) {
       const { user, system } = process.cpuUsage(this.cpu);

@@ -1,11 +1,12 @@
 /**
- * A load on a cluster from beginning to end: begins operations when its pace says so, measures what becomes of them,
- * and waits for the last answers.
+ * The load generator: starts operations when its pace allows, records their outcomes, and waits for the last responses.
  *
- * 1. One timer serves all operations that fall due; none has its own.
- * 2. After the end what is due is still sent and answers are still waited for, but not longer than `answerLimitMs`.
- * 3. After `stop` nothing more is sent; answers are waited for as long.
- * 4. After an interrupt it is the same, and answers have half a second: kvctl is ended two seconds after Ctrl-C.
+ * Invariants:
+ * 1. One timer drives all scheduled operations; none has its own.
+ * 2. After the end, overdue operations are still sent and responses are still awaited, for at most `answerLimitMs`.
+ * 3. After `stop`, nothing more is sent, and responses are awaited for the same time.
+ * 4. After an interrupt, nothing more is sent, and responses are awaited for half a second, because kvctl is terminated
+ *    two seconds after Ctrl-C.
  */
 import { type Clock, isRingraftError, type Timer } from '../../base/index.js';
 import type { Failure, Measurements } from './measurements.js';
@@ -13,13 +14,16 @@ import type { Pace } from './pace.js';
 
 const answerLimitInterruptedMs = 500;
 
-/** One operation. Resolves with how many it counts as: a batch of keys is as many. */
+/** Runs one operation, and resolves with the number of operations to count. A batch counts once per key. */
 export type Operate = () => Promise<number>;
 
-/** What an operation's error is counted as; undefined: the load cannot go on, and ends with it. */
+/** Classifies an operation's error. If it returns undefined, the error is fatal and ends the load. */
 export type FailureOf = (error: unknown) => Failure | undefined;
 
-/** A client that was closed answers nothing any more, and what is no operating error is a bug. */
+/**
+ * CLOSED is fatal because a closed client serves no more requests. An error that is not a `RingraftError` is a bug, and
+ * is fatal too.
+ */
 export const operatingFailure: FailureOf = (error) =>
   isRingraftError(error) && error.code !== 'CLOSED' ? error : undefined;
 
@@ -27,7 +31,7 @@ export type LoadParts = {
   readonly clock: Clock;
   readonly pace: Pace;
   readonly operate: Operate;
-  /** `operatingFailure`, if left out. */
+  /** The default is `operatingFailure`. */
   readonly failureOf?: FailureOf;
   readonly measurements: Measurements;
   readonly endMs: number;
@@ -38,17 +42,17 @@ export type LoadParts = {
 export class Load {
   inFlight = 0;
   mostInFlight = 0;
-  /** Due, and not sent for all that is in flight. */
+  /** Operations that are due but held back by the in-flight limit. */
   waiting = 0;
   mostWaiting = 0;
-  /** Due, and never sent: of a load that is over. */
+  /** Operations that were due but had not been sent when the load ended. */
   neverSent = 0;
   private resting = 0;
   private maySend = true;
   private hasEnded = false;
   private isOver = false;
   private finish: (failure?: unknown) => void = () => {};
-  /** Cancelled at the end: a timer that is left keeps the process alive. */
+  /** The timers are cancelled at the end, because a pending timer keeps the process alive. */
   private wake: Timer | undefined;
   private limit: Timer | undefined;
   private readonly failureOf: FailureOf;
@@ -57,7 +61,7 @@ export class Load {
     this.failureOf = parts.failureOf ?? operatingFailure;
   }
 
-  /** Resolves when the last answer is there or is not waited for any more; rejects at once on an error that cannot be counted. */
+  /** Resolves after the last response or its timeout. Rejects at once on a fatal error. */
   run(): Promise<void> {
     const { signal } = this.parts;
     const interrupt = (): void => this.stop(answerLimitInterruptedMs);
@@ -81,7 +85,7 @@ export class Load {
     });
   }
 
-  /** Sends nothing more. `run` resolves once what is under way is answered, or has had its time. */
+  /** Stops sending. `run` resolves once the operations in flight have finished or timed out. */
   stop(answerLimitMs = this.parts.answerLimitMs): void {
     if (this.isOver) return;
     if (this.maySend) this.neverSent = this.unsent();
@@ -89,7 +93,10 @@ export class Load {
     this.end(answerLimitMs);
   }
 
-  /** A timer may fire part of a millisecond early: the last second would not be whole. */
+  /**
+   * Rechecks the time when the timer fires. It may fire a fraction of a millisecond early, which would leave the last
+   * second incomplete.
+   */
   private endInTime(): void {
     const { clock, endMs, answerLimitMs } = this.parts;
     const leftMs = endMs - clock.nowMs();
@@ -104,7 +111,7 @@ export class Load {
     if (sleepMs !== undefined) this.wake = this.parts.clock.after(sleepMs, () => this.tick());
   }
 
-  /** Begins everything that may begin. */
+  /** Starts every operation that the pace allows. */
   private send(): void {
     const { clock, pace } = this.parts;
     while (this.maySend && !this.isOver) {
@@ -157,7 +164,7 @@ export class Load {
     if (!this.isOver) this.send();
   }
 
-  /** No more throughput from here on. */
+  /** Stops counting throughput, and starts the timeout for the remaining responses. */
   private end(answerLimitMs: number): void {
     const { clock, measurements } = this.parts;
     measurements.close(clock.nowMs());

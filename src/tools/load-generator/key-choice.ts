@@ -1,23 +1,23 @@
 /**
- * Which key is next. Zipfian as in YCSB (Gray et al., "Quickly generating billion-record synthetic databases", 1994):
- * the n-th most popular of all keys is chosen with a probability in proportion to 1 / n^0.99.
+ * Key distributions for the load generator. Zipfian is as in YCSB (Gray et al., "Quickly generating billion-record
+ * synthetic databases", 1994): the n-th most popular key is chosen with a probability proportional to 1 / n^0.99.
  */
 import { type Random, randomBetween } from '../../base/index.js';
 
-/** All alike, few of them most often (YCSB, 0.99), or the newest most often. */
+/** `zipfian` favours a few hot keys, and `latest` favours the newest keys. */
 export type KeyChoice = 'uniform' | 'zipfian' | 'latest';
 
 const skew = 0.99;
 
-/** In [0, 1). */
+/** Returns a random number in [0, 1). */
 export const unitInterval = (random: Random): number => random.nextU32() / 0x1_0000_0000;
 
-/** Ranks in [0, count): 0 is the most popular. */
+/** Draws ranks in [0, count), where 0 is the most popular. */
 export class Zipfian {
   private readonly zeta: number;
   private readonly eta: number;
   private readonly alpha = 1 / (1 - skew);
-  /** Of rank 0, and of ranks 0 and 1, times zeta. */
+  /** The combined probability of ranks 0 and 1, multiplied by zeta. */
   private readonly second = 1 + 0.5 ** skew;
 
   constructor(
@@ -41,16 +41,16 @@ export class Zipfian {
 
 const greatestCommonDivisor = (a: number, b: number): number => (b === 0 ? a : greatestCommonDivisor(b, a % b));
 
-/** Spreads ranks over all numbers below `count`, each to one of its own: popular keys are not neighbours. */
+/** Returns a permutation of [0, count) that scatters the ranks, so that popular keys are not neighbours. */
 export function scattered(count: number): (rank: number) => number {
   let step = Math.max(1, Math.floor(count * 0.6180339887));
   while (greatestCommonDivisor(step, count) !== 1) step++;
   return (rank) => (rank * step) % count;
 }
 
-/** The keys of a run: those that were loaded, and those that this process has inserted since. */
+/** Chooses among the keys of a run: the preloaded ones, and those that this process has inserted since. */
 export class KeyChooser {
-  /** Numbers of records that were inserted and acknowledged, the newest last. */
+  /** The record numbers of acknowledged inserts, newest last. */
   private readonly inserted: number[] = [];
   private readonly zipfian: Zipfian | undefined;
   private readonly scatter: (rank: number) => number;
@@ -72,7 +72,7 @@ export class KeyChooser {
     return this.inserted[fromNewest] ?? this.records + fromNewest;
   }
 
-  /** So many different ones. */
+  /** Returns up to `count` distinct record numbers. */
   many(count: number): readonly number[] {
     const first = randomBetween(this.random, 0, this.records - 1);
     return Array.from({ length: Math.min(count, this.records) }, (_, at) => this.scatter((first + at) % this.records));

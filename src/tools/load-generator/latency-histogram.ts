@@ -1,17 +1,20 @@
 /**
- * Latencies in whole microseconds: exact up to 2,047, above that within 0.1 %, since each doubling has 1,024 buckets. There is no
- * longest latency: the histogram grows with what it is given. Its counts can be sent to another process and added up there, which
- * Node's own histogram cannot do.
+ * A latency histogram in whole microseconds. It is exact up to 2,047, and within 0.1 % above that, since each doubling
+ * has 1,024 buckets. It grows as needed, so there is no maximum latency. Unlike Node's own histogram, its counts can be
+ * sent to another process and merged there.
  */
 const bitsKept = 10;
 const perDoubling = 2 ** bitsKept;
 const exactBelow = 2 * perDoubling;
-/** Whole numbers above it do not exist; it is 285 years. */
+/** The largest exact integer, about 285 years in microseconds. */
 const longest = Number.MAX_SAFE_INTEGER;
-/** What is longer is counted as if it were so many doublings shorter, as many buckets further on: `clz32` takes 32 bits. */
+/**
+ * `clz32` takes only 32 bits. A larger value is scaled down by `doublingsCut` doublings, and its bucket is moved up to
+ * match.
+ */
 const shortBelow = 2 ** 31;
 const doublingsCut = 20;
-/** About a second, which is enough for nearly every run. */
+/** The initial size covers about a second, which is enough for nearly every run. */
 const bucketsAtFirst = bucketOf(2 ** 20);
 
 export function bucketOf(micros: number): number {
@@ -22,22 +25,22 @@ export function bucketOf(micros: number): number {
   return shift * perDoubling + (value >>> shift);
 }
 
-/** The longest latency that a bucket holds. */
+/** Returns the largest latency that falls into a bucket. */
 export function longestIn(bucket: number): number {
   if (bucket < exactBelow) return bucket;
   const shift = Math.floor(bucket / perDoubling) - 1;
   return (bucket - shift * perDoubling + 1) * 2 ** shift - 1;
 }
 
-/** A histogram as a message. */
+/** A histogram in serializable form. */
 export type HistogramCounts = {
-  /** Of the buckets that are not empty, in their order. */
+  /** The non-empty buckets, in ascending order. */
   readonly buckets: readonly (readonly [bucket: number, count: number])[];
   readonly sumMicros: number;
   readonly maxMicros: number;
 };
 
-/** What is said of many latencies. All are 0 when there are none. */
+/** Summary statistics of latencies. All are 0 if there are no samples. */
 export type LatencyMs = {
   readonly mean: number;
   readonly p50: number;
@@ -91,14 +94,14 @@ export class LatencyHistogram {
     this.maxMicros = 0;
   }
 
-  /** In microseconds: so many of a hundred latencies were no longer (the nearest rank). 0 when nothing was recorded. */
+  /** Returns the nearest-rank percentile in microseconds, or 0 if there are no samples. */
   percentile(percent: number): number {
     return this.percentiles([percent])[0] as number;
   }
 
   /**
-   * In one pass: the lowest percent first. Percent times count comes before the division: 0.999 times a thousand would be a little
-   * more than 999, and the 1,000th.
+   * Computes several percentiles in one pass; `percents` must be ascending. The rank is multiplied before it is
+   * divided: otherwise rounding would put the 99.9th percentile of 1,000 samples slightly above 999, at rank 1,000.
    */
   private percentiles(percents: readonly number[]): readonly number[] {
     if (this.total === 0) return percents.map(() => 0);

@@ -1,10 +1,11 @@
 /**
- * What is counted of a load, second by second and over all.
+ * The metrics of a load, per second and in total.
  *
- * 1. Counted is what is answered after the warm-up, whenever it was due; errors, too.
- * 2. A second holds what was answered in it.
- * 3. What is answered after the end has a latency like any other, but is no throughput, and in no second.
- * 4. Latencies are of operations that succeeded.
+ * Invariants:
+ * 1. Every response or error that arrives after the warm-up is counted, whenever its operation was due.
+ * 2. A response belongs to the second in which it arrives.
+ * 3. A response after the end counts for latency, but not for throughput, and belongs to no second.
+ * 4. Latencies cover only successful operations.
  */
 import type { Happened } from '../../base/index.js';
 import { type HistogramCounts, LatencyHistogram, type LatencyMs } from './latency-histogram.js';
@@ -12,7 +13,7 @@ import { type HistogramCounts, LatencyHistogram, type LatencyMs } from './latenc
 const secondMs = 1000;
 const minuteSeconds = 60;
 
-/** A second of the run; the first is 1. */
+/** The metrics of one second of the run. Seconds are numbered from 1. */
 export type Interval = {
   readonly second: number;
   readonly perSecond: number;
@@ -22,28 +23,28 @@ export type Interval = {
   readonly p999Ms: number;
 };
 
-/** Whether a long run goes on as it began. */
+/** The latencies of the first and last minute, which show whether a long run degrades. */
 export type Minutes = { readonly first: LatencyMs; readonly last: LatencyMs };
 
 export type Finished = { readonly dueMs: number; readonly sentMs: number; readonly finishedMs: number };
 
-/** How an operation ended that did not succeed: any `RingraftError` says it. */
+/** The outcome of a failed operation. Every `RingraftError` has these fields. */
 export type Failure = { readonly code: string; readonly happened: Happened };
 
 export class Measurements {
   readonly intervals: Interval[] = [];
   readonly errors: Record<string, number> = {};
   ok = 0;
-  /** Certainly did not take effect. */
+  /** Operations that certainly did not take effect. */
   failed = 0;
-  /** May have taken effect, or may yet. */
+  /** Operations with an unknown outcome. */
   unknown = 0;
-  /** Answered before the end: throughput. */
+  /** Operations that succeeded before the end. Throughput is computed from these. */
   okInTime = 0;
   private readonly whole = new LatencyHistogram();
   private readonly fromSending = new LatencyHistogram();
   private readonly firstMinute = new LatencyHistogram();
-  /** Of the last seconds, at most a minute. */
+  /** One histogram per second, for up to the last minute. */
   private readonly recent: LatencyHistogram[] = [];
   private current = new LatencyHistogram();
   private currentOk = 0;
@@ -55,7 +56,7 @@ export class Measurements {
     private endMs: number,
   ) {}
 
-  /** `operations`: how many it counts as. Its latency is one. */
+  /** Counts a success as `operations` operations, with one latency sample. */
   succeeded({ dueMs, sentMs, finishedMs }: Finished, operations = 1): void {
     if (!this.counts(finishedMs)) return;
     this.advance(finishedMs);
@@ -77,7 +78,7 @@ export class Measurements {
     this.currentFailed++;
   }
 
-  /** Operations that were sent and will not be waited for any longer. */
+  /** Counts operations that were sent and are no longer awaited. */
   unanswered(operations: number, nowMs: number): void {
     if (operations > 0 && this.counts(nowMs)) this.add('UNANSWERED', operations, 'unknown');
   }
@@ -93,7 +94,7 @@ export class Measurements {
     else this.failed += times;
   }
 
-  /** Ends the seconds that are over by then. */
+  /** Closes the seconds that have ended by `nowMs`. */
   advance(nowMs: number): void {
     if (this.isClosed) return;
     const untilMs = Math.min(nowMs, this.endMs);
@@ -101,14 +102,14 @@ export class Measurements {
     this.isClosed = nowMs >= this.endMs;
   }
 
-  /** No throughput is counted from here on, if the end was not before. A piece of a second stays out of `intervals`. */
+  /** Stops counting throughput, unless the run has already ended. A partial second is left out of `intervals`. */
   close(nowMs: number): void {
     if (this.isClosed) return;
     this.endMs = Math.min(this.endMs, nowMs);
     this.advance(nowMs);
   }
 
-  /** The histogram that is older than a minute serves again. */
+  /** Closes the current second, and reuses the histogram that is now more than a minute old. */
   private endSecond(): void {
     const { p50, p99, p999 } = this.current.latencyMs();
     this.intervals.push({
@@ -126,7 +127,7 @@ export class Measurements {
     this.currentFailed = 0;
   }
 
-  /** Of throughput; 0 when the warm-up was not over. */
+  /** The duration over which throughput was counted. It is 0 during the warm-up. */
   seconds(nowMs: number): number {
     return Math.max(0, Math.min(nowMs, this.endMs) - this.countFromMs) / 1000;
   }
@@ -136,22 +137,22 @@ export class Measurements {
     return seconds === 0 ? 0 : this.okInTime / seconds;
   }
 
-  /** From when operations were due. */
+  /** Latencies measured from the time each operation was due. */
   latencyMs(): LatencyMs {
     return this.whole.latencyMs();
   }
 
-  /** The same, to be added up with those of other processes. */
+  /** The histogram behind `latencyMs`, for merging with those of other processes. */
   latencyCounts(): HistogramCounts {
     return this.whole.toCounts();
   }
 
-  /** From when they were sent. */
+  /** Latencies measured from the time each operation was sent. */
   sentLatencyMs(): LatencyMs {
     return this.fromSending.latencyMs();
   }
 
-  /** undefined: the run was shorter than two. */
+  /** Returns undefined if the run was shorter than two minutes. */
   minutes(): Minutes | undefined {
     if (this.intervals.length < 2 * minuteSeconds) return undefined;
     const last = new LatencyHistogram();

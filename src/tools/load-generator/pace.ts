@@ -1,34 +1,36 @@
 /**
- * When the next operation may begin: after an answer (closed loop), or when it is due (open loop).
+ * Decides when the next operation starts: after a response (closed loop), or on a schedule (open loop).
  *
- * A closed loop asks less of a cluster that stalls, and its percentiles hide the stall: the operations that others would
- * have sent meanwhile never happen ("coordinated omission"). An open loop sends what is due, and each operation counts
- * from when it was due: a stall is charged to all that were due during it.
+ * A closed loop sends less to a stalled cluster, so its percentiles hide the stall: the operations that independent
+ * clients would have sent meanwhile never happen ("coordinated omission"). An open loop measures each operation from
+ * the time it was due, so a stall counts against every operation that was due during it.
  */
 import { Schedule } from './schedule.js';
 
-/** So many under way, or so many a second. */
+/** The intensity of a load: a fixed concurrency, or a fixed rate per second. */
 export type Pressure =
   | { readonly type: 'closed'; readonly concurrency: number }
   | { readonly type: 'open'; readonly rate: number; readonly maxInFlight: number };
 
-/** The event loop is not asked to wake more often: what falls due in between is sent together. */
+/** The minimum timer interval. Operations that fall due within it are sent together. */
 const tickMs = 1;
-/** Errors that come at once must not become a busy loop. */
+/** The backoff after a failure, so that immediate errors do not cause a busy loop. */
 const restAfterFailureMs = 5;
 
 export type Pace = {
-  /** When the operation is or was due that may begin now, `busy` others being under way; undefined: none may. */
+  /**
+   * Returns the due time of the operation that may start now, with `busy` others in flight, or undefined if none may.
+   */
   next(nowMs: number, busy: number): number | undefined;
-  /** How many are due and could not begin. */
+  /** Returns the number of operations that are due but have not started. */
   waiting(nowMs: number): number;
-  /** How long until it has to be asked again although nothing was answered; undefined: not again. */
+  /** Returns the time until `next` must be called again even without a response, or undefined if it need not be. */
   sleepMs(nowMs: number): number | undefined;
-  /** How long the place of an operation that failed stays empty. */
+  /** How long the slot of a failed operation stays empty. */
   readonly restAfterFailureMs: number;
 };
 
-/** So many under way until the end, each answer followed by the next operation. */
+/** A closed loop: keeps `concurrency` operations in flight until the end. */
 export class ClosedPace implements Pace {
   readonly restAfterFailureMs = restAfterFailureMs;
 
@@ -50,7 +52,7 @@ export class ClosedPace implements Pace {
   }
 }
 
-/** What the schedule says, in its order, at most so many under way. */
+/** An open loop: starts operations in the order of the schedule, with at most `maxInFlight` in flight. */
 export class OpenPace implements Pace {
   readonly restAfterFailureMs = 0;
   private begun = 0;

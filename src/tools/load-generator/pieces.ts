@@ -1,11 +1,14 @@
-/** Work on many numbered things, a piece of them at a time and so many pieces at once: to store or read all keys of a run. */
+/** Processes a range of numbers in batches with limited concurrency, for example to load or read all keys of a run. */
 export type Pieces = {
   readonly count: number;
   readonly perPiece: number;
   readonly atOnce: number;
 };
 
-/** Hands out the numbers from 0 to before `count`, in their order. Rejects with the first failure, after which none is begun. */
+/**
+ * Calls `work` with consecutive ranges of [0, count). Rejects with the first failure, after which no further range is
+ * started.
+ */
 export async function inPieces(
   { count, perPiece, atOnce }: Pieces,
   work: (from: number, to: number) => Promise<void>,

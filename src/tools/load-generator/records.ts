@@ -1,4 +1,4 @@
-/** The records of a load: keys `prefix/000000000` and on, and values that do not compress to nothing. */
+/** The records of a load: keys numbered from `prefix/000000000`, and random, incompressible values. */
 import type { Random } from '../../base/index.js';
 
 const digits = 9;

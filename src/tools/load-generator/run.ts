@@ -1,7 +1,6 @@
 /**
- * One run of a load: a warm-up, the time that counts, and the last answers. Whoever wants to load something begins here.
- *
- * A run without an end goes on until it is stopped.
+ * The entry point of the load generator. A run is a warm-up, a measurement period, and the wait for the last responses.
+ * A run of infinite duration continues until it is stopped.
  */
 import type { Clock } from '../../base/index.js';
 import { ClientMeter, type ClientWork } from './client-work.js';
@@ -9,20 +8,20 @@ import { type FailureOf, Load, type Operate } from './generator.js';
 import { Measurements } from './measurements.js';
 import { type Pressure, paceOf } from './pace.js';
 
-/** Of the time in which answers are counted. */
+/** The start or end of the measurement period. */
 export type Edge = 'begins' | 'ends';
 
 export type LoadRunParts = {
   readonly clock: Clock;
   readonly pressure: Pressure;
   readonly operate: Operate;
-  /** `operatingFailure`, if left out. */
+  /** The default is `operatingFailure`. */
   readonly failureOf?: FailureOf;
   readonly warmupSeconds: number;
   readonly seconds: number;
-  /** After the end: how long answers are waited for. */
+  /** How long to wait for responses after the end. */
   readonly answerLimitMs: number;
-  /** An interrupt: nothing more is sent, and answers have a moment. */
+  /** Interrupts the run: nothing more is sent, and responses are awaited only briefly. */
   readonly signal?: AbortSignal;
   readonly onEdge?: (edge: Edge) => void;
 };
@@ -32,12 +31,12 @@ export class LoadRun {
   readonly countFromMs: number;
   readonly endMs: number;
   readonly measurements: Measurements;
-  /** What is under way, and what waits. */
+  /** The generator, with its counts of operations in flight and waiting. */
   readonly load: Load;
   private readonly meter = new ClientMeter();
   private hasCounted = false;
 
-  /** Time runs from here on. */
+  /** The run's clock starts at construction. */
   constructor(private readonly parts: LoadRunParts) {
     const { clock, pressure, warmupSeconds, seconds } = parts;
     this.startMs = clock.nowMs();
@@ -48,7 +47,7 @@ export class LoadRun {
     this.load = new Load({ ...parts, pace: paceOf(pressure, this.startMs, endMs), measurements, endMs });
   }
 
-  /** Resolves when the last answer is there or is not waited for any more; rejects on an error that cannot be counted. */
+  /** Resolves after the last response or its timeout. Rejects on a fatal error. */
   async run(): Promise<void> {
     const { clock, onEdge } = this.parts;
     const beginning = clock.after(this.countFromMs - this.startMs, () => {
@@ -64,7 +63,7 @@ export class LoadRun {
     }
   }
 
-  /** By its timer, or by the last answer, which may come first. */
+  /** Ends the measurement period. Either its timer or the last response triggers this, whichever comes first. */
   private endCounting(): void {
     if (this.hasCounted) return;
     this.hasCounted = true;
@@ -72,12 +71,12 @@ export class LoadRun {
     this.parts.onEdge?.('ends');
   }
 
-  /** Sends nothing more; `run` then waits for the last answers alone. */
+  /** Stops sending. `run` then waits only for the operations in flight. */
   stop(): void {
     this.load.stop();
   }
 
-  /** Of the time that counted; of an interrupted run until it was over. */
+  /** The generator's own CPU use during the measurement period or, after an interrupt, until the run ended. */
   get clientWork(): ClientWork {
     return this.meter.end();
   }

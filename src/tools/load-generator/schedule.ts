@@ -1,6 +1,6 @@
-/** When the operations of an open loop are due: operation k at start + k / rate, whatever became of those before it. */
+/** The schedule of an open-loop load: operation k is due at start + k / rate, regardless of earlier operations. */
 export class Schedule {
-  /** How many fall due before the end; infinite when there is none. */
+  /** The number of operations due before the end. Infinite if the run has no end. */
   readonly total: number;
 
   constructor(
@@ -15,7 +15,7 @@ export class Schedule {
     return this.startMs + (operation * 1000) / this.perSecond;
   }
 
-  /** How many are due at that time; they are numbered from 0. */
+  /** Returns the number of operations due by `nowMs`. Operations are numbered from 0. */
   dueBy(nowMs: number): number {
     return Math.min(
       this.total,
@@ -23,7 +23,10 @@ export class Schedule {
     );
   }
 
-  /** How many are due about then, by whoever says which are; what is guessed is off by one at most, by rounding. */
+  /**
+   * Counts the operations that satisfy `isDue`, starting from an estimate for `aboutMs`. Rounding can make the estimate
+   * off by one.
+   */
   private countWhile(aboutMs: number, isDue: (dueMs: number) => boolean): number {
     let count = Math.max(0, Math.floor(((aboutMs - this.startMs) * this.perSecond) / 1000));
     while (isDue(this.dueMs(count))) count++;

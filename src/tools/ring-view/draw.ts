@@ -1,6 +1,6 @@
 /**
- * The ring in the terminal: cut open and laid flat, a row for every node, a cell (or several) for every shard. What a
- * mark says it says without colour; colours only help the eye to follow a node.
+ * Draws the hash ring in the terminal, unrolled: one row per node, and one or more cells per shard. The symbols carry
+ * all the information; colours only help the eye to follow a node.
  */
 import { highest } from '../../base/index.js';
 import { percent } from '../../base/text/index.js';
@@ -11,14 +11,14 @@ const maxSections = 8;
 const leads = '█';
 const holds = '▒';
 const nothing = '·';
-/** Where several shards share a cell: of how many of them the node holds a replica. */
+/** For a cell that covers several shards, the shade shows how many of them have a replica on the node. */
 const shades = [nothing, '░', '▒', '▓', '█'] as const;
 
 const ringPositions = 0x1_0000_0000;
 
 type Paint = (text: string) => string;
 
-/** Colours of the nodes in turn. */
+/** The colours that are assigned to the nodes in rotation. */
 const paintsOf = (colors: Colors): readonly Paint[] => [
   colors.cyan,
   colors.yellow,
@@ -29,7 +29,7 @@ const paintsOf = (colors: Colors): readonly Paint[] => [
 ];
 
 type Cells = {
-  /** Shards of one cell; 1 unless there are very many. */
+  /** This is 1 unless there are very many shards. */
   readonly shardsPerCell: number;
   readonly cellsPerShard: number;
   readonly cellsPerSection: number;
@@ -42,13 +42,13 @@ function cellsFor(shardCount: number, width: number): Cells {
   }
   const shardsPerCell = Math.ceil(shardCount / (width * maxSections));
   const cells = Math.ceil(shardCount / shardsPerCell);
-  // Sections of the same length, and of a round number of shards where that fits.
+  // Sections get equal lengths, rounded up to a multiple of 16 cells if that fits.
   const even = Math.ceil(cells / Math.ceil(cells / width));
   const rounded = Math.ceil(even / 16) * 16;
   return { shardsPerCell, cellsPerShard: 1, cellsPerSection: rounded <= width ? rounded : even };
 }
 
-/** Numbers of shards above their cells, as many as stand apart. */
+/** The header line with shard ids, as many as fit without touching. */
 function scale(
   first: number,
   count: number,
@@ -75,7 +75,7 @@ function mark(id: string, shards: Layout['shards']): string {
   return shades[Math.ceil((held / shards.length) * (shades.length - 1))] as string;
 }
 
-/** At most `columns` wide. */
+/** The result is at most `columns` characters wide. */
 export function drawRing({ nodes, shards }: Layout, columns: number, colors: Colors): string {
   if (shards.length === 0) return '';
   const labelWidth = highest(nodes.map(({ id, zone }) => id.length + zone.length)) + 3;
@@ -83,7 +83,7 @@ export function drawRing({ nodes, shards }: Layout, columns: number, colors: Col
   const perSection = cells.cellsPerSection * cells.shardsPerCell;
   const paints = paintsOf(colors);
   const idAt = (at: number): number => shards[Math.min(at, shards.length - 1)]?.shardId as number;
-  // Where there is room a blank keeps neighbours apart.
+  // If a shard is wide enough, a space separates it from the next.
   const gap = cells.cellsPerShard > 2 ? 1 : 0;
   const lines: string[] = [];
   for (let first = 0; first < shards.length; first += perSection) {

@@ -1,4 +1,4 @@
-/** Which node holds which part of the ring: in a cluster that runs, or as a configuration has it. */
+/** Which node holds which range of the ring, in a running cluster or according to a configuration. */
 import { highest, type NodeId } from '../../base/index.js';
 import type { ClusterConfig } from '../../protocol/config/index.js';
 import { equalArcs, type PlacedShard, type PlacementNode, place } from '../../protocol/ring/index.js';
@@ -10,9 +10,9 @@ export type Layout = {
   readonly replication: number;
   readonly nodes: readonly PlacementNode[];
   readonly shards: readonly PlacedShard[];
-  /** Nodes that still may hold a replica of a shard others are to have; shards without such are left out. */
+  /** By shard, the nodes that may still hold a replica that is moving away. Shards without such nodes are omitted. */
   readonly leaving: ReadonlyMap<number, readonly NodeId[]>;
-  /** Where the shard that keeps the map is; undefined: not known. */
+  /** The nodes of the system shard, which stores the cluster map. Undefined if they are not known. */
   readonly system: readonly NodeId[] | undefined;
 };
 
@@ -36,7 +36,7 @@ export function layoutOfMap({ cluster, nodes, shards, system }: ClusterMap): Lay
   };
 }
 
-/** What a fresh cluster begins with. Wants `initHash` first. */
+/** The layout that a new cluster starts with. Call `initHash` first. */
 export function layoutOfConfig({ cluster, nodes, shards, replication }: ClusterConfig): Layout {
   const arcs = equalArcs(shards);
   const { replicas } = place(arcs, nodes, replication);

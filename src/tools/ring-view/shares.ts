@@ -1,4 +1,4 @@
-/** Each node's part of the ring and of the replicas: what it should have by its weight, and what it has. */
+/** Each node's share of the ring and of the replicas: its fair share by weight, and its actual share. */
 import type { NodeId } from '../../base/index.js';
 import { fairShares, pointCount, ringSize } from '../../protocol/ring/index.js';
 import type { Layout } from './layout.js';
@@ -8,7 +8,7 @@ export type NodeShare = {
   readonly zone: string;
   readonly weight: number;
   readonly virtualNodes: number;
-  /** 0 to 1, as `heldShare`. */
+  /** A fraction from 0 to 1, like `heldShare`. */
   readonly wantedShare: number;
   readonly heldShare: number;
   readonly replicas: number;

@@ -1,11 +1,13 @@
-/** Where the loss of one host or region would cost more than it should, in words. Pure. */
+/**
+ * Warnings about failure domains: placements where the loss of one host or region would cost more than it should. Pure.
+ */
 import type { NodeId } from '../../base/index.js';
 import { counted } from '../../base/text/index.js';
 import { groupsOf, hostOf, regionsOf } from '../../protocol/ring/index.js';
 import type { ClusterMap, MapNode } from '../../protocol/wire/index.js';
 
 const shownNames = 5;
-/** Fewer cannot keep a majority outside each of them. */
+/** The minimum number of regions with which a majority survives the loss of any one. */
 const minRegions = 3;
 
 function listed(names: readonly string[]): string {
@@ -14,7 +16,7 @@ function listed(names: readonly string[]): string {
   return `${distinct.slice(0, shownNames).join(', ')}${more > 0 ? ` and ${more} more` : ''}`;
 }
 
-/** The nodes of each shard, the system shard's among them. */
+/** Returns the nodes of each shard, including the system shard. */
 function homesOf({ nodes, system, shards }: ClusterMap): readonly (readonly MapNode[])[] {
   const byId = new Map<NodeId, MapNode>(nodes.map((node) => [node.id, node]));
   return [system, ...shards].map(({ replicas }) => replicas.flatMap(({ nodeId }) => byId.get(nodeId) ?? []));
@@ -64,7 +66,7 @@ function ofRegions(map: ClusterMap, up: readonly MapNode[]): readonly string[] {
   ];
 }
 
-/** Hosts whose nodes do not agree on where they are. */
+/** Warns of hosts whose nodes report different zones or regions. */
 function ofPlaces(up: readonly MapNode[]): readonly string[] {
   const hosts = groupsOf(up, hostOf);
   const torn = hosts.filter((nodes) => groupsOf(nodes, ({ region, zone }) => `${region} ${zone}`).length > 1);

@@ -1,6 +1,6 @@
 /**
- * A certificate authority of one's own, and the certificate of a server (ECDSA on P-256). The only file that imports
- * @peculiar/x509, which wants `reflect-metadata` before it.
+ * Creates a private certificate authority and server certificates (ECDSA on P-256). This is the only file that imports
+ * `@peculiar/x509`, which needs `reflect-metadata` to be imported first.
  */
 import 'reflect-metadata';
 import { randomBytes, webcrypto } from 'node:crypto';
@@ -27,7 +27,7 @@ export const serverYears = 2;
 
 const curve = { name: 'ECDSA', namedCurve: 'P-256' } as const;
 const signingAlgorithm = { name: 'ECDSA', hash: 'SHA-256' } as const;
-/** Clocks differ: a certificate made here may be looked at elsewhere a little earlier. */
+/** Certificates are backdated to allow for clock skew between machines. */
 const backdatedMs = 3_600_000;
 
 cryptoProvider.set(webcrypto as unknown as Parameters<typeof cryptoProvider.set>[0]);
@@ -38,7 +38,7 @@ function validity(nowMs: number, years: number): { readonly notBefore: Date; rea
   return { notBefore: new Date(nowMs - backdatedMs), notAfter };
 }
 
-/** Positive, and without a leading zero: the first octet is 1 to 127. */
+/** A serial number must be positive and have no leading zero, so its first octet is between 1 and 127. */
 function newSerialNumber(): string {
   const bytes = randomBytes(16);
   bytes[0] = ((bytes[0] as number) & 0x7f) | 1;
@@ -69,7 +69,7 @@ export async function createAuthority(name: string, nowMs: number): Promise<Cert
   return { certificatePem: certificatePem(certificate), keyPem: await keyPem(keys.privateKey) };
 }
 
-/** Valid for every one of the hosts: names and addresses. */
+/** Issues a certificate that is valid for all `hosts`, which are DNS names or IP addresses. */
 export async function certifyServer(authority: Certified, hosts: readonly string[], nowMs: number): Promise<Certified> {
   const issuer = new X509Certificate(authority.certificatePem);
   const issuerKey = PemConverter.decodeFirst(authority.keyPem);

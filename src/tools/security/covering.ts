@@ -1,4 +1,4 @@
-/** Whether who may use one subject may use another anyway. Both may have wildcards. Pure. */
+/** Whether a permission for one NATS subject includes another subject. Both may have wildcards. Pure. */
 
 /** `a.>` covers `a.b`, `a.*` and `a.b.>`. */
 export function isCovered(subject: string, by: string): boolean {

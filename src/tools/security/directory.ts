@@ -1,9 +1,10 @@
 /**
- * A secured directory: what nats-server, the nodes, administrators and applications need to trust each other.
+ * Creates and changes a secured directory: the certificates, keys and configuration that nats-server, the nodes,
+ * administrators and applications need to authenticate each other.
  *
  * Invariants:
- * 1. `nats-server.conf` names exactly the users of `security.json`, each with the public key of its seed file.
- * 2. A change leaves the seeds of the users it does not name as they are.
+ * 1. `nats-server.conf` has exactly the users of `security.json`, each with the public key of its seed file.
+ * 2. A change does not touch the seeds of users that it does not name.
  */
 import { isIP } from 'node:net';
 import { messageOf, RingraftError } from '../../base/index.js';
@@ -35,13 +36,13 @@ export const seedFileOf = (user: UserName): string => `${user}.nk`;
 export const configFileOf = (user: UserName): string => (user === 'node' ? fileNames.nodes : `${user}.config.json`);
 
 export type SecureChange = {
-  /** New ones, or other buckets for those there are. */
+  /** New applications, or new grants that replace those of existing ones. */
   readonly add: readonly Application[];
   readonly remove: readonly string[];
   /** Users that get a new key. */
   readonly rotate: readonly UserName[];
   readonly renewCertificate: boolean;
-  /** Instead of those there were; goes with a new certificate. */
+  /** If set, replaces the server's host names, and renews its certificate. */
   readonly hosts: readonly string[] | undefined;
 };
 
@@ -60,11 +61,11 @@ export type Secured = {
   readonly state: SecurityState;
   readonly files: readonly string[];
   readonly users: readonly SecureUser[];
-  /** A server that runs with the files there were cannot take the new ones by a reload. */
+  /** Whether a running nats-server needs a restart, not just a reload, to use the new files. */
   readonly needsRestart: boolean;
 };
 
-/** A cluster on this machine is reached by these, whatever else the server is called. */
+/** Every certificate includes these hosts, so that clients on the server's machine can connect. */
 const ownHosts = ['127.0.0.1', 'localhost'];
 
 const isOwn = (host: string): boolean => host === 'localhost' || host === '::1' || /^127\./.test(host);
@@ -82,7 +83,7 @@ const usersOf = ({ applications }: SecurityState): readonly UserName[] => [
   ...applications.map(({ name }) => applicationUser(name)),
 ];
 
-/** Makes a directory from nothing, or, with `force`, anew: every key and certificate is another. */
+/** Creates a secured directory. With `force` it overwrites an existing one, and replaces every key and certificate. */
 export async function createSecureDirectory(
   directory: string,
   state: SecurityState,
@@ -107,7 +108,7 @@ export async function createSecureDirectory(
   return finish(files, state, clusterConfig, isSecured);
 }
 
-/** Applications of the directory that is replaced: their keys open nothing any more. */
+/** Removes the application files of a directory that is being replaced, since their keys will no longer work. */
 function forgetApplications(files: SecureFiles): void {
   let before: SecurityState;
   try {
@@ -133,7 +134,7 @@ async function writeCertificate(files: SecureFiles, { hosts }: SecurityState, no
 
 const writeSeed = (files: SecureFiles, user: UserName): void => files.writeSecret(seedFileOf(user), `${newSeed()}\n`);
 
-/** CONFIG when there is none; NOT_FOUND for users that it does not have. */
+/** Throws CONFIG if the directory is not a secured one, and NOT_FOUND for an unknown user. */
 export async function changeSecureDirectory(directory: string, change: SecureChange, nowMs: number): Promise<Secured> {
   const files = new SecureFiles(directory);
   const before = readSecurityState(directory);
@@ -162,7 +163,7 @@ function changed(state: SecurityState, { add, remove }: SecureChange): SecurityS
   return { ...state, applications: [...state.applications.filter(({ name }) => !gone.has(name)), ...add] };
 }
 
-/** Everything that holds no secret is written anew: it may have been moved since. */
+/** Rewrites all configuration files. They contain absolute paths, and the directory may have been moved. */
 function finish(files: SecureFiles, state: SecurityState, clusterConfig: object, needsRestart: boolean): Secured {
   const { jetstreamDomain } = clusterConfig as { readonly jetstreamDomain?: string };
   const users = serverUsers(files, state, jetstreamDomain);
@@ -191,7 +192,7 @@ function finish(files: SecureFiles, state: SecurityState, clusterConfig: object,
 
 type UserRights = { readonly name: UserName; readonly permissions: Permissions };
 
-/** As the nodes' configuration has it, which may be changed at any time. */
+/** Reads the JetStream domain from the nodes' configuration, which the operator may have edited. */
 export function jetstreamDomainIn(files: SecureFiles): string | undefined {
   if (!files.has(fileNames.nodes)) return undefined;
   try {
@@ -201,7 +202,7 @@ export function jetstreamDomainIn(files: SecureFiles): string | undefined {
   }
 }
 
-/** What this version lets each user do, without a look at any file. */
+/** Returns the permissions that this version grants each user. It reads no file. */
 export function permissionsOf(state: SecurityState, jetstreamDomain: string | undefined): readonly UserRights[] {
   const roots = { ...state, jetstreamDomain };
   return [
@@ -221,7 +222,7 @@ const serverUsers = (files: SecureFiles, state: SecurityState, domain: string | 
     permissions,
   }));
 
-/** What a client need not know is left out: of the cluster, an application is told where it is. */
+/** Writes only the settings that the user needs. An application gets just those for finding the cluster. */
 function writeClientConfig(files: SecureFiles, state: SecurityState, clusterConfig: object, user: UserName): void {
   const { dataDirectory, ...shared } = clusterConfig as Readonly<Record<string, unknown>>;
   const { cluster, subjectPrefix, jetstreamDomain, nodes, replication } = shared;

@@ -1,4 +1,4 @@
-/** Files of a secured directory: secrets are never readable by others, not even while they are written. */
+/** File access in a secured directory. A secret is readable only by its owner, even while it is being written. */
 import {
   chmodSync,
   chownSync,
@@ -24,7 +24,7 @@ export class SecureFiles {
 
   constructor(readonly directory: string) {}
 
-  /** Those that were written, in order. */
+  /** The names of the files written so far, in order. */
   get written(): readonly string[] {
     return this.names;
   }
@@ -71,7 +71,10 @@ export class SecureFiles {
     rmSync(this.pathOf(name), { force: true });
   }
 
-  /** Another text for a file that somebody may have linked to or given away: its place, mode and owner stay. */
+  /**
+   * Atomically replaces a file's content. Keeps its mode and owner, and follows a symbolic link, since the operator may
+   * have changed those.
+   */
   rewrite(name: string, text: string): void {
     const path = realpathSync(this.pathOf(name));
     const temporary = `${path}.new`;

@@ -1,16 +1,16 @@
-/** What an application may use: whole buckets, or the keys of a bucket that begin with certain tokens. */
+/** The grants of an application: access to whole buckets, or to the keys of a bucket that begin with certain tokens. */
 import { RingraftError } from '../../base/index.js';
 
 export type Grant = {
   readonly bucket: string;
-  /** Tokens that every key begins with, and at least one more; undefined: the whole bucket. */
+  /** The tokens that a key must begin with; at least one more token must follow. Undefined grants the whole bucket. */
   readonly keyTokens: readonly string[] | undefined;
 };
 
 export type Application = { readonly name: string; readonly grants: readonly Grant[] };
 
 const nameRule = /^[a-z0-9][a-z0-9_-]{0,62}$/;
-/** Printable, and neither a wildcard of NATS nor a mark of the command line. */
+/** Printable ASCII, except NATS wildcards and characters with a meaning on the command line. */
 const keyTokenRule = /^[!#-)+\--9;-=?-[\]-~]+$/;
 const inWords = 'lower-case letters, digits, - and _, at most 63';
 
@@ -21,7 +21,7 @@ export function parseName(text: string, what: string): string {
   throw wrong(`${what}: ${JSON.stringify(text)} is no name: ${inWords}`);
 }
 
-/** `orders`, or `orders.web.>`. */
+/** Parses a grant such as `orders` or `orders.web.>`. */
 export function parseGrant(text: string): Grant {
   const [bucket = '', ...rest] = text.split('.');
   parseName(bucket, 'a bucket');
@@ -35,7 +35,7 @@ export function parseGrant(text: string): Grant {
 export const grantText = ({ bucket, keyTokens }: Grant): string =>
   keyTokens === undefined ? bucket : [bucket, ...keyTokens, '>'].join('.');
 
-/** Of `name:grant` and the grants that follow it, up to the next name. */
+/** Parses a list in which `name:grant` starts an application, and each item without a name adds a grant to it. */
 export function parseApplications(items: readonly string[]): readonly Application[] {
   const applications: { name: string; grants: Grant[] }[] = [];
   for (const item of items) {

@@ -1,4 +1,4 @@
-/** The text of a nats-server configuration with TLS and one account whose users have nkeys. Pure. */
+/** Generates a nats-server configuration with TLS and one account, whose users authenticate with nkeys. Pure. */
 import { pingSettings } from '../../base/index.js';
 import type { Permissions, UserName } from './permissions.js';
 
@@ -11,14 +11,14 @@ export type ServerUser = {
 export type ServerConfig = {
   /** `address:port`. */
   readonly listen: string;
-  /** nats-server takes relative paths from where it was started, so these are absolute. */
+  /** The paths are absolute, because nats-server resolves relative ones against its working directory. */
   readonly certFile: string;
   readonly keyFile: string;
   readonly caFile: string;
   readonly users: readonly ServerUser[];
 };
 
-/** A handshake on a busy machine takes longer than the server's own two seconds allow. */
+/** On a busy machine, a TLS handshake can exceed the server's default timeout of two seconds. */
 const tlsTimeoutSeconds = 5;
 
 const quoted = (text: string): string => `"${text.replaceAll(/["\\]/g, '\\$&')}"`;

@@ -1,12 +1,13 @@
 /**
- * What each user of NATS may publish and subscribe to. Pure.
+ * Authorization: the subjects that each NATS user may publish and subscribe to. Pure.
  *
  * Invariants:
- * 1. Everything that is not listed is denied: each user has both lists.
- * 2. Nobody but nodes listens to a subject that is asked, and nobody listens to another's inbox.
- * 3. An application that is limited to keys has only subjects that carry the key: a body could name any other.
- * 4. An application's subjects have no wildcard before the bucket. One in the place of a verb also matches other kinds of
- *    subject, in which the same tokens name another bucket.
+ * 1. Every subject that is not listed is denied, because each user has both allow lists.
+ * 2. Only nodes may subscribe to request subjects, and no user may subscribe to another user's inbox.
+ * 3. An application that is limited to certain keys gets only subjects that contain the key. A request body could name
+ *    any other key.
+ * 4. An application's subjects have no wildcard before the bucket. A wildcard in place of the verb would also match
+ *    other kinds of subject, in which the same tokens name another bucket.
  */
 import { operationNames } from '../../protocol/operations/index.js';
 import type { Application, Grant } from './grants.js';
@@ -18,7 +19,7 @@ export type Permissions = { readonly publish: readonly string[]; readonly subscr
 export type SubjectRoots = {
   readonly cluster: string;
   readonly subjectPrefix: string;
-  /** undefined: clients of JetStream's buckets are not served. */
+  /** Undefined if the JetStream KV API is not served. */
   readonly jetstreamDomain?: string | undefined;
 };
 
@@ -40,16 +41,19 @@ export const bucketOperations: readonly string[] = [...keyOperations, 'batch'];
 
 export const applicationUser = (name: string): UserName => `app-${name}`;
 
-/** Inboxes share their first token, so that nodes can answer all of them. */
+/** All inboxes share their first token, so that one permission lets nodes reply to all of them. */
 export const inboxPrefixOf = (user: UserName): string =>
   user.startsWith('app-') ? `${inboxes}.app.${user.slice('app-'.length)}` : `${inboxes}.${user}`;
 
-/** Where changes of buckets are announced: heard by whom they concern, said by nodes alone. */
+/**
+ * The subject root for change announcements. Only nodes publish there; a user may subscribe for the buckets that it can
+ * access.
+ */
 const announcements = (subjectPrefix: string): string => `${subjectPrefix}-changed`;
 
 const ownInbox = (user: UserName): string => `${inboxPrefixOf(user)}.>`;
 
-/** Of the JetStream domain, where there is one. */
+/** Returns subjects in the API of the JetStream domain, or none if there is no domain. */
 const domainSubjects = ({ jetstreamDomain }: SubjectRoots, rests: readonly string[]): readonly string[] =>
   jetstreamDomain === undefined ? [] : rests.map((rest) => `$JS.${jetstreamDomain}.API.${rest}`);
 
@@ -61,7 +65,7 @@ export const nodePermissions = (roots: SubjectRoots): Permissions => ({
   ],
 });
 
-/** What `kvctl` and the TypeScript client ask for; nothing that nodes say to each other. */
+/** The subjects that `kvctl` and the direct client need. Traffic between nodes is excluded. */
 export const adminPermissions = (roots: SubjectRoots): Permissions => ({
   publish: [
     ...['map', 'manager', 'node.*', 'scan.*', 'admin.*'].map((rest) => `_kv.${roots.cluster}.${rest}`),
@@ -89,7 +93,10 @@ function grantSubjects({ bucket, keyTokens }: Grant, subjectPrefix: string): rea
   );
 }
 
-/** Behind the tokens of the domain. The stream is the bucket; a body may name its keys alone, so who is limited to keys has no such form. */
+/**
+ * The JetStream API subjects for a grant, relative to the domain's prefix. A bucket is a stream. A grant that is
+ * limited to keys omits the requests that can name a key only in their body.
+ */
 function grantInDomain({ bucket, keyTokens }: Grant): readonly string[] {
   const stream = `KV_${bucket}`;
   if (keyTokens === undefined) {
@@ -110,11 +117,12 @@ function grantInDomain({ bucket, keyTokens }: Grant): readonly string[] {
 
 function announcedTo({ bucket, keyTokens }: Grant, subjectPrefix: string): readonly string[] {
   const place = `${announcements(subjectPrefix)}.${bucket}`;
-  // What has no subject of its own is announced on that of the bucket, and may be any key.
+  // A key that cannot be a subject is announced on the bucket's own subject. That may be any key, so it needs a grant
+  // of the whole bucket.
   return keyTokens === undefined ? withAllBelow(place) : keyPatterns(keyTokens).map((keys) => `${place}.${keys}`);
 }
 
-/** Discovery without STATS: the last error of an endpoint may speak of another's bucket. */
+/** Service discovery excludes STATS: an endpoint's last error may mention another application's bucket. */
 const discovery = ['PING', 'INFO'].flatMap((verb) => withAllBelow(`$SRV.${verb}`));
 
 export const applicationPermissions = ({ name, grants }: Application, roots: SubjectRoots): Permissions => ({
@@ -129,11 +137,17 @@ export const applicationPermissions = ({ name, grants }: Application, roots: Sub
   ],
 });
 
-/** The bucket of a wildcard that release 0.2 wrote for a JetStream domain, whichever domain that was. It allows writes to every bucket. */
+/**
+ * If the subject is a wildcard that release 0.2 wrote for any JetStream domain, returns its bucket. Such a wildcard
+ * allows writes to every bucket.
+ */
 export const bucketOfDomainWildcard = (subject: string): string | undefined =>
   /^\$JS\.[^.]+\.API\.\*\.\*\.KV_([^.]+)(?:\.>)?$/.exec(subject)?.[1];
 
-/** Whether release 0.1 or 0.2 let the application publish to this subject, which has a wildcard in the place of a verb. */
+/**
+ * Whether the subject is an obsolete publish permission of this application from release 0.1 or 0.2, with a wildcard in
+ * place of the verb.
+ */
 export const isRetired = (subject: string, { grants }: Application, { subjectPrefix }: SubjectRoots): boolean =>
   grants.some(
     ({ bucket, keyTokens }) =>

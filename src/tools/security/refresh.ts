@@ -1,10 +1,10 @@
 /**
- * Replaces the permissions that an earlier version wrote into `nats-server.conf` with those of this version.
+ * Upgrades the permissions that an earlier version wrote into `nats-server.conf` to those of this version.
  *
  * Invariants:
- * 1. Only the lists of the cluster's own users change: missing subjects are added, and the wildcards of earlier versions are removed.
- *    Subjects that the operator added stay, and so does every other character of the file.
- * 2. The file is there as a whole at every moment, with the mode and owner that it had.
+ * 1. Only the lists of the cluster's own users change: missing subjects are added, and the wildcards of earlier
+ *    versions are removed. Subjects that the operator added are kept, as is every other character of the file.
+ * 2. The file is replaced atomically, and keeps its mode and owner.
  */
 import { append, assert, messageOf, RingraftError } from '../../base/index.js';
 import { isCovered } from './covering.js';
@@ -26,14 +26,14 @@ export type RefreshedUser = {
   readonly name: UserName;
   readonly added: Permissions;
   readonly removed: Permissions;
-  /** Why it may still lack something; undefined: it has all that this version gives. */
+  /** Why the user may still lack a permission. Undefined if it has all that this version grants. */
   readonly problem: string | undefined;
 };
 
 export type Refreshed = {
   readonly directory: string;
   readonly state: SecurityState;
-  /** Those that were written: none, or nats-server.conf. */
+  /** The files that were written: none, or nats-server.conf. */
   readonly files: readonly string[];
   readonly users: readonly RefreshedUser[];
   /** Wildcards that allow writes to every bucket and are still in the file: in a variable, or where the operator put them. */
@@ -44,7 +44,7 @@ export type Refreshed = {
 type Edit = { readonly at: number; readonly to?: number; readonly text: string };
 type Direction = keyof Permissions;
 
-/** As nats-server calls them (its server/opts.go). */
+/** The aliases that nats-server accepts for these fields (see its server/opts.go). */
 const names = {
   permissions: ['permissions', 'permission', 'authorization'],
   publish: ['publish', 'pub', 'import'],
@@ -53,7 +53,7 @@ const names = {
 
 const quoted = (subject: string): string => JSON.stringify(subject);
 
-/** The lists of one user; undefined: nats-server limits it in nothing. */
+/** Returns a user's allow list for one direction, or undefined if it has none and is unrestricted. */
 function allowedTo(user: ConfigMap, direction: Direction): ConfigValue | undefined {
   const permissions = entryOf(user, ...names.permissions);
   if (permissions?.type !== 'map') return permissions;
@@ -67,7 +67,10 @@ const textsIn = (value: ConfigValue | undefined): readonly string[] => {
   return value.isVariable ? [] : [value.text];
 };
 
-/** By its key. Where the seed was handed out and is here no more: the one user that listens to its inbox. */
+/**
+ * Finds a user's entry by its public key. If the seed file was handed out and removed, finds the only user that may
+ * subscribe to that user's inbox.
+ */
 function userIn(config: ConfigMap, name: UserName, files: SecureFiles): ConfigMap | undefined {
   const maps = mapsIn(config);
   if (files.has(seedFileOf(name))) {
@@ -79,7 +82,7 @@ function userIn(config: ConfigMap, name: UserName, files: SecureFiles): ConfigMa
   return listeners.length === 1 ? listeners[0] : undefined;
 }
 
-/** In the manner of the list: each in a line of its own where that is how it ends. */
+/** Appends subjects in the style of the list: one per line if its closing bracket is on a line of its own. */
 function insertionInto(source: string, list: ConfigValue, subjects: readonly string[]): readonly Edit[] {
   if (list.type === 'text') {
     const more = subjects.map((subject) => `, ${quoted(subject)}`).join('');
@@ -134,7 +137,7 @@ function retirementsIn(source: string, state: SecurityState, files: SecureFiles)
   });
 }
 
-/** Anywhere in the file, but for lists of denied subjects. */
+/** Finds the unsafe wildcards anywhere in the file, except in deny lists. */
 function unsafeSubjectsIn(config: ConfigMap): readonly string[] {
   const entries = mapsIn(config).flatMap((map) => map.entries);
   const subjects = entries.flatMap(([name, value]) => (name.toLowerCase() === 'deny' ? [] : textsIn(value)));
@@ -170,7 +173,7 @@ function refreshUser(source: string, entry: ConfigMap | undefined, name: UserNam
 const hasChanged = ({ added, removed }: RefreshedUser): boolean =>
   added.publish.length + added.subscribe.length + removed.publish.length > 0;
 
-/** CONFIG when the directory is none that was secured, or its files cannot be read or written: then nothing has changed. */
+/** Throws CONFIG, and changes nothing, if the directory is not a secured one or its files cannot be read or written. */
 export function refreshSecureDirectory(directory: string): Refreshed {
   const files = new SecureFiles(directory);
   const state = readSecurityState(directory);
@@ -183,7 +186,7 @@ export function refreshSecureDirectory(directory: string): Refreshed {
       refreshUser(text, userIn(config, name, files), name, permissions),
     );
   };
-  // The wildcards go first: they cover the subjects that replace them.
+  // The wildcards are removed first. Otherwise they would cover their replacements, which would then not be added.
   const retirements = retirementsIn(source, state, files);
   const narrowed = edited(
     source,

@@ -1,18 +1,18 @@
 /**
- * Where things stand in a configuration of nats-server, so that one of them can be changed and all else stays, comments and
- * layout too. Pure. Takes whatever nats-server takes (its conf/lex.go), and some that it does not.
+ * Parses a nats-server configuration and records the position of each value, so that one can be edited while comments
+ * and layout are preserved. It accepts everything that nats-server does (see its conf/lex.go), and somewhat more. Pure.
  */
 import { RingraftError } from '../../base/index.js';
 
-/** Offsets are those of its first character and of the one behind its last. */
+/** `from` is the offset of a value's first character, and `to` the offset after its last. */
 type Place = { readonly from: number; readonly to: number };
-/** `isVariable`: `$NAME`, whose value stands elsewhere. */
+/** `isVariable` marks a reference, `$NAME`, whose value is defined elsewhere. */
 export type ConfigText = Place & { readonly type: 'text'; readonly text: string; readonly isVariable: boolean };
 export type ConfigList = Place & { readonly type: 'list'; readonly items: readonly ConfigValue[] };
 export type ConfigMap = Place & { readonly type: 'map'; readonly entries: readonly (readonly [string, ConfigValue])[] };
 export type ConfigValue = ConfigText | ConfigList | ConfigMap;
 
-/** nats-server takes names in any case, and of a name that is there twice the last. */
+/** Looks up an entry as nats-server does: names are case-insensitive, and the last duplicate wins. */
 export const entryOf = ({ entries }: ConfigMap, ...names: readonly string[]): ConfigValue | undefined =>
   entries.findLast(([name]) => names.includes(name.toLowerCase()))?.[1];
 
@@ -42,7 +42,7 @@ class Reader {
     return new RingraftError('CONFIG', `${this.path} is ${what}: what begins in line ${line} has no end`);
   }
 
-  /** What the expression finds here, and goes behind it. */
+  /** Matches a sticky expression at the current position, and advances past the match. */
   private take(expression: RegExp): RegExpExecArray | undefined {
     expression.lastIndex = this.at;
     const found = expression.exec(this.source);
@@ -62,7 +62,7 @@ class Reader {
         if (from !== undefined) throw this.unfinished(from);
         return found;
       }
-      // A file may have braces around it all.
+      // The whole file may be enclosed in braces.
       const brace = this.take(/[{}]/y)?.[0];
       if (brace === '}' && from !== undefined) return found;
       if (brace !== undefined) continue;
@@ -105,10 +105,10 @@ class Reader {
   }
 }
 
-/** CONFIG, with the line, where the file ends too early. */
+/** Throws CONFIG with the line number if the file is truncated. */
 export const readServerConfig = (source: string, path: string): ConfigMap => new Reader(source, path).whole();
 
-/** All maps in a value, itself too. */
+/** Returns all maps nested in a value, including the value itself. */
 export function mapsIn(value: ConfigValue): readonly ConfigMap[] {
   if (value.type === 'text') return [];
   if (value.type === 'list') return value.items.flatMap(mapsIn);

@@ -1,4 +1,7 @@
-/** What a secured directory was made for: `security.json`, without secrets. Everything in it is made from this. */
+/**
+ * The state file of a secured directory, `security.json`. It has no secrets; the directory's configuration files are
+ * generated from it.
+ */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { messageOf, RingraftError } from '../../base/index.js';
@@ -6,11 +9,11 @@ import { type Application, grantText, parseGrant } from './grants.js';
 import type { SubjectRoots } from './permissions.js';
 
 export type SecurityState = SubjectRoots & {
-  /** Names and addresses of the server; clients try those that were given. */
+  /** The server's host names and addresses. Clients try these, or the loopback address if there are none. */
   readonly hosts: readonly string[];
   readonly port: number;
   readonly applications: readonly Application[];
-  /** When the address that the server listens on was changed; absent: never. */
+  /** When the server's listen address last changed, if ever. */
   readonly addressChangedMs?: number;
 };
 

@@ -2,7 +2,7 @@
 import { createUser, fromSeed } from 'nkeys.js';
 import { RingraftError } from '../../base/index.js';
 
-/** What proves to be the user; the server has only the public key. */
+/** Generates a user's seed, its private key. The server stores only the public key. */
 export const newSeed = (): string => Buffer.from(createUser().getSeed()).toString();
 
 export function publicKeyOf(seed: string, path: string): string {

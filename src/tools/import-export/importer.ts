@@ -32,7 +32,9 @@ const bytesPerBatch = 4 * 1024 * 1024;
 /** Earlier batches are written while the next ones are read. */
 const batchesInFlight = 4;
 
-const faultsOfRecords = ['TOO_LARGE', 'BAD_REQUEST', 'NOT_UNIQUE'] as const;
+/** Whether the input itself is at fault, so that a retry would fail in the same way. */
+export const isFaultOfInput = (error: unknown): error is RingraftError =>
+  isRingraftError(error) && ['TOO_LARGE', 'BAD_REQUEST', 'NOT_UNIQUE'].includes(error.code);
 
 export type StoreOptions = {
   readonly timeoutMs: number;
@@ -328,7 +330,7 @@ class Storing {
   private putAsideOrStop(record: ImportedRecord, error: Error, sameKey: readonly ImportedRecord[]): boolean {
     const { putAside } = this.options;
     const named = withLine(record.line, error);
-    if (putAside === undefined || !faultsOfRecords.some((code) => isRingraftError(error, code))) {
+    if (putAside === undefined || !isFaultOfInput(error)) {
       this.stop(Math.min(record.line, sameKey[0]?.line ?? record.line), named);
       return false;
     }

@@ -3,7 +3,7 @@ export { DistinctKeys } from './distinct-keys.js';
 export { type ExportFormat, type ExportOptions, exportFormats, headingOf, recordText } from './export-text.js';
 export { hasForeignEnding, namedFormat } from './file-name.js';
 export { type ImportFormat, type ImportOptions, importFormats, openRecords, refuseTextOptions } from './formats.js';
-export { type Stored, storeRecords, withoutKey } from './importer.js';
+export { isFaultOfInput, type Stored, storeRecords, withoutKey } from './importer.js';
 export { expiriesIn } from './member-expiries.js';
 export { type MergedKind, mergedKinds } from './merged-values.js';
 export {

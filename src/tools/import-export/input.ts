@@ -214,12 +214,13 @@ const isLineEnd = /\r\n|\n|\r/;
 
 /**
  * Splits text at LF, CRLF or CR, also mixed, and yields the lines of each chunk. Throws at a line longer than
- * `maxLength`.
+ * `maxLength`, unless it is before `fromLine`: the caller skips such a line, so its start is dropped to bound memory.
  */
 export async function* linesOf(
   text: AsyncIterable<string>,
   maxLength: number,
   tooLong: (line: number) => Error,
+  fromLine: number,
 ): AsyncGenerator<readonly string[]> {
   let rest = '';
   let line = 0;
@@ -232,11 +233,13 @@ export async function* linesOf(
     const lines = (hasReturn ? whole.slice(0, -1) : whole).split(isLineEnd);
     lines[0] = rest + lines[0];
     rest = lines.pop() as string;
-    const long = lines.findIndex(({ length }) => length > maxLength);
+    const long = lines.findIndex(({ length }, at) => length > maxLength && line + at + 1 >= fromLine);
     yield long < 0 ? lines : lines.slice(0, long);
     if (long >= 0) throw tooLong(line + long + 1);
     line += lines.length;
-    if (rest.length > maxLength) throw tooLong(line + 1);
+    if (rest.length <= maxLength) continue;
+    if (line + 1 >= fromLine) throw tooLong(line + 1);
+    rest = '...';
   }
   if (rest !== '' || hasReturn) yield [rest];
 }

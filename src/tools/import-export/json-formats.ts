@@ -18,7 +18,7 @@ import { type Frame, inGroups, type Opened, type Parsed, type Reports } from './
 export type JsonFormat = 'ndjson' | 'json' | 'map' | 'etcd' | 'consul';
 
 /** `rows` is the field that holds the array of rows; `a.b` means `b` inside `a`. */
-export type JsonOptions = ColumnOptions & Reports & { readonly rows?: string | undefined };
+export type JsonOptions = ColumnOptions & Reports & { readonly rows?: string | undefined; readonly fromLine?: number };
 
 const listFrame: Frame = { opening: '[\n', separator: ',', closing: ']\n' };
 const mapFrame: Frame = { opening: '{\n', separator: ',', closing: '}\n' };
@@ -89,7 +89,8 @@ export function openJson(
   if (kind.type === 'lines' || kind.type === 'sequence') noteInnerRows(head, options);
   // The rejects file is NDJSON, unless an import with the same options would misread that.
   const rowsFrame = format === 'json' ? listFrame : undefined;
-  if (kind.type === 'lines') return { what: 'NDJSON', records: readLines(text, rowReader(options)), frame: rowsFrame };
+  if (kind.type === 'lines')
+    return { what: 'NDJSON', records: readLines(text, rowReader(options), options.fromLine), frame: rowsFrame };
   const json = new JsonReader(text);
   const opened = (what: string, records: AsyncIterable<Parsed>, frame: Frame | undefined): Opened => ({
     what,

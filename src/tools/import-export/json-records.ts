@@ -81,9 +81,16 @@ function asideText(piece: JsonPiece): string {
 
 const isBlankText = (text: string): boolean => !/\S/.test(text);
 
-export async function* readLines(text: AsyncIterable<string>, read: RowReader): AsyncGenerator<readonly Parsed[]> {
+const lineTooLong = (line: number): RingraftError =>
+  tooLong(line, ` If so, --from-line ${line + 1} begins after this line`);
+
+export async function* readLines(
+  text: AsyncIterable<string>,
+  read: RowReader,
+  fromLine = 1,
+): AsyncGenerator<readonly Parsed[]> {
   let before = 0;
-  for await (const lines of linesOf(text, maxSourceLength, tooLong)) {
+  for await (const lines of linesOf(text, maxSourceLength, lineTooLong, fromLine)) {
     const group: Parsed[] = [];
     for (const [at, one] of lines.entries()) {
       if (!isBlankText(one)) group.push(recordIn({ text: one, line: before + at + 1 }, read));

@@ -77,8 +77,8 @@ const shortened = (what: string): string =>
 export const atLine = (line: number, what: string): RingraftError =>
   new RingraftError('BAD_REQUEST', `line ${line}: ${shortened(what)}`, { fields: { line } });
 
-export const tooLong = (line: number): RingraftError =>
-  atLine(line, `longer than any record can be (${maxSourceWords}): does the file have line ends?`);
+export const tooLong = (line: number, advice = ''): RingraftError =>
+  atLine(line, `longer than any record can be (${maxSourceWords}): does the file have line ends?${advice}`);
 
 export const tooDeep = (line: number): RingraftError => atLine(line, `brackets are nested more than ${maxDepth} deep`);
 

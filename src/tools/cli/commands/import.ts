@@ -21,6 +21,7 @@ import {
   importFormats,
   inGroups,
   isBad,
+  isFaultOfInput,
   leftOutReasons,
   mergedKinds,
   type Opened,
@@ -68,6 +69,8 @@ const optionalCount = (args: Arguments, name: string, option: string, min: numbe
   return text === undefined ? undefined : parseCount(text, option, min);
 };
 
+const fromLineIn = (args: Arguments): number => optionalCount(args, 'fromLine', '--from-line', 1) ?? 1;
+
 const optionalKey = (context: Context, args: Arguments, name: string): Buffer | undefined => {
   const text = optionalText(args, name);
   return text === undefined ? undefined : context.key(text);
@@ -110,6 +113,7 @@ function importOptions(context: Context, args: Arguments, { notes, account }: Im
     columns: args.columns === undefined ? undefined : texts(args, 'columns').map((name) => name.trim()),
     skipLines: optionalCount(args, 'skipLines', '--skip-lines', 0),
     rows: optionalText(args, 'rows'),
+    fromLine: fromLineIn(args),
     keyEncoding: context.args.keyEncoding,
     valueEncoding: context.args.valueEncoding,
     redisDatabase: optionalCount(args, 'redisDatabase', '--redis-database', 0),
@@ -137,7 +141,7 @@ async function runImport(context: Context, args: Arguments): Promise<number> {
   try {
     return await importSource(context, args, { notes: [], account: new Account(), onEffect });
   } catch (error) {
-    throw hasEffect ? afterEffect(error) : error;
+    throw hasEffect ? afterEffect(error, undefined, { isPartlyStored: true }) : error;
   }
 }
 
@@ -182,7 +186,7 @@ async function importAll(
 ): Promise<number> {
   const { err } = context.io;
   const choice = {
-    fromLine: optionalCount(args, 'fromLine', '--from-line', 1) ?? 1,
+    fromLine: fromLineIn(args),
     prefix: optionalKey(context, args, 'prefix'),
     addPrefix: optionalKey(context, args, 'addPrefix'),
   };
@@ -281,14 +285,18 @@ async function store(context: Context, args: Arguments, work: Work, progress: Pr
   return exitCodes.interrupted;
 }
 
-function resumeAdvice(
-  stored: number,
-  { allBefore, lastStoredLine, hasUnknownWrites }: Stored,
-  hasAside: boolean,
-): string {
+/** An import that resumes at a fault in the input would fail again, so the advice asks for the repair first. */
+function repairFor(failure: unknown): string {
+  if (!isFaultOfInput(failure)) return '';
+  const { line } = failure.fields;
+  return `, once ${line === undefined ? 'the error' : `line ${line}`} is repaired`;
+}
+
+function resumeAdvice(stored: number, done: Stored, hasAside: boolean): string {
+  const { allBefore, lastStoredLine, hasUnknownWrites, failure } = done;
   if (stored === 0) return 'stopped: no record is confirmed as stored. To import the file again is safe';
   const aside = hasAside ? ', with another file for --skip-errors' : '';
-  const from = allBefore > 1 ? `; --from-line ${allBefore} goes on from there${aside}` : '';
+  const from = allBefore > 1 ? `; --from-line ${allBefore} goes on from there${aside}${repairFor(failure)}` : '';
   const line = `line ${formatCount(allBefore)}`;
   const hasLater = lastStoredLine >= allBefore;
   const later = `. Every record before ${line} is done, and some from there on ${hasLater ? 'are' : 'may be'} stored too`;

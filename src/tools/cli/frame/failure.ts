@@ -38,7 +38,9 @@ export function reportFailure(error: unknown, io: Io, wantsJson: boolean): numbe
   if (io.signal.aborted) return exitCodes.interrupted;
   if (isRingraftError(error)) {
     const { code, happened, message } = error;
-    const outcome = happened === 'unknown' ? ' (it may have happened, or may yet)' : '';
+    // The failed step of an import certainly had no effect; `happened` is `unknown` only because of earlier writes.
+    const effect = error.fields.isPartlyStored === true ? 'what was stored stays' : 'it may have happened, or may yet';
+    const outcome = happened === 'unknown' ? ` (${effect})` : '';
     if (wantsJson) io.err.write(json({ error: { code, message, happened } }));
     else io.err.write(`kvctl: ${code}: ${inLines(message)}${outcome}${adviceFor(message)}\n`);
     return exitCodeOf(error);

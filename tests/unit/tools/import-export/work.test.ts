@@ -218,3 +218,43 @@ test('an output that cannot be written is named, and stays what it is', async (t
   t.regex(placed.err, /cannot write .*place-.*: it is a directory/);
   t.deepEqual(readdirSync(place), []);
 });
+
+const longLine = (mebibytes: number): string => `{"key":"long","value":"${'x'.repeat(mebibytes * 1024 * 1024)}"}\n`;
+
+test('the advice at a line above the record limit works, and the error does not call that line uncertain', async (t) => {
+  const path = join(directory, 'long.ndjson');
+  const [first, last] = ['{"key":"a","value":"1"}\n', '{"key":"c","value":"3"}\n'];
+  writeFileSync(path, first + longLine(9) + last);
+  const client = new FakeClient();
+  const { code, err } = await kvctl(['import', path], { client });
+  t.is(code, 2);
+  t.regex(err, /1 record stored, all before line 2\..*--from-line 2 goes on from there, once line 2 is repaired\n/);
+  t.regex(err, /line 2: longer than any record.* --from-line 3 begins after this line \(what was stored stays\)\n$/);
+
+  writeFileSync(path, `${first}{"key":"b","value":"2"}\n${last}`);
+  const repaired = await kvctl(['import', path, '--from-line', '2'], { client });
+  t.deepEqual([repaired.code, client.entries.size], [0, 3]);
+});
+
+test('--from-line skips lines above the record limit, and counts each as one row', async (t) => {
+  const path = join(directory, 'skipped.ndjson');
+  const text = `${longLine(17)}${longLine(8)}{"key":"c","value":"3"}\n`;
+  writeFileSync(path, text);
+  const client = new FakeClient();
+  const { code, err } = await kvctl(['import', path, '--from-line', '3'], { client });
+  t.deepEqual([code, client.entries.size, client.valueOf('c')?.toString()], [0, 1, '3']);
+  t.regex(err, /read 3 rows: 1 stored, .* 2 left out \(before --from-line\)/);
+  t.regex((await from(text, ['--from-line', '2'])).err, /^nothing was stored$.*line 2: longer than any record/ms);
+});
+
+test('after a fault in the input, the advice to resume asks for the repair first', async (t) => {
+  const inputs = [
+    [`${lines(1)}nonsense\n`, 'line 2'],
+    [`key,value\na,1\nb,${'x'.repeat(9 * 1024 * 1024)}\n`, 'line 3'],
+    [`{"key":"a","value":"1","export":"begin"}\n${lines(2)}`, 'the error'],
+  ] as const;
+  for (const [text, what] of inputs) {
+    const { err } = await from(text);
+    t.regex(err, new RegExp(`goes on from there, once ${what} is repaired\n.*\\(what was stored stays\\)\n$`));
+  }
+});

@@ -1,10 +1,11 @@
 /**
- * The configuration of one nats-server of a clustered topology.
- *
- * What matters, on nats-server 2.9: the route of a pair is configured on one side only, so that it stands on one
- * connection whose directions are known. Servers gossip each other's route address and dial it by themselves, round the
- * proxies, whenever the configured route is down: so every server advertises an address where nobody listens. Clients
- * are told of no other server, or they would move to one when theirs is cut off.
+ * The configuration of one nats-server in a topology with one broker per node. It works around these behaviours of
+ * nats-server 2.9:
+ * - The route between two servers is configured on one side only, so that it uses one connection whose directions are
+ *   known.
+ * - Servers gossip their route addresses, and dial them directly, bypassing the proxies, whenever the configured route
+ *   is down. So every server advertises an address where nothing listens.
+ * - Clients would fail over to another server when theirs is partitioned, so no other server is advertised to them.
  */
 import type { Endpoint } from './types.js';
 
@@ -12,28 +13,28 @@ export type BrokerOptions = {
   readonly name: Endpoint;
   /** The same for all brokers of the cluster. */
   readonly clusterName: string;
-  /** Where it listens: 127.0.0.1 behind proxies, its own address in a namespace of its own. */
+  /** The listen address: 127.0.0.1 behind proxies, or the host's address in its network namespace. */
   readonly host: string;
   readonly clientPort: number;
   readonly routePort: number;
-  /** `host:port` of the later hosts, as it reaches them: of its proxies, or their own. */
+  /** The `host:port` at which this broker reaches each later host in the list: a proxy, or that host's own address. */
   readonly routes: readonly string[];
-  /** A client that takes nothing for so long is dropped. */
+  /** A client that reads nothing for this long is dropped as a slow consumer. */
   readonly writeDeadlineMs: number;
-  /** So is one for which more is waiting. */
+  /** A client with more pending bytes than this is dropped as a slow consumer. */
   readonly maxPendingBytes: number;
   /**
-   * A link that answers no ping is given up after `pingsOutMax + 1` of these, when it was idle or new. While anything is
-   * written to it, nats-server before 2.9.16 puts its pings off: only intervals without traffic count.
+   * An idle or new connection that answers no ping is closed after `pingsOutMax + 1` intervals. Before 2.9.16,
+   * nats-server postpones pings while it writes to a connection, so only intervals without traffic count.
    */
   readonly pingIntervalMs?: number;
   readonly pingsOutMax?: number;
 };
 
-/** Nobody listens there; it is what gossip spreads. */
+/** The route address that is gossiped. Nothing listens there. */
 const deadAddress = '127.0.0.1:1';
 
-/** The text of its configuration file (`nats-server -c`). */
+/** Returns the text of the configuration file for `nats-server -c`. */
 export function brokerConfig(options: BrokerOptions): string {
   const { name, clusterName, host, clientPort, routePort, routes, writeDeadlineMs, maxPendingBytes } = options;
   const { pingIntervalMs = 1000, pingsOutMax = 2 } = options;

@@ -1,4 +1,4 @@
-/** Programs of the system as a port, so that tests see what would be run. */
+/** Runs system commands behind an interface, so that tests can see what would be run. */
 import { spawn } from 'node:child_process';
 import { RingraftError } from '../../base/index.js';
 
@@ -6,7 +6,7 @@ export type CommandResult = { readonly code: number; readonly stdout: string; re
 
 export type CommandRunner = (command: readonly string[], input?: string) => Promise<CommandResult>;
 
-/** What a shell says of a program that is not there. */
+/** The exit code that a shell uses for "command not found". */
 const notFoundCode = 127;
 
 export const runCommand: CommandRunner = ([program = '', ...args], input = '') =>
@@ -16,7 +16,7 @@ export const runCommand: CommandRunner = ([program = '', ...args], input = '') =
     const err: Buffer[] = [];
     child.stdout.on('data', (chunk: Buffer) => out.push(chunk));
     child.stderr.on('data', (chunk: Buffer) => err.push(chunk));
-    // A program that does not read what it is told says why by its code.
+    // Write errors are ignored: if a program does not read its input, its exit code shows why.
     child.stdin.on('error', () => {});
     child.stdin.end(input);
     child.on('error', (error) => resolve({ code: notFoundCode, stdout: '', stderr: error.message }));
@@ -25,7 +25,7 @@ export const runCommand: CommandRunner = ([program = '', ...args], input = '') =
     });
   });
 
-/** What it printed; BAD_REQUEST with what it said when it failed. */
+/** Returns the command's standard output. Throws BAD_REQUEST with its standard error if it fails. */
 export async function mustRun(run: CommandRunner, command: readonly string[], input?: string): Promise<string> {
   const { code, stdout, stderr } = await run(command, input);
   if (code === 0) return stdout;

@@ -1,10 +1,10 @@
-/** Fault control of the server that listens on a unix socket. */
+/** The client of the fault server's control socket. */
 import { request } from 'node:http';
 import { messageOf, RingraftError } from '../../base/index.js';
 import { decodeError, type Operation } from './control-protocol.js';
 import type { FaultControl, LinkFault, Reach } from './types.js';
 
-/** Beyond what the operation takes by itself. */
+/** The response timeout, in addition to the duration of a probe. */
 const answerTimeoutMs = 30_000;
 
 function exchange(socketPath: string, path: string, body: string, timeoutMs: number): Promise<string> {
@@ -39,7 +39,10 @@ async function ask(socketPath: string, operation: Operation, body: unknown, extr
   return answer.result;
 }
 
-/** Connects for each operation, so that it needs no end. Every one throws UNREACHABLE when there is no server. */
+/**
+ * The client connects for each operation, so it need not be closed. Operations throw UNREACHABLE if no server is
+ * running.
+ */
 export const connectFaultControl = (socketPath: string): FaultControl => ({
   async inject(fault) {
     await ask(socketPath, 'inject', { fault });

@@ -1,6 +1,6 @@
 /**
- * Fault control between processes: `POST /<operation>` with a JSON body on a unix socket. The answer is `{"result": …}`,
- * or, with a status of 400 or more, `{"error": {code, message, happened, fields}}`.
+ * The control protocol of the fault server: `POST /<operation>` with a JSON body on a Unix socket. The response is
+ * `{"result": …}` or, with a status of 400 or more, `{"error": {code, message, happened, fields}}`.
  */
 import { errorCodes, RingraftError } from '../../base/index.js';
 import { JsonReader } from './json-reader.js';
@@ -40,7 +40,7 @@ const readFault = (reader: JsonReader): LinkFault => ({
   effects: reader.field('effects').items((each) => ({ ...readLink(each), effect: readEffect(each.field('effect')) })),
 });
 
-/** Does what the body asks for; BAD_REQUEST when it asks for nothing there is. */
+/** Parses the request body and performs the operation. Throws BAD_REQUEST if the body is invalid. */
 export async function perform(control: FaultControl, operation: Operation, body: unknown): Promise<unknown> {
   const reader = new JsonReader(body, operation, 'BAD_REQUEST');
   switch (operation) {
@@ -70,7 +70,7 @@ export const encodeError = ({ code, message, happened, fields }: RingraftError):
   fields,
 });
 
-/** The error the server threw, or one that says that its answer makes no sense. */
+/** Rebuilds the error that the server threw. Throws UNREACHABLE if it is malformed. */
 export function decodeError(error: unknown): RingraftError {
   const reader = new JsonReader(error, 'error', 'UNREACHABLE');
   const fields = (error as { readonly fields?: Readonly<Record<string, unknown>> }).fields;

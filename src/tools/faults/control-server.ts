@@ -1,4 +1,4 @@
-/** Fault control for other processes of this user, on a unix socket. */
+/** Serves fault control on a Unix socket, for other processes of the same user. */
 import { chmodSync, rmSync } from 'node:fs';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { connect } from 'node:net';
@@ -7,7 +7,7 @@ import { type Answer, encodeError, operations, perform } from './control-protoco
 import type { FaultControl } from './types.js';
 
 const maxBodyBytes = 4 * 1024 * 1024;
-/** Only this user: whoever writes to it can stop the cluster. */
+/** Only the owner has access, because any process that can write to the socket can stop the cluster. */
 const socketMode = 0o600;
 
 async function readBody(request: IncomingMessage): Promise<unknown> {
@@ -22,7 +22,7 @@ async function readBody(request: IncomingMessage): Promise<unknown> {
     return bytes === 0 ? {} : JSON.parse(Buffer.concat(chunks).toString());
   } catch (cause) {
     if (isRingraftError(cause)) throw cause;
-    // Cut off half-way, too: then nobody reads the answer.
+    // This also covers an aborted request, whose client no longer reads the response.
     throw new RingraftError('BAD_REQUEST', `this is no JSON: ${messageOf(cause)}`, { cause });
   }
 }
@@ -53,13 +53,15 @@ const isAnswered = (socketPath: string): Promise<boolean> =>
 
 export type ControlServer = { close(): Promise<void> };
 
-/** CONFLICT when a server answers there already; what one that crashed left is replaced. */
+/**
+ * Rejects with CONFLICT if a server already listens on the socket. A socket file left by a crashed server is replaced.
+ */
 export async function serveFaultControl(control: FaultControl, socketPath: string): Promise<ControlServer> {
   if (await isAnswered(socketPath)) {
     throw new RingraftError('CONFLICT', `a fault server listens on ${socketPath} already`);
   }
   rmSync(socketPath, { force: true });
-  // An error that is none of ours is a bug: it ends the process.
+  // An error that is not a `RingraftError` is a bug, and ends the process.
   const server = createServer((request, response) => void handle(control, request, response));
   const before = process.umask(0o777 & ~socketMode);
   try {

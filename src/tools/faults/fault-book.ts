@@ -1,9 +1,9 @@
 /**
- * The faults in force, over one back end.
+ * The set of active link faults, applied through one back end.
  *
  * Invariants:
- * 1. What changes links runs one after the other: the back end never sees two changes at once.
- * 2. A fault is in the book exactly when it is in force: one that the back end did not take leaves nothing behind.
+ * 1. Changes are serialized: the back end never sees two at once.
+ * 2. A fault is listed exactly when it is active. One that the back end fails to apply is rolled back.
  */
 import { RingraftError } from '../../base/index.js';
 import type { LinkBackEnd } from './link-back-end.js';
@@ -73,7 +73,7 @@ export class FaultBook implements FaultControl {
     try {
       await this.apply(next);
     } catch (error) {
-      // What was half done is undone; the first error tells more than one of the way back.
+      // Rolls back the partial change. A rollback error is ignored, because the original error is more informative.
       await this.apply(this.faults).catch(() => {});
       throw error;
     }

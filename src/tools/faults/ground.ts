@@ -1,37 +1,37 @@
-/** What a local cluster must offer for faults to be injected into it. */
+/** The interface that fault injection needs from a local cluster. */
 
 import type { NodeFaults, NodeFaultsSeen } from '../../protocol/node-faults/index.js';
 import type { Ledger } from './ledger.js';
 import type { SmallDisk } from './small-disk.js';
 import type { Endpoint, FaultControl } from './types.js';
 
-/** `stopped` is what SIGSTOP leaves. */
+/** `stopped` means paused by SIGSTOP. */
 export type ProcessCondition = 'running' | 'stopped' | 'ended';
 
-/** The processes of a local cluster: nodes (`n1`) and, where each has its own, brokers (`nats-n1`). */
+/** The processes of a local cluster: nodes (`n1`) and, if each node has its own, brokers (`nats-n1`). */
 export type FaultProcesses = {
-  /** False: it does not run. */
+  /** Returns false if the process is not running. */
   signal(endpoint: Endpoint, signal: 'SIGKILL' | 'SIGTERM' | 'SIGSTOP' | 'SIGCONT'): boolean;
   conditionOf(endpoint: Endpoint): ProcessCondition;
-  /** Starts it as it was started before, unless it runs. */
+  /** Restarts the process with its original command, unless it is running. */
   start(endpoint: Endpoint): Promise<void>;
 };
 
 export type FaultGround = {
-  /** In the order of the configuration. */
+  /** The node ids, in the order of the configuration. */
   readonly nodes: readonly string[];
-  /** undefined: one broker for all, so that there are no links to do anything to. */
+  /** Undefined if the nodes share their brokers, so that there are no links to disturb. */
   readonly control: FaultControl | undefined;
   readonly processes: FaultProcesses;
-  /** Nodes whose data are on a small file system of their own, which can really be full. */
+  /** The nodes whose data is on a small file system of its own, which can really be filled. */
   readonly disks?: ReadonlyMap<string, SmallDisk>;
-  /** What is to be in force inside a node, all faults of it together. */
+  /** Sets the combined disk and clock faults that a node simulates. */
   setNodeFaults(nodeId: string, faults: NodeFaults): Promise<void>;
-  /** undefined: the node has not said yet. */
+  /** Returns the node's report on its faults, or undefined if it has not written one yet. */
   nodeFaultsSeen(nodeId: string): Promise<NodeFaultsSeen | undefined>;
   /**
-   * How often a node and its broker have lost each other: the broker dropped the node as too slow, or for giving no sign of
-   * life; the node heard nothing of the broker and gave it up.
+   * Counts the disconnects between a node and its broker. `slow`: the broker dropped the node as a slow consumer.
+   * `stale`: it dropped the node for missed pings. `givenUp`: the node dropped a silent broker.
    */
   dropsOf(nodeId: string): { readonly slow: number; readonly stale: number; readonly givenUp: number };
   readonly ledger: Ledger;

@@ -1,8 +1,10 @@
 /**
- * Puts a fault in force, sees that it is, and takes it back.
+ * Injects a fault, verifies that it has taken effect, and removes it.
  *
- * Invariants: 1. A fault stands in the ledger before anything is done, until everything is undone: whoever heals after a
- * crash finds it. 2. What cannot be seen to have happened is undone and reported: nothing counts that was not seen.
+ * Invariants:
+ * 1. A fault is recorded in the ledger before it is injected, and stays there until it is completely undone. So a heal
+ *    after a crash finds it.
+ * 2. With `mustShow`, a fault whose effect cannot be observed is undone and reported as an error.
  */
 import { assertNever, messageOf, RingraftError } from '../../base/index.js';
 import { mergeNodeFaults, type NodeFaults } from '../../protocol/node-faults/index.js';
@@ -22,20 +24,23 @@ type InForce = Pick<LedgerEntry, 'id' | 'spec'>;
 
 export type Injection = InForce & {
   readonly description: string;
-  /** What shows that it is in force; undefined when nothing has so far, and nothing had to. */
+  /** The observation that shows that the fault is active. Undefined if there is none yet and none was required. */
   readonly evidence: string | undefined;
 };
 
 export type InjectOptions = {
-  /** How long to look for what shows the fault. Some show only under load. */
+  /** How long to look for evidence of the fault. Some faults show only under load. */
   readonly seenTimeoutMs: number;
-  /** Whether a fault that does not show is taken back, with an error. */
+  /** Whether a fault without evidence is removed, with an error. */
   readonly mustShow: boolean;
-  /** Ends the looking. */
+  /** Stops the search for evidence. */
   readonly signal?: AbortSignal;
 };
 
-/** Resolves once the fault has been seen to be in force. TIMEOUT where it has not, and had to be. */
+/**
+ * Resolves once there is evidence of the fault, or the search ends. With `mustShow`, rejects with TIMEOUT if there is
+ * none.
+ */
 export async function injectFault(
   ground: FaultGround,
   spec: FaultSpec,
@@ -56,13 +61,13 @@ export async function injectFault(
   }
 }
 
-/** Undoes everything of it; again after it failed halfway, too. */
+/** Undoes a fault completely. It can be called again after a partial failure. */
 export async function removeFault(ground: FaultGround, { id, spec }: InForce): Promise<void> {
   await undo(ground, id, spec);
   ground.ledger.remove(id);
 }
 
-/** Removes all that is in force; what could not be undone is reported once everything else is. */
+/** Removes all active faults. Those that cannot be undone are reported at the end. */
 export async function healAll(ground: FaultGround): Promise<readonly LedgerEntry[]> {
   const entries = ground.ledger.list();
   const failures: string[] = [];
@@ -74,7 +79,7 @@ export async function healAll(ground: FaultGround): Promise<readonly LedgerEntry
   return entries;
 }
 
-/** BAD_REQUEST for what this cluster has not. */
+/** Throws BAD_REQUEST if the fault names an unknown node, or needs a topology that this cluster lacks. */
 function check({ nodes, control }: FaultGround, spec: FaultSpec): void {
   for (const node of nodesOf(spec)) {
     if (!nodes.includes(node)) {
@@ -87,7 +92,7 @@ function check({ nodes, control }: FaultGround, spec: FaultSpec): void {
   }
 }
 
-/** The nodes it names. */
+/** Returns the nodes that a fault names. */
 export function nodesOf(spec: FaultSpec): readonly string[] {
   switch (spec.kind) {
     case 'split':
@@ -162,11 +167,14 @@ async function undo(ground: FaultGround, id: string, spec: FaultSpec): Promise<v
   }
 }
 
-/** undefined: it is no full disk, or the node has to play one. */
+/**
+ * Returns the file system to fill for a `disk-full` fault. Undefined for other faults, or if the node has to simulate a
+ * full disk.
+ */
 const diskToFill = ({ disks }: FaultGround, spec: FaultSpec): SmallDisk | undefined =>
   spec.kind === 'disk-full' ? disks?.get(spec.node) : undefined;
 
-/** All that the ledger says of the node, but for one that ends. */
+/** Sends a node all its simulated faults from the ledger, except the one with the id `ending`. */
 async function tellNode(ground: FaultGround, node: string, ending?: string): Promise<void> {
   const mine = ground.ledger.list().filter(({ id }) => id !== ending);
   const inside = mine.filter(({ spec }) => diskToFill(ground, spec) === undefined);
@@ -187,7 +195,7 @@ function insideOf(spec: FaultSpec): readonly NodeFaults[] {
   }
 }
 
-/** Looks again and again; what shows the fault, once something does. */
+/** A check that is polled until it returns evidence of the fault. */
 type Witness = () => Promise<string | undefined> | string | undefined;
 
 async function firstOf(
@@ -212,7 +220,7 @@ async function untilEnded(ground: FaultGround, endpoint: Endpoint): Promise<void
   if ((await firstOf(ground, look, endTimeoutMs)) === undefined) throw notSeen(`the end of ${endpoint}`);
 }
 
-/** What will show it: prepared before anything is done, since most is a difference. */
+/** Prepares the check before the fault is injected, since most checks compare with the earlier state. */
 async function witnessOf(ground: FaultGround, spec: FaultSpec): Promise<Witness> {
   const { processes } = ground;
   const conditionIs = (endpoint: Endpoint, wanted: string, evidence: string): Witness => {
@@ -253,7 +261,7 @@ const linkText = ({ from, to }: Link): string => `${from} -> ${to}`;
 
 const maxNamed = 4;
 
-/** All of a few, some of many. */
+/** Formats a list of links, abbreviated if it is long. */
 function listed(links: readonly string[]): string {
   const named = links.slice(0, maxNamed).join(', ');
   return links.length > maxNamed ? `${named} and ${links.length - maxNamed} more` : named;
@@ -273,13 +281,13 @@ async function cutWitness(ground: FaultGround, spec: FaultSpec): Promise<Witness
   };
 }
 
-/** The slowest of so many messages must have taken what the fault makes them take. */
+/** The number of probes per check. At least one message must show the expected delay. */
 const delayProbes = 8;
 
 async function delayWitness(ground: FaultGround, spec: FaultSpec & { kind: 'flaky' }): Promise<Witness> {
   const { control } = ground;
   const links = linkEffectsOf(spec, ground.nodes).map(linkText);
-  // A lost packet is sent again after 200 ms at the earliest.
+  // TCP retransmits a lost packet after 200 ms at the earliest.
   const expectedMs = Math.max(spec.delayMs, spec.lossShare > 0 ? 150 : 0);
   return async () => {
     for (let probe = 0; probe < delayProbes; probe++) {
@@ -296,7 +304,7 @@ async function delayWitness(ground: FaultGround, spec: FaultSpec & { kind: 'flak
 async function throttleWitness(ground: FaultGround, spec: FaultSpec & { kind: 'throttle' }): Promise<Witness> {
   const { control } = ground;
   const links = linkEffectsOf(spec, ground.nodes).map(linkText);
-  // As much as takes a quarter of a second, and no more than a message can hold.
+  // The probe is sized to take a quarter of a second, within the limit of one message.
   const bytes = Math.min(512 * 1024, Math.ceil(spec.bytesPerSecond / 4));
   const minMs = (bytes / spec.bytesPerSecond) * 500;
   return async () => {
@@ -323,7 +331,8 @@ async function slowConsumerWitness(ground: FaultGround, node: string): Promise<W
     const { slow, stale, givenUp } = ground.dropsOf(node);
     if (slow > before.slow) return `${brokerOf(node)} dropped ${slow - before.slow} connections of ${node} as too slow`;
     if (stale > before.stale) return `${brokerOf(node)} dropped a connection of ${node} that answers no more`;
-    // Where too little is written to fill the buffers first.
+    // If traffic is too low to fill the buffers, the node disconnects first. That counts as evidence only after a
+    // while.
     const isPatient = ground.nowMs() - startedMs < slowConsumerPatienceMs;
     return isPatient || givenUp === before.givenUp
       ? undefined

@@ -1,8 +1,8 @@
-/** JSON of others, read by hand: what is not as expected is refused with where it stands. */
+/** A validating reader for JSON from another process. An error names the path of the unexpected value. */
 import { type ErrorCode, RingraftError } from '../../base/index.js';
 
 export class JsonReader {
-  /** `code` is for what the whole is: a request, a configuration. */
+  /** `code` is the error code to throw, which depends on the input: a request, or a configuration. */
   constructor(
     private readonly value: unknown,
     private readonly path: string,

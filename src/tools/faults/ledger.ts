@@ -1,5 +1,6 @@
 /**
- * The faults in force in a local cluster, one file each, so that whoever heals finds what another program left behind.
+ * The ledger of active faults in a local cluster, one file each, so that a heal finds the faults that another process
+ * left behind.
  */
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -8,7 +9,7 @@ import type { FaultSpec } from './specs.js';
 export type LedgerEntry = {
   readonly id: string;
   readonly spec: FaultSpec;
-  /** Wall clock. */
+  /** The wall-clock time of the injection. */
   readonly sinceMs: number;
 };
 
@@ -17,7 +18,7 @@ const suffix = '.json';
 export class Ledger {
   constructor(private readonly directory: string) {}
 
-  /** Under an id that nothing in force has: `split-1`. */
+  /** Records a fault under an unused id, such as `split-1`. */
   add(spec: FaultSpec): LedgerEntry {
     mkdirSync(this.directory, { recursive: true });
     for (let number = 1; ; number++) {
@@ -35,7 +36,7 @@ export class Ledger {
     rmSync(this.pathOf(id), { force: true });
   }
 
-  /** The oldest first. */
+  /** Returns the entries, oldest first. */
   list(): readonly LedgerEntry[] {
     let names: readonly string[];
     try {
@@ -47,7 +48,7 @@ export class Ledger {
       try {
         return [JSON.parse(readFileSync(join(this.directory, name), 'utf8')) as LedgerEntry];
       } catch {
-        // Removed meanwhile, or not written to the end yet.
+        // The file was removed meanwhile, or is still being written.
         return [];
       }
     });

@@ -1,9 +1,9 @@
-/** What a fault does to which links. */
+/** Maps a fault to its effects on links. */
 import { bridge, flaky, isolate, majoritiesRing, oneWay, slowConsumer, split, throttle } from './plan.js';
 import type { FaultSpec } from './specs.js';
 import type { LinkFault } from './types.js';
 
-/** Empty for faults that are of no link. */
+/** Returns no effects for a fault that does not shape links. */
 export function linkEffectsOf(spec: FaultSpec, nodes: readonly string[]): LinkFault['effects'] {
   switch (spec.kind) {
     case 'split':

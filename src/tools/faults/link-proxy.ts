@@ -1,8 +1,8 @@
 /**
- * A TCP proxy for one pair of endpoints: the dialler connects to us, we connect to the other.
+ * A TCP proxy between one pair of endpoints.
  *
- * Invariant: at most `maxConnections` stand at a time; the oldest goes when there is one more. (Connections whose ends
- * are hidden by a cut would pile up otherwise: whoever dials dials again and again.)
+ * Invariant: at most `maxConnections` are open, and a new one beyond that resets the oldest. Otherwise connections
+ * would pile up during a partition, which hides their closing while the dialler keeps reconnecting.
  */
 import { createServer, type Server, type Socket } from 'node:net';
 import { type Clock, messageOf, RingraftError } from '../../base/index.js';
@@ -12,7 +12,7 @@ const maxConnections = 256;
 
 export type ProxyOptions = {
   readonly listenHost: string;
-  /** 0: any free one. */
+  /** 0 chooses a free port. */
   readonly listenPort: number;
   readonly target: Target;
 };
@@ -29,7 +29,7 @@ export class LinkProxy {
     server.on('connection', (socket: Socket) => this.accept(socket));
   }
 
-  /** UNREACHABLE when the port is not free. */
+  /** Rejects with UNREACHABLE if the port is in use. */
   static listen({ listenHost, listenPort, target }: ProxyOptions, links: LinkPair, clock: Clock): Promise<LinkProxy> {
     return new Promise((resolve, reject) => {
       const server = createServer({ allowHalfOpen: true, noDelay: true });
@@ -51,12 +51,12 @@ export class LinkProxy {
     return this.connections.size;
   }
 
-  /** After one of the links got another shape. */
+  /** Call this after the shape of either link has changed. */
   reshape(): void {
     for (const connection of this.connections) connection.reshape();
   }
 
-  /** How many connections there were. */
+  /** Resets all connections, and returns their number. */
   reset(): number {
     const { size } = this.connections;
     for (const connection of this.connections) connection.reset();

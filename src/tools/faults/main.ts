@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /**
- * The fault server: shapes the links of one local cluster, for as long as the cluster runs. Started by the supervisor
- * with the path of its configuration, before the brokers; ends on SIGTERM.
+ * The fault server: a process that shapes the links of one local cluster for as long as that runs. The supervisor
+ * starts it before the brokers, with the path of its configuration. It stops on SIGTERM.
  */
 import { isRingraftError, messageOf, systemClock, systemRandom } from '../../base/index.js';
 import { connectNats } from '../../protocol/transport/index.js';

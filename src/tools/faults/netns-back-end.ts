@@ -1,8 +1,8 @@
 /**
- * Links shaped by the kernel: rules and queues of the router's namespace.
+ * The back end that shapes links in the kernel, with iptables rules and tc queues in network namespaces.
  *
- * Invariant: rules are replaced as a whole, so that a partition is in force at once or not at all; queues, which take
- * effect one interface after the other, are touched only where they change.
+ * Invariant: a namespace's rules are replaced as a whole, so a partition takes effect atomically. Queues take effect
+ * one interface at a time, so only those that change are touched.
  */
 import { RingraftError } from '../../base/index.js';
 import { type CommandRunner, mustRun } from './command-runner.js';
@@ -26,7 +26,7 @@ const isDelay = ({ delayMs, jitterMs }: LinkEffect): boolean => (delayMs ?? 0) >
 class NetnsBackEnd implements LinkBackEnd {
   readonly links: readonly Link[];
   private hasNetem: boolean | undefined;
-  /** What each file of rules, and each interface's queues, are now. */
+  /** The current rules of each namespace, and the current queues of each interface. */
   private readonly inForce = new Map<string, string>();
 
   constructor(
@@ -63,7 +63,7 @@ class NetnsBackEnd implements LinkBackEnd {
     for (const [device, lines] of queueLines(routed)) await this.replaceQueues(device, lines.join('\n'));
   }
 
-  /** By ending the sockets at both hosts: the kernel tells the other side with a TCP reset, which a cut may swallow. */
+  /** Kills the sockets on both hosts. The kernel notifies the peer with a TCP reset, but a partition may drop that. */
   async reset(links: readonly Link[]): Promise<number> {
     const ended = new Set<string>();
     for (const link of links) {
@@ -83,10 +83,10 @@ class NetnsBackEnd implements LinkBackEnd {
     return ended.size;
   }
 
-  /** The namespaces go with what is in them. */
+  /** There is nothing to do: the rules and queues are removed with the namespaces. */
   async close(): Promise<void> {}
 
-  /** What an earlier server of the same namespaces left in force. */
+  /** Removes the rules and queues that an earlier fault server left in these namespaces. */
   async clear(): Promise<void> {
     for (const { device } of this.plan.hosts) {
       await this.run(['tc', '-n', this.plan.router, 'qdisc', 'delete', 'dev', device, 'root']);
@@ -131,7 +131,7 @@ class NetnsBackEnd implements LinkBackEnd {
     return ['dport', '=', `:${this.clientPortOf(node)}`];
   }
 
-  /** The only way to know is to try. */
+  /** Whether the kernel has netem. The only way to find out is to try it. */
   private async canDelay(): Promise<boolean> {
     if (this.hasNetem === undefined) {
       const trial = ['tc', '-n', this.plan.router, 'qdisc'];
@@ -151,7 +151,7 @@ class NetnsBackEnd implements LinkBackEnd {
     const before = this.inForce.get(device) ?? '';
     if (before === lines) return;
     const { router } = this.plan;
-    // Not known while it is changed: a change that fails half-way is made whole by the next.
+    // The state is unknown during the change, so that the next call repairs a change that fails halfway.
     this.inForce.set(device, 'unknown');
     if (before !== '') await this.run(['tc', '-n', router, 'qdisc', 'delete', 'dev', device, 'root']);
     if (lines !== '') await mustRun(this.run, ['tc', '-n', router, '-batch', '-'], `${lines}\n`);
@@ -159,13 +159,16 @@ class NetnsBackEnd implements LinkBackEnd {
   }
 }
 
-/** Both ends of a line of `ss`, the same from either side; undefined: a line that names no connection. */
+/**
+ * Returns an id for the connection in a line of `ss` output, the same from either end. Undefined if the line has no
+ * connection.
+ */
 function connectionOf(line: string): string | undefined {
   const ends = line.split(/\s+/).filter((word) => /^\[?[0-9a-f.:]+\]?:\d+$/.test(word));
   return ends.length < 2 ? undefined : ends.slice(0, 2).sort().join(' ');
 }
 
-/** The namespaces have to be there. BAD_REQUEST without iptables. */
+/** The namespaces must already exist. Rejects with BAD_REQUEST if iptables is missing. */
 export async function openNetnsBackEnd(
   plan: NetnsPlan,
   ports: readonly Port[],

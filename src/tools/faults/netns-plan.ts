@@ -1,17 +1,16 @@
 /**
- * Names and addresses of the network namespaces of a cluster: a router, and one for each host, joined to it by a pair of
- * virtual interfaces with a network of four addresses. Pure. (No bridge: what passes is routed, so that the router's
- * rules see every packet, and not every kernel has bridges.)
+ * Plans the names and addresses of a cluster's network namespaces: a router, and one namespace per host, connected to
+ * the router by a veth pair with a /30 subnet. There is no bridge, so that the router's rules see every packet, and
+ * because not every kernel supports bridges. Pure.
  *
- * The plan is made, and recorded by whoever asked for it, before anything is created: what a crashed run left can be
- * removed by it.
+ * The caller records the plan before anything is created, so that the leftovers of a crashed run can be removed.
  */
 import { type Random, RingraftError, randomBetween } from '../../base/index.js';
 
 export type NetnsHost = {
   readonly node: string;
   readonly namespace: string;
-  /** The router's end of the pair. */
+  /** The router's end of the veth pair. */
   readonly device: string;
   readonly address: string;
   readonly gatewayAddress: string;
@@ -21,23 +20,23 @@ export type NetnsPlan = {
   readonly id: string;
   /** The router's namespace. */
   readonly router: string;
-  /** All addresses of the cluster. */
+  /** The subnet that contains all addresses of the cluster. */
   readonly subnet: string;
-  /** This machine's way in. */
+  /** The interface that connects this machine's root namespace to the router. */
   readonly rootDevice: string;
   readonly rootAddress: string;
   readonly gatewayAddress: string;
   readonly hosts: readonly NetnsHost[];
 };
 
-/** A /24 holds 64 networks of four addresses; the first is this machine's. */
+/** A /24 holds 64 subnets of four addresses, and the first one is for the root namespace. */
 const maxHosts = 63;
 const tries = 1000;
 
 const toNumber = (address: string): number =>
   address.split('.').reduce((number, part) => number * 256 + Number(part), 0);
 
-/** `a.b.c.d/bits`, or one address. */
+/** Parses `a.b.c.d/bits`, or a single address. */
 function rangeOf(subnet: string): { readonly first: number; readonly last: number } {
   const [address = '', bits = '32'] = subnet.split('/');
   const size = 2 ** (32 - Number(bits));
@@ -50,7 +49,9 @@ export function overlaps(one: string, other: string): boolean {
   return a.first <= b.last && b.first <= a.last;
 }
 
-/** `occupied`: the subnets this machine has routes to. BAD_REQUEST when 10.0.0.0/8 has no room beside them. */
+/**
+ * `occupied` are the subnets that this machine has routes to. Throws BAD_REQUEST if no free /24 is found in 10.0.0.0/8.
+ */
 export function planNetns(nodes: readonly string[], occupied: readonly string[], random: Random): NetnsPlan {
   if (nodes.length > maxHosts) {
     throw new RingraftError('BAD_REQUEST', `network namespaces take ${maxHosts} hosts at most`);
@@ -64,7 +65,7 @@ export function planNetns(nodes: readonly string[], occupied: readonly string[],
       id,
       router: `rr-${id}-router`,
       subnet,
-      // Names of interfaces have 15 characters at most.
+      // Interface names are limited to 15 characters.
       rootDevice: `rr${id}`,
       rootAddress: `${prefix}.2`,
       gatewayAddress: `${prefix}.1`,

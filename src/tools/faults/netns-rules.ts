@@ -1,4 +1,4 @@
-/** Shapes of links as what iptables-restore and `tc -batch` read. Pure. */
+/** Translates link shapes into input for iptables-restore and `tc -batch`. Pure. */
 import type { LinkShape } from './shaping.js';
 
 /** One direction between two hosts, as the router sees it. */
@@ -10,19 +10,19 @@ export type RoutedLink = {
   readonly shape: LinkShape;
 };
 
-/** Between a node and its broker, inside one namespace. */
+/** A link between a node and its broker, inside one namespace. */
 export type LocalLink = { readonly direction: 'toBroker' | 'toNode'; readonly shape: LinkShape };
 
 const probability = (share: number): string => share.toFixed(6);
 
-/** The end of a rule that drops what a shape loses; undefined: it loses nothing. */
+/** Returns the end of an iptables rule that drops the shape's lost packets, or undefined if it loses none. */
 function dropOf({ cut, lossShare }: LinkShape): string | undefined {
   if (cut) return '-j DROP';
   if (lossShare > 0) return `-m statistic --mode random --probability ${probability(lossShare)} -j DROP`;
   return undefined;
 }
 
-/** The whole table: iptables-restore puts it in force at once, in place of what was. */
+/** A complete filter table. iptables-restore replaces the old table with it atomically. */
 const filterTable = (rules: readonly string[]): string =>
   ['*filter', ':INPUT ACCEPT [0:0]', ':FORWARD ACCEPT [0:0]', ':OUTPUT ACCEPT [0:0]', ...rules, 'COMMIT', ''].join(
     '\n',
@@ -45,7 +45,7 @@ export const hostTable = (links: readonly LocalLink[], clientPort: number): stri
     }),
   );
 
-/** Beyond what any of these links carries. */
+/** A rate above any real traffic on these links, and so in effect unlimited. */
 const wideOpen = '10gbit';
 const firstClass = 0x10;
 
@@ -55,7 +55,7 @@ const isQueued = (shape: LinkShape): boolean => needsNetem(shape) || Number.isFi
 
 function classLines({ fromAddress, device, shape }: RoutedLink, number: number): readonly string[] {
   const id = (firstClass + number).toString(16);
-  // In the language of tc, bps are bytes a second.
+  // In tc, `bps` means bytes per second.
   const rate = Number.isFinite(shape.bytesPerSecond) ? `${Math.ceil(shape.bytesPerSecond)}bps` : wideOpen;
   const netem = `qdisc add dev ${device} parent 1:${id} handle ${id}: netem limit 100000`;
   return [
@@ -65,7 +65,10 @@ function classLines({ fromAddress, device, shape }: RoutedLink, number: number):
   ];
 }
 
-/** For each interface of the router the lines that queue what goes out by it; none: nothing is to be queued there. */
+/**
+ * Returns the tc commands for the outgoing traffic of each router interface. They are empty if the interface needs no
+ * queue.
+ */
 export function queueLines(links: readonly RoutedLink[]): ReadonlyMap<string, readonly string[]> {
   const devices = [...new Set(links.map(({ device }) => device))];
   return new Map(

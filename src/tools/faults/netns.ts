@@ -1,4 +1,4 @@
-/** The network namespaces of a cluster: made, used, removed. Takes root and Linux. */
+/** Creates and removes the network namespaces of a cluster. Requires root on Linux. */
 import { isRingraftError, type Random, RingraftError } from '../../base/index.js';
 import { type CommandRunner, mustRun, runCommand } from './command-runner.js';
 import { type NetnsHost, type NetnsPlan, planNetns } from './netns-plan.js';
@@ -7,7 +7,7 @@ const linkBits = 30;
 
 type Route = { readonly dst?: string };
 
-/** Everything this machine knows a way to, but for the default one. */
+/** Returns the destinations of all routes on this machine, except the default route. */
 async function occupiedSubnets(run: CommandRunner): Promise<readonly string[]> {
   const text = await mustRun(run, ['ip', '-json', '-4', 'route', 'show', 'table', 'all']);
   const routes = JSON.parse(text || '[]') as readonly Route[];
@@ -16,15 +16,18 @@ async function occupiedSubnets(run: CommandRunner): Promise<readonly string[]> {
 
 const restorePrograms = ['iptables-legacy-restore', 'iptables-restore'] as const;
 
-/** The older kind where it is installed: it works on kernels without nftables, too. Rejects with BAD_REQUEST where none is. */
+/**
+ * Prefers the legacy iptables, which also works on kernels without nftables. Rejects with BAD_REQUEST if neither is
+ * installed.
+ */
 export async function findRestore(run: CommandRunner): Promise<string> {
   for (const program of restorePrograms) if ((await run([program, '--version'])).code === 0) return program;
   throw new RingraftError('BAD_REQUEST', 'iptables is not installed (Debian: apt-get install iptables)');
 }
 
 /**
- * Names and addresses that are free here. Nothing is made yet: record the plan, then call `setUpNetns`. Rejects with BAD_REQUEST
- * where the programs are missing that the links are shaped with.
+ * Plans names and addresses that are free on this machine. It creates nothing: record the plan, then call `setUpNetns`.
+ * Rejects with BAD_REQUEST if the required programs are missing.
  */
 export async function prepareNetns(
   nodes: readonly string[],
@@ -58,13 +61,13 @@ function setUpCommands({ router, subnet, rootDevice, rootAddress, gatewayAddress
     ['ip', '-n', router, 'address', 'add', `${gatewayAddress}/${linkBits}`, 'dev', 'uplink'],
     ['ip', '-n', router, 'link', 'set', 'dev', 'uplink', 'up'],
     ['ip', 'route', 'add', subnet, 'via', gatewayAddress],
-    // Of the router alone: this machine does not become one.
+    // Forwarding is enabled only in the router's namespace, not on this machine as a whole.
     ['ip', 'netns', 'exec', router, 'sysctl', '-qw', 'net.ipv4.ip_forward=1'],
     ...hosts.flatMap((host) => hostCommands(router, host)),
   ];
 }
 
-/** Makes what was planned. BAD_REQUEST, with nothing left behind, where this machine or this user cannot. */
+/** Creates the planned namespaces. If this machine or user cannot, it cleans up and rejects with BAD_REQUEST. */
 export async function setUpNetns(plan: NetnsPlan, run: CommandRunner = runCommand): Promise<void> {
   try {
     for (const command of setUpCommands(plan)) await mustRun(run, command);
@@ -78,7 +81,10 @@ export async function setUpNetns(plan: NetnsPlan, run: CommandRunner = runComman
 
 const isGone = (stderr: string): boolean => /No such file|Cannot find device/.test(stderr);
 
-/** Removes all of it, as far as it is there: after the last process in it has ended, or what a crashed run left. */
+/**
+ * Removes whatever exists of the plan. Call it after the last process in the namespaces has ended, or to clean up after
+ * a crash.
+ */
 export async function tearDownNetns(plan: NetnsPlan, run: CommandRunner = runCommand): Promise<void> {
   const commands = [
     ['ip', 'link', 'delete', 'dev', plan.rootDevice],
@@ -98,7 +104,7 @@ export function netnsHost({ hosts }: NetnsPlan, node: string): NetnsHost {
   return found;
 }
 
-/** What stands before a command that is to run on this host; the process keeps its id. */
+/** The prefix that runs a command in a host's namespace. The command keeps the process id. */
 export const commandPrefix = (plan: NetnsPlan, node: string): readonly string[] => [
   'ip',
   'netns',

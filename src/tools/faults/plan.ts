@@ -1,11 +1,11 @@
 /**
- * The shapes of partitions: which links between brokers a fault touches, from the hosts alone. Pure; a host is named by
- * its node. `description` is for people, the id is the caller's.
+ * Network partitions and other link faults: computes which links a fault affects, from the list of hosts. A host has
+ * its node's name. Pure.
  */
 import { RingraftError } from '../../base/index.js';
 import { brokerOf, type LinkEffect, type LinkFault } from './types.js';
 
-/** A fault without its id. */
+/** A fault without its id, which the caller assigns. */
 export type FaultPlan = Pick<LinkFault, 'description' | 'effects'>;
 
 type Host = string;
@@ -37,7 +37,9 @@ const bothWays = (a: Host, b: Host, effect: LinkEffect): LinkFault['effects'] =>
   between(b, a, effect),
 ];
 
-/** Cuts, both ways, the pairs for which it holds; it is asked once a pair, the earlier host first. */
+/**
+ * Cuts both directions of each pair for which `isCut` holds. It is called once per pair, with the earlier host first.
+ */
 function cutPairs(hosts: readonly Host[], isCut: (a: Host, b: Host) => boolean): LinkFault['effects'] {
   return hosts.flatMap((a, at) =>
     hosts
@@ -47,7 +49,7 @@ function cutPairs(hosts: readonly Host[], isCut: (a: Host, b: Host) => boolean):
   );
 }
 
-/** Nothing passes between hosts of different groups, either way. Hosts in no group keep all their links. */
+/** Partitions the groups from each other, in both directions. Hosts in no group keep all their links. */
 export function split(groups: readonly (readonly Host[])[]): FaultPlan {
   const hosts = groups.flat();
   requireDistinct(hosts, 2);
@@ -60,14 +62,14 @@ export function split(groups: readonly (readonly Host[])[]): FaultPlan {
   };
 }
 
-/** One host alone, its node and its broker together. */
+/** Partitions one host, with its node and broker, from all other hosts. */
 export function isolate(hosts: readonly Host[], host: Host): FaultPlan {
   requireDistinct(hosts, 2);
   requireKnown(hosts, host);
   return split([[host], hosts.filter((other) => other !== host)]);
 }
 
-/** Two halves that see each other only through one host, which sees all. */
+/** Partitions the other hosts into two halves, while `host` stays connected to both. */
 export function bridge(hosts: readonly Host[], host: Host): FaultPlan {
   requireDistinct(hosts, 3);
   requireKnown(hosts, host);
@@ -78,8 +80,8 @@ export function bridge(hosts: readonly Host[], host: Host): FaultPlan {
 }
 
 /**
- * Every host sees a majority (itself counted), and no two see the same: on the ring of the hosts each sees its nearest.
- * Of three hosts a ring would be whole, so it is open between the last and the first.
+ * Every host reaches a majority, counting itself, but no two reach the same one: each reaches only its nearest
+ * neighbours on a ring. A ring of three hosts would be fully connected, so it is cut between the last and the first.
  */
 export function majoritiesRing(hosts: readonly Host[]): FaultPlan {
   requireDistinct(hosts, 3);
@@ -92,7 +94,7 @@ export function majoritiesRing(hosts: readonly Host[]): FaultPlan {
   return { description: `ring of majorities: ${listed(hosts)}`, effects: cutPairs(hosts, isFar) };
 }
 
-/** Nothing passes from one to the other; the way back is open. */
+/** An asymmetric partition: only the direction from `from` to `to` is cut. */
 export function oneWay(from: Host, to: Host): FaultPlan {
   requireDistinct([from, to], 2);
   return { description: `${from} -> ${to} cut`, effects: [between(from, to, cut)] };
@@ -100,7 +102,7 @@ export function oneWay(from: Host, to: Host): FaultPlan {
 
 export type Flakiness = { readonly lossShare?: number; readonly delayMs?: number; readonly jitterMs?: number };
 
-/** Loses and delays, both ways. */
+/** Adds packet loss and delay in both directions. */
 export function flaky(a: Host, b: Host, { lossShare, delayMs, jitterMs }: Flakiness): FaultPlan {
   requireDistinct([a, b], 2);
   const effect: LinkEffect = {
@@ -116,13 +118,13 @@ export function flaky(a: Host, b: Host, { lossShare, delayMs, jitterMs }: Flakin
   return { description: `${a} - ${b} ${parts.join(', ')}`, effects: bothWays(a, b, effect) };
 }
 
-/** So many bytes a second and no more, each way. */
+/** Limits the bandwidth in each direction. */
 export function throttle(a: Host, b: Host, bytesPerSecond: number): FaultPlan {
   requireDistinct([a, b], 2);
   return { description: `${a} - ${b} ${bytesPerSecond} bytes/s`, effects: bothWays(a, b, { bytesPerSecond }) };
 }
 
-/** The node does not take what its broker sends: its subscriptions stall until the server drops it. */
+/** The node receives nothing from its broker, so its subscriptions stall until the broker drops it. */
 export const slowConsumer = (host: Host): FaultPlan => ({
   description: `${host} does not read from its broker`,
   effects: [{ from: brokerOf(host), to: host, effect: cut }],

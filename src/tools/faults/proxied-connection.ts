@@ -1,10 +1,13 @@
-/** One connection through a proxy: the dialler's socket, ours to its target, and a pump each way. */
+/**
+ * One connection through a proxy: the dialler's socket, the proxy's socket to the target, and a pump for each
+ * direction.
+ */
 import { Socket } from 'node:net';
 import type { Clock } from '../../base/index.js';
 import { Pump } from './pump.js';
 import type { ShapedLink } from './shaped-link.js';
 
-/** The links of a connection: the dialler's bytes go forward, the answer's come back. */
+/** The links of a connection: `forward` from the dialler to the target, and `backward` the other way. */
 export type LinkPair = { readonly forward: ShapedLink; readonly backward: ShapedLink };
 
 export type Target = { readonly host: string; readonly port: number };
@@ -27,18 +30,18 @@ export class ProxiedConnection {
     this.forward = new Pump(down, up, links.forward, clock);
     this.backward = new Pump(up, down, links.backward, clock);
     for (const socket of [down, up]) {
-      // What broke is seen by 'close', which follows.
+      // Errors are handled by the 'close' event that follows.
       socket.on('error', () => {});
       socket.on('close', () => this.settle());
     }
-    // Who gives up before the other side has heard of it leaves no trace there.
+    // If the dialler gives up before the target was dialled, the target never sees the connection.
     down.on('end', () => {
       if (this.state === 'waiting') this.destroy();
     });
     this.dial();
   }
 
-  /** After a link got another shape. */
+  /** Call this after the shape of either link has changed. */
   reshape(): void {
     this.dial();
     this.forward.reshape();
@@ -60,7 +63,7 @@ export class ProxiedConnection {
     this.backward.discard();
   }
 
-  /** A handshake takes both ways: over a cut one the connection waits, as packets of it would be repeated. */
+  /** A TCP handshake needs both directions. If either is cut, the connection waits, as it would for retransmissions. */
   private dial(): void {
     const { forward, backward } = this.links;
     if (this.state !== 'waiting' || this.isOver || forward.shape.cut || backward.shape.cut) return;
@@ -74,7 +77,7 @@ export class ProxiedConnection {
   }
 
   private settle(): void {
-    // One that was never connected has nobody to be told.
+    // A connection that never opened has nothing to deliver, so both sockets are closed at once.
     if (this.state !== 'open') {
       this.dialler.resetAndDestroy();
       this.upstream.destroy();

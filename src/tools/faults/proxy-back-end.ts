@@ -1,4 +1,7 @@
-/** Links shaped by proxies: one for each pair of brokers, one for each node and its broker. */
+/**
+ * The back end that shapes links with TCP proxies: one for each pair of brokers, and one between each node and its
+ * broker.
+ */
 import type { Clock, Random } from '../../base/index.js';
 import type { LinkBackEnd, ShapedLinkState } from './link-back-end.js';
 import { LinkProxy } from './link-proxy.js';
@@ -6,7 +9,7 @@ import { ShapedLink } from './shaped-link.js';
 import { isSameLink, isSameShape } from './shaping.js';
 import type { Endpoint, Link } from './types.js';
 
-/** Who dials `from` -> `to` connects to `listenPort`; we connect to `targetPort`. */
+/** `from` connects to the proxy at `listenPort`, and the proxy connects to `to` at `targetPort`. */
 export type ProxiedPair = {
   readonly from: Endpoint;
   readonly to: Endpoint;
@@ -25,11 +28,11 @@ class ProxyBackEnd implements LinkBackEnd {
     this.links = pairs.flatMap(({ links }) => links.map(({ from, to }) => ({ from, to })));
   }
 
-  /** Bytes are ours: everything can be done to them. */
+  /** A proxy supports every effect. */
   async check(): Promise<void> {}
 
   async apply(shapes: readonly ShapedLinkState[]): Promise<void> {
-    // All lines first, so that no proxy dials through a partition that is half there.
+    // All shapes are set first, so that no proxy dials through a half-applied partition.
     const changed = this.pairs.filter(({ links }) => links.map((link) => setShape(link, shapes)).some(Boolean));
     for (const { proxy } of changed) proxy.reshape();
   }
@@ -64,7 +67,7 @@ async function openPair({ from, to, listenPort, targetPort }: ProxiedPair, clock
   };
 }
 
-/** Resolves once all proxies listen; UNREACHABLE, and none does, when one port is taken. */
+/** Resolves once all proxies listen. If a port is in use, closes them all and rejects with UNREACHABLE. */
 export async function openProxyBackEnd(
   pairs: readonly ProxiedPair[],
   clock: Clock,

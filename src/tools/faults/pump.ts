@@ -1,20 +1,21 @@
 /**
- * One direction of one proxied connection: takes bytes from a socket, gives them to another as the link lets them through.
+ * One direction of a proxied connection: copies bytes from one socket to another, as fast as the link's shape allows.
  *
  * Invariants:
- * 1. Bytes leave in the order they came, and the end of the stream after all of them.
- * 2. It holds `maxHeldBytes` and one read more at most; then it does not read, and TCP holds back the sender.
- * 3. With the link unshaped and nothing held, a chunk goes straight from socket to socket.
+ * 1. Bytes leave in the order in which they arrived, and the end of the stream comes after all of them.
+ * 2. The pump buffers at most `maxHeldBytes` plus one read. It then stops reading, and TCP backpressure slows the
+ *    sender.
+ * 3. If the link is unshaped and the buffer is empty, a chunk goes straight from socket to socket.
  */
 import type { Socket } from 'node:net';
 import type { Clock, Timer } from '../../base/index.js';
 import type { ShapedLink } from './shaped-link.js';
 
 export const maxHeldBytes = 4 * 1024 * 1024;
-/** Over a cut nothing is let in to wait, beyond what lets the end of a connection be seen. */
+/** The buffer limit while the link is cut: just enough to notice that the source closes the connection. */
 const maxHeldCutBytes = 64 * 1024;
 
-/** `end`: no more will come. `reset`: the connection broke. */
+/** `end` is an orderly close, and `reset` a broken connection. */
 type Item = Buffer | 'end' | 'reset';
 
 type Held = { readonly item: Item; readonly arrivedMs: number; dueMs: number };
@@ -45,13 +46,13 @@ export class Pump {
     target.on('close', () => this.discard());
   }
 
-  /** The target takes bytes from here on. */
+  /** Starts delivery, once the target is connected. */
   open(): void {
     this.isOpen = true;
     this.flush();
   }
 
-  /** After the link got another shape: what waits, waits by the new one. */
+  /** Reschedules the buffered data after the link's shape has changed. */
   reshape(): void {
     this.lastDueMs = 0;
     const nowMs = this.clock.nowMs();
@@ -59,7 +60,7 @@ export class Pump {
     this.flush();
   }
 
-  /** Nothing is held and no timer runs any more; what comes is dropped, so that the end is seen. */
+  /** Drops the buffer and the timer. Further input is read and dropped, so that the end of the source is noticed. */
   discard(): void {
     this.isTargetGone = true;
     this.timer?.cancel();
@@ -114,7 +115,7 @@ export class Pump {
       this.heldBytes -= sizeOf(item);
       this.deliver(item);
     }
-    // A reset has let go of everything.
+    // Delivering a reset may have discarded the buffer.
     if (this.isTargetGone) return;
     this.held.splice(0, delivered);
     this.schedule(nowMs);
@@ -132,7 +133,7 @@ export class Pump {
     this.timer = undefined;
     const [first] = this.held;
     if (first === undefined || this.isBlocked) return;
-    // Whole milliseconds, upwards: a timer that fires a fraction too early would do so again and again.
+    // The delay is rounded up: a timer that fires a fraction of a millisecond early would do so again and again.
     this.timer = this.clock.after(Math.ceil(first.dueMs - nowMs), () => this.flush());
   }
 

@@ -1,9 +1,11 @@
 /**
- * Who hears whom: a connection to every broker, past the links that are shaped, and a subscription at each.
+ * Probes which brokers can reach each other. It has a direct, unshaped connection to every broker, and a subscription
+ * at each.
  *
  * Invariants:
- * 1. The subscriptions stand from the first connection on: interest has spread long before a fault is asked about.
- * 2. A message counts only for the probe that sent it; what a cut held back is not taken for an open link later.
+ * 1. The subscriptions are made on connecting, so their interest has propagated long before a fault is probed.
+ * 2. A message counts only for the probe that sent it. A message that a partition delayed is not mistaken for an open
+ *    link later.
  */
 import { type Clock, pause, type Random } from '../../base/index.js';
 import type { Bus, BusMessage } from '../../protocol/transport/index.js';
@@ -28,7 +30,7 @@ export class ReachProber {
   private readonly subjectPrefix: string;
   private isClosed = false;
 
-  /** `connect` may fail: it is asked again until it does not. */
+  /** `connect` is retried until it succeeds. */
   constructor(
     endpoints: readonly Endpoint[],
     private readonly connect: (endpoint: Endpoint) => Promise<Bus>,
@@ -39,17 +41,17 @@ export class ReachProber {
     this.subjectPrefix = `_probe.${this.newToken()}`;
   }
 
-  /** Connects in the background: brokers may start later. */
+  /** Connects in the background, because the brokers may start later. */
   start(): void {
     for (const broker of this.brokers) void this.join(broker);
   }
 
-  /** How many brokers it has subscribed at. */
+  /** The number of brokers at which the prober has subscribed. */
   get joined(): number {
     return this.brokers.filter(({ bus }) => bus !== undefined).length;
   }
 
-  /** Resolves when all have heard all, or after so long. */
+  /** Resolves when every message has arrived, or after `timeoutMs`. */
   async probe(timeoutMs: number, bytes = 0): Promise<readonly Reach[]> {
     const pairs = this.brokers.flatMap(({ endpoint: from }) =>
       this.brokers.filter(({ endpoint }) => endpoint !== from).map(({ endpoint: to }) => ({ from, to })),
@@ -99,7 +101,7 @@ export class ReachProber {
 
   private async listen(broker: Broker, bus: Bus): Promise<void> {
     bus.subscribe(lane, this.subjectOf(broker.endpoint), (message) => this.heard(broker.endpoint, message));
-    // A broker may end at once: the client subscribes again when it is back.
+    // The flush fails if the broker stops just now. The client subscribes again when the broker is back.
     await bus.flush(lane).catch(() => {});
     broker.bus = bus;
     if (this.isClosed) await bus.close();

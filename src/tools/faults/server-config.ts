@@ -1,19 +1,19 @@
-/** What the fault server is started with: a JSON file that the supervisor writes. */
+/** The configuration of the fault server: a JSON file that the supervisor writes. */
 import { messageOf, RingraftError, readTextFile } from '../../base/index.js';
 import { JsonReader } from './json-reader.js';
 import type { NetnsPlan } from './netns-plan.js';
 import type { ProxiedPair } from './proxy-back-end.js';
 
-/** One node and its broker, as the prober reaches it: not through a proxy. */
+/** A node, and the direct address of its broker, which the prober uses. */
 export type FaultHost = { readonly node: string; readonly address: string; readonly clientPort: number };
 
 type CommonConfig = {
   readonly controlSocket: string;
-  /** Their order is that of the cluster: the earlier dials the later. */
+  /** The hosts in cluster order: each broker dials the later ones. */
   readonly hosts: readonly FaultHost[];
 };
 
-/** A node's way to its own broker: it connects to `listenPort`. */
+/** The proxy between a node and its broker. The node connects to `listenPort`. */
 export type ProxiedNode = { readonly node: string; readonly listenPort: number; readonly targetPort: number };
 
 export type ProxyServerConfig = CommonConfig & {
@@ -61,7 +61,7 @@ const readNetns = (reader: JsonReader): NetnsPlan => ({
   })),
 });
 
-/** CONFIG with what is wrong. */
+/** Throws CONFIG if the configuration is invalid. */
 export function parseFaultServerConfig(value: unknown): FaultServerConfig {
   const reader = new JsonReader(value, 'config', 'CONFIG');
   const common: CommonConfig = {

@@ -1,13 +1,11 @@
 /**
- * One direction between two endpoints as a line of its own: when bytes that enter it leave it. Connections over one link
- * share its rate.
- *
- * Invariant: what a connection sent earlier never leaves later (order is TCP's promise; see `Lane`).
+ * The timing model of one link in a proxy: computes when bytes that enter the link leave it. All connections on a link
+ * share its bandwidth. `Pump` keeps the bytes of each connection in order, as TCP does.
  */
 import type { Random } from '../../base/index.js';
 import { isUnshaped, type LinkShape, unshaped } from './shaping.js';
 
-/** How long TCP waits before it repeats a lost packet; twice as long each further time, up to its limit. */
+/** TCP's retransmission timeout. It doubles with each further loss, up to the maximum. */
 const firstRetransmissionMs = 200;
 const maxRetransmissionMs = 120_000;
 
@@ -16,7 +14,7 @@ const nextShare = (random: Random): number => random.nextU32() / 0x1_0000_0000;
 export class ShapedLink {
   private current: LinkShape = unshaped;
   private isPlain = true;
-  /** Until when the line is taken by what entered before. */
+  /** The time until which earlier bytes occupy the link. */
   private busyUntilMs = 0;
 
   constructor(private readonly random: Random) {}
@@ -25,24 +23,24 @@ export class ShapedLink {
     return this.current;
   }
 
-  /** Bytes pass as they come. */
+  /** Whether bytes pass without any effect. */
   get isUnshaped(): boolean {
     return this.isPlain;
   }
 
-  /** What waits at a rate has to ask anew: the rate may be another. */
+  /** Callers must then reschedule their buffered data, because the rate may have changed. */
   setShape(shape: LinkShape): void {
     this.current = shape;
     this.isPlain = isUnshaped(shape);
     this.busyUntilMs = 0;
   }
 
-  /** How many bytes are worth moving at a time, so that a narrow link trickles instead of jerking. */
+  /** The size of the pieces to deliver, so that a slow link gives a steady flow instead of bursts. */
   get portionBytes(): number {
     return Math.max(256, Math.floor(this.current.bytesPerSecond / 50));
   }
 
-  /** When these bytes are through, were they alone. */
+  /** Returns the delivery time of these bytes, ignoring their order within the connection. */
   throughMs(arrivedMs: number, nowMs: number, bytes: number): number {
     const { bytesPerSecond, delayMs, jitterMs } = this.current;
     let sentMs = arrivedMs;

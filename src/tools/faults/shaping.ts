@@ -1,14 +1,14 @@
-/** What all faults in force together do to one link. Pure. */
+/** Combines the effects of all active faults on one link. Pure. */
 import { RingraftError } from '../../base/index.js';
 import type { Link, LinkEffect, LinkFault } from './types.js';
 
-/** An effect with nothing left out. */
+/** A `LinkEffect` with every property filled in. */
 export type LinkShape = {
   readonly cut: boolean;
   readonly delayMs: number;
   readonly jitterMs: number;
   readonly lossShare: number;
-  /** Infinity: as many as come. */
+  /** Infinity means unlimited. */
   readonly bytesPerSecond: number;
 };
 
@@ -21,7 +21,9 @@ export const unshaped: LinkShape = {
   bytesPerSecond: Number.POSITIVE_INFINITY,
 };
 
-/** Cut by any; delays and jitters add up; a packet gets through when none loses it; the narrowest rate counts. */
+/**
+ * A link is cut if any effect cuts it. Delays and jitters add up, losses are independent, and the lowest rate applies.
+ */
 export function combineEffects(effects: readonly LinkEffect[]): LinkShape {
   const combined = effects.reduce<LinkShape>(
     (shape, effect) => ({
@@ -33,7 +35,7 @@ export function combineEffects(effects: readonly LinkEffect[]): LinkShape {
     }),
     unshaped,
   );
-  // What loses every packet is a cut, and the same however it came to be.
+  // A loss of 100 % is treated as a cut.
   return { ...combined, cut: combined.cut || combined.lossShare >= 1 };
 }
 
@@ -54,7 +56,7 @@ export const isSameShape = (one: LinkShape, other: LinkShape): boolean =>
   one.lossShare === other.lossShare &&
   one.bytesPerSecond === other.bytesPerSecond;
 
-/** A day: longer is a mistake in the unit. */
+/** One day. A longer delay is probably a mistake in the unit. */
 const maxDelayMs = 86_400_000;
 
 function checkNumber(name: string, value: number | undefined, least: number, most: number): void {
@@ -62,7 +64,7 @@ function checkNumber(name: string, value: number | undefined, least: number, mos
   throw new RingraftError('BAD_REQUEST', `${name} is ${value}: it has to be from ${least} to ${most}`);
 }
 
-/** Throws BAD_REQUEST for what no link can be. */
+/** Throws BAD_REQUEST if a value is out of range. */
 export function checkEffect({ delayMs, jitterMs, lossShare, bytesPerSecond }: LinkEffect): void {
   checkNumber('delayMs', delayMs, 0, maxDelayMs);
   checkNumber('jitterMs', jitterMs, 0, maxDelayMs);

@@ -1,5 +1,6 @@
 /**
- * A small file system in memory, mounted where a node has its data, that can really be full: a file takes what is free. Linux and root.
+ * A small tmpfs, mounted at a node's data directory, for real disk-full faults: a filler file takes the free space.
+ * Requires root on Linux.
  */
 import { spawnSync } from 'node:child_process';
 import {
@@ -25,7 +26,7 @@ export class SmallDisk {
 
   private constructor(readonly path: string) {}
 
-  /** undefined: this machine, or this user, does not let us. */
+  /** Returns undefined if this machine or user cannot mount a tmpfs. */
   static mount(path: string, sizeBytes: number): SmallDisk | undefined {
     if (process.platform !== 'linux' || process.getuid?.() !== 0) return undefined;
     mkdirSync(path, { recursive: true });
@@ -43,7 +44,7 @@ export class SmallDisk {
     return bavail * bsize;
   }
 
-  /** All but `leftBytes`, once. */
+  /** Fills the file system once, leaving `leftBytes` free. */
   fill(leftBytes = 0): void {
     this.filler ??= openSync(join(this.path, 'filler'), 'a');
     for (let size = largestPieceBytes; size >= 1; size >>= 1) {
@@ -51,7 +52,7 @@ export class SmallDisk {
       try {
         while (this.freeBytes - size >= leftBytes) writeSync(this.filler, piece);
       } catch {
-        // No room for so much.
+        // This piece does not fit, so a smaller one is tried.
       }
     }
   }
@@ -63,7 +64,7 @@ export class SmallDisk {
     else ftruncateSync(this.filler, Math.max(0, fstatSync(this.filler).size - lackingBytes));
   }
 
-  /** Also what comes free again, until `makeRoom`. */
+  /** Fills the file system, and keeps filling any space that is freed, until `makeRoom`. */
   keepFull(): void {
     this.fill();
     this.timer ??= setInterval(() => this.fill(), againMs);
@@ -77,7 +78,7 @@ export class SmallDisk {
     rmSync(join(this.path, 'filler'), { force: true });
   }
 
-  /** What is there stays, in a directory of the same name. */
+  /** Unmounts the file system, and keeps its content in an ordinary directory at the same path. */
   unmountAndKeep(): void {
     this.makeRoom();
     const kept = `${this.path}.kept`;
@@ -87,7 +88,7 @@ export class SmallDisk {
     renameSync(kept, this.path);
   }
 
-  /** Whoever has files open there keeps them until it ends. */
+  /** Unmounts lazily: a process with open files there keeps them until it ends. */
   unmount(): void {
     this.makeRoom();
     spawnSync('umount', ['-l', this.path]);

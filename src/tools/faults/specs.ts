@@ -1,4 +1,4 @@
-/** The faults that can be injected, as data: what a script asks for, what a nemesis draws, what a record of a run holds. */
+/** The faults that can be injected, as data. Scripts, the nemesis and the records of runs all use this type. */
 import { assertNever, formatDuration } from '../../base/index.js';
 
 export type FaultSpec =
@@ -45,7 +45,7 @@ export const faultKinds = [
   'clock-jump',
 ] as const satisfies readonly FaultKind[];
 
-/** One line for people, in the words of the scripts. */
+/** Describes a fault in one line, in the syntax of fault scripts. */
 export function describeFault(spec: FaultSpec): string {
   switch (spec.kind) {
     case 'split':

@@ -1,7 +1,8 @@
 /**
- * The words of fault injection. A *host* is what fails together on a network: one node and its broker (nats-server),
- * both named by the node. An *endpoint* is one of its processes: `n1` the node, `nats-n1` its broker. A *link* is one
- * direction between two endpoints, either two brokers or a broker and its own node.
+ * The vocabulary of fault injection:
+ * - A *host* is one node and its broker (nats-server), which fail together on a network. It has the node's name.
+ * - An *endpoint* is one of a host's processes: `n1` is the node, and `nats-n1` its broker.
+ * - A *link* is one direction between two endpoints: two brokers, or a broker and its own node.
  */
 export type Endpoint = string;
 
@@ -9,49 +10,56 @@ export const brokerOf = (nodeId: string): Endpoint => `nats-${nodeId}`;
 
 export type Link = { readonly from: Endpoint; readonly to: Endpoint };
 
-/** What happens to the bytes of one direction. What is left out is as it would be without the fault. */
+/** The effect of a fault on one link. Omitted properties are not affected. */
 export type LinkEffect = {
-  /** Nothing arrives while it lasts. What TCP still holds then arrives afterwards, as after a real partition. */
+  /**
+   * Nothing arrives while the link is cut. Data that TCP still buffers arrives afterwards, as after a real partition.
+   */
   readonly cut?: boolean;
   readonly delayMs?: number;
-  /** Uniformly up to so much more or less than `delayMs`; bytes of one connection stay in order. */
+  /**
+   * A uniform random deviation from `delayMs`, up to this amount either way. The bytes of a connection stay in order.
+   */
   readonly jitterMs?: number;
-  /** 0 to 1, of packets; TCP repeats them, so what is seen is delay. */
+  /** The fraction of packets lost, from 0 to 1. TCP retransmits them, so the visible effect is delay. */
   readonly lossShare?: number;
   readonly bytesPerSecond?: number;
 };
 
-/** One fault of links, as one whole: injected and removed together. */
+/** A network fault: a set of link effects that are injected and removed together. */
 export type LinkFault = {
   readonly id: string;
-  /** For people: "n1, n2 | n3, n4, n5". */
+  /** A human-readable description, such as "n1, n2 | n3, n4, n5". */
   readonly description: string;
   readonly effects: readonly (Link & { readonly effect: LinkEffect })[];
 };
 
-/** Who heard whom: for every pair of different brokers whether a message published at `from` reached `to`. */
+/** The result of a probe for one pair of brokers: whether a message published at `from` reached `to`. */
 export type Reach = {
   readonly from: Endpoint;
   readonly to: Endpoint;
   readonly reached: boolean;
-  /** How long it took; there where it reached. */
+  /** The latency, if the message arrived. */
   readonly afterMs?: number;
 };
 
-/** What a local cluster with a topology can be told to do to its links. All faults in force add up. */
+/** Controls the links of a local cluster that has one broker per node. The effects of all active faults add up. */
 export type FaultControl = {
-  /** Resolves once it is in force. CONFLICT when a fault of that id is; BAD_REQUEST, saying why, when this back end cannot. */
+  /**
+   * Resolves once the fault is active. Rejects with CONFLICT if its id is in use, and with BAD_REQUEST if the back end
+   * does not support it.
+   */
   inject(fault: LinkFault): Promise<void>;
-  /** False: there is none of that id. */
+  /** Returns false if no fault has that id. */
   remove(id: string): Promise<boolean>;
-  /** Removes all; how many there were. */
+  /** Removes all faults, and returns their number. */
   heal(): Promise<number>;
   list(): Promise<readonly LinkFault[]>;
-  /** Ends the connections of these links at once (TCP reset); how many there were. */
+  /** Ends the connections on these links with a TCP reset, and returns their number. */
   reset(links: readonly Link[]): Promise<number>;
   /**
-   * Publishes messages of about `bytes` at every broker and listens at every other for so long; ends early when all have
-   * heard all.
+   * Publishes a message of about `bytes` from every broker to every other one, and waits until all have arrived or
+   * `timeoutMs` has passed.
    */
   probe(timeoutMs: number, bytes?: number): Promise<readonly Reach[]>;
 };

@@ -1,9 +1,9 @@
-/** How kvctl gets into the cluster on this machine: as its administrator, where it is secured. */
+/** The credentials of kvctl for the local cluster: if that is secured, kvctl connects as its administrator. */
 import { join } from 'node:path';
 import { type ClusterConfig, loadConfig } from '../../protocol/config/index.js';
 import { configFileOf } from '../security/index.js';
 import type { LocalState } from './state.js';
 
-/** undefined: everybody on this machine may connect. */
+/** Returns undefined if the cluster is not secured, so that any user of this machine may connect. */
 export const localConfig = ({ secureDirectory }: LocalState): ClusterConfig | undefined =>
   secureDirectory === undefined ? undefined : loadConfig(join(secureDirectory, configFileOf('admin')));

@@ -1,6 +1,7 @@
 /**
- * Several nats-servers that are one cluster, joined directly: as in production, where none of them may be the only one. Nodes
- * and clients know all of them and connect to any. (Where links are to be disturbed each node has its own: topology.ts.)
+ * Plans a NATS cluster of directly connected servers, as in production, where no server may be a single point of
+ * failure. Nodes and clients know all servers and connect to any. For fault injection, each node has its own server
+ * instead: see topology.ts.
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-/** The nats-servers of a local cluster: how one is started, when it serves. */
+/** Starts the nats-servers of a local cluster, and waits until they accept connections. */
 import { pause, RingraftError } from '../../base/index.js';
 import { logPathOf, logTail } from './places.js';
 import { accepts } from './ports.js';
@@ -9,7 +9,7 @@ const acceptTimeoutMs = 10_000;
 
 const acceptPollMs = 20;
 
-/** Starts one (again) and records it, unless another command has started it meanwhile. */
+/** Starts or restarts a broker and records it, unless another command has started it meanwhile. */
 export function startBroker(
   stateDirectory: string,
   broker: Omit<LocalBroker, 'pid' | 'startTime'>,
@@ -24,7 +24,7 @@ export function startBroker(
   });
 }
 
-/** UNREACHABLE, with the end of its log, when it does not listen in time. */
+/** Rejects with UNREACHABLE and the end of the broker's log if it does not listen in time. */
 export async function untilAccepts(
   stateDirectory: string,
   broker: LocalBroker,

@@ -1,4 +1,4 @@
-/** The cluster on this machine, as fault injection sees it. */
+/** Implements the interface for fault injection (`FaultGround`) on the local cluster. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pause, RingraftError } from '../../base/index.js';
@@ -20,7 +20,7 @@ import { type LocalBroker, type LocalNode, type LocalState, readState } from './
 
 export const ledgerOf = (stateDirectory: string): Ledger => new Ledger(join(stateDirectory, 'faults', 'in-force'));
 
-/** The broker of a node; undefined where all nodes share one. */
+/** Returns the broker of that name, or undefined if there is none, as for the name of a node. */
 const brokerNamed = (state: LocalState, name: string): LocalBroker | undefined =>
   state.brokers.find((broker) => broker.name === name);
 
@@ -65,12 +65,12 @@ class LocalFaultProcesses implements FaultProcesses {
   }
 }
 
-/** How often the log of a process says it. */
+/** Counts the matches of a pattern in a log file. */
 function countIn(logPath: string, pattern: RegExp): number {
   try {
     return readFileSync(logPath, 'utf8').match(pattern)?.length ?? 0;
   } catch {
-    // It has logged nothing.
+    // The process has no log yet.
     return 0;
   }
 }

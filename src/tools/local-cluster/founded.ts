@@ -1,8 +1,10 @@
 /**
- * What a local cluster was founded with, and keeps: `kvctl up` brings it back with its data, whatever options it was founded by.
+ * The bootstrap settings of a local cluster, which it keeps: `kvctl up` restarts it with its data, whatever options it
+ * was created with.
  *
- * The configuration that the nodes ran with says what is so; beside it stands which file it came from, and what that file said: options
- * went before it. A file that says something else by now, or another one that does, is a mistake and no wish.
+ * The effective configuration that the nodes ran with is authoritative. `founded.json` records which file it came from,
+ * and what that file said before options overrode it. If that file has changed these settings since, or another file
+ * differs in them, that is an error and not a request to reconfigure.
  */
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -12,20 +14,20 @@ import { type ClusterConfig, loadConfig } from '../../protocol/config/index.js';
 import { memberIds } from './nodes.js';
 import { dataPathOf, effectiveConfigOf } from './places.js';
 
-/** In a configuration file, as it stands there. */
+/** The raw content of a configuration file. */
 type Settings = Readonly<Record<string, unknown>>;
 
 type Origin = { readonly source: string; readonly said: Readonly<Record<string, string>> };
 
 export type Founded = {
   readonly config: ClusterConfig;
-  /** The configuration file it came from, where it is still there; else the one the nodes ran with. */
+  /** The original configuration file if it still exists, otherwise the effective one. */
   readonly source: string;
-  /** Its keys and certificates; undefined: everybody on this machine may connect. */
+  /** The directory with the cluster's keys and certificates. Undefined if the cluster is not secured. */
   readonly secureDirectory: string | undefined;
   readonly said: Origin['said'] | undefined;
   readonly members: readonly string[];
-  /** What its nodes keep their state in. */
+  /** The storage engine of the nodes. */
   readonly engine: string;
 };
 
@@ -40,12 +42,12 @@ function readOrigin(directory: string): Origin | undefined {
   try {
     return JSON.parse(readFileSync(originOf(directory), 'utf8')) as Origin;
   } catch {
-    // Founded by a version that did not write it.
+    // The cluster was bootstrapped by a version that did not write this file.
     return undefined;
   }
 }
 
-/** Asked of the files where the configuration leaves it to the nodes. */
+/** Detects the storage engine from the data files, for a configuration that does not name one. */
 function engineOf(directory: string, members: readonly string[]): string {
   const found = members.map((id) => {
     const path = join(dataPathOf(directory, id), 'state');
@@ -54,7 +56,10 @@ function engineOf(directory: string, members: readonly string[]): string {
   return found.find((engine) => engine !== undefined) ?? 'rocksdb';
 }
 
-/** undefined: there are no data of a cluster. `usual`: where its configuration lies when nothing is known of it. */
+/**
+ * Returns undefined if the directory has no cluster data. `usual` is the configuration file to assume if none was
+ * recorded.
+ */
 export function readFounded(directory: string, usual: string): Founded | undefined {
   const path = effectiveConfigOf(directory);
   if (!hasData(directory) || !existsSync(path)) return undefined;
@@ -72,7 +77,10 @@ export function readFounded(directory: string, usual: string): Founded | undefin
   };
 }
 
-/** For the next `kvctl up`: called when a cluster begins, with the configuration as it was before options changed it. */
+/**
+ * Records the source of the configuration at bootstrap, for the next `kvctl up`. `said` is that configuration before
+ * options changed it.
+ */
 export function recordOrigin(directory: string, source: string, said: ClusterConfig): void {
   const origin: Origin = { source, said: textsOf(said) };
   writeFileSync(originOf(directory), `${JSON.stringify(origin, null, 2)}\n`);
@@ -83,7 +91,7 @@ export const forgetOrigin = (directory: string): void => rmSync(originOf(directo
 const nodeText = ({ id, zone, weight }: ClusterConfig['nodes'][number]): string =>
   `${id} (zone ${zone}${weight === 1 ? '' : `, weight ${weight}`})`;
 
-/** What stays as it was founded, for people. */
+/** The settings that are fixed at bootstrap, as text for messages. */
 const textsOf = ({ cluster, shards, replication, engine, nodes }: ClusterConfig): Readonly<Record<string, string>> => ({
   cluster,
   shards: String(shards),
@@ -98,13 +106,16 @@ const idsOf = (nodes: ClusterConfig['nodes']): string =>
     .sort()
     .join();
 
-/** Whether a file has been brought up to date with nodes that came and went since. */
+/** Whether a file was updated to list the current members, after nodes were added or removed. */
 const hasMembers = ({ config, members }: Founded, { nodes }: ClusterConfig): boolean =>
   idsOf(nodes) === [...members].sort().join() && idsOf(nodes) !== idsOf(config.nodes);
 
 const anew = '`kvctl up --fresh` deletes its data and begins anew';
 
-/** Throws CONFLICT when a configuration says otherwise than the cluster is. `isItsOwn`: options may have gone before it. */
+/**
+ * Throws CONFLICT if a configuration file contradicts the bootstrap settings. `isItsOwn` means that the cluster was
+ * created from this file, which options may have overridden.
+ */
 export function checkFile(founded: Founded, path: string, isItsOwn: boolean): void {
   const given = loadConfig(path);
   const texts = textsOf(given);
@@ -122,7 +133,7 @@ export function checkFile(founded: Founded, path: string, isItsOwn: boolean): vo
 
 export type Counts = { readonly shards?: number | undefined; readonly nodes?: number | undefined };
 
-/** Throws CONFLICT when options ask for another cluster than there is. */
+/** Throws CONFLICT if `--shards` or `--nodes` contradicts the existing cluster. */
 export function checkCounts({ config, members }: Founded, { shards, nodes }: Counts): void {
   if (shards !== undefined && shards !== config.shards) {
     const what = `the cluster here was founded with ${counted(config.shards, 'shard')}; \`kvctl cluster grow-shards\` makes more while it runs`;
@@ -133,7 +144,7 @@ export function checkCounts({ config, members }: Founded, { shards, nodes }: Cou
   throw new RingraftError('CONFLICT', `--nodes ${nodes}: ${what}; \`kvctl node add\` adds one while it runs; ${anew}`);
 }
 
-/** What a configuration has to say of the cluster that was founded; `given`: that configuration. */
+/** Returns the bootstrap settings, which override those of the configuration `given`. */
 export function foundedSettings(directory: string, given: Settings): Settings {
   const { cluster, shards, replication, nodes, engine } = loadConfig(effectiveConfigOf(directory));
   return {

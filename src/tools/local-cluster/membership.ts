@@ -1,12 +1,12 @@
 /**
- * Nodes that came to a local cluster, or left it for good, since its configuration was written: kept beside its data, so
- * that `kvctl up` starts the nodes there were.
+ * The nodes that were added to or removed from a local cluster since its configuration was written. The list is stored
+ * beside the data, so that `kvctl up` starts the current members.
  */
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { withStateLock } from './state-lock.js';
 
-/** Starts with `--join`: its configuration comes from the cluster. */
+/** An added node starts with `--join`, and gets its configuration from the cluster. */
 export type AddedNode = { readonly id: string; readonly zone: string; readonly weight: number };
 
 export type Membership = { readonly added: readonly AddedNode[]; readonly removed: readonly string[] };
@@ -43,7 +43,7 @@ export function recordRemoved(directory: string, removedId: string): void {
   }));
 }
 
-/** With the data goes what was known of them. */
+/** Call this when the cluster's data is deleted. */
 export function forgetMembership(directory: string): void {
   rmSync(join(directory, fileName), { force: true });
 }

@@ -1,17 +1,20 @@
-/** nats-server on this machine: where it is, and how it comes here. Also what sets up a checkout installs it with this. */
+/** Finds and installs nats-server on this machine. The setup script of a checkout uses this too. */
 import { spawnSync } from 'node:child_process';
 import { messageOf, RingraftError } from '../../base/index.js';
 import { type Environment, programPath } from './programs.js';
 
 type Step = { readonly what: string; readonly command: string; readonly args: readonly string[] };
 
-/** Path of nats-server; undefined: there is none. Where others use its variable it has an address. */
+/**
+ * Returns the path of nats-server, or undefined. NATS_SERVER is ignored if it holds a URL, as it does for some other
+ * programs.
+ */
 export function natsServerPath(env: Environment): string | undefined {
   const named = env.NATS_SERVER?.includes('://') === true ? undefined : env.NATS_SERVER;
   return named || programPath('nats-server', env);
 }
 
-/** The same; UNREACHABLE with what to do when there is none. */
+/** Returns the path of nats-server. Throws UNREACHABLE with installation advice if it is missing. */
 export function findNatsServer(env: Environment): string {
   const found = natsServerPath(env);
   if (found !== undefined) return found;
@@ -22,10 +25,13 @@ export function findNatsServer(env: Environment): string {
   );
 }
 
-/** What `nats-server -v` prints; empty if it does not run. */
+/** Returns the output of `nats-server -v`, or an empty string if it cannot be run. */
 export const natsServerVersion = (path: string): string => spawnSync(path, ['-v'], { encoding: 'utf8' }).stdout ?? '';
 
-/** With the packages of this system. None: it has none that we know, or does not let this user install them. */
+/**
+ * Returns the commands that install nats-server with the system's package manager. There are none if that is not
+ * supported, or if this user may not install packages.
+ */
 function installSteps(env: Environment): readonly Step[] {
   if (process.platform === 'darwin' && programPath('brew', env) !== undefined) {
     return [{ what: 'Installing nats-server', command: 'brew', args: ['install', 'nats-server'] }];
@@ -47,7 +53,7 @@ function installSteps(env: Environment): readonly Step[] {
   ];
 }
 
-/** Installs it where it is missing. UNREACHABLE, with what the installer printed, when that is no use. */
+/** Installs nats-server if it is missing. Throws UNREACHABLE with the installer's output if that fails. */
 export function installNatsServer(env: Environment, say: (text: string) => void): void {
   if (natsServerPath(env) !== undefined) return;
   for (const { what, command, args } of installSteps(env)) {

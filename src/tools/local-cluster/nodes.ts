@@ -1,4 +1,4 @@
-/** Single nodes of a local cluster: with which flags they start, which of them should run. */
+/** Starts the nodes of a local cluster: their flags, and which of them should be running. */
 import { existsSync, mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { loadConfig } from '../../protocol/config/index.js';
@@ -8,14 +8,17 @@ import { type LocalProcesses, startCommand, systemProcesses } from './processes.
 import { kvdPath } from './programs.js';
 import { changeState, type LocalNode, type LocalState, readState, serverText } from './state.js';
 
-/** With a broker of its own: where it is, and that the node takes faults. */
+/** The flags for a node with its own broker: that broker's URL, and the file that enables fault injection. */
 function topologyFlags(stateDirectory: string, { topology }: LocalState, id: string): readonly string[] {
   if (topology === undefined) return [];
   const url = topology.nodeUrls[id];
   return [...(url === undefined ? [] : ['--nats', url]), '--faults', faultFileOf(stateDirectory, id)];
 }
 
-/** The subjects that a node answers to are its own setting: one that joins has to serve whom the others serve. */
+/**
+ * The subject prefix and JetStream domain are per-node settings, so a joining node must be given those of the other
+ * nodes.
+ */
 function subjectFlags({ configPath }: LocalState): readonly string[] {
   const { subjectPrefix, jetstreamDomain } = loadConfig(configPath);
   const domain = jetstreamDomain === undefined ? [] : [`jetstreamDomain=${jetstreamDomain}`];
@@ -23,22 +26,23 @@ function subjectFlags({ configPath }: LocalState): readonly string[] {
   return [...prefix, ...domain].flatMap((setting) => ['--set', setting]);
 }
 
-/** A node of the configuration starts with it; one that was added asks the cluster to take it in. */
+/** A node in the configuration file starts with that file. A node that was added later starts with `--join`. */
 function flagsOf(stateDirectory: string, state: LocalState, id: string): readonly string[] {
   const faults = topologyFlags(stateDirectory, state, id);
   const ending = ['--data', dataPathOf(stateDirectory, id), '--log-format', 'json', '--processes', '1', ...faults];
   const added = readMembership(stateDirectory).added.find((node) => node.id === id);
   if (added === undefined) return ['--config', state.configPath, '--node', id, ...ending];
-  // Who the node is to NATS stands in the file; what else it says of the cluster is not read by one that joins.
+  // In a secured cluster, the file provides the node's NATS credentials. A joining node ignores the file's cluster
+  // settings.
   const access = state.secureDirectory === undefined ? subjectFlags(state) : ['--config', state.configPath];
   const cluster = ['--join', '--cluster', state.cluster, '--nats', serverText(state), ...access];
   return [...cluster, '--node', id, '--zone', added.zone, '--weight', String(added.weight), ...ending];
 }
 
-/** The young generation of Node 20, in MB: that of newer versions takes 25 MB more, and operations are no faster for it. */
+/** Keeps V8's young generation at the size that Node 20 uses. Newer versions use 25 MB more, with no gain in speed. */
 const memoryFlag = '--max-semi-space-size=16';
 
-/** Starts one node (again) and records it, unless another command has started it meanwhile. */
+/** Starts or restarts a node and records it, unless another command has started it meanwhile. */
 export function startNode(stateDirectory: string, id: string, processes: LocalProcesses = systemProcesses): LocalState {
   return changeState(stateDirectory, (state) => {
     if (state.nodes.some((node) => node.id === id && processes.isRunning(node))) return state;
@@ -59,7 +63,10 @@ export function forgetNode(stateDirectory: string, id: string): void {
   changeState(stateDirectory, (state) => ({ ...state, nodes: state.nodes.filter((node) => node.id !== id) }));
 }
 
-/** Nodes that belong to the cluster: those of the configuration that are still in it, and those that came with data. */
+/**
+ * Returns the current members: the configured nodes that were not removed, and the added nodes that have a data
+ * directory.
+ */
 export function memberIds(stateDirectory: string, configPath: string): readonly string[] {
   const { added, removed } = readMembership(stateDirectory);
   const gone = new Set([...removed, ...added.map(({ id }) => id)]);
@@ -74,14 +81,14 @@ export function isClusterRunning(state: LocalState, processes: LocalProcesses = 
   );
 }
 
-/** Starts what should run and does not, of a cluster that runs. undefined: none runs. */
+/** Starts the members that are not running. Returns undefined if the cluster itself is not running. */
 export function startMissingNodes(
   stateDirectory: string,
   processes: LocalProcesses,
 ): { readonly state: LocalState; readonly started: readonly string[] } | undefined {
   let state = readState(stateDirectory);
   if (state === undefined || !isClusterRunning(state, processes)) return undefined;
-  // Without those that ended and left for good.
+  // Stopped nodes are dropped from the state, so that those that were removed do not stay listed.
   state = changeState(stateDirectory, (now) => ({
     ...now,
     nodes: now.nodes.filter((node) => processes.isRunning(node)),

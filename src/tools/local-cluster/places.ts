@@ -1,8 +1,11 @@
-/** Where a local cluster keeps what: all of it in one directory. */
+/** The paths of a local cluster's files, which are all in one directory. */
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-/** The configuration that the nodes run with. It stays when they are stopped: there is a cluster that can be started again. */
+/**
+ * The effective configuration that the nodes run with. It remains after they stop, and shows that there is a cluster to
+ * restart.
+ */
 export const effectiveConfigOf = (directory: string): string => join(directory, 'cluster.config.json');
 
 export const logPathOf = (stateDirectory: string, name: string): string => join(stateDirectory, 'logs', `${name}.log`);
@@ -12,5 +15,5 @@ export const dataPathOf = (stateDirectory: string, id: string): string => join(s
 export const logTail = (path: string): string =>
   existsSync(path) ? readFileSync(path, 'utf8').trimEnd().split('\n').slice(-5).join('\n') : '';
 
-/** Where a node is told of faults to be made inside of it. */
+/** The file that lists the faults that a node has to simulate. */
 export const faultFileOf = (stateDirectory: string, id: string): string => join(stateDirectory, 'faults', `${id}.json`);

@@ -1,7 +1,7 @@
-/** Ports of the loopback interface: free ones, and whether something listens at one. */
+/** TCP ports: finds free ones on the loopback interface, and tests whether one accepts connections. */
 import { connect as connectSocket, createServer, type Server } from 'node:net';
 
-/** So many different ports of the loopback interface on which nothing listens. */
+/** Returns `count` distinct free ports on the loopback interface. */
 export async function freePorts(count: number): Promise<readonly number[]> {
   const listening = (server: Server): Promise<number> =>
     new Promise((resolve, reject) => {

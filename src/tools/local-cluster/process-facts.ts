@@ -1,13 +1,13 @@
-/** What the kernel says of a process that was started, and whether it is still that one. */
+/** Identifies a started process, and checks whether it is still running, despite the reuse of process ids. */
 import { readFileSync } from 'node:fs';
 
 export type LocalProcess = {
   readonly pid: number;
-  /** Start time from the kernel where it tells: a process id may be used again by another process. */
+  /** The start time from the kernel, if available. It tells this process from a later one with the same id. */
   readonly startTime: string | undefined;
 };
 
-/** What the kernel says of a process, from its third field on; nothing where it cannot be told. */
+/** Returns the fields of `/proc/PID/stat` from the third on, or none if the file cannot be read. */
 export function statOf(pid: number): readonly string[] {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
@@ -17,22 +17,22 @@ export function statOf(pid: number): readonly string[] {
   }
 }
 
-/** The kernel's start time of a process; undefined where it cannot be told. */
+/** Returns the kernel's start time of a process, or undefined if it is not available. */
 export const startTimeOf = (pid: number): string | undefined => statOf(pid)[19];
 
 /** Whether it was stopped by SIGSTOP and has not been continued. */
 export const isPaused = ({ pid }: LocalProcess): boolean => statOf(pid)[0] === 'T';
 
 export function isRunning({ pid, startTime }: LocalProcess): boolean {
-  // 0 would mean every process of this group.
+  // A pid of 0 would address the whole process group.
   if (pid <= 0) return false;
   try {
     process.kill(pid, 0);
   } catch (error) {
-    // It runs, as another user.
+    // EPERM means that the process exists, but belongs to another user.
     if ((error as NodeJS.ErrnoException).code !== 'EPERM') return false;
   }
-  // Ended, and its parent has not looked yet.
+  // A zombie has ended, although its parent has not reaped it yet.
   if (statOf(pid)[0] === 'Z') return false;
   return startTime === undefined || startTimeOf(pid) === startTime;
 }

@@ -1,4 +1,4 @@
-/** Processes of this machine as a port, so that tests need none. */
+/** Process control behind an interface, so that tests need no real processes. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, openSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
@@ -6,18 +6,24 @@ import { type Clock, messageOf, pause, RingraftError, systemClock } from '../../
 import { isRunning, type LocalProcess, processOf } from './process-facts.js';
 
 export type LocalProcesses = {
-  /** Starts a program that outlives this one; what it prints is added to the log. */
+  /** Starts a detached process, and appends its output to the log. */
   start(command: string, args: readonly string[], logPath: string): LocalProcess;
   isRunning(target: LocalProcess): boolean;
-  /** Only to the process that was started, never to one that has its number now. False: it does not run any more. */
+  /**
+   * Signals the process that was started, never a later one with the same id. Returns false if it is no longer running.
+   */
   signal(target: LocalProcess, signal: NodeJS.Signals): boolean;
 };
 
 /**
- * For the C library of nodes; here and below a user's own settings come first. Buffers of 64 KiB from sockets, messages
- * and small ones that stay share its heap: with few arenas, and pieces from 256 KiB on always given back, few holes are left in it;
- * pieces of 64 KiB come and go too often for that. What is larger than a huge page the system may give in huge pages: a node looks
- * for keys all over its memory. Node's own code is not in huge pages (`--use-largepages`): the nodes of a machine share it otherwise.
+ * The glibc malloc settings for nodes. The user's environment overrides these and `brokerSettings`.
+ *
+ * Socket buffers of 64 KiB, messages and small long-lived objects share the heap. Few arenas, and returning allocations
+ * of 256 KiB or more to the system, keep fragmentation low; the 64 KiB buffers are allocated too often to be returned
+ * each time.
+ *
+ * Large allocations may use huge pages, because key lookups touch all of a node's memory. Node's own code does not
+ * (`--use-largepages`), because the nodes of a machine could then no longer share it.
  */
 export const allocatorSettings: Readonly<Record<string, string>> = {
   MALLOC_ARENA_MAX: '2',
@@ -28,14 +34,14 @@ export const allocatorSettings: Readonly<Record<string, string>> = {
 };
 
 /**
- * For nats-server. It would use every core, and its threads look for work on all of them: beside nodes that use what there is, a put
- * took 14 to 18 % more processor time for that (docs/performance.md).
+ * Limits nats-server to a quarter of the cores. By default its idle threads spin on all of them, which costs 14 to 18 %
+ * more CPU time per put beside busy nodes (docs/performance.md).
  */
 const brokerSettings = (cores: number): Readonly<Record<string, string>> => ({
   GOMAXPROCS: String(Math.max(1, Math.floor(cores / 4))),
 });
 
-/** With exactly this environment; it outlives this process, and what it prints is added to the log. */
+/** Starts a detached process with exactly this environment, and appends its output to the log. */
 export function startDetached(
   command: string,
   args: readonly string[],
@@ -57,7 +63,7 @@ export const systemProcesses: LocalProcesses = {
       ...allocatorSettings,
       ...brokerSettings(availableParallelism()),
       ...process.env,
-      // It names a cluster to talk to; nodes would take it for their own server.
+      // NATS_URL names the cluster that kvctl talks to. A node would mistake it for its own server.
       NATS_URL: undefined,
     }),
   isRunning,
@@ -72,20 +78,20 @@ export const systemProcesses: LocalProcesses = {
   },
 };
 
-/** A program with its arguments, as one list. */
+/** `command` is the program followed by its arguments. */
 export function startCommand(processes: LocalProcesses, command: readonly string[], logPath: string): LocalProcess {
   const [program = '', ...args] = command;
   return processes.start(program, args, logPath);
 }
 
-/** What a local cluster is run with. */
+/** The system interfaces that a local cluster uses, which tests replace. */
 export type LocalPorts = { readonly processes: LocalProcesses; readonly clock: Clock };
 
 export const systemPorts: LocalPorts = { processes: systemProcesses, clock: systemClock };
 
 const pollMs = 20;
 
-/** False: some still run after so long. */
+/** Returns false if a process is still running after the timeout. */
 export async function untilStopped(
   { processes, clock }: LocalPorts,
   targets: readonly LocalProcess[],

@@ -1,6 +1,6 @@
 /**
- * Waits until a local cluster serves: for as long as it comes nearer to that, however long it takes. Nodes may have snapshots to
- * install, shard by shard, before they answer.
+ * Waits until a local cluster is ready. There is no overall timeout as long as the cluster makes progress, because
+ * nodes may first have to install snapshots, shard by shard.
  */
 import { isRingraftError, pause, RingraftError } from '../../base/index.js';
 import { counted } from '../../base/text/index.js';
@@ -14,23 +14,26 @@ import type { LocalNode, LocalState } from './state.js';
 
 export type Connect = (state: LocalState, timeoutMs: number) => Promise<RingraftClient>;
 
-/** Without any progress. */
+/** The timeout without any progress. */
 const patienceMs = 60_000;
 const pollMs = 50;
 const answerMs = 2000;
-/** Of processor time, in ticks of 10 ms: a node that has no work takes longer for so much than the patience lasts. */
+/** The CPU time, in ticks of 10 ms, that counts as progress. An idle node uses less than this within the timeout. */
 const workTicks = 200;
 
 type Found = {
-  /** What is not as it should be, for people; empty: the cluster is ready. */
+  /** Human-readable reasons why the cluster is not ready. Empty if it is. */
   readonly missing: readonly string[];
-  /** Each only grows while there is progress. */
+  /** Progress counters. An increase in any of them restarts the timeout. */
   readonly marks: Readonly<Record<string, number>>;
-  /** Of every node, once the cluster is ready. */
+  /** The status of every node, once the cluster is ready. */
   readonly statuses?: readonly NodeStatus[];
 };
 
-/** The processor time of a silent node tells whether it is at work; 0 where the system does not tell. */
+/**
+ * Returns a node's CPU time in units of `workTicks`, which shows whether an unresponsive node is working. It is 0 if
+ * the system does not report it.
+ */
 function workOf({ pid }: LocalNode): number {
   const fields = statOf(pid);
   const ticks = Number(fields[11]) + Number(fields[12]);
@@ -67,10 +70,10 @@ async function lookAt(client: RingraftClient, { nodes }: LocalState): Promise<Fo
   const led = leaders.filter((leader) => leader !== null).length;
   marks.led = led;
   marks.epoch = map.epoch;
-  // A range that a forced recovery found no replica of has no leader until the operator empties it.
+  // A shard that had no surviving replica in a forced recovery has no leader until the operator empties it.
   const lost = map.shards.filter(({ isLost }, at) => isLost === true && leaders[at] === null).length;
   const isServing = led + lost === leaders.length && map.epoch > 0 && !statuses.includes(undefined);
-  // Snapshots alone keep nobody from using the cluster.
+  // Snapshot transfers alone do not prevent clients from using the cluster.
   if (isServing) return { missing: [], marks, statuses: statuses.filter((status) => status !== undefined) };
   if (map.epoch === 0) missing.unshift('not every node has begun');
   else if (led < leaders.length) missing.unshift(`${led} of ${counted(leaders.length, 'shard')} led`);
@@ -96,8 +99,9 @@ const stopped = (stateDirectory: string, what: string, log: string): RingraftErr
   new RingraftError('UNREACHABLE', `${what} stopped. The end of its log:\n${logTail(logPathOf(stateDirectory, log))}`);
 
 /**
- * Resolves with the nodes' statuses once every node answers, the cluster is founded, and every shard has a leader. UNREACHABLE when a node
- * or nats-server stopped, with the end of its log, or when nothing has changed for a minute. `say` is told what is waited for.
+ * Resolves with the nodes' statuses once every node responds, the cluster is bootstrapped, and every shard has a
+ * leader. Rejects with UNREACHABLE if a node or nats-server has stopped, quoting the end of its log, or after a minute
+ * without progress. `say` receives what is still missing.
  */
 export async function untilReady(
   stateDirectory: string,
@@ -110,7 +114,8 @@ export async function untilReady(
   for (let progressMs = clock.nowMs(); ; await pause(clock, pollMs)) {
     const dead = state.nodes.find((node) => !processes.isRunning(node));
     if (dead !== undefined) throw stopped(stateDirectory, `node ${dead.id}`, dead.id);
-    // Its port may have been taken between the search and the start: what answers there is somebody else's.
+    // The broker's port may have been taken before it started. The server that responds there is then not this
+    // cluster's.
     const [broker] = state.brokers;
     if (broker !== undefined && !state.brokers.some((each) => processes.isRunning(each))) {
       throw stopped(stateDirectory, broker.name, broker.name);

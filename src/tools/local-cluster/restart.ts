@@ -1,4 +1,7 @@
-/** Stopping, starting and restarting single nodes of a local cluster, so that no shard is taken away. */
+/**
+ * Stops, starts and restarts single nodes of a local cluster, as in a rolling restart, without making a shard
+ * unavailable.
+ */
 import { pause, RingraftError } from '../../base/index.js';
 import { askView, type Waiter, waitUntil } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
@@ -10,20 +13,20 @@ import type { LocalPorts } from './processes.js';
 import type { LocalNode, LocalState } from './state.js';
 
 const stopPollMs = 50;
-/** How long kvctl stays after Ctrl-C to start again what it has stopped. */
+/** How long kvctl waits after Ctrl-C for a stopping node to end, so that it can start the node again. */
 const lastChanceMs = 1500;
 
-/** A cluster on this machine, for who stops and starts single nodes of it. */
+/** The context for stopping and starting single nodes of a local cluster. */
 export type LocalControl = LocalPorts &
   Waiter & {
     readonly stateDirectory: string;
-    /** Of each question to the cluster. */
+    /** The timeout of each request to the cluster. */
     readonly timeoutMs: number;
-    /** The cluster as it runs now; throws when it does not any more. */
+    /** Returns the current state. Throws if the cluster is no longer running. */
     readonly current: () => LocalState;
   };
 
-/** The node's process, if it was ever started; BAD_REQUEST when kvctl has no such node here. */
+/** Returns the node's process, if it was ever started. Throws BAD_REQUEST if the local cluster has no such node. */
 export function requireLocalNode(stateDirectory: string, state: LocalState, id: string): LocalNode | undefined {
   const members = memberIds(stateDirectory, state.configPath);
   const ids = [...new Set([...members, ...state.nodes.map((node) => node.id)])];
@@ -35,7 +38,10 @@ export function requireLocalNode(stateDirectory: string, state: LocalState, id: 
   return state.nodes.find((node) => node.id === id);
 }
 
-/** False after Ctrl-C: the process may go on ending. TIMEOUT when it does not end in time. */
+/**
+ * Waits for a node's process to end. Returns false after Ctrl-C, when the process may still be stopping. Rejects with
+ * TIMEOUT if it does not end in time.
+ */
 export function untilEnded(control: LocalPorts & Waiter, node: LocalNode, timeoutMs: number): Promise<boolean> {
   return waitUntil(control, {
     unmet: () =>
@@ -47,13 +53,13 @@ export function untilEnded(control: LocalPorts & Waiter, node: LocalNode, timeou
   });
 }
 
-/** The end of its log, where a node stopped that should run. */
+/** The error for a node that stopped unexpectedly, with the end of its log. */
 export const stoppedByItself = (stateDirectory: string, id: string): RingraftError => {
   const tail = logTail(logPathOf(stateDirectory, id));
   return new RingraftError('UNREACHABLE', `node ${id} stopped. The end of its log:\n${tail}`);
 };
 
-/** Starts the node; it need not answer yet. */
+/** Starts the node, without waiting until it responds. */
 export function startLocalNode(control: LocalControl, id: string): LocalNode {
   // Throws when the cluster no longer runs.
   control.current();
@@ -61,31 +67,31 @@ export function startLocalNode(control: LocalControl, id: string): LocalNode {
   return nodes.find((node) => node.id === id) as LocalNode;
 }
 
-/** Why a restart does not go on at the moment. */
+/** What a restart is currently waiting for. */
 export type Obstacle =
   | { readonly type: 'needed'; readonly reason: Needed }
   | { readonly type: 'notBack'; readonly reason: NotBack }
-  /** The cluster tells nothing. */
+  /** The cluster does not respond. */
   | { readonly type: 'unanswered'; readonly why: string };
 
 export type RestartStep =
   | Obstacle
   | { readonly type: 'stopping' | 'starting' }
-  /** Nobody waits any more for the node to end, and to start it again. */
+  /** After Ctrl-C, kvctl has given up waiting for the node to end, and will not start it again. */
   | { readonly type: 'leftStopping'; readonly node: string };
 
 export type Restart = {
   readonly id: string;
-  /** For each of its waits. */
+  /** The timeout of each phase of the restart. */
   readonly timeoutMs: number;
   readonly note: (step: RestartStep) => void;
-  /** For the error when the time is up. */
+  /** Formats an obstacle for the timeout error. */
   readonly inWords: (obstacle: Obstacle) => string;
 };
 
 /**
- * Stops a node when no shard needs it, starts it again, waits until it is back. False after Ctrl-C; then the node was not
- * stopped, or was started again, or `note` said that it was not.
+ * Waits until no shard needs the node, stops it, starts it again, and waits until it is back. Returns false after
+ * Ctrl-C. In that case the node was not stopped, or was started again, or `note` has received `leftStopping`.
  */
 export async function restartLocalNode(
   control: LocalControl,
@@ -112,7 +118,10 @@ async function lastChance({ processes, clock }: LocalControl, node: LocalNode, n
   if (processes.isRunning(node)) note({ type: 'leftStopping', node: node.id });
 }
 
-/** All that says whether nodes take part and may be stopped, of any cluster. */
+/**
+ * Collects the data for deciding whether a node is caught up or may be stopped. It works for any cluster, not only a
+ * local one.
+ */
 export async function situationOf(client: RingraftClient, timeoutMs: number): Promise<Situation> {
   const view = await askView(client, timeoutMs);
   const { map } = await client.map(timeoutMs);
@@ -137,7 +146,7 @@ function untilDispensable(control: LocalControl, client: RingraftClient, restart
   return waitUntil(control, { unmet, timeoutMs, look, onSilence, happened: 'no' });
 }
 
-/** Starts it first. */
+/** Starts the node, and waits until it is back. */
 async function untilBack(control: LocalControl, client: RingraftClient, restart: Restart): Promise<boolean> {
   const { id, timeoutMs, note, inWords } = restart;
   const started = startLocalNode(control, id);

@@ -16,7 +16,7 @@ const maxBackoffMs = 20;
 
 const nameOf = ({ pid, startTime = '' }: LocalProcess): string => `lock-${pid}-${startTime}`;
 
-/** Another running process with a lock file. Removes those of ended processes on the way. */
+/** Returns another running process that has a lock file. Removes the stale lock files that it finds. */
 function findRival(directory: string): LocalProcess | undefined {
   for (const name of readdirSync(directory)) {
     const [, pid, startTime] = lockFile.exec(name) ?? [];

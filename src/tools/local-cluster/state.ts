@@ -1,4 +1,7 @@
-/** What a local cluster runs, in one file, so that a later command finds it again. */
+/**
+ * The state file of a local cluster, `cluster.json`. It lists the cluster's processes, so that later commands can find
+ * them.
+ */
 import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { RingraftError } from '../../base/index.js';
@@ -8,27 +11,29 @@ import { withStateLock } from './state-lock.js';
 
 export type LocalNode = LocalProcess & { readonly id: string };
 
-/** A nats-server: `nats-server` where all nodes share it, `nats-<node>` where each has its own. */
+/**
+ * A nats-server process. It is named `nats-server` if all nodes share it, and `nats-<node>` if each node has its own.
+ */
 export type LocalBroker = LocalProcess & {
   readonly name: string;
-  /** Where clients on this machine reach it. */
+  /** The URL for clients on this machine. */
   readonly url: string;
-  /** How it was started, and is again. */
+  /** The command that started it, which a restart uses again. */
   readonly command: readonly string[];
 };
 
-/** A nats-server for each node, with links between them that can be disturbed. */
+/** A topology with one nats-server per node, connected by links that faults can be injected into. */
 export type LocalTopology = {
   readonly backend: Backend;
-  /** Holds the links; its end is theirs. undefined: not started yet. */
+  /** The process that shapes the links; proxied links end with it. Undefined if it is not started yet. */
   readonly faultServer: LocalProcess | undefined;
   readonly command: readonly string[];
   readonly socketPath: string;
-  /** Where each node reaches its own broker. */
+  /** The URL at which each node reaches its own broker. */
   readonly nodeUrls: Readonly<Record<string, string>>;
-  /** What each host's programs are started through; empty: nothing. */
+  /** The command prefix that starts a program on each host. It is empty without namespaces. */
   readonly prefixes: Readonly<Record<string, readonly string[]>>;
-  /** The namespaces, where there are some. */
+  /** The network namespaces, with the `netns` back end. */
   readonly netns: NetnsPlan | undefined;
 };
 
@@ -39,15 +44,15 @@ export type Backend = (typeof backends)[number];
 export type LocalState = {
   readonly cluster: string;
   readonly configPath: string;
-  /** The file that configuration came from; undefined: started by a version that did not say. */
+  /** The file that the configuration came from. Undefined if an older version started the cluster. */
   readonly source?: string;
-  /** Where its keys and certificates are; undefined: everybody on this machine may connect. */
+  /** The directory with the cluster's keys and certificates. Undefined if the cluster is not secured. */
   readonly secureDirectory?: string | undefined;
   readonly brokers: readonly LocalBroker[];
   readonly nodes: readonly LocalNode[];
-  /** undefined: one broker for all. */
+  /** Undefined if the nodes share their brokers. */
   readonly topology?: LocalTopology | undefined;
-  /** Settings the nodes were started with, beside the configuration. */
+  /** The settings that the nodes were started with, in addition to the configuration. */
   readonly settings: readonly string[];
   readonly startedAtMs: number;
 };
@@ -56,10 +61,10 @@ const fileName = 'cluster.json';
 
 export const serversOf = ({ brokers }: LocalState): readonly string[] => brokers.map(({ url }) => url);
 
-/** As `--server` and NATS_URL take it. */
+/** The broker URLs in the format of `--server` and NATS_URL. */
 export const serverText = (state: LocalState): string => serversOf(state).join(',');
 
-/** What the file says; undefined when there is none. Whether it still runs is another question. */
+/** Returns undefined if there is no state file. The processes that it lists may have ended. */
 export function readState(directory: string): LocalState | undefined {
   try {
     return JSON.parse(readFileSync(join(directory, fileName), 'utf8')) as LocalState;
@@ -76,7 +81,7 @@ export function writeState(directory: string, state: LocalState): void {
   renameSync(`${path}.new`, path);
 }
 
-/** CONFLICT when another command has created one meanwhile. */
+/** Throws CONFLICT if another command has created the state file meanwhile. */
 export function createState(directory: string, state: LocalState): void {
   withStateLock(directory, () => {
     if (readState(directory) !== undefined) {
@@ -97,7 +102,7 @@ export function changeState(directory: string, change: (state: LocalState) => Lo
   });
 }
 
-/** Returns what the file said last. */
+/** Removes the state file, and returns its last content. */
 export function removeState(directory: string): LocalState | undefined {
   return withStateLock(directory, () => {
     const state = readState(directory);

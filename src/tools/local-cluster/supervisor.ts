@@ -1,9 +1,10 @@
 /**
- * A cluster on this machine: one nats-server and the nodes of a configuration, as processes of their own that outlive
- * the command that started them.
+ * Starts and stops a cluster on this machine: nats-server and the nodes of a configuration, as detached processes that
+ * outlive the command.
  *
- * Invariants: 1. `cluster.json` names every process that was started, before anything waits for it. 2. A process is
- * signalled only when its id still belongs to it.
+ * Invariants:
+ * 1. Every started process is recorded in `cluster.json` before anything waits for it.
+ * 2. A process is signalled only if its id has not been reused.
  */
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -36,34 +37,37 @@ const stopTimeoutMs = 15_000;
 export type StartOptions = {
   readonly configPath: string;
   readonly stateDirectory: string;
-  /** 0: any free one. */
+  /** The port of nats-server. 0 chooses a free one or, in a secured cluster, the configured one. */
   readonly port: number;
   readonly nodes?: number | undefined;
   readonly shards?: number | undefined;
-  /** Deletes the data of an earlier cluster first. */
+  /** Whether to delete the data of an earlier cluster first. */
   readonly fresh: boolean;
-  /** There are data of an earlier cluster: it keeps what it was founded with, whatever the configuration says. */
+  /**
+   * Whether an earlier cluster's data exists. That cluster keeps its bootstrap settings, whatever the configuration
+   * says.
+   */
   readonly isFounded?: boolean;
-  /** What people call its configuration file. Default: `configPath`. */
+  /** The configuration file as the user knows it. The default is `configPath`. */
   readonly source?: string;
-  /** Written by `kvctl init --secure`; the configuration is the one in it. */
+  /** The directory written by `kvctl init --secure`. It contains the configuration file. */
   readonly secureDirectory?: string | undefined;
-  /** A broker for each node, joined by links that can be disturbed; undefined: `brokers` for all. */
+  /** If set, each node gets its own broker, and this back end shapes the links. Otherwise the nodes share `brokers`. */
   readonly backend?: Backend | undefined;
-  /** More than one are a cluster of their own, on ports that are free. Default: 1. */
+  /** The number of shared brokers, 1 by default. Several form a NATS cluster on free ports. */
   readonly brokers?: number | undefined;
 };
 
 const portOf = ([server = '']: readonly string[]): number => Number(new URL(server).port);
 
-/** Of the configuration, unless so many are asked for instead. */
+/** Returns the node ids of the configuration, unless `nodes` gives a count for a new cluster. */
 function nodesOf({ configPath, stateDirectory, nodes, isFounded }: StartOptions): readonly string[] {
   if (nodes !== undefined && isFounded !== true) return Array.from({ length: nodes }, (_, at) => `n${at + 1}`);
   const path = isFounded === true ? effectiveConfigOf(stateDirectory) : configPath;
   return loadConfig(path).nodes.map(({ id }) => id);
 }
 
-/** The only one. CONFLICT when something listens at its port. */
+/** Plans a single shared broker. Throws CONFLICT if its port is in use. */
 async function oneBroker(
   { port: asked, secureDirectory }: StartOptions,
   natsServer: string,
@@ -81,7 +85,7 @@ async function oneBroker(
   };
 }
 
-/** Those that all nodes share. */
+/** Plans the brokers that all nodes share. */
 const sharedBrokers = async (
   options: StartOptions,
   natsServer: string,
@@ -91,7 +95,10 @@ const sharedBrokers = async (
     ? [await oneBroker(options, natsServer, given)]
     : planBrokerCluster(options.stateDirectory, options.brokers, natsServer);
 
-/** The configuration the nodes run with: the user's, with what belongs to this machine put in. */
+/**
+ * Writes the effective configuration: the user's, with this machine's servers and data directory, and the options
+ * applied.
+ */
 function writeEffectiveConfig(
   options: StartOptions,
   servers: readonly string[],
@@ -113,7 +120,9 @@ function writeEffectiveConfig(
   return { path, config: loadConfig(path) };
 }
 
-/** Starts it all; returns once every process runs (not yet: serves). CONFLICT when one runs already. */
+/**
+ * Starts all processes, and returns before the cluster is ready. Throws CONFLICT if a local cluster is already running.
+ */
 export async function startLocalCluster(
   options: StartOptions,
   env: NodeJS.ProcessEnv,
@@ -156,7 +165,7 @@ export async function startLocalCluster(
     settings: [],
     startedAtMs: Date.now(),
   };
-  // The topology is recorded before it is made: what is left of it after a crash can be found.
+  // The topology is recorded before it is created, so that its leftovers can be found after a crash.
   createState(stateDirectory, state);
   if (plan.topology !== undefined) {
     const topology = await startFaultServer(stateDirectory, plan.topology, ports);
@@ -181,7 +190,10 @@ async function forgetCluster(stateDirectory: string, ports: LocalPorts): Promise
   if (last !== undefined) await killAll(last, ports);
 }
 
-/** Stops nodes, then nats-server; kills what does not stop in time. How many processes were stopped. */
+/**
+ * Stops the nodes and then nats-server, and kills any that do not stop in time. Returns the number of stopped
+ * processes.
+ */
 export async function stopLocalCluster(stateDirectory: string, ports: LocalPorts = systemPorts): Promise<number> {
   const state = readState(stateDirectory);
   if (state === undefined) return 0;
@@ -189,7 +201,7 @@ export async function stopLocalCluster(stateDirectory: string, ports: LocalPorts
   let stopped = 0;
   for (const group of [state.nodes, state.brokers]) {
     stopped += group.filter((target) => processes.signal(target, 'SIGTERM')).length;
-    // Whoever was paused hears it only now.
+    // A paused process handles SIGTERM only after it is continued.
     for (const target of group) if (isPaused(target)) processes.signal(target, 'SIGCONT');
     if (await untilStopped(ports, group, stopTimeoutMs)) continue;
     for (const target of group) processes.signal(target, 'SIGKILL');
@@ -201,7 +213,7 @@ export async function stopLocalCluster(stateDirectory: string, ports: LocalPorts
   return stopped;
 }
 
-/** Ends them all at once: for a cluster whose data nobody wants. */
+/** Kills all processes at once. Use it only for a cluster whose data is no longer needed. */
 export async function killLocalCluster(stateDirectory: string, ports: LocalPorts = systemPorts): Promise<void> {
   const state = readState(stateDirectory);
   if (state === undefined) return;

@@ -1,6 +1,7 @@
 /**
- * A nats-server for each node, joined by links that can be disturbed: on one machine, what a cluster on several is to a
- * network. Links run through the fault server, a process of its own, or through network namespaces that it rules.
+ * The topology for fault injection: one nats-server per node, connected by links that can be disturbed, so that one
+ * machine behaves like a network of several. The links run through proxies in the fault server, a separate process, or
+ * through network namespaces that it controls.
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -33,16 +34,19 @@ import type { Backend, LocalBroker, LocalState, LocalTopology } from './state.js
 const listenTimeoutMs = 10_000;
 const stopTimeoutMs = 5000;
 const pollMs = 20;
-/** For a server that pings only idle routes: the interval has to fit between the messages that a node sends to lost peers. */
+/**
+ * The ping settings for a nats-server that pings only idle routes. The interval must fit between the messages that a
+ * node sends to unreachable peers.
+ */
 const densePings = { pingIntervalMs: 20, pingsOutMax: 125 };
 const loopback = '127.0.0.1';
 const faultServerName = 'faults';
 
-/** A subscriber that does not take what it is sent for so long is dropped. */
+/** A subscriber that reads nothing for this long is dropped as a slow consumer. */
 const writeDeadlineMs = 1000;
-/** The same, by bytes: two of the largest messages. */
+/** A subscriber with more pending bytes is dropped too. The limit is twice the maximum message size. */
 const maxPendingBytes = 2 * 1024 * 1024;
-/** In namespaces of their own all hosts use the same. */
+/** In separate namespaces, all hosts can use the same ports. */
 const netnsPorts = { clientPort: 4222, routePort: 6222 } as const;
 
 const faultServerPath = join(packageRoot(), 'dist', 'bin', 'fault-server.js');
@@ -56,16 +60,16 @@ export type TopologyPlan = {
 
 type Host = FaultHost & {
   readonly routePort: number;
-  /** Of the later hosts, as this one reaches them. */
+  /** The addresses at which this host reaches the later hosts. */
   readonly routes: readonly string[];
-  /** Where its node reaches its broker. */
+  /** The URL at which the node reaches its broker. */
   readonly nodeUrl: string;
   readonly prefix: readonly string[];
 };
 
 type Ground = { readonly hosts: readonly Host[]; readonly config: FaultServerConfig };
 
-/** Ports and configurations: all that there must be before anything is started. */
+/** Chooses the ports and writes the configuration files. It starts nothing. */
 export async function planTopology(
   stateDirectory: string,
   nodes: readonly string[],
@@ -74,7 +78,7 @@ export async function planTopology(
 ): Promise<TopologyPlan> {
   const directory = join(stateDirectory, 'brokers');
   mkdirSync(directory, { recursive: true });
-  // A path of a socket may have about a hundred characters: the rest of it is not ours to choose.
+  // The name is short, because a socket path is limited to about 100 characters and the user chooses the directory.
   const controlSocket = join(directory, 'faults.sock');
   const { hosts, config } =
     backend === 'proxy' ? await proxyGround(nodes, controlSocket) : await netnsGround(nodes, controlSocket);
@@ -111,7 +115,7 @@ export async function planTopology(
   return { brokers, topology };
 }
 
-/** Every pair of brokers, and every node and its broker, through a proxy. */
+/** Plans a proxy for every pair of brokers, and between every node and its broker. */
 async function proxyGround(nodes: readonly string[], controlSocket: string): Promise<Ground> {
   const pairCount = (nodes.length * (nodes.length - 1)) / 2;
   const ports = [...(await freePorts(3 * nodes.length + pairCount))];
@@ -135,7 +139,7 @@ async function proxyGround(nodes: readonly string[], controlSocket: string): Pro
   return { hosts, config: { backEnd: 'proxy', controlSocket, hosts: places, pairs, nodes: links } };
 }
 
-/** Every host in a namespace of its own. */
+/** Plans a network namespace for every host. */
 async function netnsGround(nodes: readonly string[], controlSocket: string): Promise<Ground> {
   const netns = await prepareNetns(nodes, systemRandom);
   const places = nodes.map((node) => ({ node, address: addressOf(netns, node), ...netnsPorts }));
@@ -148,7 +152,10 @@ async function netnsGround(nodes: readonly string[], controlSocket: string): Pro
   return { hosts, config: { backEnd: 'netns', controlSocket, hosts: places, netns } };
 }
 
-/** Before the brokers, whose routes run through it. Resolves at once: `untilShaped` waits. */
+/**
+ * Call this before starting the brokers, whose routes depend on it. It does not wait for the server; `untilShaped`
+ * does.
+ */
 export async function startFaultServer(
   stateDirectory: string,
   topology: LocalTopology,
@@ -159,7 +166,7 @@ export async function startFaultServer(
   return { ...topology, faultServer: started };
 }
 
-/** Until the fault server takes orders; the links are there then. */
+/** Waits until the fault server accepts requests, which means that the links exist. */
 export async function untilShaped(stateDirectory: string, topology: LocalTopology, ports: LocalPorts): Promise<void> {
   const { faultServer, socketPath } = topology;
   const { processes, clock } = ports;
@@ -178,7 +185,7 @@ export async function untilShaped(stateDirectory: string, topology: LocalTopolog
   }
 }
 
-/** After everything else has ended. */
+/** Stops the fault server and removes the namespaces. Call it after all other processes have ended. */
 export async function endTopology({ topology }: LocalState, ports: LocalPorts): Promise<void> {
   if (topology === undefined) return;
   const { faultServer, netns } = topology;

@@ -15,9 +15,9 @@ import type { ManagerRequest, NodeView } from '../../protocol/wire/index.js';
 import { adviceFor, obstacleToFewer, type Seen, upNodes } from './advice.js';
 import { hasSiblings, minNodesOf, nextStep, type Policy, type Step, stepWords } from './steps.js';
 
-const lookEveryMs = 1000;
+const pollMs = 1000;
 /** The backoff after a failed command. */
-const restAfterFailureMs = 60_000;
+const failureBackoffMs = 60_000;
 const maxRemoveTries = 3;
 const hintEveryMs = 3_600_000;
 
@@ -41,7 +41,7 @@ export class Autoscaler {
   private isStepKnown = false;
   private stepSinceMs = 0;
   private wish: { readonly action: Step['action']; readonly sinceMs: number } | undefined;
-  private restsUntilMs = 0;
+  private backoffUntilMs = 0;
   private removeTries = 0;
   private lastState = '';
   private readonly hintedMs = new Map<string, number>();
@@ -60,9 +60,9 @@ export class Autoscaler {
       } catch (error) {
         if (!isPassing(error)) throw error;
         this.wish = undefined;
-        this.tellState(`no answer from the cluster at the moment (${error.code})`);
+        this.logState(`no answer from the cluster at the moment (${error.code})`);
       }
-      await pauseUnlessAborted(clock, lookEveryMs, signal);
+      await pauseUnlessAborted(clock, pollMs, signal);
     }
   }
 
@@ -72,7 +72,7 @@ export class Autoscaler {
       this.noteStep(await keptStep());
       if (this.step !== undefined) say(`going on with what was begun: ${stepWords(this.step)}`);
     }
-    if (clock.nowMs() < this.restsUntilMs) return;
+    if (clock.nowMs() < this.backoffUntilMs) return;
     const seen = await look();
     const { step } = this;
     if (signal.aborted) return;
@@ -82,12 +82,12 @@ export class Autoscaler {
   }
 
   /** Logs the state if it has changed. */
-  private tellState(state: string): void {
+  private logState(state: string): void {
     if (state !== this.lastState) this.parts.say(state);
     this.lastState = state;
   }
 
-  private tellHints(hints: readonly string[]): void {
+  private logHints(hints: readonly string[]): void {
     const nowMs = this.parts.clock.nowMs();
     for (const [hint, atMs] of this.hintedMs) if (nowMs - atMs >= hintEveryMs) this.hintedMs.delete(hint);
     for (const hint of hints.filter((each) => !this.hintedMs.has(each))) {
@@ -108,23 +108,23 @@ export class Autoscaler {
     this.isStepKnown = false;
     await this.parts.keepStep(step);
     this.noteStep(step);
-    this.tellState(message);
+    this.logState(message);
   }
 
   private async decide(seen: Seen): Promise<void> {
     const { policy, parts } = this;
     const advice = adviceFor(seen, policy.targets);
-    this.tellHints(advice.hints);
+    this.logHints(advice.hints);
     const { step, why } = nextStep(seen, policy, advice);
     if (step === undefined) {
       this.wish = undefined;
-      return this.tellState(why);
+      return this.logState(why);
     }
     const { action } = step;
     const calmMs = action === 'add' ? policy.growAfterMs : policy.shrinkAfterMs;
     if (this.wish?.action !== action) {
       this.wish = { action, sinceMs: parts.clock.nowMs() };
-      this.tellState(
+      this.logState(
         `${why}: a node ${action === 'add' ? 'comes' : 'goes'} if that lasts for ${formatDuration(calmMs)}`,
       );
     }
@@ -144,7 +144,7 @@ export class Autoscaler {
       await this.parts.order(request);
     } catch (error) {
       if (!isRingraftError(error, 'BAD_REQUEST') && !isRingraftError(error, 'NOT_FOUND')) throw error;
-      this.tellState(`the manager refuses to ${request.op}: ${error.message}`);
+      this.logState(`the manager refuses to ${request.op}: ${error.message}`);
     }
   }
 
@@ -164,7 +164,7 @@ export class Autoscaler {
     const failure = await runCommand('add', step);
     if (signal.aborted) return;
     if (failure === undefined) return this.keep({ ...step, action: 'await' }, `waiting for ${node} to join`);
-    this.restsUntilMs = clock.nowMs() + restAfterFailureMs;
+    this.backoffUntilMs = clock.nowMs() + failureBackoffMs;
     await undo(`the command that adds ${node} ${failure}`);
   }
 
@@ -177,11 +177,11 @@ export class Autoscaler {
     if (node.condition === 'up') return this.keep(undefined, `${node.id} is up, and stays`);
     const need = this.needFor(node, seen);
     if (need !== undefined) {
-      this.tellState(`calling off the drain of ${node.id}: ${need}`);
+      this.logState(`calling off the drain of ${node.id}: ${need}`);
       return this.order({ op: 'recommission', node: node.id });
     }
-    if (node.condition === 'draining') return this.tellState(`waiting until ${node.id} is drained`);
-    this.tellState(`decommissioning ${node.id}`);
+    if (node.condition === 'draining') return this.logState(`waiting until ${node.id} is drained`);
+    this.logState(`decommissioning ${node.id}`);
     await this.order({ op: 'decommission', node: node.id });
   }
 
@@ -205,9 +205,9 @@ export class Autoscaler {
     if (signal.aborted) return;
     if (failure === undefined) return this.keep(undefined, `${step.node} is removed`);
     const failed = `the command that removes ${step.node} ${failure}`;
-    this.restsUntilMs = clock.nowMs() + restAfterFailureMs;
+    this.backoffUntilMs = clock.nowMs() + failureBackoffMs;
     if (++this.removeTries < maxRemoveTries)
-      return say(`${failed}; it runs again in ${formatDuration(restAfterFailureMs)}`);
+      return say(`${failed}; it runs again in ${formatDuration(failureBackoffMs)}`);
     await this.keep(
       undefined,
       `${failed}; giving up: ${step.node} is out of the cluster, but its machine may still run`,

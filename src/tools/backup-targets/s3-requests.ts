@@ -88,7 +88,7 @@ export class S3Requests {
   /**
    * The current index into `silenceLimitsMs`. It never decreases, so that on a slow link not every file is sent twice.
    */
-  private patience = 0;
+  private timeoutStep = 0;
   private hadCredentials = false;
 
   constructor(
@@ -145,8 +145,8 @@ export class S3Requests {
     request: S3Request,
     history: History,
   ): Promise<S3Result | Failure> {
-    const { patience } = this;
-    const silenceMs = silenceLimitsMs[patience] ?? silenceLimitsMs[2];
+    const { timeoutStep } = this;
+    const silenceMs = silenceLimitsMs[timeoutStep] ?? silenceLimitsMs[2];
     const uploadMs = (request.uploadBytes ?? 0) / minUploadBytesPerMs;
     const outcome = await send(client, { silenceMs, uploadMs });
     if (outcome.type === 'answered') return this.judge(client, request, outcome, history);
@@ -159,7 +159,7 @@ export class S3Requests {
       return { code: 'UNREACHABLE', text: `${server}: ${reasonOf(cause)}`, cause, retry: 'later' };
     }
     history.mayHaveArrived = true;
-    this.patience = Math.max(this.patience, patience + 1);
+    this.timeoutStep = Math.max(this.timeoutStep, timeoutStep + 1);
     const retry = ++history.timeouts < silenceLimitsMs.length ? 'now' : 'never';
     return { code: 'UNREACHABLE', text: `${server} sent nothing for ${silenceMs / 1000} s`, cause, retry };
   }

@@ -27,7 +27,7 @@ import { encodePoint, type Point, pointName, pointsIn, readPoint, timeInName } f
 import { ignoreDenied, Unfinished } from './unfinished.js';
 
 /** The default interval between backups. It bounds the number of points that a restore has to read. */
-const usualRenewMs = 3_600_000;
+const defaultRenewMs = 3_600_000;
 /** The maximum size of a point, which is one file and is assembled in memory. Larger changes trigger a new backup. */
 const maxPointBytes = 48 * 1024 * 1024;
 const retryMs = 2000;
@@ -36,7 +36,7 @@ const patienceMs = 3000;
 /** A last point older than this is looked up in the storage again. `prune` spares only the points of the last hour. */
 const staleMs = 1_800_000;
 /** The error codes that stop the archive, because a retry cannot help. */
-const lasting = ['CONFIG', 'DENIED', 'BAD_REQUEST'] as const;
+const permanentErrors = ['CONFIG', 'DENIED', 'BAD_REQUEST'] as const;
 
 export type ArchiveParts = Omit<CreateParts, 'onProgress' | 'isFull' | 'over'> & {
   readonly everyMs: number;
@@ -60,12 +60,12 @@ export type ArchivedPoint = {
 };
 
 /** The head of the archive: its current backup, and the last point (or that backup), which the next point builds on. */
-type Standing = { readonly backup: Manifest; readonly last: Base & Pick<Manifest, 'takenAtMs'> };
+type Head = { readonly backup: Manifest; readonly last: Base & Pick<Manifest, 'takenAtMs'> };
 
 /**
  * Whether the error calls for a new backup: a shard has lost track of its changes, or they are too large for a point.
  */
-const isTooMuch = (error: unknown): boolean => isRingraftError(error, 'TOO_LARGE') || error instanceof LostTrack;
+const needsNewBackup = (error: unknown): boolean => isRingraftError(error, 'TOO_LARGE') || error instanceof LostTrack;
 
 class LostTrack extends RingraftError {
   constructor() {
@@ -74,7 +74,7 @@ class LostTrack extends RingraftError {
 }
 
 export class Archive {
-  private standing: Standing | undefined;
+  private head: Head | undefined;
   private renewing: Promise<void> | undefined;
   private needsRenewal = false;
   /** Superseded cuts that the shards still remember, and will be told to forget. */
@@ -117,12 +117,12 @@ export class Archive {
       return true;
     } catch (error) {
       if (signal.aborted) return false;
-      if (!isRingraftError(error) || lasting.some((code) => isRingraftError(error, code))) throw error;
-      const sinceMs = this.standing?.last.takenAtMs;
+      if (!isRingraftError(error) || permanentErrors.some((code) => isRingraftError(error, code))) throw error;
+      const sinceMs = this.head?.last.takenAtMs;
       onTrouble(error, sinceMs);
       // `prune` may have removed the last point by now.
       if (sinceMs !== undefined && clock.wallMs() - sinceMs > staleMs) {
-        this.standing = undefined;
+        this.head = undefined;
         this.taken = undefined;
       }
       return false;
@@ -130,27 +130,27 @@ export class Archive {
   }
 
   private async step(): Promise<void> {
-    const { clock, renewMs = usualRenewMs } = this.parts;
-    this.standing ??= await this.find();
-    if (this.standing === undefined) return this.renew();
-    if (!this.needsRenewal) await this.checkFiles(this.standing);
-    const isOld = clock.wallMs() - this.standing.backup.takenAtMs >= renewMs;
-    if (isOld || this.needsRenewal) this.renewBeside();
+    const { clock, renewMs = defaultRenewMs } = this.parts;
+    this.head ??= await this.find();
+    if (this.head === undefined) return this.renew();
+    if (!this.needsRenewal) await this.checkFiles(this.head);
+    const isOld = clock.wallMs() - this.head.backup.takenAtMs >= renewMs;
+    if (isOld || this.needsRenewal) this.renewInBackground();
     try {
-      if (!this.needsRenewal) await this.take(this.standing);
+      if (!this.needsRenewal) await this.take(this.head);
     } catch (error) {
-      if (!isTooMuch(error)) throw error;
+      if (!needsNewBackup(error)) throw error;
       this.needsRenewal = true;
-      this.renewBeside();
+      this.renewInBackground();
     }
   }
 
-  private async checkFiles(standing: Standing): Promise<void> {
-    const fault = await this.check.faultBelow(standing.backup, standing.last.takenAtMs);
+  private async checkFiles(head: Head): Promise<void> {
+    const fault = await this.check.faultBelow(head.backup, head.last.takenAtMs);
     // If a new backup was finished during the check, the next step checks that one.
-    if (fault === undefined || this.standing !== standing) return;
+    if (fault === undefined || this.head !== head) return;
     this.needsRenewal = true;
-    this.reportDamage(fault, standing.last.takenAtMs);
+    this.reportDamage(fault, head.last.takenAtMs);
   }
 
   private reportDamage(fault: string, sinceMs: number | undefined): void {
@@ -160,7 +160,7 @@ export class Archive {
   /**
    * Finds where an earlier run of the archive ended. Returns undefined if the archive has to start with a new backup.
    */
-  private async find(): Promise<Standing | undefined> {
+  private async find(): Promise<Head | undefined> {
     const { store, cluster } = this.parts;
     await refusePlaintext(this.parts);
     const catalog = await Catalog.open(store);
@@ -174,7 +174,7 @@ export class Archive {
     return undefined;
   }
 
-  private renewBeside(): void {
+  private renewInBackground(): void {
     this.renewing ??= this.attempt(() => this.renew())
       .then(() => {})
       .catch((error: unknown) => {
@@ -187,17 +187,17 @@ export class Archive {
 
   private async renew(): Promise<void> {
     const { store, onBackup } = this.parts;
-    const { standing } = this;
-    const mayFold = standing !== undefined && !this.needsRenewal && standing.last.id !== standing.backup.id;
+    const { head } = this;
+    const mayFold = head !== undefined && !this.needsRenewal && head.last.id !== head.backup.id;
     // The cut is pinned before the first await. Otherwise the next point could tell the shards to forget it.
-    this.pinned = mayFold ? standing.last.cut : undefined;
+    this.pinned = mayFold ? head.last.cut : undefined;
     this.taken = [];
     this.newCut = undefined;
     const backup =
-      mayFold && (await canBuildOn(store, standing.backup)) ? await this.fold(standing) : await this.copyAnew();
+      mayFold && (await canBuildOn(store, head.backup)) ? await this.fold(head) : await this.copyFromNodes();
     const last = (await movePoints(store, backup, this.newCut, this.taken ?? [])) ?? backup;
-    if (this.standing !== undefined) append(this.over, [this.standing.last, this.standing.backup].flatMap(cutsOf));
-    this.standing = { backup, last };
+    if (this.head !== undefined) append(this.over, [this.head.last, this.head.backup].flatMap(cutsOf));
+    this.head = { backup, last };
     this.taken = undefined;
     this.needsRenewal = false;
     this.pinned = undefined;
@@ -205,14 +205,14 @@ export class Archive {
   }
 
   /** The superseded cuts that the shards may forget: all but those that the next point or backup may build on. */
-  private get notNeeded(): readonly string[] {
-    const needed = new Set([this.pinned, this.standing?.last.cut, this.standing?.backup.cut]);
+  private get forgettableCuts(): readonly string[] {
+    const needed = new Set([this.pinned, this.head?.last.cut, this.head?.backup.cut]);
     return this.over.filter((cut) => !needed.has(cut));
   }
 
   /** Takes a new backup from the nodes. It is incremental if the shards know their changes since the last one. */
-  private async copyAnew(): Promise<Manifest> {
-    const over = this.notNeeded;
+  private async copyFromNodes(): Promise<Manifest> {
+    const over = this.forgettableCuts;
     const onCut = (cut: Cut): void => {
       this.newCut = cut;
     };
@@ -221,20 +221,20 @@ export class Archive {
     return backup;
   }
 
-  private async fold({ backup, last }: Standing): Promise<Manifest> {
+  private async fold({ backup, last }: Head): Promise<Manifest> {
     const { store } = this.parts;
     const points = pointsIn(await store.list(`${backup.id}/`));
     const newest = points.find(({ takenAtMs }) => takenAtMs === last.takenAtMs);
-    const folded = await soundOrNone(async () => {
+    const folded = await unlessCorrupt(async () => {
       const chain = newest === undefined ? undefined : await openPoint(store, newest, points);
       return chain === undefined ? undefined : foldPoints(this.parts, chain, backup);
     });
-    return folded ?? this.copyAnew();
+    return folded ?? this.copyFromNodes();
   }
 
-  private async take({ backup, last }: Standing): Promise<void> {
+  private async take({ backup, last }: Head): Promise<void> {
     const { client, clock, signal, store, onPoint } = this.parts;
-    const over = this.notNeeded;
+    const over = this.forgettableCuts;
     const moment = await takeMoment({ ...this.parts }, { base: last, over, fullBecause: undefined });
     const { cut } = moment;
     // A point is identified by its time, so the times must strictly increase.
@@ -261,8 +261,8 @@ export class Archive {
     this.check.noteWritten(name, bytes.length);
     this.over = this.over.filter((one) => !over.includes(one));
     if (last.id !== backup.id) append(this.over, cutsOf(last));
-    if (this.standing?.backup === backup) {
-      this.standing = { backup, last: manifest };
+    if (this.head?.backup === backup) {
+      this.head = { backup, last: manifest };
       this.taken?.push({ name, manifest, copies: cut.copies });
     } else {
       // A new backup was finished meanwhile. The next point builds on that backup and covers this point's changes.
@@ -282,7 +282,7 @@ const manifestOfPoint = async (store: Storage, point: Point): Promise<Manifest> 
 });
 
 /** Returns undefined if a file is damaged or missing, so that the caller can fall back. */
-async function soundOrNone<Kind>(read: () => Promise<Kind>): Promise<Kind | undefined> {
+async function unlessCorrupt<Kind>(read: () => Promise<Kind>): Promise<Kind | undefined> {
   try {
     return await read();
   } catch (error) {

@@ -13,7 +13,7 @@ export const maxIncrements = 30;
 /** Up to this total size, the increments may be larger than the full backup. */
 const smallBytes = 64 * 1024 * 1024;
 /** The number of newest backups that are considered as a base. Ids begin with the time, so they sort by age. */
-const lookedAt = 8;
+const maxCandidates = 8;
 
 export const noBase: ChosenBase = { base: undefined, over: [], fullBecause: undefined };
 
@@ -29,7 +29,7 @@ export async function findSoundBase(
   catalog: Catalog,
   cluster: string,
 ): Promise<ChosenBase & { readonly base: Manifest | undefined }> {
-  const known = await inOrder(catalog.ids.slice(-lookedAt), (id) => catalog.entry(id));
+  const known = await inOrder(catalog.ids.slice(-maxCandidates), (id) => catalog.entry(id));
   const isOurs = ({ manifest }: KnownBackup): boolean => manifest?.cluster === cluster && manifest.cut !== undefined;
   const newest = known.findLast((one) => isOurs(one) || isLost(one)) ?? known.findLast(isUnderAnotherKey);
   if (newest === undefined) return { ...noBase, base: undefined };

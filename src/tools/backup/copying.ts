@@ -13,13 +13,13 @@ import type { Holds } from './manifest.js';
 import type { StreamName, Unfinished } from './unfinished.js';
 
 const workers = 4;
-const answerMs = 10_000;
+const requestTimeoutMs = 10_000;
 /**
  * The default timeout for an unresponsive node. It outlasts a short partition, and the node keeps its checkpoints for
  * longer.
  */
-const usualPatienceMs = 60_000;
-const betweenMs = 500;
+const defaultTimeoutMs = 60_000;
+const retryMs = 500;
 
 export type CopyingParts = {
   readonly client: Pick<RingraftClient, 'askForBackup'>;
@@ -33,7 +33,7 @@ export type CopyingParts = {
   readonly pace?: TokenBucket | undefined;
 };
 
-type AskingParts = Pick<CopyingParts, 'client' | 'clock' | 'signal' | 'patienceMs'>;
+type FetchParts = Pick<CopyingParts, 'client' | 'clock' | 'signal' | 'patienceMs'>;
 
 type Piece = { readonly lines: Buffer; readonly records: number; readonly next: string | undefined };
 
@@ -138,7 +138,7 @@ type Wanted = {
 
 /** The stream of one part of a shard's checkpoint. */
 export const streamOf = (
-  parts: AskingParts,
+  parts: FetchParts,
   cut: string,
   copy: ShardCopy,
   part: CopyPart,
@@ -152,10 +152,10 @@ export const streamOf = (
     ...(since === undefined ? {} : { since, whole }),
     ...(buckets === undefined ? {} : { buckets }),
   };
-  return { name: `${shardId}/${part}`, read: (after) => askOn(parts, nodeId, { ...about, after, decided }) };
+  return { name: `${shardId}/${part}`, read: (after) => fetchPiece(parts, nodeId, { ...about, after, decided }) };
 };
 
-type Question = {
+type PartRequest = {
   readonly cut: string;
   readonly shardId: number;
   readonly part: CopyPart;
@@ -166,10 +166,10 @@ type Question = {
   readonly buckets?: readonly number[];
 };
 
-async function askOn(
-  { client, clock, signal, patienceMs = usualPatienceMs }: AskingParts,
+async function fetchPiece(
+  { client, clock, signal, patienceMs = defaultTimeoutMs }: FetchParts,
   nodeId: string,
-  { after, decided, ...question }: Question,
+  { after, decided, ...question }: PartRequest,
 ): Promise<Piece> {
   const request = {
     op: 'copyPart',
@@ -180,7 +180,7 @@ async function askOn(
   const untilMs = clock.nowMs() + patienceMs;
   for (;;) {
     try {
-      const answer = await client.askForBackup(nodeId, request, answerMs);
+      const answer = await client.askForBackup(nodeId, request, requestTimeoutMs);
       if (!('lines' in answer)) throw new RingraftError('BAD_REQUEST', `node ${nodeId} gave an answer of another kind`);
       return pieceIn(answer.piece, answer.lines);
     } catch (error) {
@@ -189,7 +189,7 @@ async function askOn(
       const isPassing = isRingraftError(error, 'TIMEOUT') || isRingraftError(error, 'UNREACHABLE');
       if (!isPassing || signal.aborted) throw error;
       if (clock.nowMs() >= untilMs) throw new LostCopy(nodeId, error);
-      await pause(clock, betweenMs);
+      await pause(clock, retryMs);
     }
   }
 }

@@ -22,9 +22,9 @@ import { type PlaintextParts, refusePlaintext } from './plaintext.js';
 import { ignoreDenied, removeBackup, Unfinished } from './unfinished.js';
 
 /** The maximum number of attempts, when checkpoints or files are lost or damaged. */
-const maxBeginnings = 3;
+const maxAttempts = 3;
 /** The time allowed for a concurrent backup to go from choosing its id to writing its progress file. */
-const othersMs = 200;
+const idClaimMs = 200;
 
 export type BackupProgress = {
   readonly shards: number;
@@ -59,7 +59,7 @@ export async function createBackup(parts: CreateParts): Promise<Manifest> {
       return await finish(parts, unfinished, isGoneOnWith);
     } catch (error) {
       await unfinished.leave();
-      if (beginnings >= maxBeginnings || !(await isWorthBeginningAnew(parts, error))) throw error;
+      if (beginnings >= maxAttempts || !(await isWorthRestarting(parts, error))) throw error;
       letGo(parts.client, unfinished.cut);
       await removeBackup(parts.store, unfinished.id).catch(ignoreDenied);
       unfinished = undefined;
@@ -67,7 +67,7 @@ export async function createBackup(parts: CreateParts): Promise<Manifest> {
   }
 }
 
-async function isWorthBeginningAnew({ client }: CreateParts, error: unknown): Promise<boolean> {
+async function isWorthRestarting({ client }: CreateParts, error: unknown): Promise<boolean> {
   if (error instanceof LostCopy || error instanceof LostFile) return true;
   if (!(error instanceof DamagedCopy)) return false;
   return client.map().then(
@@ -154,7 +154,7 @@ async function beginFiles(parts: CreateParts, manifest: Omit<Manifest, 'files' |
   for (;;) {
     const id = await newId(parts, cut.takenAtMs);
     const begun = await Unfinished.begin(store, { ...manifest, id }, cut);
-    await pause(clock, othersMs);
+    await pause(clock, idClaimMs);
     if ((await Unfinished.find(store, id))?.cut.name === cut.name) return begun;
   }
 }

@@ -46,10 +46,10 @@ export type CutParts = {
 export type ShardCopy = CopyFacts & { readonly nodeId: string; readonly arc: readonly [start: number, end: number] };
 export type Cut = { readonly name: string; readonly takenAtMs: number; readonly copies: readonly ShardCopy[] };
 
-const leastHoldMs = 50;
-const mostHoldMs = 1000;
+const minHoldMs = 50;
+const maxHoldMs = 1000;
 const maxTries = 12;
-const answerMs = 1000;
+const requestTimeoutMs = 1000;
 /**
  * The time to wait for the checkpoints. A follower learns a little later than the leader that the barrier is committed.
  */
@@ -136,7 +136,7 @@ class Attempt {
     const askedMs = clock.nowMs();
     await this.askAll(this.nodes, () => ({ op: 'copies', cut }));
     const tripMs = clock.nowMs() - askedMs;
-    const forMs = Math.ceil(Math.min(mostHoldMs, (leastHoldMs + 3 * Math.min(tripMs, 300)) * 2 ** this.tries));
+    const forMs = Math.ceil(Math.min(maxHoldMs, (minHoldMs + 3 * Math.min(tripMs, 300)) * 2 ** this.tries));
     const held = await this.hold(forMs);
     const takenAtMs = clock.wallMs();
     const byNode = new Map<string, { shardId: number; term: number; nodeId?: string }[]>();
@@ -223,7 +223,7 @@ class Attempt {
   private async askAll(
     nodes: readonly string[],
     request: (node: string) => BackupRequest,
-    timeoutMs = answerMs,
+    timeoutMs = requestTimeoutMs,
     onAnswer: (node: string, answer: BackupAnswer) => void = () => {},
   ): Promise<Answers> {
     const answers = new Map<string, BackupAnswer>();

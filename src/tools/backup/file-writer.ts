@@ -10,7 +10,7 @@ const bucketPattern = /^\{"bucket":(\d+)/gm;
 
 export const sha256Of = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
 
-class BegunFile {
+class PendingFile {
   private readonly writer = gzip.begin();
   readonly buckets = new Set<number>();
   lineBytes = 0;
@@ -29,7 +29,7 @@ class BegunFile {
 }
 
 export class FileWriter {
-  private begun: BegunFile | undefined;
+  private begun: PendingFile | undefined;
 
   constructor(
     private readonly files: Storage,
@@ -42,7 +42,7 @@ export class FileWriter {
   /** Appends lines. If they fill the current file, stores that file and returns its manifest entry. */
   async add(lines: Buffer, records: number): Promise<BackupFile | undefined> {
     if (records === 0) return undefined;
-    this.begun ??= new BegunFile();
+    this.begun ??= new PendingFile();
     await this.begun.add(lines, records);
     return this.begun.lineBytes >= fileBytes ? this.finish() : undefined;
   }

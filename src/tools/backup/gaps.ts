@@ -7,7 +7,7 @@ export type Gap = { readonly fromMs: number; readonly toMs: number };
 
 /** The slack added to the threshold: a delay shorter than this is never a gap. */
 const patienceMs = 5000;
-const usualTimes = 3;
+const gapFactor = 3;
 
 /**
  * Returns the intervals that are far longer than the median interval between points. Only intervals that start at a
@@ -16,8 +16,8 @@ const usualTimes = 3;
 export function gapsIn(names: readonly string[]): readonly Gap[] {
   const points = pointsIn(names);
   const distances = points.map(({ takenAtMs, afterMs }) => takenAtMs - afterMs).sort((one, other) => one - other);
-  const usualMs = distances[Math.floor(distances.length / 2)];
-  if (usualMs === undefined) return [];
+  const medianMs = distances[Math.floor(distances.length / 2)];
+  if (medianMs === undefined) return [];
   const stoodOn = new Set(points.map(({ backup }) => backup));
   const moments = [
     ...points.map(({ takenAtMs }) => ({ atMs: takenAtMs, isArchived: true })),
@@ -27,6 +27,6 @@ export function gapsIn(names: readonly string[]): readonly Gap[] {
     .sort((one, other) => one.atMs - other.atMs);
   return moments.slice(1).flatMap(({ atMs: toMs }, at): readonly Gap[] => {
     const { atMs: fromMs, isArchived } = moments[at] as (typeof moments)[number];
-    return isArchived && toMs - fromMs > usualTimes * usualMs + patienceMs ? [{ fromMs, toMs }] : [];
+    return isArchived && toMs - fromMs > gapFactor * medianMs + patienceMs ? [{ fromMs, toMs }] : [];
   });
 }

@@ -7,7 +7,7 @@ import { createHash } from 'node:crypto';
 const wordsPerKey = 4;
 const firstSlots = 1024;
 /** The load factor at which the table doubles. */
-const maxFullness = 0.6;
+const maxLoadFactor = 0.6;
 
 export class KeySet {
   private words = new Uint32Array(firstSlots * wordsPerKey);
@@ -33,7 +33,7 @@ export class KeySet {
   }
 
   add(bucket: number, key: Buffer): void {
-    if (this.size + 1 > this.slots * maxFullness) this.grow();
+    if (this.size + 1 > this.slots * maxLoadFactor) this.grow();
     this.put(hashOf(bucket, key));
   }
 

@@ -6,9 +6,9 @@ import { isRingraftError, pause, RingraftError } from '../../base/index.js';
 import type { ShownBucket } from '../../client/admin/index.js';
 import { type CopyingParts, pieceIn, type Stream } from './copying.js';
 
-const answerMs = 10_000;
+const requestTimeoutMs = 10_000;
 const maxTries = 20;
-const betweenMs = 300;
+const retryMs = 300;
 
 /** Any of `nodes` can coordinate the read. `onSilent` gets the nodes that did not respond to the coordinator. */
 export const leaderlessStream = (
@@ -23,7 +23,7 @@ export const leaderlessStream = (
     let failure: unknown;
     for (let tries = 0; tries < maxTries; tries++) {
       try {
-        const answer = await client.askForBackup(nodes[tries % nodes.length] as string, request, answerMs);
+        const answer = await client.askForBackup(nodes[tries % nodes.length] as string, request, requestTimeoutMs);
         if (!('lines' in answer)) throw new RingraftError('BAD_REQUEST', 'a node gave an answer of another kind');
         onSilent(answer.piece.silent ?? []);
         return pieceIn(answer.piece, answer.lines);
@@ -32,7 +32,7 @@ export const leaderlessStream = (
         if (!isPassing.some((code) => isRingraftError(error, code))) throw error;
         failure = error;
       }
-      await pause(clock, betweenMs);
+      await pause(clock, retryMs);
     }
     throw failure;
   },

@@ -115,7 +115,7 @@ export type Pruned = Removed & {
 };
 
 /** The minimum retention of points. A running archive needs its recent ones. */
-const underWayMs = 3_600_000;
+const minPointRetentionMs = 3_600_000;
 
 export type PruneOptions = {
   /** False for a dry run. */
@@ -143,7 +143,7 @@ function refuseUnknown(known: readonly KnownBackup[]): void {
  * Verifies the checksums of each cluster's backups, from the newest back to the first intact one. Sizes alone do not
  * reveal a changed byte.
  */
-async function readThrough(catalog: Catalog, listed: readonly KnownBackup[]): Promise<readonly KnownBackup[]> {
+async function verifyNewest(catalog: Catalog, listed: readonly KnownBackup[]): Promise<readonly KnownBackup[]> {
   const read = new Map<string, KnownBackup>();
   const open = new Set(clustersIn(listed));
   for (const one of listed.toReversed()) {
@@ -180,7 +180,7 @@ export async function pruneBackups(
   const listed = await catalog.all();
   refuseUnknown(listed);
   const points = pointsIn(catalog.names);
-  const sinceMs = clock.wallMs() - Math.max(underWayMs, pointsMs ?? 0);
+  const sinceMs = clock.wallMs() - Math.max(minPointRetentionMs, pointsMs ?? 0);
   const needed = new Set(points.filter(({ takenAtMs }) => takenAtMs >= sinceMs).map(({ backup }) => backup));
   const untouchable = new Set(listed.filter(isUntouchable).map(({ id }) => id));
   const planFor = (known: readonly KnownBackup[]) => {
@@ -190,7 +190,7 @@ export async function pruneBackups(
     return { old, oldPoints: points.filter(({ backup }) => !keptOn.has(backup)) };
   };
   const first = planFor(listed);
-  const known = first.old.length + first.oldPoints.length === 0 ? listed : await readThrough(catalog, listed);
+  const known = first.old.length + first.oldPoints.length === 0 ? listed : await verifyNewest(catalog, listed);
   for (const id of await idsInUse(store, known, clock)) needed.add(id);
   const { old, oldPoints } = planFor(known);
   const chosen = known.filter(({ id }) => old.includes(id));

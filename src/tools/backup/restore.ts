@@ -147,7 +147,7 @@ export async function restoreBackup(
     // The check is repeated: a client may have written to an empty bucket meanwhile.
     await checkNames(parts.client, wanted, options.replaces);
     await checkInterims(parts.client, wanted);
-    await giveNames(parts.client, wanted);
+    await renameInterims(parts.client, wanted);
     return wanted.map(({ name, bucket: { id, mirror } }) => ({
       bucket: name,
       keys: counts.get(id) ?? 0,
@@ -169,7 +169,7 @@ async function checkInterims(client: RingraftClient, wanted: readonly Wanted[]):
 }
 
 /** Renames the buckets one at a time. An error lists those that were already restored. */
-async function giveNames(client: RingraftClient, wanted: readonly Wanted[]): Promise<void> {
+async function renameInterims(client: RingraftClient, wanted: readonly Wanted[]): Promise<void> {
   const named: string[] = [];
   for (const { name, interim } of wanted) {
     try {
@@ -229,14 +229,14 @@ async function createInterim(
   const left = known.filter(({ name }) => isInterim(name) && name.startsWith(interimName(bucket.id, '')));
   for (const { name } of left) await removeIfThere(client, name);
   const { map } = await client.map();
-  await orderBucket(client, { op: 'createBucket', name: interim, ...wishOf(bucket, map.replication) }, managerMs);
+  await orderBucket(client, { op: 'createBucket', name: interim, ...settingsOf(bucket, map.replication) }, managerMs);
 }
 
 /**
  * The settings for creating the bucket. A leaderless bucket omits those that need a leader, and its quorums are capped,
  * because this cluster may have fewer replicas.
  */
-function wishOf(bucket: ShownBucket, replication: number): BucketWish {
+function settingsOf(bucket: ShownBucket, replication: number): BucketWish {
   const { mode, ttlMs, maxValueBytes, cacheShare, defaultLevel, history, announce } = bucket;
   const common = { mode, ttlMs, maxValueBytes, cacheShare, ...boundsOfBucket(bucket) };
   if (mode !== 'leaderless')

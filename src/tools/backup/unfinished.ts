@@ -20,9 +20,9 @@ type State = {
   readonly beat?: number;
 };
 
-const beatEveryMs = 3000;
+const heartbeatMs = 3000;
 /** A writer whose heartbeat does not change for this long is considered dead. */
-const silentMs = 4 * beatEveryMs;
+const heartbeatTimeoutMs = 4 * heartbeatMs;
 const lookEveryMs = 500;
 
 export type Places = ReadonlyMap<StreamName, string | null>;
@@ -82,7 +82,7 @@ export class Unfinished {
       this.state = { ...this.state, beat: (this.state.beat ?? 0) + 1 };
       // A failed write is ignored: the next heartbeat or `note` saves the state.
       this.save().catch(() => {});
-      this.timer = clock.after(beatEveryMs, beat);
+      this.timer = clock.after(heartbeatMs, beat);
     };
     beat();
   }
@@ -108,7 +108,7 @@ export class Unfinished {
   async isLeft(clock: Clock): Promise<boolean> {
     const { beat } = this.state;
     if (beat === undefined) return true;
-    for (const fromMs = clock.nowMs(); clock.nowMs() - fromMs < silentMs; await pause(clock, lookEveryMs)) {
+    for (const fromMs = clock.nowMs(); clock.nowMs() - fromMs < heartbeatTimeoutMs; await pause(clock, lookEveryMs)) {
       const now = await Unfinished.find(this.store, this.id);
       if (now === undefined) return false;
       if (now.state.beat === undefined) return true;
@@ -159,7 +159,7 @@ export async function markUnderWay(store: Storage, id: string, clock: Clock): Pr
     saving = store.put(unfinishedOf(id), encodeJson({ beat: number }));
     // A failed write is ignored: the next heartbeat replaces it.
     saving.catch(() => {});
-    timer = clock.after(beatEveryMs, () => beat(number + 1));
+    timer = clock.after(heartbeatMs, () => beat(number + 1));
   };
   beat(0);
   await saving;
@@ -178,7 +178,7 @@ const beatOf = async (store: Storage, id: string): Promise<number | undefined> =
 export async function isUnderWay(store: Storage, id: string, clock: Clock): Promise<boolean> {
   const beat = await beatOf(store, id);
   if (beat === undefined) return false;
-  for (const fromMs = clock.nowMs(); clock.nowMs() - fromMs < silentMs; await pause(clock, lookEveryMs)) {
+  for (const fromMs = clock.nowMs(); clock.nowMs() - fromMs < heartbeatTimeoutMs; await pause(clock, lookEveryMs)) {
     if ((await beatOf(store, id)) !== beat) return true;
   }
   return false;

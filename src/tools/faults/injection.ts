@@ -18,7 +18,7 @@ import { brokerOf, type Endpoint, type Link } from './types.js';
 const probeMs = 1000;
 const pollMs = 25;
 const endTimeoutMs = 15_000;
-const slowConsumerPatienceMs = 10_000;
+const slowConsumerGraceMs = 10_000;
 
 type InForce = Pick<LedgerEntry, 'id' | 'spec'>;
 
@@ -333,8 +333,8 @@ async function slowConsumerWitness(ground: FaultGround, node: string): Promise<W
     if (stale > before.stale) return `${brokerOf(node)} dropped a connection of ${node} that answers no more`;
     // If traffic is too low to fill the buffers, the node disconnects first. That counts as evidence only after a
     // while.
-    const isPatient = ground.nowMs() - startedMs < slowConsumerPatienceMs;
-    return isPatient || givenUp === before.givenUp
+    const isInGracePeriod = ground.nowMs() - startedMs < slowConsumerGraceMs;
+    return isInGracePeriod || givenUp === before.givenUp
       ? undefined
       : `${node} heard nothing of ${brokerOf(node)} and gave it up`;
   };

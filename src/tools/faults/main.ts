@@ -45,9 +45,9 @@ async function start(configPath: string): Promise<void> {
   const prober = buildProber(config);
   const server = await serveFaultControl(new FaultBook(backEnd, prober), config.controlSocket);
   prober.start();
-  say(`shapes ${backEnd.links.length} links (${config.backEnd}), told by ${config.controlSocket}`);
+  say(`shaping ${backEnd.links.length} links (${config.backEnd}), control socket ${config.controlSocket}`);
   const stop = async (signal: string): Promise<void> => {
-    say(`stops: ${signal}`);
+    say(`stopping on ${signal}`);
     await server.close();
     await Promise.all([backEnd.close(), prober.close()]);
     process.exit(exitCodes.stopped);

@@ -109,10 +109,10 @@ export async function storeRecords(
   groups: Groups,
   options: StoreOptions,
 ): Promise<Stored> {
-  return new Storing(client, bucket, options).run(groups);
+  return new Importer(client, bucket, options).run(groups);
 }
 
-class Storing {
+class Importer {
   private readonly done: Stored = {
     stored: 0,
     replaced: 0,
@@ -152,7 +152,7 @@ class Storing {
             const name = mapKey(record.key);
             const uniqueValues = this.options.uniqueValuesOf?.(record) ?? none;
             if (sharesAny(this.batch, uniqueValues)) await this.flush();
-            if (this.isUnderWay(name, uniqueValues)) await Promise.all(this.inFlight.map(({ done }) => done));
+            if (this.isInFlight(name, uniqueValues)) await Promise.all(this.inFlight.map(({ done }) => done));
             this.add(name, record, uniqueValues);
             if (this.isBatchFull) await this.flush();
           }
@@ -221,7 +221,7 @@ class Storing {
     return batch.records.size >= recordsPerBatch || batch.rows >= maxRowsPerBatch || batch.bytes >= bytesPerBatch;
   }
 
-  private isUnderWay(name: string, uniqueValues: readonly string[]): boolean {
+  private isInFlight(name: string, uniqueValues: readonly string[]): boolean {
     return this.inFlight.some(({ batch }) => batch.records.has(name) || sharesAny(batch, uniqueValues));
   }
 

@@ -58,7 +58,7 @@ function unfit(what: string, wanted: string): never {
  * Converts an expiry time to the TTL of a change, or to undefined if it has passed. A change without `ttlMs` gets the
  * record's TTL.
  */
-function lifeOf(time: number | null | undefined, nowMs: number): { readonly ttlMs?: number } | undefined {
+function ttlOf(time: number | null | undefined, nowMs: number): { readonly ttlMs?: number } | undefined {
   if (time === null || time === undefined) return {};
   return time > nowMs ? { ttlMs: Math.ceil(time - nowMs) } : undefined;
 }
@@ -72,7 +72,7 @@ function additions(value: readonly unknown[], times: SetExpiries | undefined, no
   }
   return [...groups].flatMap(([time, group]) => {
     const members = [...group].map((each) => bytesOfShown(each) ?? unfit('a member', 'text'));
-    const life = lifeOf(time, nowMs);
+    const life = ttlOf(time, nowMs);
     return Array.from(
       { length: life === undefined ? 0 : Math.ceil(members.length / maxEditItems) },
       (_, at): Change => ({
@@ -87,7 +87,7 @@ function additions(value: readonly unknown[], times: SetExpiries | undefined, no
 /** `now` is the current value in the bucket. */
 function changesFor(value: unknown, now: unknown, times: SetExpiries | undefined, nowMs: number): Change[] {
   if (Array.isArray(value)) return additions(value, times, nowMs);
-  const life = lifeOf(times as number | undefined, nowMs);
+  const life = ttlOf(times as number | undefined, nowMs);
   if (life === undefined) return [];
   if (isNumber(value)) return [{ op: 'incr', by: value - (isNumber(now) ? now : 0), ...life }];
   if (typeof value === 'boolean') return [value ? { op: 'enable', ...life } : { op: 'disable' }];

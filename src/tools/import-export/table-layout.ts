@@ -47,7 +47,7 @@ export type Layout = {
 
 const delimiters = [',', ';', '\t', '|'] as const;
 /** Excel's line before the header that declares the delimiter. */
-const toldDelimiter = /^sep=(.)(\r\n|\n|\r)/;
+const declaredDelimiter = /^sep=(.)(\r\n|\n|\r)/;
 /**
  * The maximum length of the header. It allows thousands of columns, but keeps the cells of an endless line from filling
  * the memory.
@@ -82,7 +82,7 @@ export function hasWantedColumns(names: readonly string[], { key, value }: Wante
 export async function readLayout(window: TextWindow, given: LayoutOptions): Promise<Layout | undefined> {
   await skipLines(window, given.skipLines ?? 0);
   await window.lookAhead(minTopLength);
-  const [delimiterLine = '', told] = toldDelimiter.exec(window.text.slice(window.at, window.at + 7)) ?? [];
+  const [delimiterLine = '', told] = declaredDelimiter.exec(window.text.slice(window.at, window.at + 7)) ?? [];
   if (told !== undefined) window.consume({ next: window.at + delimiterLine.length, lines: 1 });
   const options = { ...given, delimiter: given.delimiter ?? told };
   let rows = topRows(window, options);
@@ -199,7 +199,7 @@ function headingAmong(rows: readonly TopRow[], options: LayoutOptions): TopRow {
   const isByPosition = isPosition(options.key) && (options.value === undefined || isPosition(options.value));
   if (isByPosition && options.hasHeading === undefined) refuseIfData(likeliest, options);
   if (options.hasHeading === true && (isByPosition || options.columns !== undefined)) {
-    return options.skipLines === undefined ? undoubted(checked(likeliest, rows), rows) : (rows[0] as TopRow);
+    return options.skipLines === undefined ? unambiguous(checked(likeliest, rows), rows) : (rows[0] as TopRow);
   }
   if (isByPosition) return checked(likeliest, rows);
   const [first] = matching;
@@ -248,7 +248,7 @@ function mayBeTitle(row: TopRow, { delimiter, source }: TopRow): boolean {
  * Throws unless the header is unambiguous, for cases where no column name confirms it. Mistaking a title for the header
  * would store the real header as data; mistaking a data row for it would lose that row.
  */
-function undoubted(heading: TopRow, rows: readonly TopRow[]): TopRow {
+function unambiguous(heading: TopRow, rows: readonly TopRow[]): TopRow {
   const at = rows.indexOf(heading);
   const [above, below] = [rows[at - 1], rows[at + 1]];
   const doubt = (upper: TopRow, lower: TopRow): RingraftError => {

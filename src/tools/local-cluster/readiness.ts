@@ -17,7 +17,7 @@ export type Connect = (state: LocalState, timeoutMs: number) => Promise<Ringraft
 /** The timeout without any progress. */
 const patienceMs = 60_000;
 const pollMs = 50;
-const answerMs = 2000;
+const requestTimeoutMs = 2000;
 /** The CPU time, in ticks of 10 ms, that counts as progress. An idle node uses less than this within the timeout. */
 const workTicks = 200;
 
@@ -42,7 +42,7 @@ function workOf({ pid }: LocalNode): number {
 
 async function statusOf(client: RingraftClient, id: string): Promise<NodeStatus | undefined> {
   try {
-    return await client.nodeStatus(id, answerMs);
+    return await client.nodeStatus(id, requestTimeoutMs);
   } catch (error) {
     if (isRingraftError(error)) return undefined;
     throw error;
@@ -66,7 +66,7 @@ async function lookAt(client: RingraftClient, { nodes }: LocalState): Promise<Fo
     marks[`${node.id} installs`] = installed;
     if (received > 0) missing.push(`${node.id} gets snapshots (${installed} installed)`);
   }
-  const { map, leaders } = await mapWithLeaders(client, answerMs);
+  const { map, leaders } = await mapWithLeaders(client, requestTimeoutMs);
   const led = leaders.filter((leader) => leader !== null).length;
   marks.led = led;
   marks.epoch = map.epoch;
@@ -83,7 +83,7 @@ async function lookAt(client: RingraftClient, { nodes }: LocalState): Promise<Fo
 async function look(state: LocalState, connect: Connect): Promise<Found> {
   const marks = Object.fromEntries(state.nodes.map((node) => [`${node.id} works`, workOf(node)]));
   try {
-    const client = await connect(state, answerMs);
+    const client = await connect(state, requestTimeoutMs);
     try {
       return await lookAt(client, state);
     } finally {

@@ -158,7 +158,7 @@ export class NextMap {
   }
 
   private withoutSurvivor(shard: MapShard, outcome: 'lost' | 'emptied'): MapShard {
-    const nodeId = this.homeFor(shard);
+    const nodeId = this.nodeFor(shard);
     const forced: ForcedReplica = { nodeId, replicaId: drawReplicaId(this.random), term: this.termOf(shard) };
     if (outcome === 'lost') return { ...shard, replicas: [{ nodeId }], forced, isLost: true };
     // `adding` makes this a replica move, which ends when the leader has reported. Only then does the manager clear
@@ -170,7 +170,7 @@ export class NextMap {
    * Chooses the node for a shard that has no surviving replica. It avoids nodes where another shard's replica still
    * covers the range from before a split.
    */
-  private homeFor({ id, arcStart }: MapShard): NodeId {
+  private nodeFor({ id, arcStart }: MapShard): NodeId {
     const startOf = (shardId: ShardId): number =>
       this.old.shards.find((one) => one.id === shardId)?.arcStart ?? arcStart;
     const free = this.plan.survey.survivors.filter(({ replicas }) =>

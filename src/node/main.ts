@@ -84,7 +84,7 @@ function noteDamage(place: StateDirectory, reason: string, logger: Logger): bool
     place.ask(reason);
     return true;
   } catch (error) {
-    logger.error({ reason, error: messageOf(error) }, 'could not note that the state is to be renewed');
+    logger.error({ reason, error: messageOf(error) }, 'could not record that the state must be renewed');
     return false;
   }
 }
@@ -190,7 +190,7 @@ async function run(): Promise<void> {
   const openPages = async (pages: Pages): Promise<void> => {
     if (flags.http === undefined || parent !== undefined) return;
     const { url } = await openHttpEndpoint(flags.http, pages);
-    logger.info({ url }, 'tells figures and health over HTTP');
+    logger.info({ url }, 'serving metrics and health checks over HTTP');
   };
   try {
     if (members.length > 1)

@@ -182,7 +182,7 @@ async function openStorage(
       await store.close();
     } catch (error) {
       if (!isWantOfRoom(error)) throw error;
-      logger.warn({}, 'the disk is full: what the state lacks is in the log');
+      logger.warn({}, 'the disk is full: writes that the engine could not store remain in the log');
     } finally {
       isClosed = true;
       // Whatever the engine could not write is in the log.

@@ -64,7 +64,7 @@ export function engineWithRoom(engine: Engine, parts: EngineRoomParts): WaitingE
     if (apart?.hasRunOutOfSpace() === true) waiting.isBroken = true;
     if (waiting.isLetGo) stopLooking();
     if (!waiting.isBroken || waiting.isLetGo) return;
-    if (!wasBroken) logger.error({}, 'the engine found the disk full: its writes wait in the log, reads go on');
+    if (!wasBroken) logger.error({}, 'the engine found the disk full: its writes wait in the log, reads continue');
     wasBroken = true;
     if (isReopening) return;
     isReopening = true;
@@ -83,7 +83,7 @@ export function engineWithRoom(engine: Engine, parts: EngineRoomParts): WaitingE
     if (!canClose || waiting.isLetGo) return;
     stopLooking();
     const reason = room.isFull ? 'the delete reserve has room' : 'the disk has room again';
-    logger.warn({}, `${reason}: stopping for a moment, to open the engine anew`);
+    logger.warn({}, `${reason}: restarting briefly to reopen the engine`);
     beginAnew();
   };
   const stopLooking = room.onLook(look);

@@ -39,26 +39,26 @@ Usage: kvd --node ID [options]
        kvd --join --cluster NAME --node ID [--zone ZONE] [--host HOST] [--region REGION] [--weight W] [options]
 
   --node ID           which node of the configuration this is (or KVD_NODE); with --join any name not yet used
-  --join              become part of a cluster that exists: it needs its name and NATS, no configuration file
+  --join              join an existing cluster; needs its name and NATS, but no configuration file
   --cluster NAME      name of the cluster to join (or KVD_CLUSTER)
-  --zone ZONE         where this node stands: replicas are spread over zones     [default: default]
+  --zone ZONE         this node's zone; replicas are spread over zones           [default: default]
   --host HOST         the machine that it shares with other nodes                [default: one of its own]
   --region REGION     the data centre that its zone is in                        [default: none]
   --weight W          share of replicas in proportion to other nodes             [default: 1]
   --config FILE       configuration file            [default: cluster.config.json, or KVD_CONFIG; none with --join]
   --nats URL[,URL]    NATS servers, instead of those in the file (or NATS_URL)
   --data DIRECTORY    this node's own data directory [default: <dataDirectory>/<node id>]
-  --processes N       runs N nodes on this machine: ID, ID-p2 and so on; \`cores\`: one a core      [default: 1]
-  --memory SIZE       bounds the memory of all of them together, e.g. 512MiB; beyond it writes get BUSY
+  --processes N       runs N nodes on this machine: ID, ID-p2 and so on; \`cores\`: one per core    [default: 1]
+  --memory SIZE       limits the memory of all of them together, e.g. 512MiB; beyond it writes get BUSY
   --set PATH=VALUE    one setting, e.g. raft.leaseMs=100 (repeatable)
-  --http ADDRESS      tells /metrics, /livez and /readyz there: 9100, or 0.0.0.0:9100 (or KVD_HTTP)
+  --http ADDRESS      serves /metrics, /livez and /readyz there: 9100, or 0.0.0.0:9100 (or KVD_HTTP)
   --log-level LEVEL   debug, info, warn or error
   --log-format FORMAT pretty or json                [default: pretty on a terminal]
-  --faults FILE       for test clusters: does itself the harm the file says, and tells so in FILE.seen
+  --faults FILE       for test clusters: injects the faults that FILE lists, and confirms them in FILE.seen
   --version, --help
 
-${maxLevelVariable}=N: supports no feature level above N. 1 keeps the way back to release 0.1 open.
-SIGTERM or Ctrl-C: hands leaderships over, answers what is in flight, stops. A second one stops at once.
+${maxLevelVariable}=N: supports no feature level above N. 1 keeps a rollback to release 0.1 possible.
+SIGTERM or Ctrl-C: transfers leaderships, answers requests in flight, stops. A second one stops at once.
 Exit codes: 0 stopped as asked, 1 error, 2 usage or configuration, 3 the data directory is taken.
 `;
 

@@ -36,7 +36,7 @@ export class ClaimedDirectory {
   raise(level: number): Promise<void> {
     const step = this.work.then(async () => {
       if (level <= this.formatVersion) return;
-      await whenRoom(() => writeIdentity(this.directory, this.identity, level));
+      await retryWhileDiskFull(() => writeIdentity(this.directory, this.identity, level));
       this.formatVersion = level;
     });
     this.work = step.catch(() => {});
@@ -78,7 +78,7 @@ export async function claimDataDirectory(directory: string, identity: Identity):
 /**
  * Retries while the disk is full. Waiting is safe, because no record of the new level is written before this succeeds.
  */
-async function whenRoom(write: () => Promise<void>): Promise<void> {
+async function retryWhileDiskFull(write: () => Promise<void>): Promise<void> {
   for (;;) {
     try {
       return await write();

@@ -56,13 +56,13 @@ export type MemoryGuardParts = { readonly clock: Clock; readonly logger: Logger;
 /** At `full`, writes are refused. At `tight`, large appends are dropped too. */
 type Pressure = 'roomy' | 'full' | 'tight';
 
-const lookEveryMs = 25;
+const checkIntervalMs = 25;
 /** Memory is also checked whenever this many bytes of writes and entries have arrived. */
-const lookEveryBytes = 1024 * 1024;
+const checkEveryBytes = 1024 * 1024;
 /** The pause after a full collection, as a multiple of its duration. */
-const restForTime = { full: 4, tight: 1 };
+const pauseFactors = { full: 4, tight: 1 };
 /** The pause between full collections while memory stays full and its usage does not change. */
-const idleRestMs = 1000;
+const idlePauseMs = 1000;
 const maxSmallAppendBytes = 16 * 1024;
 const largeAppendEveryMs = 250;
 const warnEveryMs = 60_000;
@@ -98,7 +98,7 @@ export class MemoryGuard implements MemoryRoom {
   /** Starts the periodic check, which runs for the lifetime of the process. */
   start(): void {
     this.look();
-    this.parts.clock.after(lookEveryMs, () => this.start());
+    this.parts.clock.after(checkIntervalMs, () => this.start());
   }
 
   refusalOf(bytes: number, inflightBytes: number): string | undefined {
@@ -141,12 +141,12 @@ export class MemoryGuard implements MemoryRoom {
 
   private note(bytes: number): void {
     this.unseenBytes += bytes;
-    if (this.unseenBytes >= lookEveryBytes) this.look();
+    if (this.unseenBytes >= checkEveryBytes) this.look();
   }
 
   private look(): void {
     const { clock, gauge } = this.parts;
-    const hasMuchCome = this.unseenBytes >= lookEveryBytes;
+    const hasMuchCome = this.unseenBytes >= checkEveryBytes;
     this.unseenBytes = 0;
     this.pressure = this.pressureNow();
     if (this.pressure === 'roomy') return;
@@ -172,8 +172,8 @@ export class MemoryGuard implements MemoryRoom {
   private isCollectionDue(pressure: 'full' | 'tight'): boolean {
     const { clock, gauge } = this.parts;
     const { atMs, tookMs, heldBytes } = this.collected;
-    const hasChanged = Math.abs(gauge.heldBytes() - heldBytes) >= lookEveryBytes;
-    return clock.nowMs() - atMs >= Math.max(restForTime[pressure] * tookMs, hasChanged ? 0 : idleRestMs);
+    const hasChanged = Math.abs(gauge.heldBytes() - heldBytes) >= checkEveryBytes;
+    return clock.nowMs() - atMs >= Math.max(pauseFactors[pressure] * tookMs, hasChanged ? 0 : idlePauseMs);
   }
 
   private warn(): void {
@@ -182,6 +182,6 @@ export class MemoryGuard implements MemoryRoom {
     this.warnedMs = clock.nowMs();
     const { boundBytes } = this.bound;
     const fields = { boundBytes, residentBytes: gauge.residentBytes(), heldBytes: gauge.heldBytes() };
-    logger.warn(fields, 'memory is at its bound: writes get BUSY until there is room');
+    logger.warn(fields, 'memory is at its limit: writes get BUSY until usage falls');
   }
 }

@@ -85,11 +85,11 @@ export function shareOfMemory(
   const { cacheBytes = 0 } = engine;
   // The cache may take at most half of what the program leaves.
   const neededBytes = Math.max(minNodeBytes, programBytes + 2 * cacheBytes);
-  const leastBytes = Math.ceil((ownBytes + nodes * neededBytes) / mebibyte) * mebibyte;
-  if (memory >= leastBytes) return Math.floor((memory - ownBytes) / nodes);
+  const minBytes = Math.ceil((ownBytes + nodes * neededBytes) / mebibyte) * mebibyte;
+  if (memory >= minBytes) return Math.floor((memory - ownBytes) / nodes);
   const who = nodes === 1 ? 'a node' : `${nodes} processes`;
   const cache = neededBytes > minNodeBytes ? ` with engine.cacheBytes of ${formatSize(cacheBytes)}` : '';
-  const message = `memory: ${formatSize(memory)} is too little for ${who}${cache}; the least is ${formatSize(leastBytes)}`;
+  const message = `memory: ${formatSize(memory)} is too little for ${who}${cache}; the least is ${formatSize(minBytes)}`;
   throw new RingraftError('CONFIG', message);
 }
 
@@ -134,7 +134,7 @@ export function memoryPlan(
     laggingBytes: share(6, usual.log.laggingBytes),
     trailingBytes: share(2, usual.log.trailingBytes),
   };
-  const underWayBytes = share(8, usualLimits.maxBytes);
+  const inFlightBytes = share(8, usualLimits.maxBytes);
   const maxPendingWriteBytes = share(10, usual.limits.maxPendingWriteBytes);
   return {
     ...cache,
@@ -144,13 +144,13 @@ export function memoryPlan(
     limits: {
       maxPendingWriteBytes,
       restoringLogBytes: share(15, usual.limits.restoringLogBytes),
-      maxHeldAnswerBytes: underWayBytes,
+      maxHeldAnswerBytes: inFlightBytes,
       maxPageReadBytes: share(1, usualPageLimits.maxReadBytes),
       maxLeaseBytes: share(10, freeBytes),
     },
     service: {
-      limits: { ...usualLimits, maxBytes: underWayBytes },
-      waitingLimits: { ...waitingLimits, maxBytes: underWayBytes },
+      limits: { ...usualLimits, maxBytes: inFlightBytes },
+      waitingLimits: { ...waitingLimits, maxBytes: inFlightBytes },
     },
     heap: { roomBytes: share(8, usualHeap.roomBytes), youngBytes: share(12, 32 * mebibyte) },
     bound: {
@@ -165,7 +165,7 @@ export function memoryPlan(
         store.orderBytes +
         2 * store.changeBytes +
         log.laggingBytes +
-        underWayBytes,
+        inFlightBytes,
     },
   };
 }

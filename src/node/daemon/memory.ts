@@ -69,7 +69,7 @@ export function processMemory(logger: Logger): MemoryGauge {
   if (process.platform === 'linux' && process.env.MALLOC_MMAP_THRESHOLD_ === undefined)
     logger.warn(
       {},
-      'MALLOC_MMAP_THRESHOLD_ is not set: the C library keeps freed memory, and the bound may be passed (docs/performance.md)',
+      'MALLOC_MMAP_THRESHOLD_ is not set: the C library keeps freed memory, and the memory limit may be exceeded (docs/performance.md)',
     );
   const collect = collector();
   return {

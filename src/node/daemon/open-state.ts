@@ -36,7 +36,7 @@ import type { StateDirectory } from './state-directory.js';
  * After this many early crashes in a row, every block is checked. Both engines abort the process on some kinds of
  * damaged block.
  */
-const maxShortLives = 3;
+const maxEarlyCrashes = 3;
 const settledAfterMs = 60_000;
 /** The space that must remain free beside a new engine, for the log. */
 const spareBytes = 64 * 1024 * 1024;
@@ -96,7 +96,7 @@ async function look({ clock, place, engineAt }: StateParts): Promise<Found> {
     const message = `${place.path} was written by engine ${writer}, the configuration says ${engine.name}: put back engine.type`;
     throw new RingraftError('CONFIG', message);
   }
-  const shortLives = await place.beginLife();
+  const earlyCrashes = await place.beginLife();
   clock.after(settledAfterMs, () => void place.settle().catch(() => {}));
   try {
     await engine.open();
@@ -111,9 +111,9 @@ async function look({ clock, place, engineAt }: StateParts): Promise<Found> {
     throw new RingraftError('LOCKED', `${place.path} is being renewed by another process`);
   }
   const problems = [await place.askedFor(), ...(await wrongTables(engine))].filter((each) => each !== undefined);
-  if (problems.length === 0 && shortLives >= maxShortLives) {
+  if (problems.length === 0 && earlyCrashes >= maxEarlyCrashes) {
     const damaged = await unreadableRanges(engine, () => {});
-    if (damaged.length > 0) problems.push(`the node ended ${shortLives} times, and blocks of its files do not read`);
+    if (damaged.length > 0) problems.push(`the node ended ${earlyCrashes} times, and blocks of its files do not read`);
   }
   // The value files are checked last, because that reads the tree.
   if (problems.length === 0) append(problems, (await engine.apart?.check()) ?? []);
@@ -124,7 +124,7 @@ async function renew(parts: StateParts, old: Engine | undefined, damage: string)
   const { place, logger, engineAt, stopping } = parts;
   const obstacle = await obstacleTo(parts, old);
   if (obstacle !== undefined) return asItIs(parts, old, damage, obstacle);
-  logger.warn({ damage }, 'the state is damaged: what reads well is copied to a new one');
+  logger.warn({ damage }, 'the state is damaged: copying the readable data to a new engine');
   let leftOut: ReadonlyMap<ShardId, string> | undefined;
   try {
     leftOut = await build(parts, old);
@@ -142,7 +142,7 @@ async function renew(parts: StateParts, old: Engine | undefined, damage: string)
   const outcome =
     replaced.length === 0
       ? 'the state is renewed, and nothing of it is missing; the old files are kept'
-      : 'the state is renewed: these shards are brought back from the log or from other nodes; the old files are kept';
+      : 'the state is renewed: these shards are restored from the log or from other nodes; the old files are kept';
   logger.warn({ damage, replaced, kept: place.damaged }, outcome);
   const engine = engineAt(place.path);
   await engine.open();
@@ -212,6 +212,9 @@ function asItIs(
       `${damage}. It is not renewed: ${obstacle}. Nothing was changed; put back ${place.path} from a copy, or see docs/operations.md`,
     );
   }
-  logger.error({ damage, obstacle }, 'the state is damaged and cannot be renewed: serving what still reads of it');
+  logger.error(
+    { damage, obstacle },
+    'the state is damaged and cannot be renewed: serving the data that is still readable',
+  );
   return { engine, isDamaged: true, lostState: () => undefined };
 }

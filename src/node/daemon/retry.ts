@@ -4,7 +4,7 @@
  */
 import { type Clock, isRingraftError, type Logger, messageOf, pause } from '../../base/index.js';
 
-const usualPauseMs = 100;
+const defaultPauseMs = 100;
 
 export type Asking = {
   readonly clock: Clock;
@@ -20,7 +20,7 @@ export type Asking = {
 /** Logs why it is waiting whenever the reason changes. Resolves with undefined as soon as `stopping` is aborted. */
 export async function retryUntilAvailable<T>(
   ask: () => Promise<T>,
-  { clock, logger, what, isFinal, stopping, pauseMs = usualPauseMs }: Asking,
+  { clock, logger, what, isFinal, stopping, pauseMs = defaultPauseMs }: Asking,
 ): Promise<T | undefined> {
   const stopped = new Promise<undefined>((resolve) => {
     if (stopping.aborted) resolve(undefined);

@@ -30,7 +30,7 @@ import { retryUntilAvailable } from './retry.js';
 import { type Mark, SiblingMarks } from './sibling-marks.js';
 import { whenDiskLetsUs } from './start-room.js';
 
-const askEveryMs = 500;
+const retryMs = 500;
 
 export type ManagerDoor = { manage(request: ManagerRequest): Promise<ManagerAnswer>; close(): Promise<void> };
 
@@ -164,7 +164,7 @@ export class Sibling {
       stopping,
       what: `the cluster to let it ${what}`,
       isFinal,
-      pauseMs: askEveryMs,
+      pauseMs: retryMs,
     });
   }
 }

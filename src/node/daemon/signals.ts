@@ -12,7 +12,7 @@ export function stopOnSignals(logger: Logger, parent: ParentLink | undefined): A
   const stop = (signal: string): void => {
     if (stopping.signal.aborted && parent === undefined) process.exit(exitCodes.error);
     if (stopping.signal.aborted) return;
-    logger.info({ signal }, 'stopping: handing leaderships over');
+    logger.info({ signal }, 'stopping: transferring leaderships');
     stopping.abort();
   };
   process.on('SIGTERM', () => stop('SIGTERM'));

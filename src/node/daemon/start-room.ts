@@ -8,7 +8,7 @@ import { type Clock, type Logger, messageOf, pause, RingraftError } from '../../
 import { isWantOfRoom, type SpaceLender } from '../../storage/engine/index.js';
 import type { DiskRoom } from '../multiraft/index.js';
 
-const lookEveryMs = 500;
+const checkIntervalMs = 500;
 /** The space for a small log segment and the first batches. */
 const spareBytes = 1024 * 1024;
 
@@ -33,7 +33,7 @@ export async function whenDiskLetsUs<T>(
       const why = messageOf(error);
       if (why !== told) logger.error({ directory }, `waiting for room on the disk: ${why}`);
       told = why;
-      await pause(clock, lookEveryMs);
+      await pause(clock, checkIntervalMs);
     }
   }
   return undefined;

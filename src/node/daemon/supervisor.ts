@@ -37,7 +37,7 @@ export type SupervisorParts = {
 /** `status` is undefined if the node is not serving or does not respond. */
 export type Sighting = { readonly nodeId: NodeId; readonly status: NodeStatus | undefined };
 
-type Place = {
+type Slot = {
   readonly member: Member;
   child: Child | undefined;
   restart: Timer | undefined;
@@ -49,7 +49,7 @@ type Place = {
 };
 
 export class Supervisor {
-  private readonly places: readonly Place[];
+  private readonly places: readonly Slot[];
   private exitCode: number = exitCodes.stopped;
   private onEnded: (exitCode: number) => void = () => {};
   isStopping = false;
@@ -94,7 +94,7 @@ export class Supervisor {
     );
   }
 
-  private statusOf({ child, askers }: Place): Promise<NodeStatus | undefined> {
+  private statusOf({ child, askers }: Slot): Promise<NodeStatus | undefined> {
     if (child === undefined) return Promise.resolve(undefined);
     return new Promise((resolve) => {
       const answer = (status: NodeStatus | undefined): void => {
@@ -108,7 +108,7 @@ export class Supervisor {
     });
   }
 
-  private start(place: Place): void {
+  private start(place: Slot): void {
     const { clock, logger, startChild } = this.parts;
     const startedMs = clock.nowMs();
     place.child = startChild(place.member, {
@@ -118,7 +118,7 @@ export class Supervisor {
     logger.info({ process: place.member.nodeId, processId: place.child.pid }, 'started a process');
   }
 
-  private hear(place: Place, word: ChildWord): void {
+  private hear(place: Slot, word: ChildWord): void {
     switch (word.type) {
       case 'status':
         for (const answer of place.askers) answer(word.status);
@@ -137,7 +137,7 @@ export class Supervisor {
     }
   }
 
-  private onEnd(place: Place, ending: Ending, livedMs: number): void {
+  private onEnd(place: Slot, ending: Ending, livedMs: number): void {
     const { clock, logger } = this.parts;
     const fields = { process: place.member.nodeId, ending };
     place.child = undefined;
@@ -149,13 +149,13 @@ export class Supervisor {
       if (!isClean && this.exitCode === exitCodes.stopped) this.exitCode = exitCodes.error;
       this.endIfAlone();
     } else if (!place.hasServed && (ending === exitCodes.usage || ending === exitCodes.locked)) {
-      logger.error(fields, 'a process cannot begin: stopping the others');
+      logger.error(fields, 'a process cannot start: stopping the others');
       this.exitCode = ending;
       this.stop();
     } else if (!place.hasLeft) {
       const pauseMs = livedMs >= steadyMs ? firstPauseMs : place.pauseMs;
       place.pauseMs = Math.min(maxPauseMs, 2 * pauseMs);
-      logger.warn({ ...fields, pauseMs }, 'a process has ended: it is started again');
+      logger.warn({ ...fields, pauseMs }, 'a process has exited: restarting it');
       place.restart = clock.after(pauseMs, () => this.start(place));
     }
   }

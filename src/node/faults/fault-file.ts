@@ -70,7 +70,10 @@ export class FaultFile {
     try {
       if (!this.inForce.replace(text === undefined ? {} : parseNodeFaults(text))) return;
     } catch (error) {
-      this.logger.warn({ file: this.path, error: messageOf(error) }, 'faults are left as they were: the file is wrong');
+      this.logger.warn(
+        { file: this.path, error: messageOf(error) },
+        'faults are unchanged: the faults file is invalid',
+      );
       return;
     }
     this.mustWrite = true;
@@ -94,7 +97,7 @@ export class FaultFile {
   private complain(message: string): void {
     if (message === this.lastComplaint) return;
     this.lastComplaint = message;
-    this.logger.warn({ file: this.path, error: message }, 'cannot follow the file of faults');
+    this.logger.warn({ file: this.path, error: message }, 'cannot read or acknowledge the faults file');
   }
 }
 

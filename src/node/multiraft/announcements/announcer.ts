@@ -84,8 +84,9 @@ export class Announcer implements AppliedFollower, RoleFollower {
     const nowMs = clock.nowMs();
     if (nowMs < this.refusedUntilMs) return;
     this.refusedUntilMs = nowMs + refusedMs;
-    const hint = '`kvctl init --secure DIR --refresh` gives nodes the right, and nats-server takes it by a reload';
-    logger.warn({}, `NATS refuses what buckets announce on ${this.root}.>: ${hint}`);
+    const hint =
+      '`kvctl init --secure DIR --refresh` grants nodes the permission, and a reload of nats-server applies it';
+    logger.warn({}, `NATS refuses change announcements on ${this.root}.>: ${hint}`);
   }
 
   private announce({ bucketId, kind, key, revision }: ChangedKey): void {

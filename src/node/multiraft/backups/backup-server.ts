@@ -24,7 +24,7 @@ const pieceBytes = 256 * 1024;
 /** The space reserved for the header of a response chunk. */
 const headBytes = 8 * 1024;
 
-type PartQuestion = Extract<BackupRequest, { readonly op: 'copyPart' }>;
+type CopyPartRequest = Extract<BackupRequest, { readonly op: 'copyPart' }>;
 
 export type BackupServerParts = WriteBarrierParts & {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
@@ -94,7 +94,7 @@ export class BackupServer {
     since,
     whole = [],
     buckets,
-  }: PartQuestion): Promise<BackupAnswer> {
+  }: CopyPartRequest): Promise<BackupAnswer> {
     const { store } = this.parts;
     const question = { part: partNamed(part), after, decided, since, whole, buckets };
     const piece = await store.copies.read(cut, shardId as ShardId, question, this.usualBytes);

@@ -4,7 +4,7 @@ import { RingraftError } from '../../../base/index.js';
 import type { BackupRequest, MapBucket, MergeKind } from '../../../protocol/wire/index.js';
 import { isLeaderless, type Leaderless, memberExpiries, shown } from '../../leaderless/index.js';
 
-type Question = Extract<BackupRequest, { readonly op: 'mergedKeys' }>;
+type MergedKeysRequest = Extract<BackupRequest, { readonly op: 'mergedKeys' }>;
 
 const bytesField = (name: string, bytes: Buffer): object =>
   isUtf8(bytes) ? { [name]: bytes.toString() } : { [`${name}B64`]: bytes.toString('base64') };
@@ -19,7 +19,7 @@ export type MergedLines = {
 export async function mergedLines(
   leaderless: Leaderless | undefined,
   bucket: MapBucket | undefined,
-  { after = '' }: Question,
+  { after = '' }: MergedKeysRequest,
   nowMs: number,
   maxBytes: number,
 ): Promise<MergedLines> {

@@ -34,7 +34,7 @@ import type { LocalMap } from '../map/local-map.js';
 
 const maxHoldMs = 1000;
 
-type CutOrder = Extract<BackupRequest, { readonly op: 'cut' }>;
+type CutRequest = Extract<BackupRequest, { readonly op: 'cut' }>;
 
 export type WriteBarrierParts = {
   readonly clock: Clock;
@@ -66,7 +66,7 @@ export class WriteBarrier {
   }
 
   /** Appends the barriers and returns the shards that got one. Writes resume on all held shards. */
-  cut({ cut, shards, over }: CutOrder): readonly CutShard[] {
+  cut({ cut, shards, over }: CutRequest): readonly CutShard[] {
     const done: CutShard[] = [];
     for (const { shardId, term, nodeId } of shards) {
       const group = this.parts.groups.get(shardId as Group['shardId']);

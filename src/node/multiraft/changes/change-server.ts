@@ -49,13 +49,13 @@ const maxWaitMs = 10_000;
 /** The timeout for confirming leadership. It is shorter than the requester's own timeout. */
 const maxConfirmMs = 800;
 const quorumCheckEveryMs = 100;
-const maxRemovalsATime = 1000;
+const maxRemovalsPerResponse = 1000;
 /** The maximum number of changes per shard in one response. */
 export const maxChangesATime = 4096;
 /** Each node has one request here for each watched bucket. */
 export const maxWaitingRequests = 65_536;
 /** How long another node waits for the response to a request for removals. */
-const removalsPatienceMs = 500;
+const removalsTimeoutMs = 500;
 /** How long the values of changes are still kept in memory after the last request, in case a watcher returns. */
 const watchedMs = 60_000;
 /** A longer value is left out of the response, and the requester reads it separately. */
@@ -70,7 +70,7 @@ const resetCounters = {
 } as const;
 
 type Done = (answer: ChangesAnswer) => void;
-type Question = {
+type Poll = {
   readonly request: ChangesRequest;
   readonly dueMs: number;
   readonly done: Done;
@@ -95,11 +95,11 @@ export type ChangeServerParts = {
 
 export class ChangeServer {
   private subscription: BusSubscription | undefined;
-  private readonly waiting = new Set<Question>();
-  private readonly quiet: QuietShards<Question>;
+  private readonly waiting = new Set<Poll>();
+  private readonly quiet: QuietShards<Poll>;
   private readonly removalReads: WorkQueue;
   /** The waiting requests to recheck at the end of this turn, because one of their shards changed. */
-  private readonly stirred = new Set<Question>();
+  private readonly stirred = new Set<Poll>();
   private askedMs = Number.NEGATIVE_INFINITY;
   private quorumCheckDueMs = Number.NEGATIVE_INFINITY;
   readonly counters = {
@@ -128,7 +128,7 @@ export class ChangeServer {
     try {
       request = decodeChangesRequest(payload);
     } catch {
-      this.parts.logger.warn({}, 'dropped a malformed question for changes');
+      this.parts.logger.warn({}, 'dropped a malformed request for changes');
       return;
     }
     this.ask(request, (answer) => this.parts.bus.publish('client', replyTo, encodeChangesAnswer(answer)));
@@ -141,8 +141,8 @@ export class ChangeServer {
     this.parts.store.rememberValues(true);
     if (request.removals || request.isOver) this.admitRemovals(request, done);
     else if (request.isFresh) {
-      this.confirm(request, (led) => done(this.found(questionOf(request, 0, done), (shard) => led.has(shard))));
-    } else this.tellOrWait(request, done);
+      this.confirm(request, (led) => done(this.found(pollOf(request, 0, done), (shard) => led.has(shard))));
+    } else this.respondOrWait(request, done);
   }
 
   /** Counts the resets sent to this node's watchers. */
@@ -174,7 +174,7 @@ export class ChangeServer {
     });
   }
 
-  private liesAsAsked(shardId: ShardId, { shardCount = 0 }: ChangesRequest): boolean {
+  private hasRequestedRange(shardId: ShardId, { shardCount = 0 }: ChangesRequest): boolean {
     if (shardCount === 0) return true;
     const { maps } = this.parts;
     return shardCount <= maps.current.shards.length && maps.halvesOf(shardId, shardCount).length === 0;
@@ -215,9 +215,9 @@ export class ChangeServer {
     settle();
   }
 
-  private tellOrWait(request: ChangesRequest, done: Done): void {
+  private respondOrWait(request: ChangesRequest, done: Done): void {
     const dueMs = this.parts.clock.nowMs() + Math.min(request.waitMs, maxWaitMs);
-    const question = questionOf(request, dueMs, done);
+    const question = pollOf(request, dueMs, done);
     const answer = this.found(question);
     if (request.waitMs === 0 || question.hasNews) {
       done(answer);
@@ -233,7 +233,7 @@ export class ChangeServer {
     this.quiet.add(question);
   }
 
-  private end(question: Question, answer: ChangesAnswer): void {
+  private end(question: Poll, answer: ChangesAnswer): void {
     this.waiting.delete(question);
     this.stirred.delete(question);
     this.quiet.remove(question);
@@ -285,7 +285,7 @@ export class ChangeServer {
    * newest revision.
    */
   private found(
-    question: Question,
+    question: Poll,
     isLed = (shard: ShardId): boolean => this.ledGroup(shard) !== undefined,
   ): ChangesAnswer {
     const { request } = question;
@@ -293,7 +293,7 @@ export class ChangeServer {
     const { since, isFresh } = request;
     let room = this.roomFor(request);
     for (const [at, shard] of (request.shards as ShardId[]).entries()) {
-      if (!isLed(shard) || !this.liesAsAsked(shard, request)) {
+      if (!isLed(shard) || !this.hasRequestedRange(shard, request)) {
         question.hasNews = true;
         answer.notLed.push(shard);
         answer.leaders.push(this.parts.groups.get(shard)?.leaderNode ?? '');
@@ -339,7 +339,7 @@ export class ChangeServer {
    * the key has changed again. In that case the later change is reported too.
    */
   private told(change: Change): ShardChange {
-    const told = toldChange(change);
+    const told = wireChange(change);
     if (!told.lacksValue) return told;
     const found = this.parts.store.getNow(change.bucketId, change.key, 0);
     if (typeof found !== 'object' || found.value?.revision !== change.revision) return told;
@@ -349,13 +349,13 @@ export class ChangeServer {
 
   private admitRemovals(request: ChangesRequest, done: Done): void {
     this.removalReads.add({
-      deadlineMs: this.parts.clock.nowMs() + removalsPatienceMs,
-      run: (turn) => void this.tellRemovals(request, done).finally(() => turn.end()),
+      deadlineMs: this.parts.clock.nowMs() + removalsTimeoutMs,
+      run: (turn) => void this.sendRemovals(request, done).finally(() => turn.end()),
       refuse: () => this.refuse(done),
     });
   }
 
-  private async tellRemovals(request: ChangesRequest, done: Done): Promise<void> {
+  private async sendRemovals(request: ChangesRequest, done: Done): Promise<void> {
     const { shards, since, bucketId, isOver } = request;
     const shardId = shards[0] as ShardId;
     if (this.ledGroup(shardId) === undefined) {
@@ -368,19 +368,19 @@ export class ChangeServer {
       const known = (since[0] ?? 1) - 1;
       const removals = isOver
         ? await store.overSince(shardId, bucketId as BucketId, known, clock.wallMs())
-        : await store.removalsSince(shardId, known, maxRemovalsATime);
-      if (!this.liesAsAsked(shardId, request)) {
+        : await store.removalsSince(shardId, known, maxRemovalsPerResponse);
+      if (!this.hasRequestedRange(shardId, request)) {
         done({ shards: [], notLed: [shardId], leaders: [''] });
         return;
       }
       const last = removals?.at(-1)?.revision ?? newest;
-      const revision = (removals?.length ?? 0) < maxRemovalsATime ? Math.max(newest, last) : last;
+      const revision = (removals?.length ?? 0) < maxRemovalsPerResponse ? Math.max(newest, last) : last;
       const wanted = [...this.ownOf(shardId, removals ?? [])].filter((removal) => removal.bucketId === bucketId);
       const head = { shard: shardId, revision, isForgotten: removals === undefined };
-      done({ shards: [fitting(head, wanted, toldRemoval, this.roomFor(request))], notLed: [], leaders: [] });
+      done({ shards: [fitting(head, wanted, wireRemoval, this.roomFor(request))], notLed: [], leaders: [] });
     } catch (error) {
       // If the state is unreadable here, another replica will lead soon.
-      this.parts.logger.warn({ shardId, error: String(error) }, 'could not tell which keys went');
+      this.parts.logger.warn({ shardId, error: String(error) }, 'could not read which keys were removed');
       done({ shards: [], notLed: [shardId], leaders: [''] });
     }
   }
@@ -393,7 +393,7 @@ export class ChangeServer {
 const heedsHasMore = ({ maxBytes = 0, failoverNumbers = [] }: ChangesRequest): boolean =>
   maxBytes > 0 || failoverNumbers.length > 0;
 
-const questionOf = (request: ChangesRequest, dueMs: number, done: Done): Question => ({
+const pollOf = (request: ChangesRequest, dueMs: number, done: Done): Poll => ({
   ...{ request, dueMs, done, bucketId: request.bucketId as BucketId },
   looked: new Map((request.shards as ShardId[]).map((shard, at) => [shard, (request.since[at] ?? 0) - 1])),
   hasNews: false,
@@ -428,7 +428,7 @@ function fitting<Kind>(
   return { ...head, changes };
 }
 
-const toldChange = ({ revision, kind, bucketId, key, value, expiresAtMs, isLeased }: Change): ShardChange => ({
+const wireChange = ({ revision, kind, bucketId, key, value, expiresAtMs, isLeased }: Change): ShardChange => ({
   revision,
   kind,
   bucketId,
@@ -439,4 +439,4 @@ const toldChange = ({ revision, kind, bucketId, key, value, expiresAtMs, isLease
   ...(isLeased && { isLeased }),
 });
 
-const toldRemoval = (removal: Removal): ShardChange => toldChange({ ...removal, value: undefined, expiresAtMs: 0 });
+const wireRemoval = (removal: Removal): ShardChange => wireChange({ ...removal, value: undefined, expiresAtMs: 0 });

@@ -31,9 +31,9 @@ import { LedShard } from './led-shard.js';
 
 /** The maximum number of concurrent comparisons. Each one pins an engine snapshot from when it began. */
 const maxAtOnce = 4;
-const lookEveryMs = 1000;
+const checkIntervalMs = 1000;
 /** The polling interval while a comparison is running or queued. */
-const lookOftenMs = 100;
+const busyCheckIntervalMs = 100;
 
 export type ComparisonsParts = {
   readonly bus: Bus;
@@ -85,7 +85,7 @@ export class Comparisons {
       (one, other) => Number(other.isOrdered) - Number(one.isOrdered) || one.dueMs - other.dueMs,
     );
     for (const shard of next.slice(0, Math.max(0, maxAtOnce - this.underWay.size))) shard.begin(nowMs);
-    this.lookMs = nowMs + (this.underWay.size + waiting.length > 0 ? lookOftenMs : lookEveryMs);
+    this.lookMs = nowMs + (this.underWay.size + waiting.length > 0 ? busyCheckIntervalMs : checkIntervalMs);
   }
 
   /** Updates `led` to the shards that this node leads now. */

@@ -7,16 +7,16 @@ import type { Group } from '../groups/group.js';
 import type { ComparedReplica } from './verdict.js';
 
 /** After this long without any response, the remaining voters count as unreachable. */
-const patienceMs = 10_000;
-/** The first retry delay. It doubles up to `maxBetweenMs`. */
-const askAgainMs = 100;
-const maxBetweenMs = 1000;
+const timeoutMs = 10_000;
+/** The first retry delay. It doubles up to `maxRetryMs`. */
+const firstRetryMs = 100;
+const maxRetryMs = 1000;
 
 export class DigestRound {
   private readonly answers = new Map<ReplicaId, DigestAnswer>();
   private heardMs: number;
   private askMs = 0;
-  private betweenMs = askAgainMs;
+  private retryMs = firstRetryMs;
 
   constructor(
     private readonly group: Group,
@@ -40,12 +40,12 @@ export class DigestRound {
   advance(nowMs: number): readonly ComparedReplica[] | undefined {
     const { voters } = this.group.raft.configuration;
     const open = voters.filter((id) => (this.answers.get(id)?.state ?? 'pending') === 'pending');
-    if (open.length === 0 || nowMs - this.heardMs >= patienceMs) {
+    if (open.length === 0 || nowMs - this.heardMs >= timeoutMs) {
       return voters.map((id) => ({ id, node: this.group.nodes.get(id), answer: this.answers.get(id) }));
     }
     if (nowMs < this.askMs) return undefined;
-    this.askMs = nowMs + this.betweenMs;
-    this.betweenMs = Math.min(2 * this.betweenMs, maxBetweenMs);
+    this.askMs = nowMs + this.retryMs;
+    this.retryMs = Math.min(2 * this.retryMs, maxRetryMs);
     for (const id of open) this.ask(id);
     return undefined;
   }

@@ -172,10 +172,7 @@ export class DiskRoom {
       if (heldBytes > 0 && this.freeBytes < minFreeBytes) {
         await ballast.giveBack();
         this.freeBytes += heldBytes;
-        logger.warn(
-          { bytes: heldBytes },
-          'free space is low: the part of the reserve that was kept in a file is given back',
-        );
+        logger.warn({ bytes: heldBytes }, 'free space is low: released the ballast file of the reserve');
       } else if (
         this.isStarted &&
         heldBytes === 0 &&
@@ -191,10 +188,7 @@ export class DiskRoom {
   }
 
   private warnOfFile(error: unknown): void {
-    this.parts.logger.warn(
-      { error: messageOf(error) },
-      'the file that keeps a part of the reserve could not be changed',
-    );
+    this.parts.logger.warn({ error: messageOf(error) }, 'could not resize a file of the disk reserve');
   }
 
   /**
@@ -213,7 +207,7 @@ export class DiskRoom {
     this.state = isFull ? 'full' : bytes < 2 * reserveBytes ? 'nearlyFull' : 'roomy';
     if (!isFull) this.fruitlessStarts = 0;
     if (isFull === wasFull) return;
-    if (isFull) logger.error({ freeBytes, reserveBytes }, 'the disk is full: writes are refused until there is room');
+    if (isFull) logger.error({ freeBytes, reserveBytes }, 'the disk is full: writes are refused until space is freed');
     else logger.warn({ freeBytes, reserveBytes }, 'the disk has room again: writes are taken');
   }
 }

@@ -37,7 +37,7 @@ export class DiskWatch {
     if (isStalled === this.isStalled) return;
     this.isStalled = isStalled;
     if (!isStalled) {
-      logger.warn({}, 'the disk answers again');
+      logger.warn({}, 'the disk responds again');
       return;
     }
     this.stalls++;

@@ -17,7 +17,7 @@ import type { RaftGroups } from '../groups/groups.js';
 import { giveUpLeading } from '../replicas/balance.js';
 import { WriteTimes } from './write-times.js';
 
-const lookEveryMs = 1000;
+const checkIntervalMs = 1000;
 /** A disk that writes faster than this never counts as slow, however fast the other disks are. */
 const minSlowMs = 100;
 const muchSlower = 5;
@@ -42,7 +42,7 @@ export type SlowDiskParts = {
 export type SlowDiskOf = ComparedDiskSpeed & { readonly nodeId: NodeId };
 
 /** The lower median. */
-function usualOf(times: readonly number[]): number | undefined {
+function medianOf(times: readonly number[]): number | undefined {
   return [...times].sort((a, b) => a - b)[(times.length - 1) >> 1];
 }
 
@@ -92,24 +92,24 @@ export class SlowDisk {
       .flatMap(({ nodeId, writeMs }) => (writeMs === null || nodeId === except ? [] : [writeMs]));
     const { usualMs } = this.times;
     if (except !== undefined && usualMs !== undefined) known.push(Math.ceil(usualMs));
-    return usualOf(known);
+    return medianOf(known);
   }
 
   check(nowMs: number): void {
     if (nowMs < this.dueMs) return;
-    this.dueMs = nowMs + lookEveryMs;
+    this.dueMs = nowMs + checkIntervalMs;
     const { wal, peers, groups } = this.parts;
     const lastMs = this.times.note(wal.statistics);
     const othersMs = this.othersMs();
-    if (this.isSlow) this.lookForEnd(lastMs, othersMs);
-    else this.lookForBeginning(othersMs);
+    if (this.isSlow) this.checkForRecovery(lastMs, othersMs);
+    else this.checkForSlowness(othersMs);
     peers.tellDisk(this.speed);
     if (!this.isSlow) return;
     for (const group of giveUpLeading(groups, nowMs, (node) => peers.isDiskSlow(node) === true)) groups.mark(group);
-    if (lastMs === undefined) this.writeSomething();
+    if (lastMs === undefined) this.writeProbe();
   }
 
-  private lookForBeginning(othersMs: number | undefined): void {
+  private checkForSlowness(othersMs: number | undefined): void {
     if (++this.soundSeconds > longestTrialSeconds) this.trialSeconds = firstTrialSeconds;
     const { usualMs } = this.times;
     if (usualMs === undefined || othersMs === undefined) return;
@@ -119,10 +119,13 @@ export class SlowDisk {
     this.isSlow = true;
     this.wellSeconds = 0;
     const times = { writeMs: Math.ceil(usualMs), othersWriteMs: othersMs };
-    this.parts.logger.warn(times, 'the disk is much slower than those of the other nodes: they are to lead');
+    this.parts.logger.warn(
+      times,
+      'the disk is much slower than those of the other nodes: transferring leaderships to them',
+    );
   }
 
-  private lookForEnd(lastMs: number | undefined, othersMs = 0): void {
+  private checkForRecovery(lastMs: number | undefined, othersMs = 0): void {
     // A single write can take longer than the interval between two checks.
     if (lastMs === undefined) return;
     this.wellSeconds = lastMs <= Math.max(maxWellMs, littleSlower * othersMs) ? this.wellSeconds + 1 : 0;
@@ -134,7 +137,7 @@ export class SlowDisk {
   }
 
   /** Writes an empty log record as a probe. Without writes, the node would never notice that the disk has recovered. */
-  private writeSomething(): void {
+  private writeProbe(): void {
     const { wal, groups } = this.parts;
     if (wal.writingSinceMs !== undefined) return;
     for (const { shardId } of groups) {

@@ -44,7 +44,7 @@ type Item = { readonly shardId: ShardId; readonly message: Message };
 
 /** The size of an envelope without its items. */
 const envelopeOverheadBytes = 160;
-const tellDiskEveryMs = 500;
+const diskReportIntervalMs = 500;
 
 type PeerLink = {
   readonly nodeId: NodeId;
@@ -57,15 +57,15 @@ type PeerLink = {
   lastHeardMs: number;
   isSilent: boolean;
   /** When this node's disk speed is next sent to the peer. */
-  tellDiskDueMs: number;
+  diskReportDueMs: number;
   /** The disk speed that the peer reported. Undefined if it reported none, as an older release does. */
   disk: DiskSpeed | undefined;
   /** The log marks to send in the next envelope, for rollback detection. */
   readonly marks: { -readonly [Field in keyof LogMarks]: number };
   /** Whether the peer has addressed this node's current incarnation. */
-  knowsThisLife: boolean;
+  knowsThisIncarnation: boolean;
   /** Whether the peer has reported what it remembers of this node, or NATS has reported it absent. */
-  hasTestified: boolean;
+  hasReported: boolean;
 };
 
 /** Compares what the other nodes remember of this one with what its disk has. */
@@ -149,11 +149,11 @@ export class RaftPeers {
       lastSentMs: Number.NEGATIVE_INFINITY,
       lastHeardMs: Number.NEGATIVE_INFINITY,
       isSilent: false,
-      tellDiskDueMs: Number.NEGATIVE_INFINITY,
+      diskReportDueMs: Number.NEGATIVE_INFINITY,
       disk: undefined,
       marks: { logMark: 0, heardLogMark: 0, earlierLogMark: 0 },
-      knowsThisLife: false,
-      hasTestified: false,
+      knowsThisIncarnation: false,
+      hasReported: false,
     });
   }
 
@@ -182,7 +182,7 @@ export class RaftPeers {
 
   /** Whether every peer has reported what it remembers of this node, or is known to be down. */
   get haveAllTestified(): boolean {
-    return !this.tellsMarks || [...this.links.values()].every(({ hasTestified }) => hasTestified);
+    return !this.tellsMarks || [...this.links.values()].every(({ hasReported }) => hasReported);
   }
 
   /** The monotonic time of the last envelope from the peer, or -Infinity if there was none. */
@@ -205,7 +205,7 @@ export class RaftPeers {
   tellDisk({ writeMs, isSlow }: DiskSpeed): void {
     const diskState = isSlow ? DiskState.Slow : DiskState.Well;
     if (diskState !== this.diskNews.diskState) {
-      for (const link of this.links.values()) link.tellDiskDueMs = Number.NEGATIVE_INFINITY;
+      for (const link of this.links.values()) link.diskReportDueMs = Number.NEGATIVE_INFINITY;
     }
     this.diskNews = { diskWriteMs: writeMs ?? 0, diskState };
   }
@@ -275,9 +275,9 @@ export class RaftPeers {
     this.messagesSent += items.length;
     const { nodeId, incarnation } = this.options;
     let news: DiskNews | undefined;
-    if (nowMs >= link.tellDiskDueMs) {
+    if (nowMs >= link.diskReportDueMs) {
       news = this.diskNews;
-      link.tellDiskDueMs = nowMs + tellDiskEveryMs;
+      link.diskReportDueMs = nowMs + diskReportIntervalMs;
     }
     link.marks.logMark = this.memory?.logMark ?? 0;
     const marks = this.tellsMarks ? link.marks : undefined;
@@ -312,7 +312,7 @@ export class RaftPeers {
     const peer = message.subject.slice(this.inbox.length + 1) as NodeId;
     const link = this.links.get(peer);
     if (link === undefined) return;
-    link.hasTestified = true;
+    link.hasReported = true;
     this.events?.onUnreachable(peer);
   }
 
@@ -332,7 +332,7 @@ export class RaftPeers {
       this.messagesDropped += envelope.items.length;
       return;
     }
-    link.hasTestified = true;
+    link.hasReported = true;
     this.memory?.onMarks(link.nodeId, envelope);
     const { diskState, diskWriteMs } = envelope;
     if (diskState !== DiskState.Untold) {
@@ -357,21 +357,22 @@ export class RaftPeers {
     const { marks } = link;
     if (fromIncarnation < link.incarnation) return false;
     if (fromIncarnation > link.incarnation) {
-      const isAnotherLife = link.incarnation !== 0;
+      const hasRestarted = link.incarnation !== 0;
       link.incarnation = fromIncarnation;
       link.disk = undefined;
       marks.earlierLogMark = Math.max(marks.earlierLogMark, marks.heardLogMark);
       marks.heardLogMark = 0;
       // A restarted peer delays its elections until it gets an envelope from this node, so one is sent at once.
-      if (isAnotherLife && this.tellsMarks) link.lastSentMs = Number.NEGATIVE_INFINITY;
-      if (isAnotherLife) this.events?.onSuspicion(link.nodeId);
+      if (hasRestarted && this.tellsMarks) link.lastSentMs = Number.NEGATIVE_INFINITY;
+      if (hasRestarted) this.events?.onSuspicion(link.nodeId);
     }
     if (logMark > marks.heardLogMark) marks.heardLogMark = logMark;
     const { incarnation } = this.options;
-    if (toIncarnation === incarnation) link.knowsThisLife = true;
+    if (toIncarnation === incarnation) link.knowsThisIncarnation = true;
     // If the peer knew this incarnation, the greater one is a second process with this node's name, which must not be
     // outbid.
-    else if (toIncarnation > incarnation && !link.knowsThisLife) this.memory?.onGreaterLife(link.nodeId, toIncarnation);
+    else if (toIncarnation > incarnation && !link.knowsThisIncarnation)
+      this.memory?.onGreaterLife(link.nodeId, toIncarnation);
     return toIncarnation === 0 || toIncarnation === incarnation;
   }
 }

@@ -10,8 +10,8 @@
 import { noReplica, type ReplicaId } from '../../../base/index.js';
 import type { Group } from './group.js';
 
-const minAskAgainMs = 1000;
-const maxAskAgainMs = 30_000;
+const minBackoffMs = 1000;
+const maxBackoffMs = 30_000;
 const lookAgainMs = 100;
 /** An election usually takes no more than this many election timeouts. */
 const electionTimeouts = 2;
@@ -21,7 +21,7 @@ export class StandIns {
   private term = 0;
   private dueMs = 0;
   private askAllAgainMs = 0;
-  private restMs = minAskAgainMs;
+  private restMs = minBackoffMs;
   /** When the group was last seen to have a leader. */
   private ledMs: number | undefined;
 
@@ -30,7 +30,7 @@ export class StandIns {
     if (term === this.term) return false;
     this.term = term;
     this.dueMs = 0;
-    this.restMs = minAskAgainMs;
+    this.restMs = minBackoffMs;
     this.asked.clear();
     return true;
   }
@@ -45,7 +45,7 @@ export class StandIns {
     this.dueMs = nowMs + lookAgainMs;
     if (this.asked.size === 0 || nowMs < this.askAllAgainMs) return;
     this.asked.clear();
-    this.restMs = Math.min(2 * this.restMs, maxAskAgainMs);
+    this.restMs = Math.min(2 * this.restMs, maxBackoffMs);
   }
 
   /** Records a transfer to `replica`, which has until `dueMs` to take over. */

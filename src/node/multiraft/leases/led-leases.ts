@@ -13,7 +13,7 @@ import { LeaseDeadlines } from './lease-deadlines.js';
  * The allowance for clock drift. The lease holder measures the TTL on its own clock, whose rate differs by less than
  * this.
  */
-const driftPart = 0.01;
+const driftFraction = 0.01;
 /** Deadlines of removed leases are dropped once they outnumber the live ones by this many. */
 const maxStaleDeadlines = 64;
 
@@ -91,7 +91,7 @@ export class LedLeases {
       fromMs = nowMs;
       this.countedFromMs.set(revision, fromMs);
     }
-    return fromMs + ttlMs * (1 + driftPart);
+    return fromMs + ttlMs * (1 + driftFraction);
   }
 
   private forgetOld(leases: LeaseTable): void {

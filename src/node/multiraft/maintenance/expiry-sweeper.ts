@@ -24,7 +24,7 @@ const everyMs = 1000;
 const soonMs = 20;
 const maxPerRound = 512;
 /** How long a round waits for the outcome of its commands. */
-const patienceMs = 10_000;
+const timeoutMs = 10_000;
 /**
  * The age at which a follower checks a hint itself. By then a leader with the same hint has usually reclaimed the key,
  * which saves the follower a read.
@@ -106,7 +106,7 @@ export class ExpirySweeper {
     }
     if (strays.length > 0) store.hints.drop(strays);
     if (overdue.length > 0 && !this.isCheckingHints) void this.dropStale(overdue);
-    this.roundEndsMs = clock.nowMs() + patienceMs;
+    this.roundEndsMs = clock.nowMs() + timeoutMs;
     for (const [group, some] of commands) {
       for (const entry of store.oldValues.divide(group.shardId, some)) this.propose(group, entry);
     }

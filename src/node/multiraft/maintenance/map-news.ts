@@ -12,7 +12,7 @@ import type { RaftGroups } from '../groups/groups.js';
 import { proposeOwn } from '../groups/own-entries.js';
 import type { LocalMap } from '../map/local-map.js';
 
-const usualEveryMs = 1000;
+const defaultIntervalMs = 1000;
 /** The delay after a round that proposed entries, since other shards may have refused theirs. */
 const soonMs = 100;
 
@@ -25,7 +25,7 @@ export abstract class MapNews {
 
   constructor(
     private readonly told: MapNewsParts,
-    private readonly everyMs = usualEveryMs,
+    private readonly everyMs = defaultIntervalMs,
   ) {}
 
   /** Whether any shard may need an entry. */

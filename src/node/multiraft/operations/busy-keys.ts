@@ -17,17 +17,17 @@ const maxSkipped = 32;
 /** The average number of operations that one sample represents. */
 export const countedPart = (1 + maxSkipped) / 2;
 const maxCounted = 256;
-const maxTold = 32;
+const maxReported = 32;
 const windowMs = 30_000;
 /** A window younger than this has too few samples to report. */
-const minToldMs = 5000;
+const minReportedMs = 5000;
 
 type Counts = { reads: number; writes: number };
 /** `key` is stored from the second sample on. Most keys are seen only once and need no copy. */
 type CountedKey = Counts & { readonly bucketId: number; readonly position: number; key?: Buffer };
 /** Indexed by hash, so two keys may occasionally count as one. */
 type CountedKeys = Map<number, CountedKey>;
-type Told = Pick<NodeTraffic, 'seconds' | 'keys' | 'tags' | 'shards'>;
+type Rates = Pick<NodeTraffic, 'seconds' | 'keys' | 'tags' | 'shards'>;
 
 const sumOf = ({ reads, writes }: Counts): number => reads + writes;
 const busiestFirst = (a: Counts, b: Counts): number => sumOf(b) - sumOf(a);
@@ -67,7 +67,7 @@ export class BusyKeys {
   /** Hash tags are counted separately, because a tag may be hot although none of its keys is. */
   private tags: CountedKeys = new Map();
   private shards = new Map<ShardId, Counts>();
-  private last: Told | undefined;
+  private last: Rates | undefined;
 
   constructor(
     private readonly clock: Pick<Clock, 'nowMs'>,
@@ -112,14 +112,14 @@ export class BusyKeys {
     this.shards = new Map();
   }
 
-  private counted(): Told {
+  private counted(): Rates {
     const seconds = (this.clock.nowMs() - this.sinceMs) / 1000;
     const rate = (count: number): number => (seconds > 0 ? (count * countedPart) / seconds : 0);
     const rates = ({ reads, writes }: Counts) => ({ readsPerSecond: rate(reads), writesPerSecond: rate(writes) });
     const busiest = (counted: CountedKeys): readonly KeyTraffic[] =>
       [...counted.values()]
         .sort(busiestFirst)
-        .slice(0, maxTold)
+        .slice(0, maxReported)
         .flatMap((one) => {
           const { bucketId, key, position } = one;
           if (key === undefined) return [];
@@ -138,10 +138,10 @@ export class BusyKeys {
   /**
    * The rates of the current window. If it has just begun, those of the previous window, provided that one is recent.
    */
-  get traffic(): Told {
+  get traffic(): Rates {
     const isOld = this.clock.nowMs() - this.sinceMs >= windowMs;
     if (isOld) this.beginWindow();
-    const isYoung = this.clock.nowMs() - this.sinceMs < minToldMs;
+    const isYoung = this.clock.nowMs() - this.sinceMs < minReportedMs;
     return (isYoung ? this.last : undefined) ?? this.counted();
   }
 }

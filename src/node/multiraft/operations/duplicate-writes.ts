@@ -1,7 +1,7 @@
 import type { Group } from '../groups/group.js';
 import type { PendingOperation, PendingProposal } from '../groups/pending.js';
 
-const noTwins: ReadonlySet<PendingOperation> = new Set();
+const noDuplicates: ReadonlySet<PendingOperation> = new Set();
 
 /**
  * Returns those of `writes` that are also in another undecided proposal of the group. It makes a single pass over the
@@ -13,7 +13,7 @@ export function proposedAsWell(
   own?: PendingProposal,
 ): ReadonlySet<PendingOperation> {
   const others = group.proposals.filter((proposal) => proposal !== own);
-  if (others.length === 0) return noTwins;
+  if (others.length === 0) return noDuplicates;
   const byRequest = new Map<number, PendingOperation[]>();
   for (const write of writes) {
     const { requestId } = write.operation;

@@ -1,15 +1,15 @@
 /** The key names of locks, elections and semaphores (docs/locks.md, "Keys"). Each key is also the name of its lease. */
-const placeInLine = /^(.*\/(?:lock|election|semaphore)\/)[^/]+$/s;
-const placeOfClient = /\/(?:lock|election|semaphore)\/(q?[0-9a-f]{16})$/;
+const queueEntry = /^(.*\/(?:lock|election|semaphore)\/)[^/]+$/s;
+const clientQueueEntry = /\/(?:lock|election|semaphore)\/(q?[0-9a-f]{16})$/;
 
 /**
  * Whether the key is a wait queue entry or an index entry that a client wrote under this lease. Its name ends in a
  * random ID and is never reused.
  */
 export function isSingleUse(key: Buffer, leaseName: Buffer): boolean {
-  const id = placeOfClient.exec(leaseName.toString('latin1'))?.[1];
+  const id = clientQueueEntry.exec(leaseName.toString('latin1'))?.[1];
   return id !== undefined && key.toString('latin1').endsWith(id);
 }
 
 /** The prefix shared by all entries in one lock's wait queue, or undefined if the key is not such an entry. */
-export const lineOf = (key: Buffer): string | undefined => placeInLine.exec(key.toString('latin1'))?.[1];
+export const lineOf = (key: Buffer): string | undefined => queueEntry.exec(key.toString('latin1'))?.[1];

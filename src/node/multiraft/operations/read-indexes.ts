@@ -36,7 +36,7 @@ export type ReadIndexesParts = {
   readonly reads: Pick<ShardReads, 'confirm' | 'serveWaiting'>;
 };
 
-class Question {
+class IndexRequest {
   private done: ((confirmed: boolean) => void) | undefined;
 
   constructor(
@@ -58,7 +58,7 @@ class Question {
   }
 }
 
-type ByShard = Map<ShardId, Question[]>;
+type ByShard = Map<ShardId, IndexRequest[]>;
 
 export class ReadIndexes {
   private readonly subscriptions: BusSubscription[] = [];
@@ -68,7 +68,7 @@ export class ReadIndexes {
   /** The requests in flight, by the last token of their reply subject. */
   private readonly asked = new Map<string, { readonly byShard: ByShard; readonly deadlineMs: number }>();
   /** The requests in deadline order. `check` removes answered ones from the front. */
-  private open: Question[] = [];
+  private open: IndexRequest[] = [];
   private lastToken = 0;
   /** The number of request messages sent. */
   readonly counters = { readIndexRequests: 0 };
@@ -102,7 +102,7 @@ export class ReadIndexes {
       return;
     }
     const { clock } = this.parts;
-    const question = new Question(group, clock.nowMs() + timeoutMs, done);
+    const question = new IndexRequest(group, clock.nowMs() + timeoutMs, done);
     this.open.push(question);
     if (this.gathering.size === 0) clock.defer(() => this.ask());
     const byShard: ByShard = this.gathering.get(leaderNode) ?? new Map();
@@ -157,7 +157,7 @@ export class ReadIndexes {
     }
   }
 
-  private awaitApplied(question: Question, index: number): void {
+  private awaitApplied(question: IndexRequest, index: number): void {
     const { group } = question;
     if (group.isRemoved) {
       question.answer(false);

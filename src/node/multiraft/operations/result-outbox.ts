@@ -105,7 +105,7 @@ export class ResultOutbox {
     this.isFlushing = true;
     this.sendGathered();
     this.isFlushing = false;
-    this.tellNear();
+    this.deliverInProcess();
   }
 
   private sendGathered(): void {
@@ -125,7 +125,7 @@ export class ResultOutbox {
   close(): void {
     this.flush();
     this.largeAnswers.sendAll();
-    this.tellNear();
+    this.deliverInProcess();
   }
 
   private send(mailbox: Mailbox): void {
@@ -166,7 +166,7 @@ export class ResultOutbox {
     }
   }
 
-  private tellNear(): void {
+  private deliverInProcess(): void {
     if (this.near.length === 0) return;
     const { near } = this;
     this.near = [];

@@ -116,12 +116,12 @@ export const replacedResult = (requestId: number): OperationResult =>
 export const reusedIdWords =
   'nothing was written: the request id was used for another kind of write on this key; give each write an id of its own';
 
-const tooMuchToTell = 'what the transaction reads does not fit into one message; nothing was changed';
+const readsTooLargeMessage = 'what the transaction reads does not fit into one message; nothing was changed';
 
 /** The message for a refusal by the state machine, where the error code alone does not explain it. */
 export const messageOfOutcome = (code: number, { maxOldValueBytes, kind, lease, value }: Operation): string => {
-  if (codeOf(code) === 'WRONG_SHARD') return splitWords;
-  if (kind === OperationKind.Transaction) return codeOf(code) === 'TOO_LARGE' ? tooMuchToTell : '';
+  if (codeOf(code) === 'WRONG_SHARD') return splitMessage;
+  if (kind === OperationKind.Transaction) return codeOf(code) === 'TOO_LARGE' ? readsTooLargeMessage : '';
   switch (codeOf(code)) {
     case 'LEASE_OVER':
       return 'nothing was written: its lease is over, or was never granted';
@@ -139,7 +139,7 @@ export const messageOfOutcome = (code: number, { maxOldValueBytes, kind, lease, 
   return refusalWords(code) ?? '';
 };
 
-const splitWords = 'the shard was split, and the key is in the other half';
+const splitMessage = 'the shard was split, and the key is in the other half';
 
 export const elsewhereResult = (requestId: number): OperationResult =>
-  errorResult(requestId, 'WRONG_SHARD', splitWords);
+  errorResult(requestId, 'WRONG_SHARD', splitMessage);

@@ -74,7 +74,7 @@ type Answer = (page: ScanPage) => void;
  * A received request. `inTurn` runs `read` once the request is admitted, and the admission lasts until the page is
  * answered.
  */
-type Asking = {
+type ReceivedScan = {
   readonly request: ScanRequest;
   readonly answer: Answer;
   readonly inTurn: (read: (budget: PageBudget) => void) => void;
@@ -125,7 +125,7 @@ export class ScanServer {
       const request = decodeScanRequest(Buffer.from(message.payload));
       const { length } = message.payload;
       const deadlineMs = this.admission.deadlineOf(request);
-      const inTurn: Asking['inTurn'] = (read) =>
+      const inTurn: ReceivedScan['inTurn'] = (read) =>
         this.admission.add(deadlineMs, length, {
           request,
           refuse,
@@ -156,7 +156,7 @@ export class ScanServer {
     largeAnswers.add(replyTo, { bytes: payload.length, heldBytes: payload.length, send, refuse });
   }
 
-  private serve(asking: Asking, replyTo: string): void {
+  private serve(asking: ReceivedScan, replyTo: string): void {
     const { request, answer } = asking;
     this.scans++;
     if (request.level > ConsistencyLevel.One || request.level === ConsistencyLevel.Quorum) {
@@ -191,7 +191,7 @@ export class ScanServer {
     }
   }
 
-  private scanShards({ request, answer, inTurn }: Asking, shardCount: number): void {
+  private scanShards({ request, answer, inTurn }: ReceivedScan, shardCount: number): void {
     const { maps, groups, readIndexes } = this.parts;
     const asked = this.queries.asked(request);
     const mayBeUnsplit = request.level === ConsistencyLevel.One && asked === undefined;
@@ -238,7 +238,7 @@ export class ScanServer {
     return (store.places.arcOf(whole.shardId)?.end ?? 0) >= shard.arcEnd ? whole : undefined;
   }
 
-  private scanLeaderless({ request, answer }: Asking, bucket: LeaderlessBucket, budget: PageBudget): void {
+  private scanLeaderless({ request, answer }: ReceivedScan, bucket: LeaderlessBucket, budget: PageBudget): void {
     const leaderless = this.parts.leaderless();
     if (leaderless === undefined) {
       answer(failure('BUSY', 'this node has only begun to start'));

@@ -150,7 +150,7 @@ export class StepValidator {
       const isToldMore = kind === OperationKind.Append || (bucket.history ?? 0) > 1;
       if (!isToldTime && !isToldMore) continue;
       isChanged = true;
-      this.tellMore(one, bucket, isToldTime);
+      this.addBucketSettings(one, bucket, isToldTime);
     }
     if (this.prolong(step)) isChanged = true;
     // Re-encoding is rarely needed.
@@ -226,7 +226,7 @@ export class StepValidator {
       : errorResult(requestId, 'WRONG_SHARD', 'a key of the step lies in another shard');
   }
 
-  private tellMore(operation: TransactionOperation, bucket: MapBucket, hasTimeOfBucket: boolean): void {
+  private addBucketSettings(operation: TransactionOperation, bucket: MapBucket, hasTimeOfBucket: boolean): void {
     const own = operation as Own<TransactionOperation>;
     const { maxValueBytes } = this.parts.options.limits;
     if (hasTimeOfBucket) own.ttlMs = bucket.ttlMs;

@@ -96,7 +96,7 @@ export const followsWords = ({ name, mirror }: MapBucket): string =>
   `bucket ${name} follows bucket ${mirror?.bucket} of ${mirror?.from} and takes no other writes; kvctl mirror promote ends that`;
 
 /** The error message for a write on a full disk. */
-function fullDiskWords(node: NodeId, isLogFull: boolean): string {
+function fullDiskMessage(node: NodeId, isLogFull: boolean): string {
   const taken = isLogFull ? 'not even deletes are taken' : 'only reads and deletes are taken';
   return `nothing was written: the disk of ${node} is full, and ${taken} until there is room`;
 }
@@ -226,6 +226,6 @@ export class Validator {
     if (group.whileFull === 'taken' || !isWrite(operation)) return undefined;
     if (this.isTakenWhileFull(operation)) return undefined;
     if (group.whileFull === 'elsewhere') return answers.notLeader(requestId, undefined, false);
-    return errorResult(requestId, 'DISK_FULL', fullDiskWords(options.nodeId, wal.fullSinceMs !== undefined));
+    return errorResult(requestId, 'DISK_FULL', fullDiskMessage(options.nodeId, wal.fullSinceMs !== undefined));
   }
 }

@@ -34,14 +34,14 @@ const slack = 0.25;
  * When the history of deleted keys is dropped for a write, this fraction of the share is freed too, so that the next
  * writes do not wait.
  */
-const sparePart = 1 / 32;
+const spareFraction = 1 / 32;
 /** The limits on evictions in flight. Every replica reads the values of the evicted keys. */
 const maxLeavingKeys = 4096;
 const maxLeavingBytes = 8 * 1024 * 1024;
 /** The maximum total size of the keys in one entry. */
 const maxEntryKeyBytes = 64 * 1024;
 /** The backoff after a search of the whole range failed or found nothing. */
-const searchRestMs = 1000;
+const searchBackoffMs = 1000;
 
 export type LedBucketParts = {
   readonly clock: Clock;
@@ -187,7 +187,7 @@ export class LedBucket {
   dropsVersionsFor(bytes: number): boolean {
     const { tally } = this;
     if (!this.isFullFor(bytes) || this.isFullFor(bytes - tally.removedBytes)) return false;
-    this.wantedBytes = Math.max(this.wantedBytes, bytes + Math.floor(sparePart * this.shareBytes));
+    this.wantedBytes = Math.max(this.wantedBytes, bytes + Math.floor(spareFraction * this.shareBytes));
     if (this.removed === undefined) {
       const removed = new KeyOrder('fifo', this.memoryBytes, () => this.keysThere);
       this.removed = removed;
@@ -324,7 +324,7 @@ export class LedBucket {
     const from = this.searchFrom;
     const end = (isInVain: boolean): void => {
       this.isSearching = false;
-      if (isInVain) this.searchDueMs = clock.nowMs() + searchRestMs;
+      if (isInVain) this.searchDueMs = clock.nowMs() + searchBackoffMs;
       if (order === this.victims && !groups.hasEnded) groups.mark(this.group);
     };
     this.isSearching = true;

@@ -4,11 +4,11 @@ import type { RaftGroups } from '../groups/groups.js';
 import type { Answers } from '../operations/answers.js';
 import { handOverAll } from './balance.js';
 
-const lookEveryMs = 10;
+const checkIntervalMs = 10;
 const tryEveryMs = 100;
-const maxPartingMs = 3000;
+const maxStopMs = 3000;
 /** If no transfer can be started after this long, the node stops waiting. */
-const patienceMs = 1000;
+const timeoutMs = 1000;
 
 export type GracefulStopParts = {
   readonly clock: Clock;
@@ -24,14 +24,14 @@ export async function stopGracefully(parts: GracefulStopParts): Promise<void> {
   const beganMs = clock.nowMs();
   const isBusy = (): boolean => answers.inflight > 0 || [...groups].some(({ raft }) => raft.isLeader);
   let nextTryMs = beganMs;
-  while (!groups.hasEnded && isBusy() && clock.nowMs() < beganMs + maxPartingMs) {
+  while (!groups.hasEnded && isBusy() && clock.nowMs() < beganMs + maxStopMs) {
     const nowMs = clock.nowMs();
     if (nowMs >= nextTryMs) {
       nextTryMs = nowMs + tryEveryMs;
       const started = handOverAll(groups, nowMs, isUnfit);
-      if (started === 0 && answers.inflight === 0 && nowMs > beganMs + patienceMs) return;
+      if (started === 0 && answers.inflight === 0 && nowMs > beganMs + timeoutMs) return;
       for (const group of groups) groups.mark(group);
     }
-    await pause(clock, lookEveryMs);
+    await pause(clock, checkIntervalMs);
   }
 }

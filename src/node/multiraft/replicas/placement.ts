@@ -8,7 +8,7 @@ import type { RaftGroups } from '../groups/groups.js';
 import { balanceLeaders } from './balance.js';
 import type { Replicas } from './replicas.js';
 
-const usualIntervalMs = 1000;
+const idleIntervalMs = 1000;
 const busyIntervalMs = 100;
 /** The interval while there are reports for the manager. */
 const reportIntervalMs = 250;
@@ -31,7 +31,7 @@ export class Placement {
   constructor(private readonly parts: PlacementParts) {}
 
   start(): void {
-    this.dueMs = this.parts.clock.nowMs() + usualIntervalMs;
+    this.dueMs = this.parts.clock.nowMs() + idleIntervalMs;
   }
 
   /** Brings the next step forward, because the map has changed. */
@@ -46,7 +46,7 @@ export class Placement {
     const hasChanged = replicas.step(nowMs);
     const moved = balanceLeaders(groups, nowMs, logger, isUnfit);
     if (moved !== undefined) groups.mark(moved);
-    this.dueMs = nowMs + (hasChanged || moved !== undefined ? busyIntervalMs : usualIntervalMs);
+    this.dueMs = nowMs + (hasChanged || moved !== undefined ? busyIntervalMs : idleIntervalMs);
     const reports = replicas.reports();
     if (reports.length === 0) return;
     this.dueMs = Math.min(this.dueMs, nowMs + reportIntervalMs);

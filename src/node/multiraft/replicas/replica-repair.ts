@@ -32,9 +32,9 @@ import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { DamagedReplica } from './open-groups.js';
 
-/** The first retry delay. It doubles up to `maxBetweenMs`. */
-const askAgainMs = 20;
-const maxBetweenMs = 250;
+/** The first retry delay. It doubles up to `maxRetryMs`. */
+const firstRetryMs = 20;
+const maxRetryMs = 250;
 
 /** The request that asks a shard's leader to add a new replica on this node as a learner. */
 export const replacementRequest = (
@@ -64,7 +64,7 @@ export class ReplicaRepair {
   private readonly inbox: string;
   private subscription: BusSubscription | undefined;
   private timer: Timer | undefined;
-  private betweenMs = askAgainMs;
+  private retryMs = firstRetryMs;
   private stopped = false;
   repaired = 0;
 
@@ -121,15 +121,15 @@ export class ReplicaRepair {
 
   /** Resets the backoff. The first responses only say that the change is in flight, and it rarely takes long. */
   private askSoon(): void {
-    this.betweenMs = askAgainMs;
+    this.retryMs = firstRetryMs;
     this.ask();
   }
 
   private ask(): void {
     this.timer?.cancel();
     if (this.stopped) return;
-    this.timer = this.parts.clock.after(this.betweenMs, () => this.ask());
-    this.betweenMs = Math.min(2 * this.betweenMs, maxBetweenMs);
+    this.timer = this.parts.clock.after(this.retryMs, () => this.ask());
+    this.retryMs = Math.min(2 * this.retryMs, maxRetryMs);
     this.askAll();
   }
 

@@ -75,7 +75,7 @@ export type ReplicasParts = {
   readonly lostState?: (shardId: ShardId) => string | undefined;
 };
 
-const installLookMs = 20;
+const installPollMs = 20;
 
 export type Invitation = Extract<AdminRequest, { op: 'hostReplica' }>;
 
@@ -210,7 +210,10 @@ export class Replicas {
       // By invariant 1, this leader is deposed. It will notice, and a later step removes it. A sole voter from a
       // rolled-back disk would never notice.
       if (group.raft.isLeader && !group.isOfOlderDisk) continue;
-      logger.info({ shardId: shard.id, replicaId: group.replicaId }, 'its place is elsewhere: removing a replica');
+      logger.info(
+        { shardId: shard.id, replicaId: group.replicaId },
+        'removing a replica that the map places elsewhere',
+      );
       this.release(group);
       this.removing.add(shard.id);
       this.removeData(shard).catch((error: unknown) => groups.fail(error));
@@ -296,7 +299,7 @@ export class Replicas {
     this.halves.dropDormant(isLostHalf);
     await commit(wal);
     // The new replica clears the state, so a running snapshot installation must finish first.
-    while (condemned.some(({ installing }) => installing) && !groups.hasEnded) await pause(clock, installLookMs);
+    while (condemned.some(({ installing }) => installing) && !groups.hasEnded) await pause(clock, installPollMs);
     for (const { shardId, replicaId } of condemned) {
       this.removing.delete(shardId);
       this.repair.add({ shardId, replicaId, reason });
@@ -344,7 +347,7 @@ export class Replicas {
       const shard = this.parts.maps.shard(group.shardId);
       const step = shard === undefined ? undefined : stepTowards(group, shard, nowMs, this.parts.logger);
       if (step === undefined) {
-        this.inviteMuteVoters(group);
+        this.inviteSilentVoters(group);
         continue;
       }
       hasChanged = true;
@@ -375,7 +378,7 @@ export class Replicas {
    * Invites live nodes whose voter does not respond. Such a node may have the voter's predecessor on a rolled-back
    * disk.
    */
-  private inviteMuteVoters(group: Group): void {
+  private inviteSilentVoters(group: Group): void {
     const { raft, nodes } = group;
     const { voters, outgoing, learners } = raft.configuration;
     if (outgoing.length > 0 || !raft.isConfigurationCommitted) return;

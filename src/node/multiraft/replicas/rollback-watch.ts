@@ -96,7 +96,7 @@ export class RollbackWatch implements RollbackPort {
     const fields = { from, known: incarnation, own: options.incarnation };
     logger.warn(
       fields,
-      'another node knows a later start of this one than its disk does: restarting with a greater number',
+      'another node knows a later incarnation of this node than its disk does: restarting with a greater number',
     );
     notebook.noteIncarnation(incarnation).then(restart, (error: unknown) => groups.fail(error));
   }
@@ -155,7 +155,7 @@ export class RollbackWatch implements RollbackPort {
     const advice = `\`kvctl shard rebuild ${shardId} --node ${options.nodeId}\` discards them`;
     group.damage = `it has writes that the other replicas lost: ${detail}. ${advice}`;
     const message =
-      'the other replicas have lost committed writes, as from an older copy of a disk: this one takes no part';
+      'the other replicas have lost committed writes, as from an older copy of a disk: this replica stops participating';
     logger.error({ shardId, detail, advice }, message);
   }
 

@@ -35,7 +35,7 @@ import {
   resumeGroup,
 } from './open-groups.js';
 
-const mapLookMs = 20;
+const mapPollMs = 20;
 
 export type SplitReplicasParts = OpenGroupsParts & {
   readonly clock: Clock;
@@ -106,7 +106,7 @@ export class SplitReplicas implements SplitFollower {
     const { clock, groups, maps } = this.parts;
     const group = groups.get(shardId);
     const goesOn = (): boolean => group?.isRemoved === false && !groups.hasEnded && !this.isStopped;
-    while (goesOn() && maps.shard(into) === undefined) await pause(clock, mapLookMs);
+    while (goesOn() && maps.shard(into) === undefined) await pause(clock, mapPollMs);
     if (group === undefined || !goesOn()) return false;
     await this.sow(group, voters, [maps.shard(into) as MapShard]);
     if (goesOn()) this.cutting.add(shardId);

@@ -49,7 +49,7 @@ const askedBefore = 'an earlier life of this node asked for another replica';
  */
 const mayGoForMs = 5000;
 /** The maximum lag of the other replicas at which a leader can be spared. */
-const muchEntries = 1000;
+const maxLagEntries = 1000;
 
 export class StateDamage {
   /**
@@ -80,13 +80,16 @@ export class StateDamage {
 
   /** No shard has lost data, because a new engine rebuilds the index from it. */
   private noteIndex(reason: string): void {
-    this.parts.logger.error({ reason }, 'the ordered index is damaged: others scan until the state is renewed');
+    this.parts.logger.error(
+      { reason },
+      'the ordered index is damaged: other nodes serve scans until the state is renewed',
+    );
     this.reason ??= `the ordered index: ${reason}`;
   }
 
   private note(shardId: ShardId, reason: string): void {
     const { logger, groups } = this.parts;
-    logger.error({ shardId, reason }, 'the state of a replica is damaged: others are to stand in for it');
+    logger.error({ shardId, reason }, 'the state of a replica is damaged: other replicas will stand in for it');
     if (reason === askedBefore) this.hasOutgoing = true;
     else this.reason ??= `shard ${shardId}: ${reason}`;
     const group = groups.get(shardId);
@@ -111,7 +114,7 @@ export class StateDamage {
     if (store.damage.reasonOf(shardId) !== undefined || !this.isStillSo(shardId, index)) return;
     if (group.damage === undefined) {
       const reason = `after entry ${index} it held something else than a majority of the replicas`;
-      logger.error({ shardId, index }, 'a replica is another one than the others are: they are to stand in for it');
+      logger.error({ shardId, index }, 'a replica has diverged from the majority: other replicas will stand in for it');
       this.mark(group, reason);
     }
     group.outvoted = { index, mayGoUntilMs: mayGo ? nowMs + mayGoForMs : 0 };
@@ -134,7 +137,7 @@ export class StateDamage {
   }
 
   check(nowMs: number): void {
-    if (nowMs >= this.nextLookMs) this.lookForAsked(nowMs);
+    if (nowMs >= this.nextLookMs) this.resumeReplacements(nowMs);
     // A stopping node already transfers its leaderships to any replica that can take them.
     if ((this.reason === undefined && !this.hasOutgoing) || this.parts.groups.isParting) return;
     for (const group of this.parts.groups) if (group.damage !== undefined) this.relieve(group, nowMs);
@@ -147,7 +150,7 @@ export class StateDamage {
   /**
    * Resumes replacements that an earlier incarnation started. This one might never read the damaged data and notice it.
    */
-  private lookForAsked(nowMs: number): void {
+  private resumeReplacements(nowMs: number): void {
     const { store, groups } = this.parts;
     this.nextLookMs = nowMs + replaceEveryMs;
     for (const group of groups) {
@@ -228,7 +231,7 @@ export class StateDamage {
     const isSound = (group: Group): boolean => !damaged.includes(group) && this.hasOthers(group);
     if (!isReady || !held.every((group) => !isSound(group) || this.canSpare(group, nowMs))) return;
     this.isRenewing = true;
-    logger.warn({ reason }, 'every shard can do without this node for a while: its state is renewed');
+    logger.warn({ reason }, 'every shard can spare this node for a while: renewing its state');
     renewState(reason);
   }
 
@@ -264,7 +267,7 @@ export class StateDamage {
         return (
           progress?.state === 'replicate' &&
           raft.isResponsive(id) &&
-          raft.lastIndex - progress.matchIndex <= muchEntries
+          raft.lastIndex - progress.matchIndex <= maxLagEntries
         );
       });
     }

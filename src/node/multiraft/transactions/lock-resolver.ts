@@ -40,7 +40,7 @@ export type LockResolverParts = {
   readonly door: () => TransactionDoor | undefined;
 };
 
-const lookEveryMs = 100;
+const checkIntervalMs = 100;
 /** The age at which a lock counts as abandoned. A live coordinator needs only a few milliseconds. */
 const maxLockMs = 500;
 /**
@@ -95,7 +95,7 @@ export class LockResolver {
     }
     const next: Answer[] = [];
     this.asking.set(name, next);
-    void this.askHome(group, lock).then((isKnown) => {
+    void this.queryPrimary(group, lock).then((isKnown) => {
       this.asking.delete(name);
       this.parts.groups.guard(() => {
         answer(isKnown);
@@ -106,7 +106,7 @@ export class LockResolver {
     });
   }
 
-  private async askHome(group: Group, lock: KeyLock): Promise<boolean> {
+  private async queryPrimary(group: Group, lock: KeyLock): Promise<boolean> {
     try {
       const branch = await this.parts.door()?.decisionFor(lock);
       if (branch === undefined) return false;
@@ -128,7 +128,7 @@ export class LockResolver {
   check(nowMs: number): void {
     const { groups, store } = this.parts;
     if (nowMs < this.dueMs || groups.isParting) return;
-    this.dueMs = nowMs + lookEveryMs;
+    this.dueMs = nowMs + checkIntervalMs;
     const seen = new Map<string, number>();
     const isOld = (group: Group, attempt: Buffer, maxMs: number): boolean => {
       const name = `${group.shardId} ${mapKey(attempt)}`;

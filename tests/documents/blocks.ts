@@ -80,7 +80,7 @@ function programOf(blocks: readonly Block[]): Program {
 }
 
 const isCode = ({ language }: Block): boolean => language === 'ts' || language === 'js';
-const nameOf = ({ lines }: Block): string | undefined => /^\/\/ ([\w-]+\.m?[jt]s)$/.exec(lines[0] ?? '')?.[1];
+const fileHeader = /^\/\/ ([\w-]+\.m?[jt]s)(, continued)?$/;
 const beginsProgram = ({ lines }: Block): boolean =>
   lines.find((line) => !/^(\/\/.*|\s*)$/.test(line))?.startsWith('import') ?? false;
 
@@ -88,11 +88,15 @@ const beginsProgram = ({ lines }: Block): boolean =>
 export function examplesOf(page: string): readonly Example[] {
   const examples: (Example | readonly Block[])[] = [];
   let program: Block[] = [];
+  const files = new Map<string, readonly Block[]>();
   for (const block of blocksOf(page)) {
-    const name = isCode(block) ? nameOf(block) : undefined;
+    const [, name, continued] = (isCode(block) ? fileHeader.exec(block.lines[0] ?? '') : null) ?? [];
     if (block.language === 'console') examples.push(sessionOf(block));
     else if (name !== undefined) {
-      examples.push({ kind: 'file', line: block.line, name, text: programOf([block]).text });
+      const earlier = continued === undefined ? [] : files.get(name);
+      if (earlier === undefined) throw new Error(`line ${block.line}: no earlier block begins ${name}`);
+      files.set(name, [...earlier, block]);
+      examples.push({ kind: 'file', line: block.line, name, text: programOf([...earlier, block]).text });
     } else if (isCode(block)) {
       if (beginsProgram(block)) program = [];
       else if (program.length === 0) throw new Error(`line ${block.line}: a program begins with \`import\``);

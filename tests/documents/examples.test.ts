@@ -6,10 +6,11 @@
  *   unit, any width for any other, and a line `...` for any lines. One shell runs a whole page. `npx kvctl` is `kvctl`.
  * - ```ts and ```js: a block that begins with `import` begins a program, those behind it go on with it. It is compiled strictly and runs
  *   where its last block stands. `console.log(x); // 42` says what is printed.
- * - With a first line `// session.ts` such a block is a file of that name, for a session to run.
+ * - With a first line `// session.ts` such a block is a file of that name, for a session to run. A block that begins
+ *   `// session.ts, continued` is appended to it.
  * - `<!-- console`, up to `-->`: a session that readers do not see.
  * - The test starts a cluster for a page whose sessions have no `kvctl up`: of one node, unless the page is about replicas.
- *   `127.0.0.1:4222` stands for the address of the page's own, and `/srv/demo` for its directory.
+ *   `127.0.0.1:4222` stands for the address of the page's own, `/srv/demo` for its directory, and `8080` for a free port.
  */
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,6 +1,7 @@
 /** One page: its examples in order, in a directory and on a cluster of its own. */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { freePort } from '../support/nats-server.js';
 import type { Command, Example, NamedFile, Program } from './blocks.js';
 import { isSameLine, isSameText, linesOf } from './printed.js';
 import { Shell } from './shell.js';
@@ -20,6 +21,8 @@ const limitMs = 120_000;
 const shownAddress = '127.0.0.1:4222';
 /** The directory that they show. */
 const shownDirectory = '/srv/demo';
+/** The port on which a page's own service listens. */
+const shownPort = /\b8080\b/g;
 
 const startsCluster = /\bkvctl up\b/;
 /** Examples that match it get three nodes. All others get one, which starts in a third of the processor time. */
@@ -32,6 +35,7 @@ export class PageRun {
   private readonly directory: string;
   private readonly shell: Shell;
   private readonly differences: Difference[] = [];
+  private servicePort = 0;
 
   constructor(
     private readonly page: Page,
@@ -45,6 +49,7 @@ export class PageRun {
     try {
       const { examples } = this.page;
       if (examples.every(({ kind }) => kind === 'file')) return [];
+      this.servicePort = await freePort();
       const commands = examples.flatMap((each) => (each.kind === 'session' ? each.commands : []));
       if (!commands.some(({ text }) => startsCluster.test(text))) {
         const texts = [...commands, ...examples.filter((each) => each.kind !== 'session')].map(({ text }) => text);
@@ -62,8 +67,9 @@ export class PageRun {
     }
   }
 
-  /** Of the page's own nats-server. */
-  private withAddress(text: string): string {
+  /** Replaces the addresses that a page shows with those of its own service and nats-server. */
+  private withAddress(shown: string): string {
+    const text = shown.replace(shownPort, String(this.servicePort));
     if (!text.includes(shownAddress)) return text;
     const state = join(this.directory, '.ringraft', 'cluster.json');
     if (!existsSync(state)) throw new Error(`${shownAddress} is asked, and no cluster of this page runs`);

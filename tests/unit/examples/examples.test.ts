@@ -47,6 +47,19 @@ test('a program goes on until the next import, and keeps the lines of the page',
   t.throws(() => examplesOf(fenced('ts', 'store.close();')), { message: /begins with `import`/ });
 });
 
+test('a continued file has its earlier blocks, and no others', (t) => {
+  const page = [
+    fenced('ts', '// shop.mts', 'const a = 1;'),
+    fenced('js', '// buy.mjs', 'const b = 2;'),
+    fenced('ts', '// shop.mts, continued', 'const c = 3;'),
+  ].join('\n');
+  const file = examplesOf(page).at(-1);
+  if (file?.kind !== 'file') return t.fail();
+  t.is(file.name, 'shop.mts');
+  t.deepEqual(file.text.match(/const \w/g), ['const a', 'const c']);
+  t.throws(() => examplesOf(fenced('ts', '// shop.mts, continued')), { message: /no earlier block begins shop.mts/ });
+});
+
 const isSame = (said: string, printed: string): boolean => isSameText(said.split('\n'), printed.split('\n'));
 
 test('figures and the width of columns may differ, words may not', (t) => {

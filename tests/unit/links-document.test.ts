@@ -1,5 +1,5 @@
 /**
- * Goal: whoever follows a link of the README or of docs/ arrives, and every page that a source names exists. Method: files are looked up in the tree,
+ * Goal: every link in the root pages and in docs/ resolves, and every page that a source names exists. Method: files are looked up in the tree,
  * anchors among the headings of the page they lead to, named as GitHub names them.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
@@ -11,7 +11,7 @@ const pagesIn = (folder: string): readonly string[] =>
   readdirSync(join(process.cwd(), folder))
     .filter((name) => name.endsWith('.md'))
     .map((name) => posix.join(folder, name));
-const pages = ['README.md', ...pagesIn('docs')];
+const pages = ['README.md', 'CHANGELOG.md', 'CONTRIBUTING.md', ...pagesIn('docs')];
 
 const withoutBlocks = (page: string): string => page.replaceAll(/^( *)(`{3,}|~{3,}).*\n[\s\S]*?^\1\2.*$/gm, '');
 const withoutCode = (page: string): string => withoutBlocks(page).replaceAll(/(`+)(?!`)[\s\S]*?[^`]\1(?!`)/g, 'code');
@@ -55,7 +55,7 @@ const sourcesIn = (folder: string): readonly string[] =>
     .filter((name) => /\.(?:ts|mjs|md|proto)$/.test(name))
     .map((name) => posix.join(folder, name));
 
-test('every link of the README and of docs leads somewhere', (t) => {
+test('every link of the root pages and of docs leads somewhere', (t) => {
   const links = pages.flatMap((page) => linksIn(read(page)).map((link) => ({ page, link })));
   t.true(links.length > 100);
   t.deepEqual(

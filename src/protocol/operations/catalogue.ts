@@ -88,7 +88,7 @@ export const operations = {
     answerBody: 'value',
   },
   history: {
-    about: 'List the versions of a value that are kept',
+    about: 'List the stored versions of a key',
     method: 'history',
     kind: OperationKind.History,
     access: 'read',
@@ -98,7 +98,7 @@ export const operations = {
     merges: [],
   },
   exists: {
-    about: 'Say whether there is such a key',
+    about: 'Check whether a key exists',
     method: 'exists',
     kind: OperationKind.Exists,
     access: 'read',
@@ -107,7 +107,7 @@ export const operations = {
     tellsOfMissingKeys: true,
   },
   ttl: {
-    about: 'Say how long a key has to live',
+    about: 'Get the remaining TTL of a key',
     method: 'exists',
     kind: OperationKind.Exists,
     access: 'read',
@@ -126,7 +126,7 @@ export const operations = {
     merges: ['siblings', 'newest'],
   },
   putIfAbsent: {
-    about: 'Store a value where there is none',
+    about: 'Store a value if the key does not exist',
     method: 'put',
     kind: OperationKind.Put,
     access: 'write',
@@ -138,7 +138,7 @@ export const operations = {
     merges: ['siblings', 'newest'],
   },
   cas: {
-    about: 'Replace a value only if nobody changed it meanwhile',
+    about: 'Replace a value only if it is unchanged (compare-and-swap)',
     method: 'put',
     kind: OperationKind.Put,
     access: 'write',
@@ -150,7 +150,7 @@ export const operations = {
     merges: ['siblings', 'newest'],
   },
   del: {
-    about: 'Remove a key',
+    about: 'Delete a key',
     method: 'delete',
     kind: OperationKind.Delete,
     access: 'write',
@@ -170,7 +170,7 @@ export const operations = {
     merges: [],
   },
   incr: {
-    about: 'Add to a number',
+    about: 'Increment a number',
     method: 'incr',
     kind: OperationKind.Increment,
     access: 'write',
@@ -181,17 +181,17 @@ export const operations = {
     merges: ['counter'],
   },
   append: {
-    about: 'Add to the end of a value',
+    about: 'Append to a value',
     method: 'append',
     kind: OperationKind.Append,
     access: 'write',
     takes: 'value',
-    taken: 'what is added to the end',
+    taken: 'the bytes to append',
     tells: 'length',
     merges: [],
   },
   touch: {
-    about: 'Give a key another time to live',
+    about: 'Change the TTL of a key',
     method: 'touch',
     kind: OperationKind.Touch,
     access: 'write',
@@ -200,7 +200,7 @@ export const operations = {
     merges: ['siblings', 'newest'],
   },
   grant: {
-    about: 'Begin a lease, which keys can hang on',
+    about: 'Create a lease that keys can be attached to',
     method: 'grant',
     kind: OperationKind.GrantLease,
     access: 'write',
@@ -209,7 +209,7 @@ export const operations = {
     merges: [],
   },
   renew: {
-    about: 'Give a lease its whole time again',
+    about: 'Restart the TTL of a lease',
     method: 'renew',
     kind: OperationKind.RenewLease,
     access: 'write',
@@ -219,7 +219,7 @@ export const operations = {
     merges: [],
   },
   revoke: {
-    about: 'End a lease: the keys that hang on it go',
+    about: 'End a lease and delete its keys',
     method: 'revoke',
     kind: OperationKind.EndLease,
     access: 'write',
@@ -230,7 +230,7 @@ export const operations = {
     merges: [],
   },
   lease: {
-    about: 'Say how long a lease has left, and which keys hang on it',
+    about: 'Get the remaining TTL and the keys of a lease',
     method: 'lease',
     kind: OperationKind.ShowLease,
     access: 'read',

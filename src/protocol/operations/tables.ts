@@ -8,7 +8,7 @@ const described = Object.entries<OperationDescription>(operations);
 const answerBodies: Readonly<Record<AnswerBody, string>> = {
   value: 'the value',
   found: '`true` or `false`',
-  ttlMs: 'milliseconds left to live; `-1`: for ever',
+  ttlMs: 'the remaining TTL in milliseconds; `-1`: no TTL',
   number: 'the new number as decimal text',
   members: 'a JSON list',
   versions: 'a JSON list',
@@ -21,18 +21,18 @@ const rawRow = ([name, { about, taken = 'empty', answerBody }]: (typeof describe
 };
 
 const told: Readonly<Record<Told, string>> = {
-  value: '`value`, `revision`, *how it was read*',
-  facts: '`revision`, *how it was read*',
+  value: '`value`, `revision`, *read metadata*',
+  facts: '`revision`, *read metadata*',
   revision: '`revision`',
   found: '`found`, `revision`',
   number: '`value`: a number (in protobuf `number`), `revision`',
   length: '`bytes`, `revision`',
   oldValue: '`value`, `revision`',
-  members: '`members`, *how it was read*, *how it was merged*',
-  membership: '`found`, *how it was read*, *how it was merged*',
-  versions: '`versions`, `more`, `revision`, *how it was read*',
-  done: '*how it was merged*',
-  lease: '`leftMs`, `grantedMs`, `keyCount`, `keys` (as many as find room), `revision`',
+  members: '`members`, *read metadata*, *quorum metadata*',
+  membership: '`found`, *read metadata*, *quorum metadata*',
+  versions: '`versions`, `more`, `revision`, *read metadata*',
+  done: '*quorum metadata*',
+  lease: '`leftMs`, `grantedMs`, `keyCount`, `keys` (as many as fit), `revision`',
 };
 
 /** The request fields of a lease operation, besides the lease name. */
@@ -52,14 +52,14 @@ function requestOf(description: OperationDescription): string {
   if (isOfLease === true) return `${[...fields, ...leaseFields(description)].join(', ')}`;
   if (access === 'read') return `${fields.join(', ')}; *read options*`;
   if (condition === 'needed') fields.push('*one of the conditions*');
-  const options = hasNoTimeToLive === true ? '*write options* but `ttlMs`' : '*write options*';
+  const options = hasNoTimeToLive === true ? '*write options* except `ttlMs`' : '*write options*';
   return `${fields.join(', ')}; ${options}${condition === undefined ? ', *one of the conditions*' : ''}`;
 }
 
 function answerOf({ tells, answerBody, tellsOfMissingKeys }: OperationDescription): string {
-  if (answerBody === 'ttlMs') return `\`ttlMs\` (-1: for ever), ${told[tells]}`;
+  if (answerBody === 'ttlMs') return `\`ttlMs\` (-1: no TTL), ${told[tells]}`;
   const isFound = tells === 'facts' && tellsOfMissingKeys === true;
-  return isFound ? `\`found\`; when it is true ${told[tells]}` : told[tells];
+  return isFound ? `\`found\`; if it is true, ${told[tells]}` : told[tells];
 }
 
 const fieldsRow = ([name, description]: (typeof described)[number]): string =>

@@ -9,6 +9,7 @@ import type { PreferenceList } from '../nodes/preference-list.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
 
 const maxPageKeys = 10_000;
+const pairOverheadBytes = 32;
 
 export type ScansParts = {
   readonly store: StateMachine;
@@ -21,6 +22,17 @@ export type ScanAnswer = (error: Error | undefined, page: ScanPage) => void;
 
 /** The limits of a page: the space in its message, and the work that it may do. */
 export type PageLimits = { readonly maxBytes: number; readonly budget: PageBudget };
+
+/** The first pairs that fit, and at least one. A rendered set or map can be larger than the stored one that the page counted. */
+function pairsWithin(pairs: ScanPair[], maxBytes: number): ScanPair[] {
+  let bytes = 0;
+  const firstOver = pairs.findIndex(({ key, value, memberExpiries = '', beside }) => {
+    bytes += key.length + value.length + Buffer.byteLength(memberExpiries) + pairOverheadBytes;
+    for (const sibling of beside?.values ?? []) bytes += sibling.length;
+    return bytes > maxBytes;
+  });
+  return firstOver < 0 ? pairs : pairs.slice(0, Math.max(1, firstOver));
+}
 
 export function scanReplicas(
   { store, copies, places, wallMs }: ScansParts,
@@ -82,7 +94,10 @@ export function scanReplicas(
         const hasSiblings = merging.kind === 'siblings' && values.length > 1;
         return [hasSiblings ? { ...pair, beside: { values: values.slice(1) } } : pair];
       });
-      answer(error, { ...page, pairs, more: found.more, resumeAfter: found.resumeAfter });
+      const fitting = pairsWithin(pairs, maxBytes);
+      const isCut = fitting.length < pairs.length;
+      const resumeAfter = isCut ? (fitting.at(-1) as ScanPair).key : found.resumeAfter;
+      answer(error, { ...page, pairs: fitting, more: isCut || found.more, resumeAfter });
     },
   );
 }

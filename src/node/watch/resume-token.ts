@@ -267,7 +267,9 @@ export function greatestRevision(token: string): number {
  */
 export function joinedTokens(since: string, told: string): string {
   const [first, last] = [decodePlace(since), decodePlace(told)];
-  if (first === undefined || last === undefined || first.since.length !== last.since.length) return since;
+  if (first === undefined) return since;
+  if (last === undefined || first.since.length !== last.since.length)
+    return first.isAheadUnsent === true ? encodePlace({ ...first, isAheadUnsent: false }) : since;
   // The failover number in `told` is that of its newest revision, so the combined token has to reach as far.
   const reached = newestOf(last.numbers === undefined ? { ...last, reading: undefined } : last);
   const ahead = first.since.map((revision, at) => Math.max(revision, first.ahead?.[at] ?? 0, reached[at] as number));

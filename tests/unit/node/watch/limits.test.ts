@@ -7,7 +7,7 @@ import { type BucketId, newestFeatureLevel, nodeId, RingraftError, type ShardId 
 import type { ScanOptions } from '../../../../src/client/direct/index.js';
 import { Watches } from '../../../../src/node/watch/index.js';
 import { maxRecordsAPage, ReadQueues, ReadTurns, readLimits } from '../../../../src/node/watch/read-turns.js';
-import { joinedTokens } from '../../../../src/node/watch/resume-token.js';
+import { decodePlace, encodePlace, joinedTokens } from '../../../../src/node/watch/resume-token.js';
 import { maxKeptBytes, SharedValues } from '../../../../src/node/watch/shared-values.js';
 import { WatcherGroup, WatcherGroups } from '../../../../src/node/watch/watcher-groups.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
@@ -361,6 +361,16 @@ test('a joined token gets no change that is older than one that was sent, in any
   node.restart();
   const { events } = await node.catchUp(joinedTokens(first, told), '', { events: 1 });
   t.deepEqual(events, ['put b', 'put c', 'put e', 'put d']);
+});
+
+test('a token that is joined across a split no longer claims that nothing ahead of it was sent', (t) => {
+  const place = { bucketId: 1, selection: 0, isTold: false, reading: undefined, since: [5], ahead: [9] };
+  const joined = joinedTokens(
+    encodePlace({ ...place, isAheadUnsent: true }),
+    encodePlace({ ...place, since: [7, 7], ahead: undefined }),
+  );
+  t.like(decodePlace(joined), { since: [5], ahead: [9] });
+  t.falsy(decodePlace(joined)?.isAheadUnsent);
 });
 
 test('values that were read for watchers are shared, and kept within a bound', async (t) => {

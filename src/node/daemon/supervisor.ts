@@ -8,14 +8,13 @@
  * 3. If a node that has never served exits because of its configuration or a locked directory, all nodes stop. After
  *    any other exit it is restarted with exponential backoff.
  */
-import { assertNever, type Clock, type Logger, type NodeId, type Timer } from '../../base/index.js';
+import { assertNever, Backoff, type Clock, type Logger, type NodeId, type Timer } from '../../base/index.js';
 import type { NodeStatus } from '../../protocol/wire/index.js';
 import { exitCodes } from './exit-codes.js';
 import type { Member } from './members.js';
 import type { ChildWord } from './parent-link.js';
 
-const firstPauseMs = 250;
-const maxPauseMs = 30_000;
+const restartBackoff = new Backoff(250, 30_000);
 /** The backoff is reset after a process has run for this long. */
 const steadyMs = 60_000;
 /** A node that takes longer to report its status counts as silent. */
@@ -41,7 +40,7 @@ type Slot = {
   readonly member: Member;
   child: Child | undefined;
   restart: Timer | undefined;
-  pauseMs: number;
+  retries: number;
   hasServed: boolean;
   hasLeft: boolean;
   /** The callers that wait for the node's status. They share one request. */
@@ -58,7 +57,7 @@ export class Supervisor {
     private readonly parts: SupervisorParts,
     members: readonly Member[],
   ) {
-    const fresh = { child: undefined, restart: undefined, pauseMs: firstPauseMs, hasServed: false, hasLeft: false };
+    const fresh = { child: undefined, restart: undefined, retries: 0, hasServed: false, hasLeft: false };
     this.places = members.map((member) => ({ ...fresh, member, askers: new Set() }));
   }
 
@@ -153,8 +152,8 @@ export class Supervisor {
       this.exitCode = ending;
       this.stop();
     } else if (!place.hasLeft) {
-      const pauseMs = livedMs >= steadyMs ? firstPauseMs : place.pauseMs;
-      place.pauseMs = Math.min(maxPauseMs, 2 * pauseMs);
+      if (livedMs >= steadyMs) place.retries = 0;
+      const pauseMs = restartBackoff.delayMs(place.retries++);
       logger.warn({ ...fields, pauseMs }, 'a process has exited: restarting it');
       place.restart = clock.after(pauseMs, () => this.start(place));
     }

@@ -8,6 +8,8 @@
  * Invariant: reads that go to the disk block the event loop only a few times per backoff period, which doubles up to a
  * minute.
  */
+import { Backoff } from '../../base/index.js';
+
 const maxBytesHere = 128 * 1024;
 /** A slower read has waited for the disk or for a core. */
 const maxQuickMs = 0.15;
@@ -15,12 +17,11 @@ const maxQuickMs = 0.15;
 const stallMs = 50;
 const readsWatched = 64;
 const maxSlowReads = 4;
-const firstPauseMs = 250;
-const maxPauseMs = 60_000;
+const backoff = new Backoff(250, 60_000);
 
 export class ReadPlacement {
   private pausedUntilMs = Number.NEGATIVE_INFINITY;
-  private pauseMs = firstPauseMs;
+  private pauses = 0;
   private reads = 0;
   private slowReads = 0;
 
@@ -33,9 +34,8 @@ export class ReadPlacement {
     const tookMs = endedMs - beganMs;
     if (tookMs > maxQuickMs) this.slowReads++;
     if (tookMs >= stallMs || this.slowReads > maxSlowReads) {
-      this.pausedUntilMs = endedMs + this.pauseMs;
-      this.pauseMs = Math.min(2 * this.pauseMs, maxPauseMs);
-    } else if (++this.reads === readsWatched) this.pauseMs = firstPauseMs;
+      this.pausedUntilMs = endedMs + backoff.delayMs(this.pauses++);
+    } else if (++this.reads === readsWatched) this.pauses = 0;
     else return;
     this.reads = 0;
     this.slowReads = 0;

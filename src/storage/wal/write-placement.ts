@@ -10,6 +10,8 @@
  *
  * Invariant: a slow disk blocks the event loop for only a few writes per backoff period, which doubles up to a minute.
  */
+import { Backoff } from '../../base/index.js';
+
 /** A disk counts as fast when the shortest of several writes takes at most this long. */
 const fastMs = 0.25;
 /** A single write this slow moves writes to the pool. */
@@ -18,12 +20,11 @@ const stallMs = 50;
 const maxBytesHere = 64 * 1024;
 const writesTried = 4;
 const writesWatched = 32;
-const firstPauseMs = 1000;
-const longestPauseMs = 60_000;
+const backoff = new Backoff(1000, 60_000);
 
 export class WritePlacement {
   private pausedUntilMs = Number.NEGATIVE_INFINITY;
-  private pauseMs = firstPauseMs;
+  private pauses = 0;
   private shortestMs = Number.POSITIVE_INFINITY;
   private writesLeft = writesTried;
 
@@ -46,13 +47,12 @@ export class WritePlacement {
       this.pause(nowMs);
       return;
     }
-    this.pauseMs = firstPauseMs;
+    this.pauses = 0;
     this.watch(writesWatched);
   }
 
   private pause(nowMs: number): void {
-    this.pausedUntilMs = nowMs + this.pauseMs;
-    this.pauseMs = Math.min(2 * this.pauseMs, longestPauseMs);
+    this.pausedUntilMs = nowMs + backoff.delayMs(this.pauses++);
     this.watch(writesTried);
   }
 

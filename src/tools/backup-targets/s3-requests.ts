@@ -2,15 +2,7 @@
  * Retries S3 requests: after a transient failure, in the bucket's own region, or with renewed credentials. Every
  * request is idempotent.
  */
-import {
-  type Clock,
-  type ErrorCode,
-  messageOf,
-  pause,
-  type Random,
-  RingraftError,
-  randomBetween,
-} from '../../base/index.js';
+import { Backoff, type Clock, type ErrorCode, messageOf, pause, type Random, RingraftError } from '../../base/index.js';
 import { type Attempt, type AttemptLimits, attempt, type S3Command } from './s3-attempt.js';
 import type { S3Connection } from './s3-connection.js';
 import {
@@ -59,8 +51,7 @@ type History = {
 };
 
 const maxAttempts = 8;
-const firstBackoffMs = 200;
-const maxBackoffMs = 10_000;
+const backoff = new Backoff(200, 10_000);
 /** The idle timeouts. The first detects a hanging server soon, and a slow server gets more time after each timeout. */
 const silenceLimitsMs = [20_000, 60_000, 300_000] as const;
 /** The slowest upload rate that the timeout allows for: 1.8 Mbit/s. */
@@ -108,8 +99,7 @@ export class S3Requests {
       const outcome = (await this.loadCredentials(client)) ?? (await this.sendOnce(client, send, request, history));
       if ('response' in outcome) return outcome;
       if (outcome.retry === 'never' || attempts === maxAttempts) throw errorOf(request, outcome, history);
-      const backoffMs = Math.min(firstBackoffMs * 2 ** (attempts - 1), maxBackoffMs);
-      if (outcome.retry === 'later') await pause(this.clock, randomBetween(this.random, backoffMs / 2, backoffMs));
+      if (outcome.retry === 'later') await pause(this.clock, backoff.equalJitterMs(this.random, attempts - 1));
     }
   }
 

@@ -1,22 +1,20 @@
 /**
  * Requests the digest at one log index from all voters of a shard in parallel, until each has responded or timed out.
  */
-import type { ReplicaId } from '../../../base/index.js';
+import { Backoff, type ReplicaId } from '../../../base/index.js';
 import type { DigestAnswer } from '../../../protocol/wire/index.js';
 import type { Group } from '../groups/group.js';
 import type { ComparedReplica } from './verdict.js';
 
 /** After this long without any response, the remaining voters count as unreachable. */
 const timeoutMs = 10_000;
-/** The first retry delay. It doubles up to `maxRetryMs`. */
-const firstRetryMs = 100;
-const maxRetryMs = 1000;
+const backoff = new Backoff(100, 1000);
 
 export class DigestRound {
   private readonly answers = new Map<ReplicaId, DigestAnswer>();
   private heardMs: number;
   private askMs = 0;
-  private retryMs = firstRetryMs;
+  private retries = 0;
 
   constructor(
     private readonly group: Group,
@@ -44,8 +42,7 @@ export class DigestRound {
       return voters.map((id) => ({ id, node: this.group.nodes.get(id), answer: this.answers.get(id) }));
     }
     if (nowMs < this.askMs) return undefined;
-    this.askMs = nowMs + this.retryMs;
-    this.retryMs = Math.min(2 * this.retryMs, maxRetryMs);
+    this.askMs = nowMs + backoff.delayMs(this.retries++);
     for (const id of open) this.ask(id);
     return undefined;
   }

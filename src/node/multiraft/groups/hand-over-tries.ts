@@ -3,13 +3,14 @@
  * an election timeout if it fails. For example, a replica with a full disk answers heartbeats but never catches up. The
  * pause therefore doubles after each failed attempt.
  */
-const firstPauseMs = 5000;
-const longestPauseMs = 60_000;
+import { Backoff } from '../../../base/index.js';
+
+const backoff = new Backoff(5000, 60_000);
 
 export class HandOverTries {
   private term = 0;
   private dueMs = 0;
-  private pauseMs = 0;
+  private retries = 0;
 
   /** If this replica still leads in the term of the last attempt, that attempt failed and the backoff applies. */
   mayTry(term: number, nowMs: number): boolean {
@@ -17,8 +18,8 @@ export class HandOverTries {
   }
 
   note(term: number, nowMs: number): void {
-    this.pauseMs = term === this.term ? Math.min(2 * this.pauseMs, longestPauseMs) : firstPauseMs;
+    this.retries = term === this.term ? this.retries + 1 : 0;
     this.term = term;
-    this.dueMs = nowMs + this.pauseMs;
+    this.dueMs = nowMs + backoff.delayMs(this.retries);
   }
 }

@@ -7,11 +7,10 @@
  * A leader without a stand-in returns errors to clients. A brief silence or an election must therefore not count as
  * having none.
  */
-import { noReplica, type ReplicaId } from '../../../base/index.js';
+import { Backoff, noReplica, type ReplicaId } from '../../../base/index.js';
 import type { Group } from './group.js';
 
-const minBackoffMs = 1000;
-const maxBackoffMs = 30_000;
+const backoff = new Backoff(1000, 30_000);
 const lookAgainMs = 100;
 /** An election usually takes no more than this many election timeouts. */
 const electionTimeouts = 2;
@@ -21,7 +20,7 @@ export class StandIns {
   private term = 0;
   private dueMs = 0;
   private askAllAgainMs = 0;
-  private restMs = minBackoffMs;
+  private retries = 0;
   /** When the group was last seen to have a leader. */
   private ledMs: number | undefined;
 
@@ -30,7 +29,7 @@ export class StandIns {
     if (term === this.term) return false;
     this.term = term;
     this.dueMs = 0;
-    this.restMs = minBackoffMs;
+    this.retries = 0;
     this.asked.clear();
     return true;
   }
@@ -45,14 +44,14 @@ export class StandIns {
     this.dueMs = nowMs + lookAgainMs;
     if (this.asked.size === 0 || nowMs < this.askAllAgainMs) return;
     this.asked.clear();
-    this.restMs = Math.min(2 * this.restMs, maxBackoffMs);
+    this.retries++;
   }
 
   /** Records a transfer to `replica`, which has until `dueMs` to take over. */
   noteAsked(replica: ReplicaId, dueMs: number): void {
     this.asked.add(replica);
     this.dueMs = dueMs;
-    this.askAllAgainMs = dueMs + this.restMs;
+    this.askAllAgainMs = dueMs + backoff.delayMs(this.retries);
   }
 
   /** The recently active voters that have not been asked yet. One of them may still take over. */

@@ -14,6 +14,7 @@
  *    the active level yet.
  */
 import {
+  Backoff,
   type Clock,
   drawReplicaId,
   firstFeatureLevel,
@@ -32,9 +33,7 @@ import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { DamagedReplica } from './open-groups.js';
 
-/** The first retry delay. It doubles up to `maxRetryMs`. */
-const firstRetryMs = 20;
-const maxRetryMs = 250;
+const backoff = new Backoff(20, 250);
 
 /** The request that asks a shard's leader to add a new replica on this node as a learner. */
 export const replacementRequest = (
@@ -64,7 +63,7 @@ export class ReplicaRepair {
   private readonly inbox: string;
   private subscription: BusSubscription | undefined;
   private timer: Timer | undefined;
-  private retryMs = firstRetryMs;
+  private retries = 0;
   private stopped = false;
   repaired = 0;
 
@@ -121,15 +120,14 @@ export class ReplicaRepair {
 
   /** Resets the backoff. The first responses only say that the change is in flight, and it rarely takes long. */
   private askSoon(): void {
-    this.retryMs = firstRetryMs;
+    this.retries = 0;
     this.ask();
   }
 
   private ask(): void {
     this.timer?.cancel();
     if (this.stopped) return;
-    this.timer = this.parts.clock.after(this.retryMs, () => this.ask());
-    this.retryMs = Math.min(2 * this.retryMs, maxRetryMs);
+    this.timer = this.parts.clock.after(backoff.delayMs(this.retries++), () => this.ask());
     this.askAll();
   }
 

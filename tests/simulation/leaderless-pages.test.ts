@@ -1,5 +1,6 @@
 /** Goal: a page of a leaderless scan fits into a message, although its values may be larger than their stored form. */
 import test from '#ava';
+import { connectClient } from '../../src/client/direct/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 
 test(
@@ -7,7 +8,9 @@ test(
   clusterScenario({ shards: 2, seeds: [1] }, async (t, s) => {
     await s.begin();
     await s.ask({ op: 'createBucket', name: 'maps', mode: 'leaderless', merge: 'map' });
-    const { client } = s.client;
+    const { life } = s.client;
+    const bus = s.cluster.network.connect('c1', life);
+    const client = await s.wait(connectClient(bus, { cluster: 'sim', clock: life.clock, random: s.world.fork() }));
     const keys = Array.from({ length: 40 }, (_, at) => `k${10 + at}`);
     for (const key of keys)
       for (const [at, letter] of ['a', 'b'].entries())

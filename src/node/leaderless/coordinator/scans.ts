@@ -26,8 +26,8 @@ export type PageLimits = { readonly maxBytes: number; readonly budget: PageBudge
 /** The first pairs that fit, and at least one. A rendered set or map can be larger than the stored one that the page counted. */
 function pairsWithin(pairs: ScanPair[], maxBytes: number): ScanPair[] {
   let bytes = 0;
-  const firstOver = pairs.findIndex(({ key, value, memberExpiries = '', beside }) => {
-    bytes += key.length + value.length + Buffer.byteLength(memberExpiries) + pairOverheadBytes;
+  const firstOver = pairs.findIndex(({ key, value, memberExpiries, beside }) => {
+    bytes += key.length + value.length + Buffer.byteLength(memberExpiries ?? '') + pairOverheadBytes;
     for (const sibling of beside?.values ?? []) bytes += sibling.length;
     return bytes > maxBytes;
   });

@@ -114,9 +114,14 @@ function* sources(directory) {
 function build() {
   const stamp = join(root, 'dist', '.stamp');
   const paths = [...sources(join(root, 'src')), ...sources(join(root, 'tests'))].sort();
-  const scripts = ['build-proto', 'bundle', 'bundled-licences', 'declarations', 'hide-regex-symbols'].map(
-    (name) => `scripts/${name}.mjs`,
-  );
+  const scripts = [
+    'build-proto',
+    'bundle',
+    'bundled-licences',
+    'declarations',
+    'generate-codecs',
+    'hide-regex-symbols',
+  ].map((name) => `scripts/${name}.mjs`);
   const fixed = ['tsconfig.json', 'tsconfig.pages.json', 'tsconfig.types.json', 'package-lock.json', ...scripts].map(
     (name) => join(root, name),
   );

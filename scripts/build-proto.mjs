@@ -1,22 +1,26 @@
 #!/usr/bin/env node
-// Compiles src/protocol/proto/*.proto to static code in src/protocol/proto/generated, and puts the code where the compiled tree needs it:
-// dist, or the directory given as argument. Does nothing when the output is newer than the input.
+// Compiles src/protocol/proto/*.proto into src/protocol/proto/generated: messages.js is protobufjs's code for all messages, and codecs.ts
+// is our own code for those on the hot path. Copies messages.js into the compiled tree: dist, or the directory given as argument.
+// Generates nothing when the output is newer than the input.
 import { execFileSync } from 'node:child_process';
 import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { generateCodecs } from './generate-codecs.mjs';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
 const source = join(root, 'src', 'protocol', 'proto');
 const generated = join(source, 'generated');
 const code = join(generated, 'messages.js');
 const types = join(generated, 'messages.d.ts');
+const codecs = join(generated, 'codecs.ts');
 
 const protos = readdirSync(source)
   .filter((name) => name.endsWith('.proto'))
   .map((name) => join(source, name));
-const newestInput = Math.max(...[...protos, fileURLToPath(import.meta.url)].map((path) => statSync(path).mtimeMs));
-const isFresh = [code, types].every((path) => existsSync(path) && statSync(path).mtimeMs > newestInput);
+const scripts = ['build-proto.mjs', 'generate-codecs.mjs'].map((name) => join(root, 'scripts', name));
+const newestInput = Math.max(...[...protos, ...scripts].map((path) => statSync(path).mtimeMs));
+const isFresh = [code, types, codecs].every((path) => existsSync(path) && statSync(path).mtimeMs > newestInput);
 
 if (!isFresh) {
   mkdirSync(generated, { recursive: true });
@@ -32,6 +36,7 @@ if (!isFresh) {
     'import $protobuf from "protobufjs/minimal.js";\n$protobuf.util.Long = null;\n$protobuf.configure();',
   );
   writeFileSync(code, text);
+  writeFileSync(codecs, generateCodecs(protos));
 }
 
 const target = join(resolve(root, process.argv[2] ?? 'dist'), 'src', 'protocol', 'proto', 'generated');

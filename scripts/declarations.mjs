@@ -49,11 +49,9 @@ function gather(entry, gathered) {
   return readFileSync(gathered, 'utf8');
 }
 
-// Written by a tool, and not by the compiler.
-cpSync(join(root, 'src', 'protocol', 'proto', 'generated'), join(emitted, 'src', 'protocol', 'proto', 'generated'), {
-  recursive: true,
-  filter: (path) => !path.endsWith('.js'),
-});
+// The compiler does not emit this file, since protobufjs wrote it as a declaration.
+const messageTypes = join('src', 'protocol', 'proto', 'generated', 'messages.d.ts');
+cpSync(join(root, messageTypes), join(emitted, messageTypes));
 const stamp = hashOf(emitted);
 mkdirSync(target, { recursive: true });
 for (const [name, path] of Object.entries(entries)) {

@@ -1,9 +1,11 @@
 /**
- * The compiled messages. The only door to protobufjs; everything else speaks the domain types of src/protocol/wire. Messages that
- * every operation passes through are written and read by hand, with `WireWriter` and `WireReader`, to the same bytes.
+ * The code that is generated from the .proto files, and the only module that imports protobufjs. Other modules use the
+ * domain types of src/protocol/wire. The messages on the hot path have their own codecs (scripts/generate-codecs.mjs),
+ * which produce the same bytes with `WireWriter` and `WireReader`.
  */
 import protobuf from 'protobufjs/minimal.js';
 
+export * from './generated/codecs.js';
 export { ringraft as messages } from './generated/messages.js';
 export * from './wire-reader.js';
 export * from './wire-writer.js';

@@ -178,3 +178,6 @@ export class WireWriter {
     for (const value of values) this.varint(value);
   }
 }
+
+/** A writer whose buffer comes from Node's pool if it is small. */
+export const pooledWriter = (size: number): WireWriter => new WireWriter(Buffer.allocUnsafe(size));

@@ -40,12 +40,6 @@ export function encodeFullBuckets(ids: readonly BucketId[]): Buffer {
   return bytes;
 }
 
-/** Of a command that is read: the last one counts, and an empty one is none. */
-export function noteFullBuckets(command: Pick<Command, 'fullBuckets'>, ids: Buffer): void {
-  if (ids.length > 0) command.fullBuckets = ids;
-  else delete command.fullBuckets;
-}
-
 /** Whether the leader found the bucket too full for the bytes that the command may add. */
 export function isFullFor({ fullBuckets }: Pick<Command, 'fullBuckets'>, bucketId: BucketId): boolean {
   if (fullBuckets === undefined) return false;

@@ -8,8 +8,8 @@
 import { crc32 } from 'node:zlib';
 import { joined, type NodeId, RingraftError, type ShardId } from '../../base/index.js';
 import type { Message } from '../../raft/index.js';
-import { lengthFieldBytes, numberFieldBytes, textFieldBytes, WireReader, WireWriter } from '../proto/index.js';
-import { RaftMessageFields } from './raft-message-fields.js';
+import { readEnvelope, WireWriter, writeEnvelope } from '../proto/index.js';
+import { fieldsOfMessage, messageOfFields } from './raft-message-fields.js';
 
 export type EnvelopeItem = { readonly shardId: ShardId; readonly message: Message };
 
@@ -71,31 +71,25 @@ export function envelopePieces(
   { diskWriteMs, diskState }: DiskNews = noDiskNews,
   { logMark, heardLogMark, earlierLogMark }: LogMarks = noLogMarks,
 ): readonly Buffer[] {
-  let size = textFieldBytes(fromNode) + numberFieldBytes(fromIncarnation) + numberFieldBytes(toIncarnation);
-  size += numberFieldBytes(diskWriteMs) + numberFieldBytes(diskState);
-  size += numberFieldBytes(logMark) + numberFieldBytes(heardLogMark) + numberFieldBytes(earlierLogMark);
-  const fields = new RaftMessageFields();
-  const sizes = items.map(({ shardId, message }) => {
-    fields.take(shardId, message);
-    size -= apartBytesOf(message);
-    return fields.size;
+  let apartBytes = 0;
+  const messages = items.map(({ shardId, message }) => {
+    apartBytes += apartBytesOf(message);
+    return fieldsOfMessage(shardId, message);
   });
-  for (const bytes of sizes) size += lengthFieldBytes(bytes);
-  const writer = new WireWriter(Buffer.allocUnsafe(size + 1 + checksumBytes), minApartBytes);
-  writer.textField(10, fromNode);
-  writer.numberField(16, fromIncarnation);
-  writer.numberField(24, toIncarnation);
-  let at = 0;
-  for (const { shardId, message } of items) {
-    writer.lengthField(34, sizes[at++] as number);
-    fields.take(shardId, message);
-    fields.write(writer);
-  }
-  writer.numberField(40, diskWriteMs);
-  writer.numberField(48, diskState);
-  writer.numberField(56, logMark);
-  writer.numberField(64, heardLogMark);
-  writer.numberField(72, earlierLogMark);
+  const writer = writeEnvelope(
+    {
+      fromNode,
+      fromIncarnation,
+      toIncarnation,
+      messages,
+      diskWriteMs,
+      diskState,
+      logMark,
+      heardLogMark,
+      earlierLogMark,
+    },
+    (size) => new WireWriter(Buffer.allocUnsafe(size - apartBytes + 1 + checksumBytes), minApartBytes),
+  );
   writer.varint(checksumTag);
   const pieces = writer.writtenPieces;
   writer.fixed32(pieces.reduce((crc, piece) => crc32(piece, crc), 0));
@@ -116,57 +110,14 @@ function isWhole(payload: Buffer): boolean {
 /** Throws BAD_REQUEST for a malformed or corrupted envelope. Skips messages of unknown types. */
 export function decodeEnvelope(payload: Buffer): Envelope {
   if (!isWhole(payload)) throw new RingraftError('BAD_REQUEST', 'not an envelope: the checksum does not match');
-  const reader = new WireReader(payload, 'envelope');
-  const fields = new RaftMessageFields();
-  let fromNode = '' as NodeId;
-  let fromIncarnation = 0;
-  let toIncarnation = 0;
-  let diskWriteMs = 0;
-  let diskState = 0;
-  let logMark = 0;
-  let heardLogMark = 0;
-  let earlierLogMark = 0;
+  const read = readEnvelope(payload);
   const items: EnvelopeItem[] = [];
-  while (reader.hasMore) {
-    const tag = reader.tag();
-    switch (tag) {
-      case 10:
-        fromNode = reader.text() as NodeId;
-        break;
-      case 16:
-        fromIncarnation = reader.uint32();
-        break;
-      case 24:
-        toIncarnation = reader.uint32();
-        break;
-      case 34: {
-        const outer = reader.enter();
-        fields.read(reader);
-        reader.leave(outer);
-        const message = fields.message();
-        if (message !== undefined) items.push({ shardId: fields.shardId, message });
-        break;
-      }
-      case 40:
-        diskWriteMs = reader.uint32();
-        break;
-      case 48:
-        diskState = reader.uint32();
-        break;
-      case 56:
-        logMark = reader.uint64();
-        break;
-      case 64:
-        heardLogMark = reader.uint64();
-        break;
-      case 72:
-        earlierLogMark = reader.uint64();
-        break;
-      default:
-        // The checksum was looked at before.
-        reader.skip(tag, 0);
-    }
+  for (const fields of read.messages) {
+    const message = messageOfFields(fields);
+    if (message !== undefined) items.push({ shardId: fields.shard as ShardId, message });
   }
+  const { fromIncarnation, toIncarnation, diskWriteMs, diskState, logMark, heardLogMark, earlierLogMark } = read;
+  const fromNode = read.fromNode as NodeId;
   return {
     fromNode,
     fromIncarnation,

@@ -27,12 +27,6 @@ export function encodeLease({ name, revision }: LeaseReference): Buffer {
   return bytes;
 }
 
-/** Of a message that is read: the last one counts, and an empty one is none. */
-export function noteLease(message: { lease?: Buffer }, lease: Buffer): void {
-  if (lease.length > 0) message.lease = lease;
-  else delete message.lease;
-}
-
 /** Whether the bytes are long enough to be an encoded lease reference. */
 export const isLeaseReference = ({ length }: Buffer): boolean => length > revisionBytes;
 

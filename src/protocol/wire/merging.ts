@@ -3,15 +3,7 @@
  * with leaders rarely use them.
  */
 import { emptyBytes } from '../../base/index.js';
-import {
-  bytesFieldBytes,
-  encoded,
-  flagFieldBytes,
-  lengthFieldBytes,
-  messages,
-  numberFieldBytes,
-  WireWriter,
-} from '../proto/index.js';
+import { encoded, messages, pooledWriter, writeMergeFacts } from '../proto/index.js';
 import { decode } from './message-codec.js';
 
 /** The extra fields of an operation on a leaderless bucket. */
@@ -79,23 +71,7 @@ export function decodeMergeRequest(bytes: Buffer): MergeRequest {
   };
 }
 
-/** Hot: what protobufjs would write. */
-export function encodeMergeFacts({ context, values, copies, isQuorumMissed, isOverlapping }: MergeFacts): Buffer {
-  let size = bytesFieldBytes(context) + numberFieldBytes(copies);
-  size += flagFieldBytes(isQuorumMissed) + flagFieldBytes(isOverlapping);
-  for (const value of values) size += lengthFieldBytes(value.length);
-  const writer = new WireWriter(Buffer.allocUnsafe(size));
-  writer.bytesField(10, context);
-  for (const value of values) {
-    // An empty one is a value, too.
-    if (value.length === 0) writer.lengthField(18, 0);
-    else writer.bytesField(18, value);
-  }
-  writer.numberField(24, copies);
-  writer.flagField(32, isQuorumMissed);
-  writer.flagField(40, isOverlapping);
-  return writer.finish();
-}
+export const encodeMergeFacts = (facts: MergeFacts): Buffer => writeMergeFacts(facts, pooledWriter).finish();
 
 /** Returns undefined if the result is not from a leaderless bucket. Throws BAD_REQUEST. */
 export function decodeMergeFacts(bytes: Buffer): MergeFacts | undefined {

@@ -27,9 +27,3 @@ export function decodeTrace(bytes: Buffer): TraceParent | undefined {
   if (bytes.length !== traceBytes) return undefined;
   return { traceId: bytes.toString('hex', 0, traceIdBytes), spanId: bytes.toString('hex', traceIdBytes) };
 }
-
-/** An empty field says what an absent one says. */
-export function noteTrace(operation: { trace?: Buffer }, trace: Buffer): void {
-  if (trace.length > 0) operation.trace = trace;
-  else delete operation.trace;
-}

@@ -1,5 +1,5 @@
 /**
- * Goal: what is written and read by hand is what protobufjs writes and reads from the same .proto files.
+ * Goal: our codecs of the hot path write and read what protobufjs writes and reads from the same .proto files.
  * Method: random messages are encoded by both, to the same bytes; random bytes, some of them messages that were damaged and
  * some made of fields that no message has in this way, are decoded by both, to the same message or to none.
  */

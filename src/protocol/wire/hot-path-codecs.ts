@@ -1,0 +1,61 @@
+/**
+ * Encodes and decodes operations, results, log commands and transaction steps, with the code that is generated from
+ * src/protocol/proto/kv.proto. Decoded bytes are views of the input. Decoders throw BAD_REQUEST for malformed input.
+ */
+import {
+  blankOperationResult,
+  numberFieldBytes,
+  pooledWriter,
+  readCommandBatch,
+  readOperationBatch,
+  readResultBatch,
+  readTransactionAnswer,
+  readTransactionStep,
+  WireWriter,
+  writeCommandBatch,
+  writeOperationBatch,
+  writeResultBatch,
+  writeTransactionAnswer,
+  writeTransactionStep,
+} from '../proto/index.js';
+import type { CommandBatch, OperationBatch, OperationResult, ResultBatch } from './operations.js';
+import type { TransactionAnswer, TransactionStep } from './transactions.js';
+
+export const encodeOperationBatch = (batch: OperationBatch): Buffer =>
+  writeOperationBatch(batch, pooledWriter).finish();
+
+export const decodeOperationBatch = readOperationBatch as (payload: Buffer) => OperationBatch;
+
+/** A result with default values. Results that start from it have the same V8 shape as decoded ones. */
+export const blankResult = blankOperationResult as () => OperationResult;
+
+export const encodeResultBatch = (batch: ResultBatch): Buffer => writeResultBatch(batch, pooledWriter).finish();
+
+export const decodeResultBatch = readResultBatch as (payload: Buffer) => ResultBatch;
+
+/** A batch of commands stays in the log for long. A slice of Node's buffer pool would keep all 8 KiB of the pool alive. */
+const unpooledWriter = (size: number): WireWriter => new WireWriter(Buffer.allocUnsafeSlow(size));
+
+/** Encodes the data of a log entry. `failoverNumber` is not written: see `withFailoverNumber`. */
+export const encodeCommandBatch = (batch: CommandBatch): Buffer => writeCommandBatch(batch, unpooledWriter).finish();
+
+/** Adds the number that opens a span of the failover log to an encoded batch. Protobuf allows appending a field. */
+export function withFailoverNumber(batch: Buffer, number: number): Buffer {
+  const writer = unpooledWriter(batch.length + numberFieldBytes(number));
+  writer.append(batch);
+  writer.numberField(5 << 3, number);
+  return writer.finish();
+}
+
+export const decodeCommandBatch = readCommandBatch as (payload: Buffer) => CommandBatch;
+
+/** Omitted fields have their default values. */
+export const encodeStep = (step: Partial<TransactionStep>): Buffer => writeTransactionStep(step, pooledWriter).finish();
+
+export const decodeStep = readTransactionStep as (payload: Buffer) => TransactionStep;
+
+/** Omitted fields have their default values. */
+export const encodeTransactionAnswer = (answer: Partial<TransactionAnswer>): Buffer =>
+  writeTransactionAnswer(answer, pooledWriter).finish();
+
+export const decodeTransactionAnswer = readTransactionAnswer as (payload: Buffer) => TransactionAnswer;

@@ -1,4 +1,6 @@
-/** Goal: kvctl and kvd are a few files each, which need no package but those that cannot be bundled, from wherever they are run. */
+/**
+ * Goal: kvctl and kvd are a few files each, run from any directory, and need only the packages that cannot be bundled.
+ */
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { builtinModules } from 'node:module';
@@ -9,7 +11,7 @@ import { packageRoot } from '../../src/base/index.js';
 
 const directory = join(packageRoot(), 'dist', 'bin');
 const s3Directory = join(packageRoot(), 'dist', 's3');
-/** They find files beside theirs: a native build, the code of a thread. */
+/** These packages load files from their own directory: a native build, or the code of a worker thread. */
 const packages = ['classic-level', 'pino', 'pino-pretty', 'snappy'];
 const { version } = JSON.parse(readFileSync(join(packageRoot(), 'package.json'), 'utf8')) as { version: string };
 
@@ -21,7 +23,7 @@ function importsOf(path: string): Imports {
   return { eager: of(/^(?:import|export)\b[^;"]*"([^"]+)";$/gm), late: of(/\bimport\("([^"]+)"\)/g) };
 }
 
-/** The files that a program loads, and the packages, with or without what it loads when it is wanted. */
+/** The files and packages that a program loads. `isLateWanted` includes dynamic imports. */
 function loadedBy(name: string, isLateWanted: boolean): { files: ReadonlySet<string>; packages: ReadonlySet<string> } {
   const files = new Set([join(directory, name)]);
   const packages = new Set<string>();
@@ -48,7 +50,7 @@ test('kvd needs only packages that cannot be bundled', (t) => {
   );
 });
 
-test('what every command of kvctl loads is a few files, as is kvd', (t) => {
+test('kvctl and kvd each load only a few files at startup', (t) => {
   for (const name of ['kvctl.js', 'kvd.js']) {
     const { size } = loadedBy(name, false).files;
     t.true(size > 1 && size <= 30, `${name} loads ${size} files`);
@@ -69,7 +71,7 @@ test('one file imports the AWS SDK, and only on demand', (t) => {
   );
 });
 
-test('no file is left of an earlier bundle', (t) => {
+test('no file of an earlier bundle remains', (t) => {
   const programs = ['kvctl.js', 'kvd.js', 'fault-server.js'];
   const wanted = new Set([
     ...programs.flatMap((name) => [...loadedBy(name, true).files]),
@@ -85,7 +87,7 @@ test('no file is left of an earlier bundle', (t) => {
   );
 });
 
-test('both run through a link in another directory', (t) => {
+test('both programs run through a symlink in another directory', (t) => {
   const elsewhere = mkdtempSync(join(tmpdir(), 'ringraft-bundles-'));
   t.teardown(() => rmSync(elsewhere, { recursive: true, force: true }));
   for (const name of ['kvctl', 'kvd']) {

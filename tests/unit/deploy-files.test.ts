@@ -1,6 +1,7 @@
 /**
- * Goal: the unit, the image and the manifests of scripts/deploy name only flags, variables, settings, commands and exit codes that there
- * are. Method: the programs' own parsers read what stands in them; systemd checks its unit where it is installed.
+ * Goal: the systemd unit, the image and the manifests in scripts/deploy name only flags, variables, settings, commands
+ * and exit codes that exist. Method: the programs' own parsers read them; systemd verifies the unit where it is
+ * installed.
  */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -22,7 +23,7 @@ const configPath = '/etc/ringraft/cluster.config.json';
 const dataDirectory = '/var/lib/ringraft';
 const newcomer = { cluster: 'demo', id: 'n4', zone: 'd', weight: 1 };
 
-/** `NAME=value` wherever it stands behind the keyword, several of them in a line or in lines that go on. */
+/** Collects every `NAME=value` after the keyword, also several on one line or on continuation lines. */
 function variablesOf(text: string, keyword: RegExp): Record<string, string> {
   const whole = text.replaceAll('\\\n', ' ');
   const lines = whole.split('\n').filter((line) => keyword.test(line));
@@ -32,7 +33,7 @@ function variablesOf(text: string, keyword: RegExp): Record<string, string> {
 
 const settingOf = (name: string): string => new RegExp(`^${name}=(.*)$`, 'm').exec(unit)?.[1] ?? '';
 
-/** As systemd or a shell makes them of a command line. */
+/** Splits a command line into arguments, as systemd or a shell does. */
 const flagsOf = (line: string): string[] => line.trim().split(/\s+/).slice(1);
 
 for (const [where, variables] of [
@@ -45,7 +46,7 @@ for (const [where, variables] of [
   });
 }
 
-test('the unit starts kvd with flags that it takes, of a founding node and of one that joins', (t) => {
+test('the unit starts kvd with valid flags, for a bootstrapping and a joining node', (t) => {
   const command = settingOf('ExecStart').replaceAll('%i', 'n4');
   const founding = parseDaemonFlags(flagsOf(command.replace('$FLAGS', '')), {});
   t.like(founding, { node: 'n4', config: configPath, join: undefined });
@@ -54,7 +55,7 @@ test('the unit starts kvd with flags that it takes, of a founding node and of on
   t.like(joining, { node: 'n4', join: { cluster: 'demo', zone: 'd' } });
 });
 
-test('the unit does not start again what exits for a reason that stays', (t) => {
+test('the unit does not restart kvd after a permanent failure', (t) => {
   t.regex(daemonUsage, /2 usage or configuration, 3 the data directory is taken/);
   t.is(settingOf('RestartPreventExitStatus'), '2 3');
 });
@@ -66,7 +67,7 @@ test('the image has the configuration where kvd and kvctl look for it', (t) => {
   t.true(recipe.includes(`VOLUME ${dataDirectory}\n`));
 });
 
-test('the manifests: a configuration that loads, pods that are its nodes, later ones that join it', (t) => {
+test('the manifests have a valid configuration, whose nodes are the first pods, and later pods join', (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-manifests-'));
   t.teardown(() => rmSync(directory, { recursive: true }));
   const path = join(directory, 'cluster.config.json');
@@ -84,7 +85,7 @@ test('the manifests: a configuration that loads, pods that are its nodes, later 
   for (const mounted of ['/etc/ringraft', dataDirectory]) t.true(manifests.includes(`mountPath: ${mounted}\n`));
 });
 
-test('the readiness probe asks a command that there is', async (t) => {
+test('the readiness probe runs an existing command', async (t) => {
   const [, group = '', word = ''] = /kvctl (\w+) (\w+) "\$KVD_NODE"/.exec(manifests) ?? [];
   const commands = (await loadCommands(group)).flatMap((found) => ('commands' in found ? found.commands : []));
   t.true(commands.map(nameOf).includes(word), `kvctl ${group} ${word}`);
@@ -97,7 +98,7 @@ withSystemd(`systemd takes the unit${hasSystemd ? '' : ' (left out: systemd-anal
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-unit-'));
   t.teardown(() => rmSync(directory, { recursive: true }));
   const path = join(directory, 'kvd@n1.service');
-  /** What it says of this unit; it looks at others, too. */
+  /** Only the messages about this unit: systemd also checks other units. */
   const complaints = (text: string): string[] => {
     writeFileSync(path, text.replace('ExecStart=kvd', `ExecStart="${resolve('dist/bin/kvd.js')}"`));
     const { stdout, stderr } = spawnSync('systemd-analyze', ['verify', '--man=no', path], { encoding: 'utf8' });

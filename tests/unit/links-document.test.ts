@@ -1,6 +1,6 @@
 /**
- * Goal: every link in the root pages and in docs/ resolves, and every page that a source names exists. Method: files are looked up in the tree,
- * anchors among the headings of the page they lead to, named as GitHub names them.
+ * Goal: every link in the root pages and in docs/ resolves, and every page that a source file names exists. Method:
+ * files are looked up in the tree, and anchors among the headings of the target page, by GitHub's rules.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
@@ -16,7 +16,9 @@ const pages = ['README.md', 'CHANGELOG.md', 'CONTRIBUTING.md', ...pagesIn('docs'
 const withoutBlocks = (page: string): string => page.replaceAll(/^( *)(`{3,}|~{3,}).*\n[\s\S]*?^\1\2.*$/gm, '');
 const withoutCode = (page: string): string => withoutBlocks(page).replaceAll(/(`+)(?!`)[\s\S]*?[^`]\1(?!`)/g, 'code');
 
-/** Letters, digits, `_` and `-` stay, in small letters; a blank becomes `-`; of the same name twice the second gets a number. */
+/**
+ * GitHub's rules: letters, digits, `_` and `-` stay, in lower case; a space becomes `-`; a repeated name gets a number.
+ */
 function anchorsOf(page: string): ReadonlySet<string> {
   const anchors = new Set<string>();
   for (const [, heading = ''] of withoutBlocks(page).matchAll(/^#{1,6} +(.+?)(?: +#+)? *$/gm)) {
@@ -33,7 +35,7 @@ function anchorsOf(page: string): ReadonlySet<string> {
   return anchors;
 }
 
-/** Targets in this repository: `[text](target)`, pictures too, and `[text]: target`. */
+/** The link targets within this repository: `[text](target)`, images too, and `[text]: target`. */
 function linksIn(page: string): readonly string[] {
   const text = withoutCode(page);
   const inline = text.matchAll(/\]\(\s*<?([^)\s>]+)>?(?:\s+"[^"]*")?\s*\)/g);
@@ -41,7 +43,7 @@ function linksIn(page: string): readonly string[] {
   return [...inline, ...named].map(([, target = '']) => target).filter((target) => !/^[a-z][a-z\d+.-]*:/i.test(target));
 }
 
-/** Why a link of this page leads nowhere, or nothing. */
+/** Returns why a link of the page `from` is broken, or undefined if it resolves. */
 function brokenLink(from: string, link: string): string | undefined {
   const [file = '', anchor] = link.split('#');
   const path = file === '' ? from : posix.join(posix.dirname(from), decodeURI(file));
@@ -55,7 +57,7 @@ const sourcesIn = (folder: string): readonly string[] =>
     .filter((name) => /\.(?:ts|mjs|md|proto)$/.test(name))
     .map((name) => posix.join(folder, name));
 
-test('every link of the root pages and of docs leads somewhere', (t) => {
+test('every link in the root pages and in docs resolves', (t) => {
   const links = pages.flatMap((page) => linksIn(read(page)).map((link) => ({ page, link })));
   t.true(links.length > 100);
   t.deepEqual(
@@ -77,7 +79,7 @@ test('every page of docs that a source names exists', (t) => {
   );
 });
 
-test('the check finds a page and a heading that are not there', (t) => {
+test('the check finds a missing page and a missing heading', (t) => {
   t.is(brokenLink('docs/errors.md', '#not_found'), undefined);
   t.is(brokenLink('README.md', 'docs/errors.md#not_found'), undefined);
   t.regex(brokenLink('docs/errors.md', '#nothing') ?? '', /docs\/errors.md has no heading #nothing/);
@@ -85,7 +87,7 @@ test('the check finds a page and a heading that are not there', (t) => {
   t.regex(brokenLink('README.md', '../README.md') ?? '', /there is no/);
 });
 
-test('headings are named as GitHub does, and code is no link', (t) => {
+test("anchors follow GitHub's rules, and code is not taken for a link", (t) => {
   const page =
     '# At 80 % of `a_b`\n```\n# no heading\n[x](y.md)\n```\n## [Twice](x.md)!\n## Twice\n`[a](b.md)` [c](d.md#e) ![f](g.svg) [h](https://i.example)';
   t.deepEqual([...anchorsOf(page)], ['at-80--of-a_b', 'twice', 'twice-1']);

@@ -17,7 +17,7 @@ const rows = [...document.matchAll(/^\| (\d+) \| (.+?) \| (.+) \|$/gm)].map(
 const linksIn = (text: string) =>
   [...text.matchAll(/\[`([^`]+)`\]\(\.\.\/(tests\/[^)]+)\)/g)].map(([, title = '', path = '']) => ({ title, path }));
 
-/** Why the link leads nowhere, or nothing. */
+/** Returns why the link is broken, or undefined if it resolves. */
 function brokenLink({ title, path }: { readonly title: string; readonly path: string }): string | undefined {
   if (!existsSync(join(process.cwd(), path))) return `${path} does not exist`;
   if (path.endsWith('.txt')) return title === `script ${path.split('/').at(-1)}` ? undefined : `${path}: ${title}`;
@@ -34,7 +34,7 @@ test('every number from 1 to 41 has one row, in order', (t) => {
   for (const { number, bug } of rows) t.true(bug.length > 20, `${number} says what the bug is`);
 });
 
-test('what can happen names a test with its number', (t) => {
+test('every pitfall that can occur names a test with its number', (t) => {
   for (const { number, where } of rows) {
     if (where.startsWith('Cannot happen: ')) continue;
     const hasNumber = linksIn(where).some(({ title }) => new RegExp(`pitfall ${number}\\b`).test(title));

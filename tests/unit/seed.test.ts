@@ -1,9 +1,12 @@
-/** Goal: `TEST_SEED` alone decides what random tests draw. Method: its values, and a child process that samples from fast-check. */
+/**
+ * Goal: `TEST_SEED` alone determines what random tests draw. Method: its values are parsed, and a child process samples
+ * from fast-check.
+ */
 import { spawnSync } from 'node:child_process';
 import test from '#ava';
 import { parseSeed } from '../support/seed.js';
 
-/** What fast-check draws in a new process, and what that process prints besides. */
+/** Returns what fast-check draws in a new process, and the other output of that process. */
 function draw(value: string | undefined): { readonly stdout: string; readonly stderr: string } {
   const module = JSON.stringify(new URL('../support/fast-check.js', import.meta.url).href);
   const program = `const { fc } = await import(${module}); console.log(fc.sample(fc.integer(), 8).join());`;
@@ -11,7 +14,7 @@ function draw(value: string | undefined): { readonly stdout: string; readonly st
   return spawnSync(process.execPath, ['--input-type=module', '-e', program], { env, encoding: 'utf8' });
 }
 
-test('a value that is no seed is refused', (t) => {
+test('an invalid seed is refused', (t) => {
   t.is(parseSeed('0'), 0);
   t.is(parseSeed('848173'), 848_173);
   for (const value of ['', 'Random', '-1', '1.5', '1e3', ' 7', '4294967296']) {

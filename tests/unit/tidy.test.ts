@@ -1,4 +1,4 @@
-/** Goal: the layering and tidiness rules hold, and the check that says so can fail. */
+/** Goal: the layering and tidiness rules hold, and their check can fail. */
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import test from '#ava';
@@ -13,7 +13,7 @@ type Checker = {
 
 const checker = (await import(pathToFileURL(join(process.cwd(), 'scripts', 'check-layers.mjs')).href)) as Checker;
 
-test('the tree keeps to its rules', (t) => {
+test('the source tree follows its rules', (t) => {
   t.true(checker.readTree().length > 100);
   t.deepEqual(checker.check(checker.readTree()), []);
   t.deepEqual(checker.foldersWithoutIndex(checker.readTree()), []);
@@ -21,7 +21,7 @@ test('the tree keeps to its rules', (t) => {
 
 const breach = (path: string, text: string): string => checker.check([{ path, text }]).join('\n');
 
-test('the check finds what breaks the rules', (t) => {
+test('the check finds violations of the rules', (t) => {
   t.regex(breach('src/raft/a.ts', "import { x } from '../storage/wal/index.js';\n"), /src\/raft may import only base/);
   t.regex(breach('src/raft/a.ts', "import type { X } from '../storage/wal/index.js';\n"), /imports src\/storage\/wal/);
   t.regex(breach('src/node/multiraft/a.ts', "import { x } from '../../storage/wal/log.js';\n"), /past its index/);
@@ -49,7 +49,7 @@ test('the check finds what breaks the rules', (t) => {
   for (const call of ['Math.max(0, ...ages)', 'list.push(\n  ...rows,\n)', 'String.fromCharCode(...bytes)']) {
     t.regex(breach('src/base/a.ts', `${call};\n`), /a list the arguments of a call/, call);
   }
-  // Put together here, so that this file holds none of them.
+  // The samples are assembled from parts, so that this file does not break the rules itself.
   t.regex(breach('tests/unit/a.test.ts', ['test', "only('x', run);\n"].join('.')), /one test alone/);
   t.regex(breach('tests/unit/a.test.ts', "import test from 'ava';\n"), /imports ava directly/);
   for (const word of ['as a' + 'ny', '@ts-' + 'ignore', 'TO' + 'DO', 'FIX' + 'ME']) {
@@ -64,7 +64,7 @@ test('the check finds what breaks the rules', (t) => {
 });
 
 test('a test draws only from the seed of TEST_SEED', (t) => {
-  // Each text is split at `|`, so that this file holds none of them.
+  // Each sample is split at `|`, so that this file does not break the rules itself.
   const breachOf = (text: string, path = 'tests/unit/a.test.ts'): string => breach(path, text.replace('|', ''));
   for (const text of ["import fc from 'fast-|check';", "const fc = await import('fast-|check');"]) {
     t.regex(breachOf(text), /imports fast-check without a seed/, text);
@@ -84,7 +84,7 @@ test('a test draws only from the seed of TEST_SEED', (t) => {
   t.is(breachOf('const at = Math.|random();', 'tests/measure/a.ts'), '');
 });
 
-test('rooms of a folder import only the rooms they may', (t) => {
+test('submodules of a folder import only the permitted submodules', (t) => {
   const rooms = { 'node/multiraft': { reads: ['groups'], groups: [] } };
   const breachOf = (path: string, target: string): string =>
     checker.check([{ path, text: `import { x } from '${target}';\n` }], rooms).join('\n');
@@ -108,7 +108,7 @@ test('rooms of a folder import only the rooms they may', (t) => {
   t.true(cycle.some((line) => line.includes('cycle of folders: node/multiraft/')));
 });
 
-test('the check lets pass what the rules allow', (t) => {
+test('the check accepts what the rules allow', (t) => {
   t.is(breach('src/base/a.ts', 'list.push({ ...row, id }, [...rows], size(...rows));\n'), '');
   t.is(breach('src/node/main.ts', "import { connectNats } from '../protocol/transport/index.js';\n"), '');
   t.is(breach('src/protocol/transport/index.ts', "export { connectNats } from './nats-bus.js';\n"), '');

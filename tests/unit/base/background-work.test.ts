@@ -1,9 +1,9 @@
-/** Goal: work in the background takes a quarter of the time, and a tenth while others have something to do. */
+/** Goal: background work takes a quarter of the time, and a tenth while there is foreground demand. */
 import test from '#ava';
 import { BackgroundWork } from '../../../src/base/index.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
 
-test('it rests for longer while demand rises, and no more once that has ended', async (t) => {
+test('background work pauses longer while demand rises, and returns to the short pause afterwards', async (t) => {
   const clock = new VirtualClock();
   let demand = 0;
   const work = new BackgroundWork(clock, () => demand);

@@ -1,6 +1,6 @@
 /**
- * Goal: intervals of keys hold what they are made for, and nothing else. Method: every key and prefix of up to three bytes, of those
- * bytes where a carry or an end can go wrong.
+ * Goal: key ranges contain exactly the intended keys. Method: every key and prefix of up to three bytes, built from the
+ * byte values at which a carry or a range end can go wrong.
  */
 import test from '#ava';
 import { keyBehind, prefixEnd } from '../../../src/base/index.js';
@@ -15,7 +15,7 @@ const keys = [Buffer.alloc(0), ...ones, ...twos, ...longer(twos)];
 const isIn = (key: Buffer, gte: Buffer, lt: Buffer | undefined): boolean =>
   Buffer.compare(key, gte) >= 0 && (lt === undefined || Buffer.compare(key, lt) < 0);
 
-test('from a prefix to its end are the keys that begin with it', (t) => {
+test('the range from a prefix to its end contains exactly the keys with that prefix', (t) => {
   for (const prefix of keys) {
     const found = keys.filter((key) => isIn(key, prefix, prefixEnd(prefix)));
     const wanted = keys.filter((key) => key.subarray(0, prefix.length).equals(prefix));
@@ -23,7 +23,7 @@ test('from a prefix to its end are the keys that begin with it', (t) => {
   }
 });
 
-test('from a key to the one behind it is that key alone', (t) => {
+test('the range from a key to its successor contains only that key', (t) => {
   for (const key of keys) {
     const found = keys.filter((other) => isIn(other, key, keyBehind(key)));
     t.deepEqual(found, [key], key.toString('hex'));

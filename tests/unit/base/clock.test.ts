@@ -1,14 +1,14 @@
 /**
- * Goal: a timer may take any length.
- * Method: Node's timers and its monotonic time are replaced by ones that a test moves, with Node's rule: what is longer than 2^31 - 1 ms
- * takes 1.
+ * Goal: a timer may have any duration.
+ * Method: Node's timers and monotonic clock are replaced by fakes that the test advances. As in Node, a delay above
+ * 2^31 - 1 ms becomes 1 ms.
  */
 import test, { type ExecutionContext } from '#ava';
 import { systemClock } from '../../../src/base/index.js';
 
 const dayMs = 86_400_000;
 
-/** Moves time on to the next timer, until `untilMs`. */
+/** Advances time from timer to timer, up to `untilMs`. */
 type Time = { readonly passTo: (untilMs: number) => void };
 
 function replaceTime(t: ExecutionContext): Time {
@@ -39,7 +39,7 @@ function replaceTime(t: ExecutionContext): Time {
   return { passTo };
 }
 
-test.serial('a timer of 100 days ends after 100 days', (t) => {
+test.serial('a timer of 100 days fires after 100 days', (t) => {
   const time = replaceTime(t);
   let ended = 0;
   systemClock.after(100 * dayMs, () => ended++);
@@ -49,7 +49,7 @@ test.serial('a timer of 100 days ends after 100 days', (t) => {
   t.is(ended, 1);
 });
 
-test.serial('a long timer is cancelled in whatever part of it', (t) => {
+test.serial('a long timer can be cancelled in any of its segments', (t) => {
   const time = replaceTime(t);
   let ended = 0;
   const timer = systemClock.after(100 * dayMs, () => ended++);
@@ -59,7 +59,7 @@ test.serial('a long timer is cancelled in whatever part of it', (t) => {
   t.is(ended, 0);
 });
 
-test.serial('a timer that never ends does not end', (t) => {
+test.serial('an infinite timer never fires', (t) => {
   const time = replaceTime(t);
   let ended = 0;
   const timer = systemClock.after(Number.POSITIVE_INFINITY, () => ended++);

@@ -1,6 +1,6 @@
 /**
- * Goal: the feature gate agrees with docs/data-format.md, released levels never change, and no code goes around the gate.
- * Method: the table is compared with the page and with a copy of the released rows; the tree's rule is tried on samples.
+ * Goal: the feature gate agrees with docs/data-format.md, released levels never change, and no code bypasses the gate.
+ * Method: the table is compared with the page and with a copy of the released rows; the lint rule is run on samples.
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -46,7 +46,7 @@ const released = [
   'valueFiles',
 ];
 
-test('released levels bring what they brought at their release', (t) => {
+test('released levels keep the features that they had at their release', (t) => {
   t.is(released.length, releases.at(-1)?.level as number);
   t.deepEqual(
     released.map((_, at) => broughtBy(at + 1).join(' ')),
@@ -54,7 +54,7 @@ test('released levels bring what they brought at their release', (t) => {
   );
 });
 
-test('everything since the last release is one level', (t) => {
+test('all features since the last release share one level', (t) => {
   t.is(newestFeatureLevel, released.length + 1);
   t.deepEqual(levels.flatMap(broughtBy).sort(), [...features].sort());
 });
@@ -82,11 +82,11 @@ test('docs/data-format.md lists the releases that the upgrade tests run', (t) =>
   );
 });
 
-/** The samples have `~` for a space, so that this file keeps to the rule. */
+/** The samples have `~` for a space, so that this file does not break the rule itself. */
 const breaches = (path: string, sample: string): string =>
   checker.check([{ path, text: sample.replaceAll('~', ' ') }]).join('\n');
 
-test('the rules of the tree refuse a comparison with a fixed level', (t) => {
+test('the lint rules refuse a comparison with a hard-coded level', (t) => {
   for (const sample of [
     'levelOf(map)~>=~13',
     'shard.featureLevel~<~2',

@@ -5,7 +5,7 @@ import { fc } from '../../support/fast-check.js';
 const some = fc.uniqueArray(fc.nat(30));
 const inOrder = (ids: Iterable<number>): number[] => [...ids].sort((a, b) => a - b);
 
-test('ranges hold what a set holds, and take as few as there are gaps', (t) => {
+test('id ranges contain the same ids as a set, in the minimum number of ranges', (t) => {
   fc.assert(
     fc.property(some, some, (ids, others) => {
       const [set, known] = [new Set(ids), new Set(others)];
@@ -22,7 +22,7 @@ test('ranges hold what a set holds, and take as few as there are gaps', (t) => {
   );
 });
 
-test('ranges out of order, or next to each other, are refused', (t) => {
+test('unordered or adjacent ranges are refused', (t) => {
   for (const wrong of [
     [[2, 1]],
     [

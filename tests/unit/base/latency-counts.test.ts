@@ -2,7 +2,7 @@ import test from '#ava';
 import { LatencyCounts, latencyBoundsMs, momentOf } from '../../../src/base/index.js';
 import { fc } from '../../support/fast-check.js';
 
-test('each is counted below the first bound that it does not exceed', (t) => {
+test('a latency is counted under the first bound that it does not exceed', (t) => {
   fc.assert(
     fc.property(fc.double({ min: 0, max: 40_000, noNaN: true }), fc.nat(2 ** 40), (tookMs, sinceMs) => {
       const latencies = new LatencyCounts();
@@ -10,7 +10,7 @@ test('each is counted below the first bound that it does not exceed', (t) => {
       const { counts, sumMs } = latencies.figures;
       const at = counts.indexOf(1);
       t.is(counts.filter((count) => count > 0).length, 1);
-      // What is told is told in sixteenths of a millisecond.
+      // The sum is reported in sixteenths of a millisecond.
       t.true(Math.abs(sumMs - tookMs) <= 1 / 16, `${tookMs} as ${sumMs}`);
       t.true(sumMs <= (latencyBoundsMs[at] ?? Number.POSITIVE_INFINITY), `${sumMs} below ${latencyBoundsMs[at]}`);
       t.true(sumMs > (latencyBoundsMs[at - 1] ?? -1), `${sumMs} above ${latencyBoundsMs[at - 1]}`);
@@ -18,7 +18,7 @@ test('each is counted below the first bound that it does not exceed', (t) => {
   );
 });
 
-test('a clock that went back counts as no time', (t) => {
+test('a negative duration counts as zero', (t) => {
   const latencies = new LatencyCounts();
   latencies.note(momentOf(5000), momentOf(4000));
   t.deepEqual([latencies.figures.counts[0], latencies.figures.sumMs], [1, 0]);

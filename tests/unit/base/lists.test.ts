@@ -2,7 +2,7 @@
 import test from '#ava';
 import { append, highest, lowest } from '../../../src/base/index.js';
 
-test('a list that is longer than a call has arguments has a highest and a lowest number', (t) => {
+test('highest and lowest accept a list longer than the argument limit of a call', (t) => {
   const numbers = Array.from({ length: 300_000 }, (_, at) => (at * 7919) % 300_007);
   t.is(highest(numbers), 300_006);
   t.is(lowest(numbers), 0);
@@ -12,7 +12,7 @@ test('a list that is longer than a call has arguments has a highest and a lowest
   t.deepEqual(list.slice(0, 3), [-1, 0, 7919]);
 });
 
-test('a bound counts as well, and alone where the list is empty', (t) => {
+test('the bound counts as an element, and is the result for an empty list', (t) => {
   t.deepEqual([highest([3, 5], 4), highest([3, 5], 7), highest([], 0)], [5, 7, 0]);
   t.deepEqual([lowest([3, 5], 4), lowest([3, 5], 1), lowest([], 9)], [3, 1, 9]);
 });

@@ -1,6 +1,6 @@
 /**
- * Goal: what a node sends of snapshots keeps to its rate over any stretch of time, and a new rate holds at once. Method:
- * takers on a virtual clock; every portion is noted with its time.
+ * Goal: snapshot traffic stays within the rate limit over any interval, and a new rate applies at once. Method:
+ * consumers run on a virtual clock; every grant is recorded with its time.
  */
 import test from '#ava';
 import { TokenBucket } from '../../../src/base/token-bucket.js';
@@ -8,7 +8,7 @@ import { VirtualClock } from '../../support/virtual-clock.js';
 
 const portion = 256 * 1024;
 const rate = 4 * 1024 * 1024;
-/** What a bucket nobody took from gives out beyond its rate: 50 ms of it. */
+/** The burst that an idle bucket allows: 50 ms of its rate. */
 const burst = 0.05 * rate;
 
 type Portion = { readonly atMs: number; readonly bytes: number; readonly taker: number };
@@ -48,7 +48,7 @@ function takersAt(bytesPerSecond: number): { clock: VirtualClock; takers: Takers
   return { clock, takers: new Takers(clock, new TokenBucket(clock, bytesPerSecond)) };
 }
 
-test('four takers together get the rate, in any stretch of time', async (t) => {
+test('four consumers share the rate, over any interval', async (t) => {
   const { clock, takers } = takersAt(rate);
   takers.start(4, portion);
   await clock.advance(10_000);
@@ -65,7 +65,7 @@ test('four takers together get the rate, in any stretch of time', async (t) => {
   t.true(Math.max(...shares) - Math.min(...shares) <= 1, `in turn: ${shares}`);
 });
 
-test('a portion larger than a second of the rate goes, and is paid for afterwards', async (t) => {
+test('a request for more than one second of tokens is granted, and paid for afterwards', async (t) => {
   const { clock, takers } = takersAt(portion / 4);
   takers.start(2, portion);
   await clock.advance(40_000);
@@ -75,7 +75,7 @@ test('a portion larger than a second of the rate goes, and is paid for afterward
   t.true(Math.abs(bytes - 10 * portion) <= portion, `${bytes / portion} portions in 40 s, 10 are due`);
 });
 
-test('a new rate holds at once, for those who wait already', async (t) => {
+test('a new rate applies at once, also to waiting consumers', async (t) => {
   const { clock, takers } = takersAt(portion / 60);
   takers.start(1, portion);
   await clock.advance(1000);
@@ -91,7 +91,7 @@ test('a new rate holds at once, for those who wait already', async (t) => {
   t.true(Math.abs(slow - 10 * portion) <= 2 * portion, `${slow / portion} portions in the ten seconds after`);
 });
 
-test('what goes without waiting is paid for by those who come next', async (t) => {
+test('tokens taken without waiting delay the next consumers', async (t) => {
   const { clock, takers } = takersAt(rate);
   takers.bucket.charge(rate);
   takers.start(1, portion);
@@ -101,7 +101,7 @@ test('what goes without waiting is paid for by those who come next', async (t) =
   t.true(takers.bytesBetween(900, 2000) >= 0.95 * rate);
 });
 
-test('nobody waits: no timer runs; a closed bucket lets everybody go', async (t) => {
+test('no timer runs without waiters, and closing the bucket releases all waiters', async (t) => {
   const { clock, takers } = takersAt(rate);
   await takers.bucket.take(10);
   t.is(clock.armed, 0);

@@ -1,6 +1,7 @@
 /**
- * Goal: long reads run a few at a time, wait in bounded numbers for a bounded time, and never start after their deadline.
- * Method: jobs on a virtual clock that record what became of them.
+ * Goal: long reads run a few at a time, wait in a bounded queue for a bounded time, and never start after their
+ * deadline.
+ * Method: jobs on a virtual clock record their outcome.
  */
 import test from '#ava';
 import { type WorkLimits, WorkQueue, type WorkTurn } from '../../../src/base/index.js';
@@ -53,7 +54,7 @@ test('a job is dropped once its deadline has passed, and refused once it has wai
   t.deepEqual(queue.figures, { running: 2, waiting: 0, refused: 1, dropped: 2 });
 });
 
-test('a turn is spent at its deadline, after its time, and sooner while other jobs wait', async (t) => {
+test('a turn ends at its deadline or after its time slice, and sooner while other jobs wait', async (t) => {
   const { clock, turns, add } = setUp();
   const spent = (...names: string[]) => names.map((name) => turns.get(name)?.isSpent);
   add('a', 50);
@@ -70,7 +71,7 @@ test('a turn is spent at its deadline, after its time, and sooner while other jo
   t.deepEqual(spent('c'), [true]);
 });
 
-test('a slot rests after a turn only while jobs wait and point operations arrive', async (t) => {
+test('a slot pauses after a turn only while jobs wait and point operations arrive', async (t) => {
   let operations = 0;
   const { clock, log, turns, add } = setUp(() => operations);
   for (const name of 'abcd') add(name);

@@ -51,7 +51,7 @@ for (const [name, messages, type] of cases) {
   });
 }
 
-test('a replica with a contradiction answers nothing until it has left that term', (t) => {
+test('a replica that found a contradiction does not respond until it has left that term', (t) => {
   const raft = follower([1], 1);
   raft.step(heartbeat(5, 7), 1);
   raft.step(heartbeat(0, 7), 2);

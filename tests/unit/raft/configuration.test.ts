@@ -1,4 +1,4 @@
-/** Goal: a configuration reads back as it was written, whatever version wrote it. Method: properties. */
+/** Goal: a configuration decodes as it was encoded, whichever version wrote it. Method: property tests. */
 import test from '#ava';
 import type { ReplicaId } from '../../../src/base/index.js';
 import { type Configuration, decodeConfiguration, encodeConfiguration } from '../../../src/raft/index.js';
@@ -15,7 +15,7 @@ const nodes = fc.dictionary(fc.integer({ min: 1, max: 0xffff_ffff }).map(String)
 });
 const epochs = fc.integer({ min: 1, max: 2 ** 48 - 1 });
 
-test('a configuration reads back as it was written, with nodes and an epoch or without', (t) => {
+test('a configuration round-trips, with or without nodes and an epoch', (t) => {
   fc.assert(
     fc.property(lists, fc.option(nodes), fc.option(epochs), (members, where, epoch) => {
       const configuration: Configuration = {
@@ -28,7 +28,7 @@ test('a configuration reads back as it was written, with nodes and an epoch or w
   );
 });
 
-test('a configuration cut short anywhere, or with a byte too many, does not read', (t) => {
+test('a configuration that is truncated or has a trailing byte does not decode', (t) => {
   const configuration: Configuration = {
     voters: [1, 2, 3] as ReplicaId[],
     outgoing: [],

@@ -9,7 +9,7 @@ const facts = (round: number, answeredRound: number, confirmedRound: number, lea
   leaderCommitIndex,
 });
 
-test('data are as old as the answer that the confirmed round rests on', (t) => {
+test('the age of data counts from the response that preceded the confirmed round', (t) => {
   const freshness = new Freshness();
   freshness.onHeartbeat(1, facts(1, 0, 0), 100, 0);
   freshness.onHeartbeat(1, facts(2, 1, 0), 150, 0);
@@ -21,12 +21,12 @@ test('data are as old as the answer that the confirmed round rests on', (t) => {
   t.is(freshness.ageMs(10, 260), 110);
 });
 
-test('a heartbeat that comes again, or late, does not make data younger than they are', (t) => {
+test('a duplicate or late heartbeat does not make data appear fresher', (t) => {
   for (const copy of [5, 3]) {
     const freshness = new Freshness();
     freshness.onHeartbeat(1, facts(3, 0, 0), 90, 0);
     freshness.onHeartbeat(1, facts(5, 3, 0), 100, 0);
-    // The leader has the first answer; this one leaves long after round 6 began.
+    // The leader has the first response; this one is sent long after round 6 began.
     freshness.onHeartbeat(1, facts(copy, 0, 0), 900, 0);
     freshness.onHeartbeat(1, facts(6, 5, 0), 950, 0);
     freshness.onHeartbeat(1, facts(7, 6, 6), 1000, 0);
@@ -34,7 +34,7 @@ test('a heartbeat that comes again, or late, does not make data younger than the
   }
 });
 
-test('nothing of another term counts, and what is kept is bounded', (t) => {
+test('rounds of another term are ignored, and the state is bounded', (t) => {
   const freshness = new Freshness();
   freshness.onHeartbeat(1, facts(1, 0, 0), 0, 0);
   freshness.onHeartbeat(1, facts(2, 1, 0), 50, 0);
@@ -47,7 +47,7 @@ test('nothing of another term counts, and what is kept is bounded', (t) => {
   t.true(JSON.stringify(freshness).length < 10_000);
 });
 
-test('what is forgotten because more is applied makes no difference', (t) => {
+test('pruning rounds as the applied index advances does not change the result', (t) => {
   const step = fc.record({
     applied: fc.nat(3),
     commits: fc.nat(3),
@@ -58,7 +58,7 @@ test('what is forgotten because more is applied makes no difference', (t) => {
   const run = fc.array(step, { minLength: 1, maxLength: 40 });
   const property = fc.property(run, (steps) => {
     const freshness = new Freshness();
-    // Everything that was ever known: when each round came, since when its leader led for certain, and what was confirmed.
+    // The unpruned model: when each round arrived, since when its leader was certain to lead, and what was confirmed.
     const cameMs = [0];
     const rounds: { round: number; sinceMs: number; commitIndex: number }[] = [];
     const points: typeof rounds = [];

@@ -1,8 +1,8 @@
 /**
- * A group of consensus cores on a virtual network, clock and disk, all from one seed.
+ * A group of Raft cores on a virtual network, clock and disk, all driven by one seed.
  *
- * The disk loses on a crash what was not yet durable; the network may drop, double, delay and reorder. After every step
- * the five properties of Raft Figure 3 that can be seen from outside are checked.
+ * A crash loses the writes that were not yet durable; the network may drop, duplicate, delay and reorder messages.
+ * After every step the harness checks the five safety properties of Raft Figure 3, as far as they are observable.
  */
 import { assert, noReplica, type Random, type ReplicaId, replicaId, seededRandom } from '../../../src/base/index.js';
 import {
@@ -74,7 +74,7 @@ export class Replica {
     );
   }
 
-  /** The process dies; what was not durable is gone. */
+  /** Kills the process, which loses the writes that were not durable. */
   crash(): void {
     this.isUp = false;
     this.pending = [];
@@ -86,7 +86,7 @@ export class Replica {
     this.raft = this.boot(nowMs);
   }
 
-  /** Takes the core's output; what needs the disk waits for `persistOne`. */
+  /** Takes the core's output. Output that needs a disk write waits for `persistOne`. */
   drain(send: (message: Message) => void): void {
     while (this.raft.hasReady()) {
       const ready = this.raft.ready();
@@ -168,7 +168,7 @@ export class Cluster {
     return this.cut.has(`${from}>${to}`);
   }
 
-  /** Cuts these replicas off from the others, both ways. */
+  /** Partitions these replicas from the rest, in both directions. */
   isolate(...ids: readonly number[]): void {
     for (const { id } of this.all) {
       for (const other of ids) {
@@ -192,7 +192,7 @@ export class Cluster {
     if (to?.isUp) to.raft.step(message, this.nowMs);
   }
 
-  /** Time passes, in steps of 10 ms; everything is delivered and made durable in between. */
+  /** Advances time in steps of 10 ms. Between steps, all messages are delivered and all writes become durable. */
   run(ms: number): void {
     const until = this.nowMs + ms;
     while (this.nowMs < until) {
@@ -234,7 +234,7 @@ export class Cluster {
     throw new Error('no leader was elected');
   }
 
-  /** Raft Figure 3, and that nothing durable goes back. */
+  /** Checks Raft Figure 3, and that durable state never regresses. */
   check(): void {
     for (const replica of this.all) {
       if (!replica.isUp) continue;

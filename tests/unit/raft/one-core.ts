@@ -1,4 +1,7 @@
-/** A single core, spoken to by hand: everything it says is collected, and its writes are durable at once. */
+/**
+ * Helpers that drive a single Raft core message by message. Its output is collected, and its writes are durable at
+ * once.
+ */
 import { noReplica, type ReplicaId, replicaId, seededRandom } from '../../../src/base/index.js';
 import {
   type Configuration,
@@ -95,7 +98,7 @@ export function lead(raft: Raft, nowMs: number): void {
   }
 }
 
-/** `from` has everything up to `index`, and says so in `term`. */
+/** Delivers a response of `from` in `term` that acknowledges all entries up to `index`. */
 export const accept = (
   raft: Raft,
   from: ReplicaId,

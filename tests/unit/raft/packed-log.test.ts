@@ -1,8 +1,8 @@
 /**
- * Goal: a log whose oldest entries are packed says and does what one says and does that has them all as objects; memory is used
- * again, and what was read stays as it was.
- * Method: fast-check makes calls at random, of two logs alike, one of which packs; after each call everything that can be read is
- * the same. For the ring alone a list says what is right.
+ * Goal: a log whose oldest entries are packed behaves like a log of plain objects. It reuses memory, and entries that
+ * were read never change afterwards.
+ * Method: fast-check makes the same random calls on two logs, one of which packs, and compares all readable state after
+ * each call. The ring buffer alone is compared with a list.
  */
 import { isDeepStrictEqual } from 'node:util';
 import test from '#ava';
@@ -17,7 +17,7 @@ const dataOf = (bytes: number, fill: number): Buffer => Buffer.alloc(bytes, fill
 const bytesOfEntry = fc.oneof(
   { weight: 10, arbitrary: fc.nat({ max: 60 }) },
   { weight: 2, arbitrary: fc.nat({ max: 2000 }) },
-  // Not packed.
+  // Large entries, around 16 KiB.
   { weight: 1, arbitrary: fc.integer({ min: 16_380, max: 16_400 }) },
 );
 
@@ -62,10 +62,10 @@ const newLog = (): RaftLog =>
     appliedIndex: 0,
   });
 
-/** How far along from one index to another. */
+/** The index at the fraction `along` of the way from `from` to `to`. */
 const between = (from: number, to: number, along: number): number => from + Math.round(Math.max(0, to - from) * along);
 
-/** To the end of the log: as many as fit, at least one, in order. */
+/** Slices towards the end of the log, and checks the result: as many entries as fit, at least one, in order. */
 function checkedSlice(log: RaftLog, from: number, maxBytes: number): readonly Entry[] {
   const slice = log.slice(from, log.lastIndex, maxBytes);
   let fitting = 0;
@@ -78,7 +78,7 @@ function checkedSlice(log: RaftLog, from: number, maxBytes: number): readonly En
   return slice;
 }
 
-/** By what each entry counts for: 96 bytes and its data. */
+/** Checks the result against the accounted size of each entry: 96 bytes plus its data. */
 function checkedTrailing(log: RaftLog, maxBytes: number): number {
   const found = log.indexForTrailingBytes(maxBytes);
   let right = log.lastIndex + 1;
@@ -94,7 +94,7 @@ class TwoLogs {
   readonly plain = newLog();
   readonly packing = newLog();
   private term = 1;
-  /** Entries that were packed. */
+  /** The number of entries that were packed. */
   packed = 0;
   private readonly read: { readonly entry: Entry; readonly text: string }[] = [];
 
@@ -164,7 +164,7 @@ class TwoLogs {
     }
   }
 
-  /** What can be read of a log. */
+  /** All readable state of a log. */
   private picture(log: RaftLog): unknown {
     const { firstIndex, lastIndex, lastTerm, committed, applied, persisted, snapshotMetadata } = log;
     const terms: (number | undefined)[] = [];
@@ -193,7 +193,7 @@ class TwoLogs {
   }
 }
 
-test('a log that packs is the same log: terms, slices, sums, what is let go of and what conflicts', (t) => {
+test('a packed log equals a plain log in terms, slices, sizes, compaction and conflicts', (t) => {
   let packed = 0;
   fc.assert(
     fc.property(fc.array(step, { minLength: 20, maxLength: 60 }), (steps) => {
@@ -209,7 +209,7 @@ test('a log that packs is the same log: terms, slices, sums, what is let go of a
   t.true(packed > 1000, `${packed} were packed`);
 });
 
-test('a log that is opened with entries counts them for what is let go of', (t) => {
+test('the entries that a log is opened with count towards compaction', (t) => {
   const entries = [10, 20, 30].map((bytes, at) => ({
     index: at + 4,
     term: 1,
@@ -223,7 +223,7 @@ test('a log that is opened with entries counts them for what is let go of', (t) 
   t.is(log.indexForTrailingBytes(347), 5);
 });
 
-test('a large entry is packed as others are', (t) => {
+test('a large entry is packed like any other', (t) => {
   const log = newLog();
   const packed = log.packed;
   [100, 20_000, 100].forEach((bytes, at) => {
@@ -243,7 +243,7 @@ test('a large entry is packed as others are', (t) => {
   t.is(log.slice(3, 3, 0)[0]?.data.length, 100);
 });
 
-test('only what is applied is packed', (t) => {
+test('only applied entries are packed', (t) => {
   const log = newLog();
   log.append({ index: 1, term: 1, type: EntryType.Normal, data: dataOf(10, 1) });
   t.throws(() => log.pack(1), { message: /applied and durable/ });
@@ -261,7 +261,7 @@ const calls = fc.oneof(
   fc.array(callWith(fc.constantFrom(7, 27)), { minLength: 50, maxLength: 300 }),
 );
 
-test('the ring holds what was put in and not dropped, in order, in memory that is used again', (t) => {
+test('the ring holds the records that were not dropped, in order, and reuses its memory', (t) => {
   fc.assert(
     fc.property(calls, (all) => {
       const ring = new PackedEntries();
@@ -287,7 +287,9 @@ test('the ring holds what was put in and not dropped, in order, in memory that i
           if (!same || !isDeepStrictEqual(ring.entry(at, entry.index), entry))
             throw new Error(`entry ${at} is another`);
         });
-        // What does not fit behind the last goes to the beginning, and the end stays empty: at most twice, then half as much more.
+        // A record that does not fit at the end wraps around and leaves a gap, which at most doubles the need. Growth
+        // adds half again.
+        // @e0
         if (ring.capacity > 3 * most) throw new Error(`${ring.capacity} bytes of memory for ${most}`);
       }
     }),

@@ -131,7 +131,7 @@ test('pitfall 20: a snapshot holds the membership of its index, not one that is 
 test('pitfall 22: a replica that restarts alone does not shrink to the group it once was', (t) => {
   const joint = of(voters, { outgoing: [one] });
   const entries = [entry(1, 1), changeEntry(2, 1, joint), changeEntry(3, 1, of(voters))];
-  // The commit index on disk may be old: here it says that nothing is committed.
+  // The commit index on disk may be stale: here it is zero.
   const raft = core(one, { term: 1, entries }, [one]);
   for (let nowMs = 0; nowMs < 20_000; nowMs += 100) {
     raft.tick(nowMs);

@@ -1,4 +1,7 @@
-/** Goal: consensus bugs that other systems shipped do not happen here. Each test is one short story around one or few cores. */
+/**
+ * Goal: consensus bugs that other systems shipped do not happen here. Method: each test is a short scenario with one or
+ * a few cores.
+ */
 import test from '#ava';
 import type { ReplicaId } from '../../../src/base/index.js';
 import { Cluster, testOptions } from './harness.js';
@@ -173,7 +176,7 @@ test('pitfall 29: a lease counts from when its round was sent, and a clock that 
   t.false(raft.leaseValid(5100), 'behind what was seen already');
 });
 
-test('an early election waits until the old leader can have no lease, whatever NATS says', (t) => {
+test("an early election waits until the old leader's lease has expired, whatever NATS reports", (t) => {
   const raft = core(two, { term: 1 });
   raft.step(beat(one, two, 1), 1000);
   flush(raft);

@@ -1,6 +1,6 @@
 /**
- * Goal: quorums are what the definition says, for joint configurations too (Raft §5.2, thesis §4.3). Method: random
- * configurations of up to 7 voters against an oracle that tries every subset of the replicas, and knows no shortcut.
+ * Goal: quorums match their definition, for joint configurations too (Raft §5.2, thesis §4.3). Method: random
+ * configurations of up to 7 voters are checked against a brute-force oracle that tries every subset of the replicas.
  */
 import test from '#ava';
 import { type ReplicaId, replicaId } from '../../../src/base/index.js';
@@ -27,7 +27,7 @@ const oracleVotes = (configuration: Configuration, votes: ReadonlyMap<ReplicaId,
   return isQuorum(configuration, possible) ? 'pending' : 'lost';
 };
 
-/** The best over all quorums of what the slowest of its members has reached. */
+/** The maximum, over all quorums, of the index that the quorum's slowest member has reached. */
 const oracleReached = (configuration: Configuration, reached: (id: ReplicaId) => number): number =>
   Math.max(
     ...subsets
@@ -61,7 +61,7 @@ test('the index a quorum has reached is the one the oracle finds among all subse
   );
 });
 
-test('votes are won, lost or open as the oracle says', (t) => {
+test('votes are won, lost or pending as the oracle computes', (t) => {
   const ballots = fc.array(fc.constantFrom(true, false, undefined), { minLength: 7, maxLength: 7 });
   fc.assert(
     fc.property(configurations, ballots, (configuration, answers) => {
@@ -92,7 +92,7 @@ test('two quorums of one configuration share a replica, and so do those of two t
   t.pass();
 });
 
-/** As the code under test sees it. */
+/** Whether the code under test takes `group` for a quorum. */
 function isWon(configuration: Configuration, group: readonly ReplicaId[]): boolean {
   return quorumVotes(configuration, new Map(group.map((id) => [id, true]))) === 'won';
 }

@@ -1,7 +1,7 @@
 /**
- * The group that a raft script speaks to. Nothing moves by itself: messages lie in the network until they are
- * delivered, and time stands until it is told to pass. After every command election safety and state-machine safety
- * are checked (Raft Figure 3). The commands are described in tests/unit/testdata/raft/README.md.
+ * The group that a Raft script drives. Messages stay in the network until the script delivers them, and time passes
+ * only on command. After every command, election safety and state-machine safety are checked (Raft Figure 3). The
+ * commands are described in tests/unit/testdata/raft/README.md.
  */
 import { assert, type ReplicaId, replicaId } from '../../../src/base/index.js';
 import { type Configuration, type Entry, EntryType, type Message } from '../../../src/raft/index.js';
@@ -19,7 +19,7 @@ const idsOf = (text: string): ReplicaId[] =>
     .filter((part) => part !== '')
     .map((part) => replicaId(Number(part)));
 
-/** `name=value` words. */
+/** Parses `name=value` words. */
 const settings = (words: readonly string[]): Map<string, string> =>
   new Map(words.map((word) => word.split('=') as [string, string]));
 
@@ -144,7 +144,7 @@ export class ScriptCluster {
     },
   };
 
-  /** Runs one line of a script; what there is to say about it. */
+  /** Runs one line of a script and returns its output. */
   perform(line: string): readonly string[] {
     const [first = '', ...rest] = line.trim().split(/\s+/);
     const isPrefix = first === 'quietly' || first === 'silently';
@@ -188,7 +188,9 @@ export class ScriptCluster {
     for (const id of [...voters, ...learners]) this.create(id, { ...nowhere, voters, learners });
   }
 
-  /** A replica with a past, as read from its disk: the terms of its entries, its term, vote and commit index. */
+  /**
+   * Gives a replica its initial state, as if read from disk: the terms of its entries, its term, vote and commit index.
+   */
   private given(replica: ScriptReplica, options: ReadonlyMap<string, string>): void {
     const number = (name: string): number => Number(options.get(name) ?? 0);
     const terms = (options.get('log') ?? '').split(',').filter((term) => term !== '');
@@ -226,7 +228,7 @@ export class ScriptCluster {
     this.tick(replica, Math.max(this.nowMs, replica.raft.nextDeadlineMs - replica.clockSkewMs));
   }
 
-  /** Time passes for everybody, from one deadline to the next. */
+  /** Advances time for all replicas, from one deadline to the next. */
   private pass(ms: number, between: () => void): void {
     const untilMs = this.nowMs + ms;
     const dueOf = ({ raft, clockSkewMs }: ScriptReplica): number => raft.nextDeadlineMs - clockSkewMs;
@@ -245,7 +247,7 @@ export class ScriptCluster {
     return this.cut.has(`${from}->${to}`) || this.replicas.get(to)?.isUp !== true;
   }
 
-  /** Messages in flight on a link, or all; they leave the network unless `isCopy`. */
+  /** Returns the messages in flight on one link or on all links, and removes them from the network unless `isCopy`. */
   private take(link: string, isCopy = false): readonly Message[] {
     const isWanted = ({ from, to }: Message): boolean => link === 'all' || link === `${from}->${to}`;
     const taken = this.network.filter(isWanted);
@@ -259,7 +261,7 @@ export class ScriptCluster {
     this.onLost(message);
   }
 
-  /** The host that moved the bytes of a snapshot says how that went. */
+  /** If the lost message is a snapshot, reports the failed transfer to its sender, as a host would. */
   private onLost(message: Message): void {
     if (message.type === 'SnapshotRequest') this.reportSnapshot(message, false);
   }
@@ -268,11 +270,11 @@ export class ScriptCluster {
     const sender = this.replicas.get(from);
     if (sender?.isUp !== true) return;
     sender.raft.reportSnapshot(to, ok);
-    // A host tries again later, not at once.
+    // A host retries later, not at once.
     if (ok) sender.drain();
   }
 
-  /** The oldest `count` messages in flight on a link; all of them when it is no number. */
+  /** Delivers the oldest `count` messages in flight on a link, or all of them if `count` is NaN. */
   private deliver(link: string, count: number): void {
     const taken = this.take(link);
     const kept = taken.slice(Number.isNaN(count) ? taken.length : count);
@@ -295,7 +297,7 @@ export class ScriptCluster {
     if (message.type === 'SnapshotRequest') this.reportSnapshot(message, true);
   }
 
-  /** Delivers requests for votes and their answers until there are none; everything else stays in flight. */
+  /** Delivers vote requests and responses until none are left. Other messages stay in flight. */
   private deliverVotes(): void {
     const isVote = ({ type }: Message): boolean => type === 'VoteRequest' || type === 'VoteResponse';
     for (let at = this.network.findIndex(isVote); at >= 0; at = this.network.findIndex(isVote)) {
@@ -317,7 +319,7 @@ export class ScriptCluster {
     for (const message of lost) this.lose(message);
   }
 
-  /** `1 2 | 3`: only who stands on the same side hears each other. */
+  /** `1 2 | 3`: only replicas on the same side can reach each other. */
   private partition(words: readonly string[]): void {
     const sides = words.join(' ').split('|');
     const sideOf = new Map(sides.flatMap((side, at) => side.match(/\d+/g)?.map((id) => [Number(id), at]) ?? []) as []);
@@ -326,7 +328,7 @@ export class ScriptCluster {
     }
   }
 
-  /** Text, or `x*250`: that many of a letter. */
+  /** Proposes the text. `x*250` stands for a letter repeated 250 times. */
   private propose(replica: ScriptReplica, text: string): void {
     const [letter = '', count] = text.split('*');
     const answer = replica.raft.propose(Buffer.from(count === undefined ? text : letter.repeat(Number(count))));
@@ -342,7 +344,10 @@ export class ScriptCluster {
     replica.drain();
   }
 
-  /** `unreachable 2`: nobody listens where 2's leader is; `unreachable 1 3`: nor where 1's follower 3 is. */
+  /**
+   * `unreachable 2` tells replica 2 that its leader is unreachable; `unreachable 1 3` tells leader 1 that follower 3
+   * is.
+   */
   private unreachable(replica: ScriptReplica, other: string): void {
     const nowMs = this.nowMs + replica.clockSkewMs;
     if (other === '') replica.raft.leaderUnreachable(nowMs);

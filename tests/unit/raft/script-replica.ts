@@ -1,6 +1,7 @@
 /**
- * One replica of a raft script: the real core, a disk that may be told when to finish a write, and an account of what
- * the core did. What was not durable is gone after a crash; what was applied is kept, as the state machine's own.
+ * One replica of a Raft script: the real core, a disk whose writes the script can complete on command, and a trace of
+ * what the core did. A crash loses what was not durable. Applied entries survive, because they belong to the state
+ * machine.
  */
 import { assert, noReplica, type Random, type ReplicaId } from '../../../src/base/index.js';
 import {
@@ -22,7 +23,7 @@ export type Disk = {
   appliedIndex: number;
 };
 
-/** What a replica tells its cluster. */
+/** The callbacks through which a replica reports to its cluster. */
 export type Outlet = {
   readonly say: (line: string) => void;
   readonly send: (message: Message) => void;
@@ -30,20 +31,20 @@ export type Outlet = {
   readonly onApplied: (entries: readonly Entry[]) => void;
 };
 
-/** Draws the same number every time: replica n waits (n - 1) / 8 of the spread longer than it must. */
+/** Always draws the same number: replica n waits the minimum timeout plus (n - 1) / 8 of the random spread. */
 const steadyRandom = (id: ReplicaId): Random => ({ nextU32: () => (id - 1) * 2 ** 29 });
 
 export class ScriptReplica {
   raft: Raft;
   isUp = true;
   isDiskManual = false;
-  /** How far this replica's own clock is from the script's. */
+  /** The offset of this replica's clock from the script's. */
   clockSkewMs = 0;
   disk: Disk;
   private pending: Ready[] = [];
   private isInstalling = false;
   private seen = { role: '', configuration: '', commitIndex: 0 };
-  /** The log as it was handed out to be written. */
+  /** The log as the core handed it out for writing. */
   private handedOut: readonly Entry[];
 
   constructor(
@@ -95,7 +96,7 @@ export class ScriptReplica {
     return { role: `${role} term=${currentTerm}${follows}`, configuration: configurationText(configuration) };
   }
 
-  /** Says what changed since the last time. */
+  /** Reports the state changes since the last call. */
   private observe(): void {
     const { outlet, seen, raft } = this;
     const now = this.describe(raft);
@@ -171,7 +172,7 @@ export class ScriptReplica {
     if (parts.length > 0) this.outlet.say(`${this.id} writes ${parts.join(' ')}`);
   }
 
-  /** The oldest write, or all, are durable now. */
+  /** Makes the oldest `count` pending writes durable. */
   persist(count: number): boolean {
     const had = this.pending.length > 0;
     for (let done = 0; done < count && this.pending.length > 0; done++) {
@@ -196,7 +197,7 @@ export class ScriptReplica {
     if (first !== undefined) {
       disk.entries = [...disk.entries.filter(({ index }) => index < first.index), ...ready.entries];
     }
-    // A commit index alone is on disk only when a later write is; until then it may be lost.
+    // A write of only the commit index is not synced. It may be lost until a later write is durable.
     const isNewer = ready.mustSync || this.pending.length === 0;
     if (ready.hardState !== undefined && isNewer) disk.hardState = ready.hardState;
     if (ready.snapshot !== undefined) this.raft.snapshotPersisted(ready.snapshot.index);

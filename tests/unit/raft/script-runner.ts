@@ -1,11 +1,11 @@
 /**
- * Raft scripts: blocks of comment lines, commands, `----`, and what the commands must say. A blank line ends a block;
- * a block may be comment alone. `UPDATE_SCRIPTS=1` writes down what was said instead of comparing it: read the result.
+ * Runs Raft scripts. A block has comment lines, commands, `----`, and the expected output. A blank line ends a block; a
+ * block may be only a comment. `UPDATE_SCRIPTS=1` records the actual output instead of comparing it: review the result.
  */
 import { ScriptCluster } from './script-cluster.js';
 
 const separator = '----';
-/** For commands that say nothing. */
+/** The output of a command that prints nothing. */
 const silence = 'ok';
 
 export type Block = {
@@ -38,7 +38,7 @@ export function parseScript(text: string): readonly Block[] {
   return blocks;
 }
 
-/** Every block with what its commands say now. */
+/** Returns every block with the actual output of its commands. */
 export function runScript(blocks: readonly Block[]): readonly (Block & { readonly actual: readonly string[] })[] {
   const cluster = new ScriptCluster();
   return blocks.map((block) => {

@@ -1,4 +1,4 @@
-/** How raft scripts write things down: short enough to compare by eye, whole enough to be checked against the paper. */
+/** The notation of Raft scripts: short enough to compare by eye, and complete enough to check against the paper. */
 import type { ReplicaId } from '../../../src/base/index.js';
 import {
   type Configuration,

@@ -1,6 +1,6 @@
 /**
- * Goal: the core behaves, message by message, as the stories in tests/unit/testdata/raft tell, and those agree with the
- * Raft paper and thesis. Method: each script is run against real cores and compared with what it expects.
+ * Goal: the core behaves, message by message, as the scripts in tests/unit/testdata/raft specify, which follow the Raft
+ * paper and thesis. Method: each script runs against real cores, and the output is compared with the expected one.
  */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

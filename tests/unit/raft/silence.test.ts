@@ -1,6 +1,7 @@
 /**
- * Goal: however heartbeats are left out, no member is left without a word for as long as it promises its leader not to vote: it
- * would help whoever asks next to depose a leader that is well. Method: a leader spoken to by hand, members that answer late.
+ * Goal: however heartbeats are skipped, every member gets a message before its promise not to vote runs out. Otherwise
+ * it would help the next candidate depose a healthy leader. Method: the test drives one leader message by message, and
+ * members respond late.
  */
 import test from '#ava';
 import type { ReplicaId } from '../../../src/base/index.js';
@@ -9,7 +10,7 @@ import { accept, beatAnswer, core, flush, lead, one, roundOf, three, two, voters
 
 const startMs = 5000;
 const tickMs = 10;
-/** Others that configurations may name, or simulations draw; the first is the usual one. */
+/** Timings that a configuration may set or a simulation may draw. The first is the usual one. */
 const timings = [
   { electionTimeoutMs: 1000, heartbeatIntervalMs: 50, voteHoldMs: 150, leaseMs: 110 },
   { electionTimeoutMs: 300, heartbeatIntervalMs: 75, voteHoldMs: 150, leaseMs: 110 },
@@ -17,7 +18,7 @@ const timings = [
   { electionTimeoutMs: 600, heartbeatIntervalMs: 250, voteHoldMs: 600, leaseMs: 450 },
 ] as const;
 type Timing = (typeof timings)[number];
-/** What happens between two ticks: an entry is proposed; what a member took so far reaches the leader. */
+/** The events between two ticks: whether an entry is proposed, and which members' acknowledgements reach the leader. */
 type Step = { readonly proposes: boolean; readonly answers: readonly boolean[] };
 
 /** The longest a member went without a message, and how many heartbeats were sent to each. */
@@ -78,19 +79,20 @@ for (const timing of timings) {
   });
 }
 
-test('an entry that was taken late does not put off the heartbeat after it', (t) => {
+test('a late acknowledgement does not delay the next heartbeat', (t) => {
   const idle = { proposes: false, answers: [false, false] };
   const often = Array.from({ length: 25 }, () => [
     { proposes: true, answers: [true, true] },
     { proposes: false, answers: [true, true] },
   ]).flat();
-  // Sent with the tick of a heartbeat that it made needless, taken just before the next one, and then nothing more.
+  // The entry is sent on the tick of the heartbeat that it replaces, and acknowledged just before the next one. Nothing
+  // follows.
   const late = [{ proposes: true, answers: [false, false] }, idle, idle, { proposes: false, answers: [true, true] }];
   const { longestMs } = silenceOf(timings[0], [...often, ...late, ...Array(20).fill(idle)]);
   t.is(longestMs, 100);
 });
 
-test('where entries are taken all the time, seven of eight heartbeats are left out', (t) => {
+test('while entries are acknowledged continuously, seven of eight heartbeats are skipped', (t) => {
   const steady = Array.from({ length: 200 }, () => ({ proposes: true, answers: [true, true] }));
   const { beats } = silenceOf(timings[0], steady);
   t.is(beats, 2000 / 400);

@@ -1,4 +1,7 @@
-/** Goal: a sole voter, which leads without asking anybody, gives a learner no entry of a term that a crash could make it begin again. */
+/**
+ * Goal: a sole voter, which leads without an election, sends a learner no entry of a term that it could reuse after a
+ * crash.
+ */
 import test from '#ava';
 import { noReplica, replicaId, seededRandom } from '../../../src/base/index.js';
 import { Raft } from '../../../src/raft/index.js';

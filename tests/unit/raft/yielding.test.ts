@@ -1,13 +1,13 @@
 /**
- * Goal: where a whole cluster starts at once, whoever should lead is elected first; nobody is held up by that for longer
- * than it was told to wait. Method: replicas spoken to by hand that yield for a second.
+ * Goal: when a whole cluster starts at once, the preferred leader is elected first, and the other replicas yield no
+ * longer than configured. Method: the test drives replicas that yield for one second.
  */
 import test from '#ava';
 import type { Message, Raft } from '../../../src/raft/index.js';
 import { ask, beat, core, flush, granted, one, three, two } from './one-core.js';
 
 const yieldMs = 1000;
-/** Long after the replica was made: reading what else is on the disk took its time. */
+/** The first tick comes long after the replica was created, as if loading the rest of the disk were slow. */
 const firstTickMs = 2500;
 
 const requests = (messages: readonly Message[]): readonly Message[] =>
@@ -18,20 +18,20 @@ function tickTo(raft: Raft, nowMs: number): readonly Message[] {
   return requests(flush(raft));
 }
 
-/** When it first asks for votes, looked at every 10 ms from `fromMs` on. */
+/** The time of the replica's first vote request, sampled every 10 ms from `fromMs` on. */
 function standsAtMs(raft: Raft, fromMs: number): number {
   for (let nowMs = fromMs; nowMs < fromMs + 10_000; nowMs += 10) if (tickTo(raft, nowMs).length > 0) return nowMs;
   return Number.POSITIVE_INFINITY;
 }
 
-test('a replica that yields stands for election so long after its first tick, not after it was made', (t) => {
+test('the yield period starts at the first tick, not when the replica is created', (t) => {
   const raft = core(two, { yieldMs });
   const atMs = standsAtMs(raft, firstTickMs);
   t.true(atMs >= firstTickMs + yieldMs && atMs <= firstTickMs + yieldMs + 10, `at ${atMs}`);
   t.true(standsAtMs(core(two), firstTickMs) < firstTickMs + 10, 'without it, at once: the leader was long not heard');
 });
 
-test('a replica that yields votes for whoever stands, and does not stand itself when it hears no more of that', (t) => {
+test('a yielding replica votes for a candidate, and keeps yielding if that candidate falls silent', (t) => {
   const raft = core(two, { yieldMs });
   tickTo(raft, firstTickMs);
   raft.step(ask(one, two, 1, { preVote: true }), firstTickMs + 20);
@@ -41,14 +41,14 @@ test('a replica that yields votes for whoever stands, and does not stand itself 
   t.true(standsAtMs(raft, firstTickMs + 50) >= firstTickMs + yieldMs);
 });
 
-test('a replica that yields asks the others again only after that time, and then as often as others do', (t) => {
+test('after its yield period, a replica repeats its campaign at the normal interval', (t) => {
   const raft = core(two, { yieldMs });
   const firstMs = standsAtMs(raft, firstTickMs);
   const againMs = standsAtMs(raft, firstMs + 10);
   t.true(againMs - firstMs <= 400, `after ${againMs - firstMs} ms`);
 });
 
-test('once it has heard a leader, a replica that yielded follows the rules of all', (t) => {
+test('a replica stops yielding once it has heard a leader', (t) => {
   const raft = core(two, { yieldMs });
   tickTo(raft, firstTickMs);
   raft.step(beat(one, two, 1), firstTickMs + 100);
@@ -58,7 +58,7 @@ test('once it has heard a leader, a replica that yielded follows the rules of al
   t.true(atMs - (firstTickMs + yieldMs) <= 100, `${atMs - firstTickMs - yieldMs} ms after its leader was unreachable`);
 });
 
-test('a leader that was heard and is gone within that time is replaced as soon as later', (t) => {
+test('a leader that fails during the yield period is replaced without extra delay', (t) => {
   for (const isTicked of [true, false]) {
     const raft = core(two, { yieldMs });
     if (isTicked) tickTo(raft, firstTickMs);
@@ -73,7 +73,7 @@ test('a leader that was heard and is gone within that time is replaced as soon a
   }
 });
 
-test('the only voter yields to nobody', (t) => {
+test('a sole voter does not yield', (t) => {
   const raft = core(one, { yieldMs }, [one]);
   raft.tick(firstTickMs);
   flush(raft);

@@ -49,7 +49,7 @@ test('a time whose zone is unknown is refused', (t) => {
   }
 });
 
-test('a time with a blank and no zone is local, unless daylight saving skips or repeats it', (t) => {
+test('a time with a space and no zone is local, unless daylight saving skips or repeats it', (t) => {
   inZone('Europe/Berlin', () => {
     t.is(formatTime(morning), '2026-12-18 11:15:00');
     t.is(read('2026-12-18 11:15'), morning);

@@ -1,4 +1,4 @@
-/** Goal: durations, counts and sizes as people write them. */
+/** Goal: durations, counts and sizes are parsed as people write them. */
 import test from '#ava';
 import { formatDuration, nodeId } from '../../../../src/base/index.js';
 import { parseNodeId, parseWeight } from '../../../../src/base/text/nodes.js';
@@ -45,14 +45,14 @@ test('counts are whole numbers within bounds', (t) => {
   t.throws(() => parseCount('11', 'n', 12), { message: /at least 12/ });
 });
 
-test('sizes', (t) => {
+test('sizes are parsed', (t) => {
   t.is(formatBytes(0), '0 B');
   t.is(formatBytes(999), '999 B');
   t.is(formatBytes(1000), '1.0 kB');
   t.is(formatBytes(12_345_678), '12.3 MB');
 });
 
-test('sizes are read in every unit, and told so that they can be read again', (t) => {
+test('sizes are parsed in every unit, and formatted so that they parse again', (t) => {
   const cases = {
     '64MiB': 2 ** 26,
     '1.5GiB': 1.5 * 2 ** 30,
@@ -84,7 +84,7 @@ test('sizes are read in every unit, and told so that they can be read again', (t
   t.deepEqual(['5M', '5.0 MB/s', '5MB/S'].map(parseByteRate), [5e6, 5e6, 5e6]);
 });
 
-test('what is formatted to be typed again means the same', (t) => {
+test('a value formatted for input parses back to the same value', (t) => {
   // Round values as well as arbitrary ones, in every order of magnitude.
   const values = fc
     .tuple(fc.integer({ min: 1, max: 4096 }), fc.constantFrom(7, 60, 1000, 1024), fc.nat(4))
@@ -108,7 +108,7 @@ test('what is formatted to be typed again means the same', (t) => {
   t.deepEqual([60_000, 90_000, 1500, 86_400_000].map(formatDuration), ['1m', '90s', '1500ms', '1d']);
 });
 
-test('switches, weights and names are what they should be or an error that says it', (t) => {
+test('switches, weights and names are parsed, or refused with the expected form', (t) => {
   for (const text of ['on', 'true', 'YES', '1']) t.true(parseSwitch(text, 'x'));
   for (const text of ['off', 'false', 'no', '0']) t.false(parseSwitch(text, 'x'));
   t.throws(() => parseSwitch('2', 'x'), { message: 'x is on or off, not 2' });

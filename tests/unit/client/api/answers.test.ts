@@ -1,5 +1,6 @@
 /**
- * Goal: whatever anybody answers, a call ends with a result or an error of ours; and what finds no room in one message comes in several.
+ * Goal: whatever the response is, a call ends with a result or a RingraftError. Values that do not fit one message
+ * arrive in several.
  */
 import test from '#ava';
 import { isRingraftError, levelFor, seededRandom } from '../../../../src/base/index.js';
@@ -39,7 +40,7 @@ const payload = fc.oneof(
     .map(([name, each]) => encodePublicAnswer(name, each)),
 );
 
-test('any answer ends a call with a result or an error of ours', async (t) => {
+test('any response ends a call with a result or a RingraftError', async (t) => {
   const answers = fc.array(fc.tuple(payload, fc.oneof(headers, fc.constant<BusHeaders>(protobuf))), { minLength: 1 });
   await fc.assert(
     fc.asyncProperty(answers, async (said) => {
@@ -66,7 +67,7 @@ test('any answer ends a call with a result or an error of ours', async (t) => {
   t.pass();
 });
 
-test('values that find no room in one answer come in several, large ones alone', async (t) => {
+test('values that do not fit one response arrive in several, large ones alone', async (t) => {
   const maxPayloadBytes = 20_000;
   const { bus, clock, cluster, client: direct } = await startServiceFixture({ maxPayloadBytes });
   cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: levelFor('oldValues') };

@@ -1,6 +1,7 @@
 /**
- * Goal: a request is asked again where that helps and does no harm, and its outcome says truly whether a write may have happened.
- * Method: a real service, or somebody who answers in its place, on a bus that loses messages as the test wants it.
+ * Goal: a request is retried when that is useful and safe, and its outcome states correctly whether a write may have
+ * happened.
+ * Method: a real service or a stub responder runs on a bus that drops the messages which the test chooses.
  */
 import test from '#ava';
 import { emptyBytes, RingraftError, seededRandom } from '../../../../src/base/index.js';
@@ -21,7 +22,7 @@ async function withService(options: Options = {}, fixtureOptions: Parameters<typ
   return { ...fixture, client, asked };
 }
 
-/** Nobody is there but whom the test puts there. */
+/** A client on a bus without a service. The test adds its own responders. */
 function alone(options: Options = {}) {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
@@ -31,16 +32,16 @@ function alone(options: Options = {}) {
   return { clock, bus, client, answer };
 }
 
-/** Of the service; what nodes say to its own client has no headers. */
+/** Whether a message is a response of the service. Responses of nodes to the service's own client have no headers. */
 const isAnswer = ({ subject, options }: Published): boolean =>
   subject.startsWith('_INBOX.') && options.headers !== undefined;
-/** The first messages of a kind are lost. */
+/** Drops the first `count` messages that match. */
 function loseFirst(bus: LocalBus, count: number, isMeant: (message: Published) => boolean): void {
   let left = count;
   bus.filter = (message) => !isMeant(message) || left-- <= 0;
 }
 
-test('what a busy node refuses is asked again until it is done', async (t) => {
+test('a request that a busy node refuses is retried until it succeeds', async (t) => {
   const { client, clock } = await withService({}, { limits: { maxRequests: 8, maxBytes: 1e6 } });
   const writes = Array.from({ length: 200 }, () => client.incr('default', 'n'));
   const values = (await clock.until(Promise.all(writes))).map(({ value }) => value);
@@ -50,7 +51,7 @@ test('what a busy node refuses is asked again until it is done', async (t) => {
   );
 });
 
-test('a read that is not answered is asked again', async (t) => {
+test('an unanswered read is retried', async (t) => {
   const { client, clock, bus, asked } = await withService();
   await clock.until(client.put('default', 'k', 'v'));
   const before = asked().length;
@@ -59,7 +60,7 @@ test('a read that is not answered is asked again', async (t) => {
   t.is(asked().length - before, 3);
 });
 
-test('a write without a name is asked for once, and its silence says that it may have happened', async (t) => {
+test('a write without a request id is sent once, and may have happened if no response comes', async (t) => {
   const { client, clock, bus, asked } = await withService();
   loseFirst(bus, 1, isAnswer);
   t.like(await rejection(clock, client.incr('default', 'n', 1, { timeoutMs: 3000 })), {
@@ -70,7 +71,7 @@ test('a write without a name is asked for once, and its silence says that it may
   t.is((await clock.until(client.get('default', 'n')))?.value.toString(), '1');
 });
 
-test('a write with a name is asked for again, and takes effect once', async (t) => {
+test('a write with a request id is retried, and takes effect once', async (t) => {
   const { client, clock, bus, asked } = await withService();
   loseFirst(bus, 2, isAnswer);
   t.is((await clock.until(client.incr('default', 'n', 1, { requestId: 'visit' }))).value, 1);
@@ -85,7 +86,7 @@ test('a write that every node refused did not happen', async (t) => {
   t.true(clock.nowMs() < 2100, 'the node had spoken before the time was out');
 });
 
-test('nobody listens: asked again until somebody does, or the time is out', async (t) => {
+test('without responders a request is retried until one appears or the timeout ends', async (t) => {
   const { client, clock } = alone();
   t.like(await rejection(clock, client.put('default', 'k', 'v', { timeoutMs: 1000 })), {
     code: 'UNREACHABLE',
@@ -99,7 +100,7 @@ test('nobody listens: asked again until somebody does, or the time is out', asyn
   t.is(await fixture.clock.until(get), 'UNREACHABLE');
 });
 
-test('a connection that is lost: reads are asked again on the next one, writes are not', async (t) => {
+test('after a lost connection reads are retried on the next one, and writes are not', async (t) => {
   const { client, clock, bus, asked } = await withService();
   bus.filter = (message) => !isAnswer(message);
   const read = client.get('default', 'k');
@@ -118,7 +119,7 @@ test('a connection that is lost: reads are asked again on the next one, writes a
   t.like(await write, { code: 'TIMEOUT', happened: 'unknown' });
 });
 
-test('so many requests are under way, and the others follow in their order', async (t) => {
+test('at most maxInFlight requests are in flight, and the rest follow in order', async (t) => {
   const { client, clock, answer, bus } = alone({ maxInFlight: 5 });
   const seen: string[] = [];
   let underWay = 0;
@@ -139,7 +140,7 @@ test('so many requests are under way, and the others follow in their order', asy
   t.is(most, 5);
 });
 
-test('a stream that answers in the place of the store is no answer, and is named where there is no other', async (t) => {
+test('a JetStream acknowledgement is not taken for a response, and the stream is named if no other comes', async (t) => {
   const acknowledge = (bus: LocalBus, reply: string): void =>
     bus.publish('client', reply, Buffer.from('{"stream":"ALL", "seq":5}'));
   const { client, clock, bus } = await withService();
@@ -154,7 +155,7 @@ test('a stream that answers in the place of the store is no answer, and is named
   t.regex((error as Error).message, /JetStream stream ALL answers/);
 });
 
-test('who closes the client is told what may have happened, and nothing is left behind', async (t) => {
+test('closing the client reports which calls may have happened, and leaks nothing', async (t) => {
   const { clock, bus, client, answer } = alone({ maxInFlight: 2, ownsBus: true });
   answer(() => {});
   const outcomes = [client.put('default', 'k', 'v'), client.get('default', 'k'), client.put('default', 'late', 'v')];
@@ -180,7 +181,7 @@ test('who closes the client is told what may have happened, and nothing is left 
   for (const call of calls) t.like(await rejection(clock, call()), { code: 'CLOSED', happened: 'no' });
 });
 
-test('what NATS refuses is DENIED at once; an inbox that may not listen, too', async (t) => {
+test('a publish or an inbox subscription that NATS refuses is DENIED at once', async (t) => {
   const { clock, bus, client } = alone();
   const refused: string[] = [];
   bus.filter = ({ subject }) => {
@@ -203,7 +204,7 @@ test('what NATS refuses is DENIED at once; an inbox that may not listen, too', a
   t.like(await rejection(clock, client.put('cities', 'k', 'v')), { code: 'DENIED', happened: 'no' });
 });
 
-test('calls that wait their turn learn from those before them which form NATS takes', async (t) => {
+test('queued calls learn from earlier ones which subject form NATS permits', async (t) => {
   const { client, clock, bus, asked } = await withService({ maxInFlight: 4 });
   bus.filter = ({ subject }) => {
     const isRefused = subject === 'kv.put.default';

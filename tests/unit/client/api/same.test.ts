@@ -1,7 +1,7 @@
 /**
- * Goal: both clients do the same with keys, whichever subjects they speak on.
- * Method: one set of checks for the client of administrators, that of an application, and that of an application that NATS holds to
- * keys, on a cluster of fake nodes with a real service.
+ * Goal: both clients behave the same on keys, whichever subjects they use.
+ * Method: one set of checks runs for the direct client, the NATS API client, and a NATS API client with per-key
+ * permissions, on a cluster of fake nodes with a real service.
  */
 import test from '#ava';
 import { type Clock, levelFor, seededRandom } from '../../../../src/base/index.js';
@@ -14,7 +14,7 @@ import { startServiceFixture } from '../../../support/service-fixture.js';
 const bucket = 'default';
 const maxMs = 600_000;
 
-/** NATS lets the application name keys in subjects alone, those below `root`. */
+/** Simulates NATS permissions that allow only subjects which name a key below `root`. */
 function holdToKeys(bus: LocalBus, clock: Clock, root: string): void {
   const { filter } = bus;
   bus.filter = (message) => {

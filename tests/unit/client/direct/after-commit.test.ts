@@ -1,6 +1,6 @@
 /**
- * Goal: a call that fails after a part of it took effect never says `happened: no`.
- * Method: fake nodes, or a stand-in for the client, let the first step succeed and a later one fail.
+ * Goal: a call that fails after a part of it took effect never reports `happened: no`.
+ * Method: fake nodes, or a stub of the client, let the first step succeed and a later one fail.
  */
 import test from '#ava';
 import { nodeId, RingraftError, seededRandom, systemClock } from '../../../../src/base/index.js';

@@ -1,6 +1,7 @@
 /**
- * Goal: operations of one turn leave in one message a node, within the limits of messages and of the window.
- * Method: a client against fake nodes on a virtual clock; messages are counted.
+ * Goal: the operations of one event-loop turn are sent in one message per node, within the payload limit and the
+ * window.
+ * Method: a client runs against fake nodes on a virtual clock; messages are counted.
  */
 import test from '#ava';
 import { featureLevels, isRingraftError, RingraftError } from '../../../../src/base/index.js';
@@ -106,7 +107,7 @@ for (const consistency of ['linearizable', 'one'] as const) {
   });
 }
 
-test('operations beyond the window wait, and go in the order of their calls', async (t) => {
+test('operations beyond the window wait, and are sent in call order', async (t) => {
   const { clock, cluster, client } = await startFixture({ nodes: 1, maxInFlight: 10 });
   const order: number[] = [];
   const puts = Array.from({ length: 35 }, (_, at) =>
@@ -125,7 +126,7 @@ test('operations beyond the window wait, and go in the order of their calls', as
   );
 });
 
-test('a large batch of keys behind the window gives every key its own time', async (t) => {
+test('a large batch that waits behind the window gives every key its own timeout', async (t) => {
   const { clock, cluster, client } = await startFixture({ nodes: 1, maxInFlight: 16, timeoutMs: 50 });
   const keys = Array.from({ length: 5000 }, (_, at) => `k${at}`);
   const results = await clock.until(client.getMany('default', keys));
@@ -135,7 +136,7 @@ test('a large batch of keys behind the window gives every key its own time', asy
   t.true(cluster.batches.every(({ batch }) => batch.operations.length <= 16));
 });
 
-test('batches of keys report each key in the order asked, wrong ones among them', async (t) => {
+test('a batch reports each key in request order, invalid keys included', async (t) => {
   const { clock, client } = await startFixture();
   const written = await clock.until(
     client.putMany('default', [
@@ -164,7 +165,7 @@ for (const consistency of ['linearizable', 'one'] as const) {
     const get = (key: string): Promise<unknown> => client.get('default', key, { consistency });
     await clock.until(Promise.all(Array.from({ length: 500 }, (_, at) => get(`k${at}`))));
     cluster.batches.length = 0;
-    // These stay in flight: what is called after them is never most of all.
+    // These stay in flight, so later calls never make up most of the pending operations.
     cluster.script = ({ key }) => (key.toString().startsWith('lost') ? 'lost' : undefined);
     const stuck = Array.from({ length: 64 }, (_, at) => get(`lost${at}`).catch(() => undefined));
     await clock.advance(0);

@@ -1,4 +1,7 @@
-/** Goal: a replica that cannot read a key takes nothing from readers that ask several. Method: fake nodes on a virtual clock. */
+/**
+ * Goal: a replica that cannot read a key does not fail reads that query several replicas. Method: fake nodes on a
+ * virtual clock.
+ */
 import test from '#ava';
 import { isRingraftError, type NodeId } from '../../../../src/base/index.js';
 import { rejection, startFixture } from '../../../support/client-fixture.js';

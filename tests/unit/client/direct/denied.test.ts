@@ -1,6 +1,6 @@
 /**
- * Goal: who may not ask, or may not hear the answer, is told at once and not at the time-out.
- * Method: messages are lost and refused as NATS does it, on a clock that stands still unless something happens.
+ * Goal: a client without permission to publish a request or to receive its response fails at once, not at the timeout.
+ * Method: messages are dropped and refused as NATS does it, on a virtual clock.
  */
 import test from '#ava';
 import { emptyBytes } from '../../../../src/base/index.js';
@@ -22,7 +22,7 @@ function anInbox() {
   return { clock, bus, inbox: new Inbox(bus, clock) };
 }
 
-test('a request to a subject that is refused fails with DENIED, others wait on', async (t) => {
+test('a request to a forbidden subject fails with DENIED, and other requests keep waiting', async (t) => {
   const { clock, bus, inbox } = anInbox();
   const refused = [inbox.request('secret', emptyBytes, patienceMs), inbox.request('secret', emptyBytes, patienceMs)];
   const other = inbox.request('public', emptyBytes, patienceMs);
@@ -33,7 +33,7 @@ test('a request to a subject that is refused fails with DENIED, others wait on',
   t.like(await rejection(clock, inbox.request('secret', emptyBytes, 1)), { code: 'TIMEOUT' }, 'asked anew');
 });
 
-test('an inbox that may not listen fails every request, until it may', async (t) => {
+test('every request fails while the inbox subscription is forbidden', async (t) => {
   const { clock, bus, inbox } = anInbox();
   const before = inbox.request('public', emptyBytes, patienceMs);
   bus.refuseUser(`${inbox.subjectOf('*')}`);
@@ -44,7 +44,7 @@ test('an inbox that may not listen fails every request, until it may', async (t)
   t.like(await rejection(clock, inbox.request('public', emptyBytes, 1)), { code: 'TIMEOUT' }, 'asked again');
 });
 
-test('an application that uses the client, which is for administrators, is told when it connects', async (t) => {
+test('an application user of the direct client learns on connecting that it is for administrators', async (t) => {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
   bus.filter = ({ subject }) => {

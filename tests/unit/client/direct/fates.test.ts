@@ -1,7 +1,8 @@
 /**
- * Goal: what a caller is told of a write's fate is true: done means applied once, `no` means never applied, `unknown`
- * means at most once.
- * Method: random losses, delays, dead nodes and leader changes, from a seed; afterwards all that was under way arrives.
+ * Goal: the reported outcome of a write is true: success means applied once, `no` means never applied, `unknown` means
+ * applied at most once.
+ * Method: a seed drives random losses, delays, dead nodes and leader changes; afterwards all messages in flight are
+ * delivered.
  */
 import test from '#ava';
 import { type NodeId, type RingraftError, randomBetween, seededRandom } from '../../../../src/base/index.js';
@@ -63,7 +64,7 @@ async function run(seed: number): Promise<Fates> {
   return counts;
 }
 
-test('done is done once, no is never, unknown is at most once', async (t) => {
+test('a successful write is applied once, a `no` never, an `unknown` at most once', async (t) => {
   t.log(`seeds ${firstSeed} to ${firstSeed + runs - 1}`);
   const total: Fates = { done: 0, no: 0, unknown: 0 };
   for (let at = 0; at < runs; at++) {

@@ -1,4 +1,7 @@
-/** Goal: what an operation was given, and what came back, is free once the caller lets go of it, however little follows. */
+/**
+ * Goal: the arguments and the result of an operation can be garbage-collected once the caller drops them, even if the
+ * client is then idle.
+ */
 import test from '#ava';
 import { type Fixture, startFixture } from '../../../support/client-fixture.js';
 import { countHeld } from '../../../support/reachable.js';
@@ -10,7 +13,7 @@ async function writeBatch({ client, clock }: Fixture, fill: number): Promise<Wea
   return [new WeakRef(pairs), ...pairs.map(([, value]) => new WeakRef(value))];
 }
 
-test('a client keeps none of the batches it has written', async (t) => {
+test('a client retains none of the batches it has written', async (t) => {
   const fixture = await startFixture();
   const written: WeakRef<object>[] = [];
   for (let batch = 0; batch < 20; batch++) written.push(...(await writeBatch(fixture, batch)));
@@ -18,7 +21,7 @@ test('a client keeps none of the batches it has written', async (t) => {
   await fixture.client.close();
 });
 
-/** The answers to reads of level `one`, of which the first replica asked lets every other one go unanswered. */
+/** Returns the results of reads at level `one`, of which the first replica leaves every second one unanswered. */
 async function readWithSilences({ client, clock, cluster }: Fixture, count: number): Promise<WeakRef<object>[]> {
   await clock.until(client.put('default', 'k', 'v'));
   let asked = 0;
@@ -32,7 +35,7 @@ async function readWithSilences({ client, clock, cluster }: Fixture, count: numb
   return answers;
 }
 
-test('a client keeps no answer because another replica owes one', async (t) => {
+test("a client retains no response while another replica's response is outstanding", async (t) => {
   const fixture = await startFixture();
   const answers = await readWithSilences(fixture, 20);
   t.is(await countHeld(answers), 0);

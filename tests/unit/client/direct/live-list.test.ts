@@ -16,7 +16,7 @@ const namesOf = (list: LiveList<Named>): string =>
     .sort()
     .join('');
 
-test('items are taken out in any order, each of its own slot', (t) => {
+test('items can be removed in any order, each from its own slot', (t) => {
   const { list, items } = listOf('abcd');
   const [a, b, c, d] = items as [Named, Named, Named, Named];
   list.remove(b);
@@ -35,7 +35,7 @@ test('items are taken out in any order, each of its own slot', (t) => {
   t.is(list.size, 0);
 });
 
-test('each item has its turn once when some are taken out in theirs', (t) => {
+test('each item is visited once although some are removed during their visit', (t) => {
   const { list } = listOf('abcdefg');
   const had: string[] = [];
   list.forEach((item) => {

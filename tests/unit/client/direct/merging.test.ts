@@ -1,6 +1,7 @@
 /**
- * Goal: what callers get of leaderless buckets, whichever client they have; who is asked, and who next when a node does not answer.
- * Method: fake nodes that share one memory, on a virtual clock.
+ * Goal: both clients give the same results for leaderless buckets, choose the right coordinator, and fail over when it
+ * does not respond.
+ * Method: fake nodes with shared state, on a virtual clock.
  */
 import test from '#ava';
 import { type Clock, type NodeId, type RingraftError, seededRandom } from '../../../../src/base/index.js';
@@ -14,7 +15,7 @@ import type { LocalBus } from '../../../support/local-bus.js';
 import { mergingChecks } from '../../../support/merging-checks.js';
 import { startServiceFixture } from '../../../support/service-fixture.js';
 
-/** NATS lets the application name keys in subjects alone. */
+/** Simulates NATS permissions that allow only subjects which name a key. */
 function holdToKeys(bus: LocalBus, clock: Clock): void {
   bus.filter = ({ subject }) => {
     const [prefix, , , key] = subject.split('.');
@@ -60,7 +61,7 @@ const stop = ({ cluster }: Fixture, ...nodes: readonly string[]): void => {
   for (const node of cluster.nodes) if (nodes.includes(node)) cluster.stop(node);
 };
 
-test('the node that leads the shard is asked first, then its other replicas, then any node', async (t) => {
+test('the shard leader is tried first, then the other replicas, then any node', async (t) => {
   const fixture = await oneShard();
   const { clock, client } = fixture;
   await clock.until(Promise.all(['k', 'l', 'm'].map((key) => client.put('siblings', key, 'v'))));
@@ -76,7 +77,7 @@ test('the node that leads the shard is asked first, then its other replicas, the
   t.is((await clock.until(client.get('siblings', 'k')))?.value.toString(), 'v');
 });
 
-test('a write says when it is given up, by the clock of the node that is asked', async (t) => {
+test('a write carries its deadline, by the clock of the receiving node', async (t) => {
   const fixture = await oneShard();
   const { clock, client, cluster } = fixture;
   const { script } = cluster;
@@ -92,7 +93,7 @@ test('a write says when it is given up, by the clock of the node that is asked',
   t.is(cluster.batches.at(-1)?.batch.notAfterMs, 0, 'where a leader knows it again it may come late');
 });
 
-test('that no copy is in reach is the answer of a read only where no other node knows better', async (t) => {
+test('a read fails with no reachable replica only if no other node can serve it', async (t) => {
   const fixture = await oneShard();
   const { clock, client, cluster } = fixture;
   const { script } = cluster;
@@ -108,7 +109,7 @@ test('that no copy is in reach is the answer of a read only where no other node 
   t.deepEqual([item, copies, quorum], [undefined, 0, 'missed']);
 });
 
-test('nodes that say nothing are passed over, and not asked first for a while', async (t) => {
+test('unresponsive nodes are skipped, and not tried first for a while', async (t) => {
   const fixture = await oneShard();
   const { clock, cluster, client } = fixture;
   const { script } = cluster;
@@ -125,7 +126,7 @@ test('nodes that say nothing are passed over, and not asked first for a while', 
   );
 });
 
-test('one operation finds out whether a silent node is back, and the others do not wait for it', async (t) => {
+test('one operation probes whether a silent node is back, and the others do not wait for it', async (t) => {
   const fixture = await oneShard();
   const { clock, cluster, client } = fixture;
   const { script } = cluster;
@@ -144,7 +145,7 @@ test('one operation finds out whether a silent node is back, and the others do n
   t.is(askedOfFirst(), 53, 'it is back, and leads');
 });
 
-test('an increment that was sent and not answered is sent to nobody else', async (t) => {
+test('an unanswered increment is not sent to another node', async (t) => {
   const fixture = await oneShard(2000);
   const { clock, cluster, client } = fixture;
   cluster.script = () => 'lost';
@@ -153,7 +154,7 @@ test('an increment that was sent and not answered is sent to nobody else', async
   t.deepEqual(nodesAsked(fixture), ['n1']);
 });
 
-test('an increment is sent on where it is certain that nobody has it', async (t) => {
+test('an increment goes to another node if it is certain that no node received it', async (t) => {
   const fixture = await oneShard();
   const { clock, cluster, client } = fixture;
   const { script } = cluster;
@@ -164,7 +165,7 @@ test('an increment is sent on where it is certain that nobody has it', async (t)
   t.is((await clock.until(client.incr('counter', 'n', 3))).value, 6);
 });
 
-test('an increment that a node may have counted ends with what that node says', async (t) => {
+test("an increment that a node may have counted ends with that node's response", async (t) => {
   const fixture = await oneShard();
   const { clock, cluster, client } = fixture;
   cluster.script = ({ requestId }) => refusal(requestId, 'NO_QUORUM', { maybeHappened: true, message: 'one of two' });
@@ -173,7 +174,7 @@ test('an increment that a node may have counted ends with what that node says', 
   t.is(nodesAsked(fixture).length, 1);
 });
 
-test('an increment outlives a new connection, and still goes nowhere else', async (t) => {
+test('an increment survives a reconnect, and still goes to no other node', async (t) => {
   const fixture = await oneShard(1000);
   const { bus, clock, cluster, client } = fixture;
   cluster.script = () => 'lost';
@@ -185,7 +186,7 @@ test('an increment outlives a new connection, and still goes nowhere else', asyn
   t.is(nodesAsked(fixture).length, 1);
 });
 
-test('an answer says how many nodes have a write, and whether they are those that were asked for', async (t) => {
+test('a response reports how many nodes have a write, and whether they are the requested ones', async (t) => {
   const { clock, cluster, client } = await oneShard();
   t.like(await clock.until(client.put('siblings', 'k', 'v')), { revision: 0, copies: 2, quorum: 'met' });
   const facts = { context: Buffer.of(1), values: [], copies: 1, isQuorumMissed: true, isOverlapping: false };
@@ -195,7 +196,7 @@ test('an answer says how many nodes have a write, and whether they are those tha
   });
 });
 
-test('a value is no condition', async (t) => {
+test('ifValue is refused in a leaderless bucket', async (t) => {
   const { clock, client } = await oneShard();
   const error = (await rejection(
     clock,
@@ -204,7 +205,7 @@ test('a value is no condition', async (t) => {
   t.is(error.message, 'ifValue is no condition of a leaderless bucket: give the context of a read');
 });
 
-test('where several nodes say that too few have a strict write, that is the outcome', async (t) => {
+test('a strict write fails if several nodes report too few acknowledgements', async (t) => {
   const fixture = await oneShard();
   const { clock, cluster, client } = fixture;
   const message = '1 of 2 replicas';
@@ -216,7 +217,7 @@ test('where several nodes say that too few have a strict write, that is the outc
   t.true(clock.nowMs() - beganMs < 100);
 });
 
-test('options travel beside the operation, and a plain one has nothing beside it', async (t) => {
+test('options are sent beside the operation, and a plain operation has none', async (t) => {
   const { clock, cluster, client } = await oneShard();
   const sent = (): Buffer => cluster.batches.at(-1)?.batch.operations[0]?.merging ?? Buffer.of(0);
   await clock.until(client.put('siblings', 'k', 'v'));
@@ -230,7 +231,7 @@ test('options travel beside the operation, and a plain one has nothing beside it
   t.is(sent().length, 0);
 });
 
-test('writes of leaderless buckets take no number of this client', async (t) => {
+test('writes to leaderless buckets use no sequence number', async (t) => {
   const { clock, cluster, client } = await oneShard();
   await clock.until(client.put('siblings', 'k', 'v'));
   t.is(cluster.batches.at(-1)?.batch.operations[0]?.sequence, 0);

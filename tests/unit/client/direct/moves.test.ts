@@ -1,6 +1,6 @@
 /**
- * Goal: a shard that moves under a client is found again, and what was in flight takes effect once. Method: fake nodes on
- * a virtual clock; one of them comes, another goes.
+ * Goal: a client finds a shard again after it has moved, and operations in flight take effect once. Method: fake nodes
+ * on a virtual clock; one node joins and another leaves.
  */
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
@@ -19,13 +19,13 @@ const mapOf = (shard: MapShard): ClusterMap => aClusterMap([n1, n2, n3, n4], [sh
 const tableOf = (shard: MapShard, leader: NodeId | null) =>
   new RoutingTable({ map: mapOf(shard), leaders: [leader] }, (token) => `reply.${token}`);
 
-/** Whom it asks, one after the other, while nobody is known to lead. */
+/** The nodes that the client tries, in order, while no leader is known. */
 function asked(table: RoutingTable, times: number): readonly string[] {
   const route = table.routeAt(0);
   return Array.from({ length: times }, () => String(table.choose(route, undefined, 0)?.id));
 }
 
-test('nodes that a shard is leaving are asked as well: until the move is done one of them may lead', (t) => {
+test('nodes that a shard is leaving are tried too, because one may lead until the move is done', (t) => {
   const table = tableOf(entry([n4, n2, n3], [n1], 5), null);
   t.deepEqual(asked(table, 4).toSorted(), [n1, n2, n3, n4]);
   t.deepEqual(
@@ -35,7 +35,7 @@ test('nodes that a shard is leaving are asked as well: until the move is done on
   );
 });
 
-test('a leader that is leaving stays known over a newer map, one that has left does not', (t) => {
+test('a newer map keeps a known leader that is leaving, and drops one that has left', (t) => {
   const table = tableOf(entry([n1, n2, n3], [], 1), n1);
   table.update({ map: mapOf(entry([n4, n2, n3], [n1], 2)), leaders: [null] }, 0);
   t.is(table.routeAt(0).leader?.id, n1);
@@ -51,11 +51,11 @@ test('an older map changes nothing', (t) => {
   t.is(table.routeAt(0).leader?.id, n4);
 });
 
-/** The shard is on `homes` from now on, in a newer map. */
+/** Publishes a newer map that places the shard on `homes`. */
 function place({ cluster }: Fixture, homes: readonly NodeId[], leaving: readonly NodeId[] = []): void {
   const map = cluster.map as { epoch: number; shards: readonly MapShard[] };
   map.shards = map.shards.map((shard) => ({ ...shard, replicas: homes.map((nodeId) => ({ nodeId })), leaving }));
-  // The client may hold the very object: a map of a new epoch is a new one.
+  // The client may hold the same object, so a new epoch needs a new one.
   Object.assign(cluster, { map: { ...map, epoch: map.epoch + 1 } });
 }
 
@@ -69,7 +69,7 @@ test('pitfall 40: a write in flight while its shard moves is repeated where the 
     cluster.script = (_, node) => (node === n1 ? fate : undefined);
     const put = client.put('default', 'k', 'v');
     await clock.advance(20);
-    // The shard has moved, with what its groups remember of clients; n1 holds nothing of it any more.
+    // The shard has moved with its client sessions; n1 no longer holds any of it.
     place(fixture, [n4, n2, n3]);
     cluster.leadAll(n4);
     cluster.script = ({ requestId }, node) => (node === n1 ? refusal(requestId, 'WRONG_SHARD') : undefined);
@@ -81,7 +81,7 @@ test('pitfall 40: a write in flight while its shard moves is repeated where the 
   }
 });
 
-test('a node that is gone for good is not asked for ever: the map that comes after says where the shard is', async (t) => {
+test('a permanently lost node is not retried forever: the next map locates the shard', async (t) => {
   const fixture = await startFixture({ nodes: 4, shards: 1, timeoutMs: 10_000 });
   const { clock, cluster, client } = fixture;
   cluster.leadAll(n1);
@@ -95,7 +95,7 @@ test('a node that is gone for good is not asked for ever: the map that comes aft
 
 const keys = Array.from({ length: 200 }, (_, at) => `k${String(at).padStart(3, '0')}`);
 
-/** Scans all keys, a few a page and none ahead; `then` happens when some were given. */
+/** Scans all keys in small pages without prefetching, and runs `then` after the first few. */
 async function scanned({ clock, client, cluster }: Fixture, then: () => Promise<void>): Promise<readonly string[]> {
   cluster.scanPagePairs = 10;
   const iterator = client.scan('default', { limit: 1000 })[Symbol.asyncIterator]();
@@ -108,7 +108,7 @@ async function scanned({ clock, client, cluster }: Fixture, then: () => Promise<
   }
 }
 
-/** The client hears of the newest map. */
+/** Makes the client learn the newest map. */
 async function hear({ clock, client, cluster }: Fixture): Promise<void> {
   const before = cluster.mapRequests;
   while (cluster.mapRequests === before) {
@@ -117,7 +117,7 @@ async function hear({ clock, client, cluster }: Fixture): Promise<void> {
   }
 }
 
-test('a scan goes on where the shards are, although every replica moved since it began', async (t) => {
+test('a scan continues although every replica has moved since it began', async (t) => {
   const fixture = await startFixture({ nodes: 4, shards: 3, timeoutMs: 5000 });
   const { clock, cluster, client } = fixture;
   place(fixture, [n1, n2, n3]);
@@ -137,7 +137,7 @@ test('a scan goes on where the shards are, although every replica moved since it
   t.deepEqual(found, keys);
 });
 
-test('a scan gives every key once although an arc is cut in two while it runs', async (t) => {
+test('a scan returns every key once although an arc is split while it runs', async (t) => {
   const fixture = await startFixture({ nodes: 3, shards: 2 });
   const { clock, cluster, client } = fixture;
   await clock.until(
@@ -153,7 +153,7 @@ test('a scan gives every key once although an arc is cut in two while it runs', 
   t.deepEqual(found, keys);
 });
 
-test('a write that was on its way when its arc was cut takes effect once, and later ones do not outrun it', async (t) => {
+test('a write in flight during an arc split takes effect once, and later writes do not overtake it', async (t) => {
   const fixture = await startFixture({ nodes: 3, shards: 1, timeoutMs: 10_000 });
   const { clock, cluster, client } = fixture;
   const [first, second] = keys.filter((key) => ringHash(Buffer.from(key)) >= ringSize / 2) as [string, string];

@@ -1,6 +1,6 @@
 /**
- * Goal: what the node of the client's own process is asked goes there in memory, and for callers nothing else is different.
- * Method: fake nodes on a virtual clock, one of which has a door; counts what goes through the bus.
+ * Goal: requests to the node in the client's own process bypass NATS, and callers see no other difference.
+ * Method: fake nodes on a virtual clock, one of them with an in-process endpoint; messages on the bus are counted.
  */
 import test from '#ava';
 import { type NodeId, nodeId, type RingraftError } from '../../../../src/base/index.js';
@@ -10,13 +10,13 @@ import { refusal } from '../../../support/fake-cluster.js';
 
 const atHome = (options: FixtureOptions = {}): Promise<Fixture> => startFixture({ shards: 1, home: 'n1', ...options });
 
-/** Nodes that were sent anything on their subjects. */
+/** The nodes that were sent a message on their subjects. */
 function askedOverNats({ bus, cluster }: Fixture): NodeId[] {
   const subjects = bus.published.map(({ subject }) => subject);
   return cluster.nodes.filter((node) => subjects.includes(nodeSubject(cluster.map.cluster, node)));
 }
 
-test('the node of the process is asked without NATS, the others over NATS', async (t) => {
+test('the in-process node is called without NATS, the other nodes over NATS', async (t) => {
   const fixture = await atHome();
   const { clock, cluster, client } = fixture;
   const { revision } = await clock.until(client.put('default', 'k', 'v'));
@@ -30,7 +30,7 @@ test('the node of the process is asked without NATS, the others over NATS', asyn
   t.deepEqual(askedOverNats(fixture), ['n2']);
 });
 
-test('reads that replicas answer ask the one of the process without NATS', async (t) => {
+test('replica reads call the in-process node without NATS', async (t) => {
   const fixture = await atHome();
   const { clock, cluster, client } = fixture;
   await clock.until(client.put('default', 'k', 'v'));
@@ -46,7 +46,7 @@ test('reads that replicas answer ask the one of the process without NATS', async
   t.is(cluster.batches.filter(({ node }) => node === 'n1').length, 3, 'the put, and two reads');
 });
 
-test('neither the client nor the node sees what the other changes in an operation', async (t) => {
+test("the client and the node do not see each other's mutations of an operation", async (t) => {
   const { clock, cluster, client } = await atHome({ timeoutMs: 5000 });
   const taken: Operation[] = [];
   cluster.script = (operation) => {
@@ -67,7 +67,7 @@ test('neither the client nor the node sees what the other changes in an operatio
   t.is(cluster.applied.length, 1);
 });
 
-test('an answer to an attempt that counted as lost is good, and a refusal of one says nothing of the other', async (t) => {
+test('a response to an attempt presumed lost counts, and a refusal of one attempt does not settle the other', async (t) => {
   const { clock, cluster, client } = await atHome({ timeoutMs: 1000 });
   cluster.script = ({ requestId }) => (cluster.batches.length === 1 ? 'unanswered' : refusal(requestId, 'NO_QUORUM'));
   const error = (await rejection(clock, client.put('default', 'k', 'v'))) as RingraftError;
@@ -75,7 +75,7 @@ test('an answer to an attempt that counted as lost is good, and a refusal of one
   t.is(cluster.applied.length, 1);
 });
 
-test('a node that has stopped is left for another one at once', async (t) => {
+test('the client fails over at once from a stopped node', async (t) => {
   const fixture = await atHome();
   const { clock, cluster, client } = fixture;
   await clock.until(client.put('default', 'k', 'v'));
@@ -87,7 +87,7 @@ test('a node that has stopped is left for another one at once', async (t) => {
   t.is(cluster.applied.length, 2);
 });
 
-test('a node of the process that is slow is not asked over NATS whether it is there', async (t) => {
+test('a slow in-process node is not probed over NATS', async (t) => {
   const fixture = await atHome({ timeoutMs: 300 });
   const { clock, cluster, client } = fixture;
   cluster.script = () => 'lost';
@@ -96,7 +96,7 @@ test('a node of the process that is slow is not asked over NATS whether it is th
   t.deepEqual(askedOverNats(fixture), []);
 });
 
-test('while NATS is away the node of the process is not asked either, and what then becomes of operations is the same', async (t) => {
+test('during a NATS outage the in-process node is not called either, and operations end the same way', async (t) => {
   for (const home of [undefined, 'n1']) {
     const { clock, bus, cluster, client } = await startFixture({
       shards: 1,
@@ -115,7 +115,7 @@ test('while NATS is away the node of the process is not asked either, and what t
   }
 });
 
-test('what no message could carry is refused before the node hears of it', async (t) => {
+test('an operation too large for a message is refused before it reaches the node', async (t) => {
   const { clock, cluster, client } = await atHome({ maxPayloadBytes: 64 * 1024 });
   const error = (await rejection(clock, client.put('default', 'k', Buffer.alloc(64 * 1024)))) as RingraftError;
   t.is(error.code, 'TOO_LARGE');

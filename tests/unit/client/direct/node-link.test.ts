@@ -1,4 +1,4 @@
-/** Goal: a 503 is only taken for a refusal of everything outstanding when it must be one. */
+/** Goal: a 503 (no responders) counts as a refusal of all outstanding batches only when that is certain. */
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
 import { NodeLink, silentMs } from '../../../../src/client/direct/node-link.js';
@@ -6,14 +6,14 @@ import { NodeLink, silentMs } from '../../../../src/client/direct/node-link.js';
 const newLink = (): NodeLink => new NodeLink(nodeId('n1'), '_kv.test.node.n1', 4, (token) => `inbox.${token}`);
 const tokenOf = (link: NodeLink): string => link.replyTo.slice('inbox.'.length);
 
-/** A batch of one operation. */
+/** Sends a batch of one operation. */
 function send(link: NodeLink): string {
   link.beginBatch();
   link.outstanding++;
   return tokenOf(link);
 }
 
-test('as many 503s as batches refuse everything', (t) => {
+test('all batches are refused once each has had a 503', (t) => {
   const link = newLink();
   const token = send(link);
   send(link);
@@ -21,7 +21,7 @@ test('as many 503s as batches refuse everything', (t) => {
   t.true(link.onNoResponders(token));
 });
 
-test('answers end an epoch: the reply subject stays, the count begins anew', (t) => {
+test('responses end an epoch: the reply subject stays and the count restarts', (t) => {
   const link = newLink();
   const token = send(link);
   link.outstanding--;
@@ -29,7 +29,7 @@ test('answers end an epoch: the reply subject stays, the count begins anew', (t)
   t.true(link.onNoResponders(token));
 });
 
-test('a 503 that comes after its operations were given up is not one of the next batch', (t) => {
+test('a 503 for abandoned operations does not count against the next batch', (t) => {
   const link = newLink();
   const token = send(link);
   link.abandon(1);
@@ -39,7 +39,7 @@ test('a 503 that comes after its operations were given up is not one of the next
   t.true(link.onNoResponders(next));
 });
 
-test('a 503 too many, after a refused batch, is not one of the next batch', (t) => {
+test('a surplus 503 after a refused batch does not count against the next batch', (t) => {
   const link = newLink();
   const token = send(link);
   t.true(link.onNoResponders(token));
@@ -49,10 +49,10 @@ test('a 503 too many, after a refused batch, is not one of the next batch', (t) 
   t.true(link.onNoResponders(next));
 });
 
-test("a node's wall clock is known from its answers, from the quickest ones best, and followed when it is set", (t) => {
+test("a node's wall clock is estimated from its fastest responses, and followed when it is set", (t) => {
   const link = newLink();
   t.is(link.wallAt(100, 5000), 5100, 'like the own one, until the node tells');
-  // Told at 8,000 and heard 40 ms later.
+  // The node reports 8,000, and the response arrives 40 ms later.
   link.noteWall(8000, 1040);
   t.is(link.wallAt(1100, 5000), 8060);
   link.noteWall(9000, 2001);
@@ -65,7 +65,7 @@ test("a node's wall clock is known from its answers, from the quickest ones best
   t.is(link.wallAt(4100, 5000), 3_601_100);
 });
 
-test('a node that owes an answer, or was silent when it was last asked, is doubted until it is heard', (t) => {
+test('a node with an outstanding or missed response is suspected until it responds', (t) => {
   const link = newLink();
   t.false(link.isDoubtful(0));
   link.owesSinceMs = 1000;

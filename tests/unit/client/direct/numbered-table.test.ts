@@ -1,6 +1,7 @@
 /**
- * Goal: the table gives back what was added under each number, and never hands out a number that is in use, or 0.
- * Method: fast-check makes sequences of steps; a `Map` is the model. Numbers near the end of 32 bits are reached by starting there.
+ * Goal: the table returns what was added under each number, and never allocates 0 or a number in use.
+ * Method: fast-check generates sequences of steps; a `Map` is the model. Tables also start near the 32-bit limit, to
+ * cover the wraparound.
  */
 import test from '#ava';
 import { NumberedTable } from '../../../../src/client/direct/numbered-table.js';
@@ -13,7 +14,7 @@ function tableAfter(last: number): NumberedTable<string> {
   return table;
 }
 
-test('a table is as a map under numbers handed out in turn', (t) => {
+test('a table behaves like a map with sequentially allocated keys', (t) => {
   const step = fc.oneof(
     { weight: 3, arbitrary: fc.constant({ kind: 'add' as const }) },
     { weight: 2, arbitrary: fc.record({ kind: fc.constant('delete' as const), at: fc.nat() }) },
@@ -43,7 +44,7 @@ test('a table is as a map under numbers handed out in turn', (t) => {
   t.notThrows(() => fc.assert(property));
 });
 
-test('one that stays does not keep others from being added, and is found among thousands', (t) => {
+test('a long-lived entry does not block additions, and is found among thousands', (t) => {
   const table = new NumberedTable<number>();
   const first = table.add(-1);
   for (let at = 0; at < 10_000; at++) table.delete(table.add(at));

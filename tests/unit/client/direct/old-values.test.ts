@@ -1,4 +1,4 @@
-/** Goal: a write that tells the old value leaves only for nodes that know it, and a retry gets the value again. */
+/** Goal: a write that returns the old value is sent only if all nodes support it, and a retry gets the same value. */
 import test from '#ava';
 import { isRingraftError, levelFor } from '../../../../src/base/index.js';
 import { rejection, startFixture } from '../../../support/client-fixture.js';
@@ -8,7 +8,7 @@ const raise = (cluster: FakeCluster, level: number): void => {
   cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level };
 };
 
-test('a value that was removed comes again when the first answer was lost', async (t) => {
+test('a retry returns the removed value when the first response was lost', async (t) => {
   const { cluster, client, clock } = await startFixture();
   raise(cluster, levelFor('oldValues'));
   const { revision } = await clock.until(client.put('default', 'k', 'value'));
@@ -27,7 +27,7 @@ test('a value that was removed comes again when the first answer was lost', asyn
   t.is(await clock.until(client.getdel('default', 'k')), undefined, 'and to nobody else');
 });
 
-test('while an old node may be there it does not happen, and the error says why', async (t) => {
+test('the write is refused with the reason while an old node may be in the cluster', async (t) => {
   const { cluster, client, clock } = await startFixture();
   await clock.until(client.put('default', 'k', 'value'));
   raise(cluster, levelFor('oldValues') - 1);
@@ -39,7 +39,7 @@ test('while an old node may be there it does not happen, and the error says why'
   t.is((await clock.until(client.get('default', 'k')))?.value.toString(), 'value');
 });
 
-test('a value that no answer could carry stays where it is', async (t) => {
+test('a value too large for a response is not removed', async (t) => {
   const { cluster, client, clock } = await startFixture({ maxPayloadBytes: 10_000 });
   raise(cluster, levelFor('oldValues'));
   await clock.until(client.put('default', 'k', 'x'.repeat(9000)));
@@ -53,7 +53,7 @@ test('a value that no answer could carry stays where it is', async (t) => {
   t.is((await clock.until(client.get('default', 'k')))?.value.length, 9000);
 });
 
-test('in a new cluster it waits for the level', async (t) => {
+test('in a new cluster the write waits for the feature level', async (t) => {
   const { cluster, client, clock } = await startFixture();
   await clock.until(client.put('default', 'k', 'value'));
   clock.after(1500, () => raise(cluster, levelFor('oldValues')));

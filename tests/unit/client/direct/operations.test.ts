@@ -1,4 +1,6 @@
-/** Goal: what callers get for single keys: values, revisions, conditions, and errors for wrong arguments. */
+/**
+ * Goal: single-key operations return the right values and revisions, check conditions, and refuse invalid arguments.
+ */
 import test from '#ava';
 import { bucketId, isRingraftError, type RingraftError } from '../../../../src/base/index.js';
 import { connectClient, type WriteOptions } from '../../../../src/client/direct/index.js';
@@ -11,7 +13,7 @@ import { VirtualClock } from '../../../support/virtual-clock.js';
 
 test.before(initHash);
 
-test('a value put is got with its revision and the level it was read at', async (t) => {
+test('a get returns the value with its revision and the consistency level of the read', async (t) => {
   const { clock, client } = await startFixture();
   const { revision } = await clock.until(client.put('default', 'k', 'v'));
   const got = await clock.until(client.get('default', 'k'));
@@ -27,7 +29,7 @@ test('a missing key is undefined, an empty value is not', async (t) => {
   t.is((await clock.until(client.get('default', 'k')))?.value.length, 0);
 });
 
-test('keys of two buckets do not meet', async (t) => {
+test('keys of two buckets do not collide', async (t) => {
   const { clock, client } = await startFixture();
   await clock.until(client.put('default', 'k', '1'));
   await clock.until(client.put('cities', 'k', '2'));
@@ -43,14 +45,14 @@ test('binary keys and values survive the round trip', async (t) => {
   t.deepEqual((await clock.until(client.get('default', key)))?.value, value);
 });
 
-test('a delete says whether the key was there', async (t) => {
+test('a delete reports whether the key existed', async (t) => {
   const { clock, client } = await startFixture();
   await clock.until(client.put('default', 'k', 'v'));
   t.true((await clock.until(client.delete('default', 'k'))).found);
   t.false((await clock.until(client.delete('default', 'k'))).found);
 });
 
-test('a condition that does not hold is CONFLICT with the revision found', async (t) => {
+test('a failed condition is CONFLICT with the current revision', async (t) => {
   const { clock, client } = await startFixture();
   const { revision } = await clock.until(client.put('default', 'k', 'v'));
   const refused: WriteOptions[] = [{ ifAbsent: true }, { ifRevision: revision + 5 }, { ifValue: Buffer.from('w') }];
@@ -86,7 +88,7 @@ test('wrong arguments are BAD_REQUEST and nothing is sent', async (t) => {
   t.is(cluster.batches.length, 0);
 });
 
-test('an unknown bucket is NOT_FOUND after the map was asked for a few times, within a second', async (t) => {
+test('an unknown bucket is NOT_FOUND after a few map refreshes, within a second', async (t) => {
   const { clock, cluster, client } = await startFixture();
   await clock.advance(1000);
   const before = cluster.mapRequests;
@@ -100,7 +102,7 @@ test('an unknown bucket is NOT_FOUND after the map was asked for a few times, wi
   t.true(clock.nowMs() < 2000);
 });
 
-test('a bucket that is newer than the map at hand is found', async (t) => {
+test('a bucket that is newer than the cached map is found', async (t) => {
   const { clock, cluster, client } = await startFixture();
   await clock.advance(1000);
   Object.assign(cluster.map, { epoch: 2, buckets: [...cluster.map.buckets, { id: 7, name: 'fresh' }] });
@@ -109,7 +111,7 @@ test('a bucket that is newer than the map at hand is found', async (t) => {
   t.is(cluster.batches[0]?.batch.mapEpoch, 2);
 });
 
-test('a bucket that was created a moment ago is found, though the first nodes asked have not heard of it', async (t) => {
+test('a newly created bucket is found although the first nodes tried do not know it yet', async (t) => {
   const { clock, cluster, client } = await startFixture();
   await clock.advance(1000);
   const put = client.put('fresh', 'k', 'v');
@@ -119,7 +121,7 @@ test('a bucket that was created a moment ago is found, though the first nodes as
   t.is(cluster.batches[0]?.batch.operations[0]?.bucketId as number, 7);
 });
 
-test('where a bucket was removed and its name has a new one, operations go there; else they are NOT_FOUND', async (t) => {
+test('operations on a removed bucket go to a new one of that name, or else are NOT_FOUND', async (t) => {
   const { clock, cluster, client } = await startFixture();
   await clock.until(client.put('cities', 'k', 'old'));
   await clock.advance(200);
@@ -145,7 +147,7 @@ test('where a bucket was removed and its name has a new one, operations go there
   t.true(clock.nowMs() - startMs < 100, 'at once, when the map says so');
 });
 
-test('connecting where no node listens is UNREACHABLE and names the subject', async (t) => {
+test('connecting without a subscribed node is UNREACHABLE and names the subject', async (t) => {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
   const error = await rejection(clock, connectClient(bus, { cluster: 'test', clock, ownsBus: true }));
@@ -155,7 +157,7 @@ test('connecting where no node listens is UNREACHABLE and names the subject', as
   t.true(bus.closed);
 });
 
-test('connecting where nobody answers is UNREACHABLE after the time-out', async (t) => {
+test('connecting without a response is UNREACHABLE after the timeout', async (t) => {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
   bus.subscribe('client', '_kv.test.map', () => {});
@@ -164,7 +166,7 @@ test('connecting where nobody answers is UNREACHABLE after the time-out', async 
   t.regex((error as Error).message, /nobody answered on _kv\.test\.map/);
 });
 
-test('a node that answers an error instead of a map is believed', async (t) => {
+test('an error response to a map request is passed on', async (t) => {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
   bus.subscribe('client', '_kv.test.map', ({ replyTo }) => {
@@ -189,7 +191,7 @@ test('administration: status, metrics, and a transfer that resolves once the tar
   t.true(isRingraftError(await rejection(clock, client.nodeStatus('no such!')), 'BAD_REQUEST'));
 });
 
-test('administration: a transfer is asked for again where the target has handed back before anybody saw it lead', async (t) => {
+test('administration: a transfer is repeated if the target handed leadership back before it was seen to lead', async (t) => {
   const { clock, cluster, client } = await startFixture();
   const { leaders } = cluster;
   const first = leaders[0] as (typeof leaders)[number];
@@ -200,7 +202,7 @@ test('administration: a transfer is asked for again where the target has handed 
   t.is(leaders[0] as string, 'n3');
 });
 
-test('administration: a rebuild is asked of the node, unless there is no such shard or no majority without it', async (t) => {
+test('administration: a rebuild is sent to the node, unless the shard does not exist or has no majority without it', async (t) => {
   const { clock, cluster, client } = await startFixture();
   await clock.until(client.rebuildReplica(2, 'n3'));
   t.deepEqual(cluster.rebuilds, ['2 on n3']);
@@ -217,7 +219,7 @@ test('administration: a rebuild is asked of the node, unless there is no such sh
   t.is(cluster.rebuilds.length, 1);
 });
 
-test('administration: a transfer that nobody takes on tells why: no leader, or a membership that changes', async (t) => {
+test('administration: a transfer that no node accepts reports why: no leader, or a membership change', async (t) => {
   const { clock, cluster, client } = await startFixture();
   cluster.leaders[0] = null;
   const leaderless = await rejection(clock, client.transferLeader(1, 'n3', 500));

@@ -1,6 +1,6 @@
 /**
- * Goal: an option that is misspelt, means nothing where it stands or is of another type is refused with the name that was
- * meant, before anything is sent; what promises nothing less when it is left out is let through.
+ * Goal: an option that is misspelt, inapplicable or of the wrong type is refused with the intended name before anything
+ * is sent. An option is accepted if ignoring it weakens no guarantee.
  */
 import { createServer } from 'node:net';
 import test, { type ExecutionContext } from '#ava';
@@ -34,7 +34,7 @@ const scans: Calls = {
   count: (client, options) => client.count('default', options),
 };
 
-/** Each call with each of the options is refused with that message, and no node hears of any. */
+/** Asserts that each call refuses each case with the given message, and that no node receives a request. */
 async function refuses(t: ExecutionContext, calls: Calls, cases: readonly (readonly [unknown, string])[]) {
   const { clock, cluster, client } = await startFixture();
   for (const [name, call] of Object.entries(calls)) {
@@ -55,7 +55,7 @@ test('a misspelt option of a write is refused with the name that was meant', (t)
     [{ timeout: 5 }, 'unknown option timeout; did you mean timeoutMs (milliseconds)?'],
   ]));
 
-test('a time to live without its unit is refused with the unit', (t) => {
+test('a TTL without a unit is refused, and the error names the unit', (t) => {
   const { append = () => Promise.resolve(), incr = append } = writes;
   return refuses(t, { append, incr }, [
     [{ ttl: '1h' }, 'unknown option ttl; did you mean ttlMs (milliseconds)?'],
@@ -74,7 +74,7 @@ test('only a put takes a lease', async (t) => {
   await refuses(t, { append }, [[{ lease: '{a}/b' }, `unknown option lease; known here: ${known}`]]);
 });
 
-test('an option of a write with a value of another type is refused', (t) =>
+test('a write option of the wrong type is refused', (t) =>
   refuses(t, writes, [
     [{ ifRevision: '1' }, 'ifRevision is a number, not the text "1"'],
     [{ ifRevision: null }, 'ifRevision is a number, not null'],
@@ -87,12 +87,12 @@ test('an option of a write with a value of another type is refused', (t) =>
     [null, 'options are an object, not null'],
   ]));
 
-test('a deletion has no time to live', (t) => {
+test('a delete takes no TTL', (t) => {
   const { delete: one = () => Promise.resolve(), deleteMany = one } = writes;
   return refuses(t, { one, deleteMany }, [[{ ttlMs: 5 }, 'ttlMs means nothing to a deletion']]);
 });
 
-test('a read takes no conditions, and levels that there are', (t) =>
+test('a read takes no conditions, and only known consistency levels', (t) =>
   refuses(t, reads, [
     [{ ifRevision: 1 }, 'ifRevision means nothing to a read'],
     [{ ttlMs: 1000 }, 'ttlMs means nothing to a read'],
@@ -120,7 +120,7 @@ test('conditions hold for every kind of write', async (t) => {
   }
 });
 
-test('options that are undefined, or that ask for less than there is, change nothing', async (t) => {
+test('options that are undefined, or that request less than is guaranteed anyway, change nothing', async (t) => {
   const { clock, client } = await startFixture();
   const shared = { timeoutMs: 1000, consistency: 'lease', requestId: 'a', ifRevision: undefined, ttl: undefined };
   for (const [name, call] of Object.entries({ ...writes, ...reads, ...scans })) {
@@ -129,13 +129,13 @@ test('options that are undefined, or that ask for less than there is, change not
   await t.notThrowsAsync(clock.until(client.get('default', 'k', Object.create({ timeoutMs: 5 }))));
 });
 
-test('a misspelt option is found where it is inherited', async (t) => {
+test('an inherited misspelt option is detected', async (t) => {
   const { clock, client } = await startFixture();
   const options = Object.create({ ifRevison: 1 }) as object;
   t.like(await rejection(clock, client.put('default', 'k', 'v', options)), { code: 'BAD_REQUEST' });
 });
 
-test('touch takes the time to live before its options, and no other one in them', async (t) => {
+test('touch takes the TTL before its options, and refuses a second one among them', async (t) => {
   const { clock, cluster, client } = await startFixture();
   const error = await rejection(clock, client.touch('default', 'k', undefined, { ttlMs: 1000 }));
   t.like(error, { code: 'BAD_REQUEST', message: 'touch takes ttlMs before its options, not in them' });
@@ -179,7 +179,7 @@ test('keys and values are text or bytes', async (t) => {
   t.is(cluster.batches.length, 0);
 });
 
-test('the letters of a text are no list of keys, and neither is a pair of them a pair', async (t) => {
+test('a string is not taken for a list of keys, nor a two-letter string for a pair', async (t) => {
   const { clock, cluster, client } = await startFixture();
   const calls = [
     () => client.deleteMany('default', 'ab' as never),
@@ -195,7 +195,7 @@ test('the letters of a text are no list of keys, and neither is a pair of them a
   t.is(cluster.batches.length, 0);
 });
 
-test('an operation of a batch with a mistake fails alone', async (t) => {
+test('an invalid operation in a batch fails alone', async (t) => {
   const { clock, cluster, client } = await startFixture();
   const wrong: readonly (readonly [unknown, RegExp])[] = [
     [
@@ -234,7 +234,7 @@ test('what was written in a batch is read back with the same objects', async (t)
   t.like(found, { ok: true, result: { result: { value: Buffer.from('v') } } });
 });
 
-test('a client is not connected with options that it does not know, and closes a bus of its own', async (t) => {
+test('connecting with unknown options fails, and closes a bus that the client owns', async (t) => {
   const clock = new VirtualClock();
   for (const [options, message] of [
     [{ cluster: 'test', timeout: 5 }, /^unknown option timeout; did you mean timeoutMs \(milliseconds\)\?$/],
@@ -259,7 +259,7 @@ test('one object may hold the options of the connection and of the client', asyn
   t.like(error, { code: 'UNREACHABLE' });
 });
 
-test('options of the connection to NATS are known, and no password stands in a message', (t) => {
+test('NATS connection options are validated, and no error message contains a password', (t) => {
   const given = { servers: ['nats://127.0.0.1'], name: 'test' };
   for (const [options, message] of [
     [{ servers: undefined }, 'the option servers is missing'],
@@ -275,7 +275,7 @@ test('options of the connection to NATS are known, and no password stands in a m
   t.is(wrongNatsOption({ ...given, user: undefined, tls: { caFile: undefined }, connectTimeoutMs: 5 }), undefined);
 });
 
-test('nobody is connected to with a misspelt option', async (t) => {
+test('no connection is opened with a misspelt option', async (t) => {
   let connections = 0;
   const server = createServer((socket) => {
     connections++;

@@ -1,5 +1,5 @@
 /**
- * Goal: the client never says that an order had no effect when an earlier attempt may have carried it out.
+ * Goal: the client never reports that an admin command had no effect when an earlier attempt may have executed it.
  * Method: a fake manager refuses every request, and its first responses can be lost.
  */
 import test from '#ava';
@@ -22,7 +22,7 @@ test('the refusal of a first attempt is definite', async (t) => {
   t.like(await refusalOf(order, 0), { code: 'CONFLICT', happened: 'no' });
 });
 
-test('an order that is refused after a lost response may have happened', async (t) => {
+test('an admin command that is refused after a lost response may have happened', async (t) => {
   t.like(await refusalOf(order, 1), { code: 'CONFLICT', message: 'it exists', happened: 'unknown' });
 });
 
@@ -32,7 +32,7 @@ test('a query has no effect, however often it was sent', async (t) => {
 
 type Received = Readonly<Record<string, unknown>>;
 
-/** A manager of a release: it knows no order ids, and needs `delayMs` for each order. */
+/** Simulates the manager of an older release: it does not support command ids, and takes `delayMs` for each command. */
 async function withReleasedManager(delayMs: number, isThere: boolean) {
   const fixture = await startFixture();
   const { clock, bus } = fixture;
@@ -53,17 +53,17 @@ async function withReleasedManager(delayMs: number, isThere: boolean) {
   return fixture;
 }
 
-test('the late response of a slow manager that knows no order ids counts', async (t) => {
+test('the late response of a slow manager without command ids counts', async (t) => {
   const { clock, client } = await withReleasedManager(5000, false);
   t.deepEqual(await clock.until(client.manage(order, 20_000)), { done: true, epoch: 7 });
 });
 
-test('an order is definitely refused once a slow manager has refused every attempt', async (t) => {
+test('an admin command is definitely refused once a slow manager has refused every attempt', async (t) => {
   const { clock, client } = await withReleasedManager(2500, true);
   t.like(await rejection(clock, client.manage(order, 20_000)), { code: 'CONFLICT', happened: 'no' });
 });
 
-test('an order that is under way when its client is closed may have happened', async (t) => {
+test('an admin command in flight when its client is closed may have happened', async (t) => {
   const { clock, client } = await withReleasedManager(1000, false);
   const refusal = rejection(clock, client.manage(order, 20_000));
   clock.after(500, () => void client.close());

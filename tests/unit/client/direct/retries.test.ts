@@ -1,6 +1,6 @@
 /**
- * Goal: refusals and losses are met with the right retry, and what callers are told of an operation's fate is true.
- * Method: fake nodes that follow a script, on a virtual clock.
+ * Goal: refusals and losses lead to the right retry, and the reported outcome of an operation is true.
+ * Method: scripted fake nodes on a virtual clock.
  */
 import test from '#ava';
 import { type ErrorCode, isRingraftError, type NodeId, type RingraftError } from '../../../../src/base/index.js';
@@ -29,7 +29,7 @@ test('NOT_LEADER with a hint is followed at once', async (t) => {
   t.is(nodesAsked(fixture).at(-1), 'n2', 'and remembered');
 });
 
-test('hints that lead in a circle are followed with pauses', async (t) => {
+test('circular leader hints are followed with backoff', async (t) => {
   const fixture = await oneShard({ timeoutMs: 1000 });
   const { clock, cluster, client } = fixture;
   cluster.script = ({ requestId }, node) =>
@@ -41,7 +41,7 @@ test('hints that lead in a circle are followed with pauses', async (t) => {
   t.true(cluster.batches.length > 10);
 });
 
-test('without a leader every replica is asked, with pauses, until there is one', async (t) => {
+test('without a leader every replica is tried, with backoff, until there is one', async (t) => {
   const fixture = await oneShard();
   const { clock, cluster, client } = fixture;
   cluster.leadAll(null);
@@ -55,7 +55,7 @@ test('without a leader every replica is asked, with pauses, until there is one',
   t.deepEqual([...new Set(sequencesSent(fixture))], [1]);
 });
 
-test('a write refused by all until its time is out is NO_LEADER and did not happen', async (t) => {
+test('a write that all nodes refuse until the timeout is NO_LEADER and did not happen', async (t) => {
   const { clock, cluster, client } = await oneShard({ timeoutMs: 700 });
   cluster.leadAll(null);
   const error = (await rejection(clock, client.put('default', 'k', 'v'))) as RingraftError;
@@ -64,7 +64,7 @@ test('a write refused by all until its time is out is NO_LEADER and did not happ
   t.true(clock.nowMs() < 800);
 });
 
-test('BUSY is met with pauses and the same node', async (t) => {
+test('BUSY is retried on the same node with backoff', async (t) => {
   const fixture = await oneShard();
   const { clock, cluster, client } = fixture;
   let refusals = 5;
@@ -78,7 +78,7 @@ test('BUSY is met with pauses and the same node', async (t) => {
   t.is(cluster.applied.length, 1);
 });
 
-test('BUSY until the time is out is BUSY and did not happen', async (t) => {
+test('BUSY until the timeout is BUSY and did not happen', async (t) => {
   const { clock, cluster, client } = await oneShard({ timeoutMs: 500 });
   cluster.script = ({ requestId }) => refusal(requestId, 'BUSY', { message: 'its memory is full' });
   const error = (await rejection(clock, client.put('default', 'k', 'v'))) as RingraftError;
@@ -99,7 +99,7 @@ test('a lost message is sent again with the same sequence and another request id
   t.true(clock.nowMs() >= 400 && clock.nowMs() < 500);
 });
 
-test('a write whose answers are lost is applied once', async (t) => {
+test('a write whose responses are lost is applied once', async (t) => {
   const { clock, cluster, client } = await oneShard();
   let losses = 3;
   cluster.script = (_operation, node) => (node === 'n1' && losses-- > 0 ? 'unanswered' : undefined);
@@ -108,7 +108,7 @@ test('a write whose answers are lost is applied once', async (t) => {
   t.is(cluster.applied.length, 1);
 });
 
-test('an unknown fate is asked again with the same sequence: no double application', async (t) => {
+test('a write with an unknown outcome is retried with the same sequence, and applied once', async (t) => {
   const { clock, cluster, client } = await oneShard();
   let executed = false;
   cluster.script = ({ requestId, kind }) => {
@@ -120,7 +120,7 @@ test('an unknown fate is asked again with the same sequence: no double applicati
   t.is(cluster.applied.length, 1);
 });
 
-test('a write that nobody answers is TIMEOUT with an unknown fate, a read did not happen', async (t) => {
+test('an unanswered write is TIMEOUT with an unknown outcome, and an unanswered read did not happen', async (t) => {
   const { clock, cluster, client } = await oneShard({ timeoutMs: 1500 });
   cluster.script = () => 'lost';
   const put = client.put('default', 'k', 'v');
@@ -134,7 +134,7 @@ test('a write that nobody answers is TIMEOUT with an unknown fate, a read did no
   t.is(readError.happened, 'no');
 });
 
-test('a write is not sent again by a machine that slept for longer than the shard may remember', async (t) => {
+test('a write is not resent after the machine slept for longer than the shard may keep its session', async (t) => {
   const fixture = await oneShard({ timeoutMs: 10_000 });
   const { clock, cluster, client } = fixture;
   cluster.script = () => 'unanswered';
@@ -149,7 +149,7 @@ test('a write is not sent again by a machine that slept for longer than the shar
   t.is(cluster.applied.length, 1);
 });
 
-test('one lost attempt among refusals leaves the fate unknown', async (t) => {
+test('one lost attempt among refusals leaves the outcome unknown', async (t) => {
   const { clock, cluster, client } = await oneShard({ timeoutMs: 2000 });
   let attempts = 0;
   cluster.script = ({ requestId }) => (attempts++ === 0 ? 'lost' : refusal(requestId, 'NOT_LEADER'));
@@ -158,7 +158,7 @@ test('one lost attempt among refusals leaves the fate unknown', async (t) => {
   t.is(error.happened, 'unknown');
 });
 
-test('a node that may have proposed the write leaves the fate unknown', async (t) => {
+test('a node that may have proposed the write leaves the outcome unknown', async (t) => {
   const { clock, cluster, client } = await oneShard({ timeoutMs: 600 });
   let attempts = 0;
   cluster.script = ({ requestId }) => refusal(requestId, 'NOT_LEADER', { maybeHappened: attempts++ === 0 });
@@ -167,7 +167,7 @@ test('a node that may have proposed the write leaves the fate unknown', async (t
   t.is(error.happened, 'unknown');
 });
 
-test('a late answer to an attempt given up settles the operation', async (t) => {
+test('a late response to an abandoned attempt settles the operation', async (t) => {
   const { clock, cluster, bus, client } = await oneShard();
   let held: (() => void) | undefined;
   bus.filter = ({ subject, payload }) => {
@@ -183,7 +183,7 @@ test('a late answer to an attempt given up settles the operation', async (t) => 
   t.is((await clock.until(put, 5)).revision, 1);
 });
 
-test('pending operations of a node that is gone go elsewhere at once', async (t) => {
+test('pending operations of a dead node fail over at once', async (t) => {
   const fixture = await oneShard();
   const { clock, cluster, client } = fixture;
   cluster.stop('n1' as NodeId);
@@ -205,7 +205,7 @@ test('when no node is left a write is NO_LEADER and did not happen', async (t) =
   t.regex(error.message, /nobody listens/);
 });
 
-test('a node that dies with operations in its hands leaves their fate unknown, and the others’ known', async (t) => {
+test('when a node dies, only the operations that it had received have an unknown outcome', async (t) => {
   const { clock, cluster, client } = await oneShard({ timeoutMs: 1000 });
   cluster.script = () => 'lost';
   const first = client.put('default', 'first', 'v');
@@ -215,7 +215,7 @@ test('a node that dies with operations in its hands leaves their fate unknown, a
   t.is(((await rejection(clock, first)) as RingraftError).happened, 'unknown');
   const error = (await rejection(clock, second)) as RingraftError;
   t.true(error.happened === 'unknown' || error.code === 'NO_LEADER', 'the 503 cannot be told from one for the first');
-  // From here on every batch came back.
+  // From here on every batch is refused for lack of responders.
   const third = (await rejection(clock, client.put('default', 'third', 'v'))) as RingraftError;
   t.is(third.code, 'NO_LEADER');
   t.is(third.happened, 'no');
@@ -232,7 +232,7 @@ test('a node that comes back is used again', async (t) => {
   t.is(nodesAsked(fixture).at(-1), 'n1');
 });
 
-test('WRONG_SHARD renews the map', async (t) => {
+test('WRONG_SHARD refreshes the map', async (t) => {
   const { clock, cluster, client } = await oneShard();
   await clock.advance(1000);
   const before = cluster.mapRequests;
@@ -242,7 +242,7 @@ test('WRONG_SHARD renews the map', async (t) => {
   t.true(cluster.mapRequests > before);
 });
 
-test('an answer from a node with a newer map renews the client’s, at most once a second', async (t) => {
+test('a response from a node with a newer map refreshes the client’s map, at most once a second', async (t) => {
   const { clock, cluster, client } = await oneShard();
   await clock.advance(2000);
   const before = cluster.mapRequests;
@@ -262,7 +262,7 @@ test('an answer from a node with a newer map renews the client’s, at most once
   t.is(cluster.mapRequests, before + 2, 'and then it is as new as theirs');
 });
 
-test('answers that no retry can better are given as they are', async (t) => {
+test('non-retryable responses are returned unchanged', async (t) => {
   const { clock, cluster, client } = await oneShard();
   const final: ErrorCode[] = ['TOO_LARGE', 'BAD_REQUEST', 'DENIED', 'SESSION_EXPIRED', 'DISK_FULL', 'CORRUPT'];
   for (const code of final) {
@@ -275,7 +275,7 @@ test('answers that no retry can better are given as they are', async (t) => {
   t.is(cluster.batches.length, final.length);
 });
 
-test('a final answer after an attempt was lost leaves the fate unknown', async (t) => {
+test('a final response after a lost attempt leaves the outcome unknown', async (t) => {
   const { clock, cluster, client } = await oneShard();
   let attempts = 0;
   cluster.script = ({ requestId }) => (attempts++ === 0 ? 'lost' : refusal(requestId, 'SESSION_EXPIRED'));
@@ -304,7 +304,7 @@ test('a write that never left a disconnected client is UNREACHABLE and did not h
   t.is(error.happened, 'no');
 });
 
-test('answers lost with a connection are asked for again as soon as it is back', async (t) => {
+test('requests whose responses were lost with a connection are resent on reconnect', async (t) => {
   const { clock, bus, cluster, client } = await oneShard();
   let losses = 1;
   cluster.script = () => (losses-- > 0 ? 'unanswered' : undefined);
@@ -319,7 +319,7 @@ test('answers lost with a connection are asked for again as soon as it is back',
   t.is(cluster.applied.length, 1);
 });
 
-test('operations waiting for room run into their deadlines too', async (t) => {
+test('operations that wait for the window also time out', async (t) => {
   const { clock, cluster, client } = await oneShard({ maxInFlight: 2, timeoutMs: 500 });
   cluster.script = () => 'lost';
   const puts = Array.from({ length: 6 }, (_, at) => client.put('default', `k${at}`, 'v'));

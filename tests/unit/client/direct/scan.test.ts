@@ -1,6 +1,6 @@
 /**
- * Goal: a scan gives exactly the live keys of its interval, in order, whatever pages, leaders and losses do.
- * Method: compared with a sorted array; fast-check chooses keys, options and page sizes.
+ * Goal: a scan returns exactly the live keys of its range, in order, despite paging, leader changes and losses.
+ * Method: it is compared with a sorted array; fast-check chooses keys, options and page sizes.
  */
 import test from '#ava';
 import { isRingraftError, type NodeId } from '../../../../src/base/index.js';
@@ -28,10 +28,10 @@ async function filled(count: number, options: Parameters<typeof startFixture>[0]
 const names = (from: number, to: number): string[] =>
   Array.from({ length: to - from }, (_, at) => `k${String(from + at).padStart(5, '0')}`);
 
-test('a scan gives what a sorted model gives, for any interval, limit, direction and page size', async (t) => {
+test('a scan matches a sorted model, for any range, limit, direction and page size', async (t) => {
   const few = (minLength: number) =>
     fc.uint8Array({ minLength, maxLength: 3 }).map((array) => Buffer.from(array.map((byte) => byte % 4)));
-  // Those with the same tag lie in one shard.
+  // Keys with the same hash tag are in one shard.
   const tagged = fc.tuple(fc.constantFrom('{\x01}', '{\x02}', '{}', '{', '\x01{\x01}'), few(0));
   const bytes = fc.oneof(
     few(1),
@@ -98,19 +98,19 @@ for (const nodes of [3, 4]) {
   });
 }
 
-test('what a node does not vouch for is asked of its leaders, each once a page', async (t) => {
+test('shards that a node does not vouch for are read from their leaders, with one request each per page', async (t) => {
   const fixture = await filled(300);
   t.deepEqual(await keysOf(fixture), names(0, 300));
   t.is(fixture.cluster.scanRequests, 3);
 });
 
-test('keys only leaves the values out', async (t) => {
+test('keysOnly omits the values', async (t) => {
   const { clock, client } = await filled(3);
   const items = await clock.until(collect(client.scan('default', { keysOnly: true })));
   t.true(items.every(({ value, revision }) => value.length === 0 && revision > 0));
 });
 
-test('a shard whose leader moved between pages is read on at its new leader', async (t) => {
+test('a scan continues at the new leader when leadership moves between pages', async (t) => {
   const fixture = await filled(200);
   const { clock, cluster, client } = fixture;
   cluster.scanPagePairs = 10;
@@ -128,7 +128,7 @@ test('a shard whose leader moved between pages is read on at its new leader', as
   t.deepEqual(found, names(0, 200));
 });
 
-test('a node that dies in the midst of a scan is replaced by those that took over', async (t) => {
+test('a scan continues on the new leaders when a node dies', async (t) => {
   const fixture = await filled(200);
   const { clock, cluster, client } = fixture;
   cluster.scanPagePairs = 10;
@@ -148,14 +148,14 @@ test('a node that dies in the midst of a scan is replaced by those that took ove
   t.deepEqual(found, names(0, 200).reverse());
 });
 
-test('lost pages are asked for again', async (t) => {
+test('lost pages are requested again', async (t) => {
   const fixture = await filled(100, { timeoutMs: 20_000 });
   let losses = 3;
   fixture.bus.filter = ({ subject }) => !(subject.includes('.scan.') && losses-- > 0);
   t.deepEqual(await keysOf(fixture), names(0, 100));
 });
 
-test('a scan over a shard without a leader fails with NO_LEADER when its time is out', async (t) => {
+test('a scan over a shard without a leader fails with NO_LEADER at its timeout', async (t) => {
   const { clock, cluster, client } = await filled(10, { timeoutMs: 800 });
   cluster.leaders[3] = null;
   const error = await rejection(clock, collect(client.scan('default')));
@@ -163,7 +163,7 @@ test('a scan over a shard without a leader fails with NO_LEADER when its time is
   t.regex((error as Error).message, /shard 4/);
 });
 
-test('keys that begin with a whole tag are asked of their shard alone, whatever becomes of the others', async (t) => {
+test('a prefix with a complete hash tag is scanned on its shard alone, whatever happens to the others', async (t) => {
   const fixture = await startFixture({ shards: 8, timeoutMs: 800 });
   const { clock, client, cluster, bus } = fixture;
   const keys = ['line/{a}/1', 'line/{a}/2', 'line/{a}/3', 'line/{b}/1'];
@@ -183,7 +183,7 @@ test('keys that begin with a whole tag are asked of their shard alone, whatever 
   t.deepEqual(await keysOf(fixture, { prefix: Buffer.from('line/{a}/') }), keys.slice(0, 3));
   t.deepEqual(await keysOf(fixture, { gte: Buffer.from('line/{a}/2'), lt: Buffer.from('line/{a}/3') }), ['line/{a}/2']);
   t.is(asked, 2);
-  // Its end lies behind keys of other tags.
+  // This range extends over keys with other tags.
   const error = await rejection(
     clock,
     keysOf(fixture, { gte: Buffer.from('line/{a}/2'), lt: Buffer.from('line/{b}/2') }),
@@ -191,7 +191,7 @@ test('keys that begin with a whole tag are asked of their shard alone, whatever 
   t.true(isRingraftError(error, 'NO_LEADER'));
 });
 
-test('a scan that is broken off leaves nothing behind', async (t) => {
+test('an abandoned scan leaks nothing', async (t) => {
   const { clock, cluster, client } = await filled(100);
   cluster.scanPagePairs = 5;
   const iterator = client.scan('default')[Symbol.asyncIterator]();
@@ -201,7 +201,7 @@ test('a scan that is broken off leaves nothing behind', async (t) => {
   t.is(clock.armed, 0);
 });
 
-test('a close in the midst of a scan rejects with CLOSED', async (t) => {
+test('closing the client during a scan rejects it with CLOSED', async (t) => {
   const { clock, bus, client } = await filled(10);
   bus.filter = ({ subject }) => !subject.includes('.scan.');
   const scan = rejection(clock, collect(client.scan('default')));
@@ -210,13 +210,13 @@ test('a close in the midst of a scan rejects with CLOSED', async (t) => {
   t.true(isRingraftError(await scan, 'CLOSED'));
 });
 
-/** No request for a page arrives for so long from now on, and no answer to one under way. */
+/** Drops page requests, and the responses to those in flight, for the next `forMs`. */
 function silence({ bus, clock }: Fixture, forMs: number): void {
   const endMs = clock.nowMs() + forMs;
   bus.filter = ({ subject }) => clock.nowMs() >= endMs || !/\.scan\.|\.r\d+$/.test(subject);
 }
 
-test('a scan that has begun goes on after a silence, from where its last page ended', async (t) => {
+test('a scan resumes after an outage from the end of its last page', async (t) => {
   const fixture = await filled(300, { timeoutMs: 1000 });
   const { clock, cluster, client } = fixture;
   cluster.scanPagePairs = 10;
@@ -231,7 +231,7 @@ test('a scan that has begun goes on after a silence, from where its last page en
   }
 });
 
-test('a scan ends when nothing has come for as long as its caller waits, and not before anything could', async (t) => {
+test('a scan times out after a silence as long as its timeout, and not before a page could arrive', async (t) => {
   const fixture = await filled(300, { timeoutMs: 1000 });
   const { clock, cluster, client } = fixture;
   cluster.scanPagePairs = 10;
@@ -254,7 +254,7 @@ test('a scan ends when nothing has come for as long as its caller waits, and not
   t.true(clock.nowMs() - silentMs < 11_000);
 });
 
-test('who reads slowly does not pay for a silence in which nothing was wanted', async (t) => {
+test('a silence while a slow reader needs no page does not count towards the timeout', async (t) => {
   const fixture = await filled(300, { timeoutMs: 1000 });
   const { clock, cluster, client } = fixture;
   cluster.scanPagePairs = 10;
@@ -277,14 +277,14 @@ async function* slowly(fixture: Fixture, items: AsyncIterable<ScanItem>): AsyncG
   }
 }
 
-test('time in which the process did not run is no silence of a node', async (t) => {
+test('a pause of the client process does not count as silence of a node', async (t) => {
   const fixture = await filled(300, { timeoutMs: 5000 });
   const { clock, bus, cluster, client } = fixture;
   cluster.scanPagePairs = 10;
   let requests = 0;
   bus.filter = ({ subject }) => {
     if (!subject.includes('.scan.') || ++requests % 10 !== 5) return true;
-    // Stopped for a minute, with a message lost: the timer is the first to know.
+    // The process pauses for a minute and a message is lost, so the timer fires first.
     clock.skip(60_000);
     return false;
   };
@@ -295,7 +295,7 @@ test('time in which the process did not run is no silence of a node', async (t) 
   );
 });
 
-test('items say when they expire, also where nodes do not tell it with the page', async (t) => {
+test('items have their expiry time, also when nodes do not send it with the page', async (t) => {
   const { client, cluster, clock } = await startFixture();
   await clock.until(client.put('default', 'for ever', '1'));
   await clock.until(client.put('default', 'an hour', '2', { ttlMs: 3_600_000 }));
@@ -309,7 +309,7 @@ test('items say when they expire, also where nodes do not tell it with the page'
   t.deepEqual(await expiries({ withExpiry: true }), told);
 });
 
-test('a scan of given replicas has the keys of those shards, and asks no other node', async (t) => {
+test('a scan of given replicas returns the keys of those shards, and contacts no other node', async (t) => {
   const { clock, bus, client } = await filled(200);
   const { map, leaders } = await clock.until(client.map());
   const ranges = map.shards.filter((_, at) => leaders[at] === 'n2').slice(1);

@@ -1,10 +1,13 @@
-/** Goal: one slow answer does not make a read slow that any replica can serve, and few are asked for nothing. */
+/**
+ * Goal: hedged reads keep one slow response from delaying a read that any replica can serve, with few needless
+ * requests.
+ */
 import test from '#ava';
 import { UsualTime } from '../../../../src/client/direct/usual-time.js';
 import { startFixture } from '../../../support/client-fixture.js';
 import { result } from '../../../support/fake-cluster.js';
 
-test('the usual time is one that nearly all keep to, and follows them', (t) => {
+test('the usual latency covers nearly all responses, and adapts to them', (t) => {
   const usual = new UsualTime();
   const took = (at: number) => (at % 100 < 97 ? 1 + (at % 7) / 10 : 30);
   for (let at = 0; at < 5000; at++) usual.note(took(at));
@@ -13,7 +16,7 @@ test('the usual time is one that nearly all keep to, and follows them', (t) => {
   t.true(usual.ms > 50 && usual.ms < 90, `${usual.ms} ms`);
 });
 
-test('a replica that hangs costs a read of level one little, and quick ones are asked once', async (t) => {
+test('a hanging replica barely delays a read at level one, and fast replicas get one request', async (t) => {
   const { clock, client, cluster } = await startFixture({ shards: 1 });
   let questions = 0;
   let hanging: string | undefined;

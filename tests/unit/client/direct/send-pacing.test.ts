@@ -1,13 +1,16 @@
 /**
- * Goal: with few operations in flight each turn's leave at its end; with many those called lately wait until they are most of all, or as
- * long as one and a half answers take.
- * Method: pacing alone on a virtual clock, with loads and answers that the test says.
+ * Goal: with few operations in flight, those of an event-loop turn are sent at its end. With many, new operations wait
+ * until they are most of all pending ones, or for 1.5 response times.
+ * Method: the pacing runs alone on a virtual clock, with scripted load and responses.
  */
 import test from '#ava';
 import { SendPacing } from '../../../../src/client/direct/send-pacing.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
-/** `call` has `count` operations begin; whatever is sent stays in flight until `answer` ends as many, each after `tookMs`. */
+/**
+ * `call` starts `count` operations. Sent operations stay in flight until `answer` completes them, each with a latency
+ * of `tookMs`.
+ */
 function pacingOf(inFlightBefore: number) {
   const clock = new VirtualClock();
   const sent: { readonly atMs: number; readonly count: number }[] = [];
@@ -33,7 +36,7 @@ function pacingOf(inFlightBefore: number) {
   return { clock, sent, call, answer, pacing };
 }
 
-test('with few in flight the operations of a turn leave at its end, and those of the next one, too', async (t) => {
+test('with few operations in flight, those of each turn are sent at its end', async (t) => {
   const { clock, sent, call, answer } = pacingOf(0);
   call(5);
   t.deepEqual(sent, []);
@@ -51,7 +54,7 @@ test('with few in flight the operations of a turn leave at its end, and those of
   t.is(clock.armed, 0);
 });
 
-test('from eight in flight on a turn of few waits', async (t) => {
+test('with eight or more operations in flight, a small batch waits', async (t) => {
   const { clock, sent, call } = pacingOf(7);
   call(1);
   await clock.advance(0);
@@ -62,7 +65,7 @@ test('from eight in flight on a turn of few waits', async (t) => {
   t.deepEqual(sent.slice(1), [{ atMs: 1, count: 1 }]);
 });
 
-test('what waits leaves as soon as it is two thirds of all', async (t) => {
+test('waiting operations are sent as soon as they are two thirds of all', async (t) => {
   const { clock, sent, call, answer } = pacingOf(90);
   answer(90, 5);
   call(90);
@@ -82,7 +85,7 @@ test('what waits leaves as soon as it is two thirds of all', async (t) => {
   t.is(sent.length, 2);
 });
 
-test('no sending is later after the one before than one and a half answers take', async (t) => {
+test('the gap between sends is at most 1.5 response times', async (t) => {
   const { clock, sent, call, answer } = pacingOf(1000);
   answer(500, 4);
   call(1);
@@ -122,7 +125,7 @@ for (const [tookMs, waitsMs] of [
   });
 }
 
-test('what answers take is smoothed: one late answer among many changes little', async (t) => {
+test('the response time is smoothed: one late response among many changes little', async (t) => {
   const { clock, sent, call, answer } = pacingOf(2000);
   answer(1000, 2);
   answer(1, 66);
@@ -135,7 +138,7 @@ test('what answers take is smoothed: one late answer among many changes little',
   t.is(sent.length, 2);
 });
 
-test('nothing is sent after it was stopped', async (t) => {
+test('nothing is sent after pacing has stopped', async (t) => {
   const { clock, sent, call, pacing } = pacingOf(250);
   call(1);
   await clock.advance(0);

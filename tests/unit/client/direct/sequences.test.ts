@@ -1,6 +1,6 @@
 /**
- * Goal: every write takes effect at most once, and nodes may forget answers below `ackedBelow`.
- * Method: fast-check drives answers out of order, losses and refusals; the fake nodes keep sessions as real ones do.
+ * Goal: every write takes effect at most once, and nodes may forget responses below `ackedBelow`.
+ * Method: fast-check drives out-of-order responses, losses and refusals; the fake nodes keep sessions as real ones do.
  */
 import test from '#ava';
 import { isRingraftError, type ShardId, shardId } from '../../../../src/base/index.js';
@@ -9,7 +9,7 @@ import { startFixture } from '../../../support/client-fixture.js';
 import { refusal, type Verdict } from '../../../support/fake-cluster.js';
 import { fc } from '../../../support/fast-check.js';
 
-test('ackedBelow is the lowest unsettled sequence of the shard, whatever the order of answers', (t) => {
+test('ackedBelow is the lowest unsettled sequence of the shard, whatever the order of responses', (t) => {
   const step = fc.record({ shard: fc.integer({ min: 1, max: 3 }), settle: fc.boolean(), pick: fc.nat() });
   fc.assert(
     fc.property(fc.array(step, { maxLength: 400 }), (steps) => {
@@ -52,7 +52,7 @@ test('a shard’s window is full when its oldest write is too far back, another 
   t.is(window.ackedBelow(shardId(1)), maxSpan + 1);
 });
 
-test('once arcs are others every shard waits for what was unsettled before', (t) => {
+test('after the arcs change, ackedBelow of every shard waits for all earlier unsettled writes', (t) => {
   const window = new SequenceWindow();
   const [a, b, c] = [1, 2, 3].map(shardId) as [ShardId, ShardId, ShardId];
   const [first, second, third] = [window.take(a), window.take(b), window.take(a)];
@@ -72,7 +72,7 @@ test('once arcs are others every shard waits for what was unsettled before', (t)
   );
 });
 
-test('a session that another one begins with counts for the room there is', (t) => {
+test('unsettled writes that a new shard may inherit count towards its window', (t) => {
   const window = new SequenceWindow();
   const [old, next] = [shardId(1), shardId(2)];
   const first = window.take(old);
@@ -95,7 +95,7 @@ test('retried writes take effect once, and no batch carries a sequence below its
       const { clock, cluster, client } = await startFixture({ seed: clientSeed, timeoutMs: 20_000, maxInFlight: 7 });
       let at = 0;
       cluster.script = ({ requestId }): Verdict => {
-        // Finite trouble: the script runs out, and then everything is served.
+        // The faults are finite: once the script runs out, every request is served.
         switch (script[at++]) {
           case 'lost':
             return 'lost';
@@ -127,7 +127,7 @@ test('retried writes take effect once, and no batch carries a sequence below its
   t.pass();
 });
 
-test('a write given up for lack of time is never applied once a later one of its shard is', async (t) => {
+test('a write that timed out is never applied after a later write of its shard', async (t) => {
   const { clock, bus, cluster, client } = await startFixture({ shards: 1, nodes: 1, timeoutMs: 300 });
   let stray: (() => void) | undefined;
   bus.filter = ({ subject, payload, options }) => {
@@ -144,7 +144,7 @@ test('a write given up for lack of time is never applied once a later one of its
   t.is(cluster.applied.length, 1);
 });
 
-test('a shard without a leader does not hold back what others may forget', async (t) => {
+test('a shard without a leader does not hold back ackedBelow of other shards', async (t) => {
   const { clock, cluster, client } = await startFixture({ shards: 2, nodes: 2, timeoutMs: 1000 });
   const keys = Array.from({ length: 200 }, (_, at) => `k${at}`);
   const [stuck = ''] = keys.filter((key) => cluster.shardAt(Buffer.from(key)) === 0);

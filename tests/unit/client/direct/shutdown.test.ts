@@ -1,4 +1,7 @@
-/** Goal: a client that is closed tells other shards first what its transactions came to, and does not wait for those that nobody reaches. */
+/**
+ * Goal: a closing client first sends the outcomes of its transactions to the participant shards, and does not wait for
+ * unreachable ones.
+ */
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
 import { Shutdown } from '../../../../src/client/direct/shutdown.js';
@@ -24,7 +27,7 @@ function start(...endings: readonly Promise<void>[]) {
   return { clock, seen, ending, isOpen };
 }
 
-test('without transactions it ends at once', async (t) => {
+test('a client without transactions closes at once', async (t) => {
   const { seen, ending, isOpen } = start();
   const closed = ending.close();
   t.false(isOpen());
@@ -32,7 +35,7 @@ test('without transactions it ends at once', async (t) => {
   await closed;
 });
 
-test('what transactions have to tell goes first, and is let through', async (t) => {
+test('pending transaction outcomes are delivered before the client closes', async (t) => {
   let tell: () => void = () => {};
   const { clock, seen, ending, isOpen } = start(new Promise((resolve) => (tell = resolve)));
   const closed = ending.close();

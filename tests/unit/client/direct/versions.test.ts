@@ -1,10 +1,16 @@
-/** Goal: while a node may be there that knows no versions, none is asked for them, and what is purged is removed. */
+/**
+ * Goal: while the cluster may have a node without support for versions, no node is asked for them, and a purge becomes
+ * a delete.
+ */
 import test from '#ava';
 import { bucketId, isRingraftError, levelFor } from '../../../../src/base/index.js';
 import { decodeStep, OperationKind, StepKind } from '../../../../src/protocol/wire/index.js';
 import { rejection, startFixture } from '../../../support/client-fixture.js';
 
-/** What nodes were asked for, in a cluster whose newest map has this level; the client has not heard of that map. */
+/**
+ * The kinds of operation that nodes received, in a cluster whose newest map has this feature level. The client has not
+ * seen that map.
+ */
 async function kindsAt(level: number) {
   const { cluster, client, clock } = await startFixture();
   await clock.until(client.put('default', 'k', 'value'));
@@ -17,19 +23,19 @@ async function kindsAt(level: number) {
   return { client, clock, kinds };
 }
 
-test('an old map is renewed before versions are asked for', async (t) => {
+test('a stale map is refreshed before versions are requested', async (t) => {
   const { client, clock, kinds } = await kindsAt(levelFor('history'));
   await clock.until(client.delete('default', 'k', { purge: true }));
   t.deepEqual(kinds, [OperationKind.Purge]);
 });
 
-test('of several keys as well', async (t) => {
+test('a stale map is refreshed before versions of several keys are requested', async (t) => {
   const { client, clock, kinds } = await kindsAt(levelFor('history'));
   await clock.until(client.deleteMany('default', ['k'], { purge: true }));
   t.deepEqual(kinds, [OperationKind.Purge]);
 });
 
-test('without the level a purge is a deletion, and there is no history to read', async (t) => {
+test('without the feature level a purge is a delete, and there is no history to read', async (t) => {
   const { client, clock, kinds } = await kindsAt(levelFor('history') - 1);
   for (const ask of [() => client.history('default', 'k'), () => client.get('default', 'k', { revision: 1 })]) {
     const error = await rejection(clock, ask());
@@ -39,7 +45,7 @@ test('without the level a purge is a deletion, and there is no history to read',
   t.deepEqual(kinds, [OperationKind.Delete]);
 });
 
-test('in a new cluster, which has its level a moment after it can be written to, versions and leases wait for it', async (t) => {
+test('in a new cluster, which gets its feature level just after it becomes writable, versions and leases wait for it', async (t) => {
   const { cluster, client, clock } = await startFixture();
   await clock.until(client.put('default', 'k', 'value'));
   const kinds: number[] = [];
@@ -55,7 +61,7 @@ test('in a new cluster, which has its level a moment after it can be written to,
   t.deepEqual(kinds, [OperationKind.Purge, OperationKind.GrantLease]);
 });
 
-test('a node whose map is from before transactions asks home for the decision all the same', async (t) => {
+test('a node whose map predates transactions still asks the primary shard for the decision', async (t) => {
   const { cluster, client, clock } = await startFixture();
   await clock.until(client.put('default', 'k', 'value'));
   cluster.map = { ...cluster.map, epoch: cluster.map.epoch + 1, level: levelFor('transactions') };

@@ -1,4 +1,4 @@
-/** Goal: the line keeps the order of calls, makes batches lazily, and lets go of what has expired. */
+/** Goal: the queue keeps call order, creates the operations of batches lazily, and drops expired ones. */
 import test from '#ava';
 import type { PendingOperation } from '../../../../src/client/direct/pending-operation.js';
 import { WaitingLine } from '../../../../src/client/direct/waiting-line.js';
@@ -15,7 +15,7 @@ function drain(line: WaitingLine<PendingOperation>): number[] {
   return order;
 }
 
-test('first come, first served, batches in their place', (t) => {
+test('the queue is first in, first out, batches included', (t) => {
   const line = new WaitingLine<PendingOperation>();
   line.push(operation(1, 10));
   line.pushLazily(3, (at) => (at === 1 ? undefined : operation(10 + at, 10)));
@@ -24,7 +24,7 @@ test('first come, first served, batches in their place', (t) => {
   t.is(line.length, 0);
 });
 
-test('a batch makes its operations only when they are next', (t) => {
+test('a batch creates its operations only when they are next', (t) => {
   const line = new WaitingLine<PendingOperation>();
   let made = 0;
   line.pushLazily(1_000_000, (at) => {
@@ -37,7 +37,7 @@ test('a batch makes its operations only when they are next', (t) => {
   t.is(made, 2);
 });
 
-test('a long line gives everything out', (t) => {
+test('a long queue returns every operation', (t) => {
   const line = new WaitingLine<PendingOperation>();
   for (let at = 0; at < 10_000; at++) line.push(operation(at, 10));
   t.deepEqual(
@@ -46,7 +46,7 @@ test('a long line gives everything out', (t) => {
   );
 });
 
-test('a line holds nothing that was taken, however short it is and whatever still waits', async (t) => {
+test('a queue retains no dequeued operation, however short it is and whatever still waits', async (t) => {
   const line = new WaitingLine<PendingOperation>();
   const taken: WeakRef<object>[] = [];
   for (let at = 0; at < 10; at++) {
@@ -60,7 +60,7 @@ test('a line holds nothing that was taken, however short it is and whatever stil
   t.is(line.length, 1);
 });
 
-test('what is past its deadline leaves the line, the rest keeps its order', (t) => {
+test('expired operations leave the queue, and the rest keep their order', (t) => {
   const line = new WaitingLine<PendingOperation>();
   line.push(operation(1, 5));
   line.push(operation(2, 20));
@@ -72,7 +72,7 @@ test('what is past its deadline leaves the line, the rest keeps its order', (t) 
   t.deepEqual(drain(line), [2, 10, 11]);
 });
 
-test('at the end everything leaves, operations that were never made included', (t) => {
+test('draining the queue returns everything, including operations not yet created', (t) => {
   const line = new WaitingLine<PendingOperation>();
   line.pushLazily(3, (at) => operation(at, 10));
   line.peek();

@@ -1,4 +1,7 @@
-/** Goal: a waiter costs the same in a line of 10 as in one of 1,000. Method: an in-memory shard counts each client's requests and keys read. */
+/**
+ * Goal: a waiter costs the same in a queue of 10 as in one of 1,000. Method: an in-memory shard counts each client's
+ * requests and keys read.
+ */
 import test from '#ava';
 import {
   elect,
@@ -66,7 +69,7 @@ for (const [kind, limit, take] of kinds) {
   });
 }
 
-test('a try-lock reads two keys behind a line of 1,000', async (t) => {
+test('a try-lock reads two keys behind a queue of 1,000', async (t) => {
   const store = new LockStore();
   for (let at = 0; at < 1000; at++) void lock(store.client(), 'job', { ttlMs });
   await store.clock.advance(0);

@@ -1,4 +1,7 @@
-/** Goal: locks exclude, survive outages, and tell a holder that lost its key. Method: the product's locks on an in-memory shard with a virtual clock. */
+/**
+ * Goal: locks are mutually exclusive, survive outages, and notify a holder that lost its key. Method: the product's
+ * locks on an in-memory shard with a virtual clock.
+ */
 import test from '#ava';
 import { pause, RingraftError } from '../../../../src/base/index.js';
 import { elect, type Held, lock, semaphore } from '../../../../src/client/locks/index.js';
@@ -86,7 +89,7 @@ test('a wait that ends during an outage names the outage', async (t) => {
   }
 });
 
-test('candidates outlast an outage of many TTLs, and take new places', async (t) => {
+test('candidates outlast an outage of many TTLs, and enqueue again', async (t) => {
   const store = new LockStore();
   const first = await elect(store.client(), 'job', 'first', String, { ttlMs });
   const standby = elect(store.client(), 'job', 'standby', String, { ttlMs });
@@ -148,7 +151,7 @@ test('a waiter does not overtake a client whose index entry moves during the sca
   t.deepEqual(holders, ['moving']);
 });
 
-test('places of release 0.2 keep their turn in the line', async (t) => {
+test('queue entries of release 0.2 keep their turn', async (t) => {
   const store = new LockStore();
   const order: string[] = [];
   const take = (name: string): Promise<Held> => lock(store.client(), 'job', { ttlMs }).finally(() => order.push(name));
@@ -230,7 +233,7 @@ test('a leader that lost only its value keeps the next candidate waiting until i
   t.true((await store.clock.until(next, 0)).isHeld);
 });
 
-test('the index of one lock is not the line of another', async (t) => {
+test('the index of one lock is not the queue of another', async (t) => {
   const store = new LockStore();
   await lock(store.client(), 'shop', tryOnce);
   t.true((await lock(store.client(), '{shop}/tickets', tryOnce)).isHeld);
@@ -251,7 +254,7 @@ test('a waiter outlasts an outage that keeps its watch from starting', async (t)
   t.true((await store.clock.until(waiting)).isHeld);
 });
 
-test('a waiter does not take the lock by a restored copy of its place', async (t) => {
+test('a waiter does not take the lock through a restored copy of its queue entry', async (t) => {
   const store = new LockStore();
   const first = await lock(store.client(), 'job', { ttlMs });
   const waiting = lock(store.client(), 'job', { ttlMs: 60_000 });

@@ -1,7 +1,8 @@
 /**
- * Goal: a mirror comes to have what its source has, and never shows of a key something older than it showed before.
- * Method: a source of several shards whose nodes lag, forget and tell a page at a time; a target whose writes come late, or to nothing; and
- * followers that die at any moment while others take over. With a known mistake each, the same judges must find it.
+ * Goal: a mirror converges to its source, and no key ever goes back to an older value.
+ * Method: the source has several shards, whose nodes lag, forget changes and respond a page at a time. Writes to the
+ * target are delayed or lost. Followers crash at any moment and others take over. The same checks must detect each of
+ * several injected mistakes.
  */
 import test from '#ava';
 import { RingraftError, seededRandom } from '../../../../src/base/index.js';
@@ -31,10 +32,10 @@ class Chance {
 type Place = { since: number[]; ahead: number[]; reading?: { targets: number[]; last: string } };
 type Change = { revision: number; key: string; value: string | undefined };
 
-/** As `kv.watch` promises it. */
+/** A source with the guarantees of `kv.watch`. */
 class Source {
   readonly logs: Change[][] = Array.from({ length: sourceShards }, () => []);
-  /** What each node knows of each shard. */
+  /** How far each node has got in each shard's log. */
   readonly nodes = Array.from({ length: 2 }, () => this.logs.map(() => 0));
   constructor(private readonly chance: Chance) {}
 
@@ -145,7 +146,7 @@ class Target {
 
   shardOf = (key: Buffer) => Number(key.toString().slice(1)) % targetShards;
 
-  /** What a process sees of it until it dies. */
+  /** The view of one process, until that process dies. */
   seenBy(life: { isOver: boolean }) {
     const { chance, shards, shardOf } = this;
     const way = async () => {
@@ -164,7 +165,7 @@ class Target {
       write: async (shard: number, revision: number, progress: never, changes: readonly never[]) => {
         await way();
         const fate = chance.below(10);
-        // It comes later than whoever waits for it, or not at all.
+        // The write is applied after its caller has given up, or never.
         if (fate === 0) void chance.while(60).then(() => this.apply(shard, revision, progress, changes));
         if (fate < 2) throw new RingraftError('TIMEOUT', 'no answer', { happened: 'unknown' });
         const given = this.apply(shard, revision, progress, changes);
@@ -193,7 +194,7 @@ class Target {
     if (held.revision !== revision && this.mistake !== 'two-may-write') return undefined;
     held.last++;
     held.revision = held.last;
-    // Said before all shards have the data that it speaks of.
+    // The injected mistake: the token is stored before all shards have the data that it covers.
     const { told } = progress as { told?: string };
     const isEarly = this.mistake === 'token-apart-from-data' && told !== undefined;
     held.progress = isEarly ? ({ ...(progress as object), since: told, told: undefined } as never) : progress;
@@ -220,7 +221,7 @@ class Target {
   }
 }
 
-/** What is wrong with the mirror of this seed. */
+/** Runs one seed and returns what is wrong with the mirror, if anything. */
 async function faultOf(seed: number, mistake: Mistake): Promise<string | undefined> {
   const chance = new Chance(seed);
   const source = new Source(chance);
@@ -286,7 +287,7 @@ async function faultOf(seed: number, mistake: Mistake): Promise<string | undefin
   return here === there ? undefined : `it has ${here}, and the source ${there}`;
 }
 
-test('a mirror has what its source has, and never goes back, whoever dies', async (t) => {
+test('a mirror converges to its source and never regresses, whichever process dies', async (t) => {
   for (let seed = 1; seed <= 600; seed++) t.is(await faultOf(seed, 'none'), undefined, `seed ${seed}`);
 });
 

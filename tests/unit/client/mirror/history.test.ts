@@ -1,6 +1,8 @@
 /**
- * Goal: a follower keeps the mirror's data when the source diverges, also in the midst of a copy, and gets rid of leased keys that release 0.2 left.
- * Method: a source of one page whose tokens name its history, and a target in memory. Each follower runs until it has caught up or stops.
+ * Goal: a follower keeps the mirror's data when the source diverges, also during a copy, and removes leased keys that
+ * release 0.2 left.
+ * Method: a source of one page whose tokens name its history, and a target in memory. Each follower runs until it has
+ * caught up or stops.
  */
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
@@ -62,7 +64,10 @@ function pageOf(history: string, keys: readonly string[], since: string | undefi
   };
 }
 
-/** `undecided`: how often the source first responds without having judged the token for every shard, as a node does that lacks a leader. */
+/**
+ * `undecided` is the number of initial responses in which the source has not validated the token for every shard, as
+ * when a node lacks a leader.
+ */
 async function follow(
   target: Target,
   history: string,
@@ -124,7 +129,7 @@ for (const [when, progress] of [
   });
 }
 
-test('a copy does not begin again before the source has judged the token of the data that are here', async (t) => {
+test('a copy does not restart before the source has validated the token of the existing data', async (t) => {
   const target = new Target(['old'], { anchor: 'first', isCopying: true });
   t.deepEqual([await follow(target, 'second', ['new'], 2), target.listed], ['diverged', 'old']);
 });

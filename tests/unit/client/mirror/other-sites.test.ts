@@ -1,4 +1,7 @@
-/** Goal: a node knows what the other site has by what that asks with. Method: answers and questions as watches pass them on. */
+/**
+ * Goal: a node infers what the other site has from the tokens in that site's requests. Method: it is given requests and
+ * responses as watches pass them on.
+ */
 import test from '#ava';
 import { decodeOtherSite, OtherSites, settledWord } from '../../../../src/client/mirror/other-sites.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
@@ -17,7 +20,7 @@ function node() {
   return { clock, notes, sites: new OtherSites({ clock, client }) };
 }
 
-test('who asks with a token has all that was there when it was told', async (t) => {
+test('a site that sends a token has everything that existed when the token was issued', async (t) => {
   const { clock, notes, sites } = node();
   sites.heard(bucket, undefined, undefined);
   sites.told(bucket, { since: 'first', isCaughtUp: true });
@@ -30,7 +33,7 @@ test('who asks with a token has all that was there when it was told', async (t) 
   t.deepEqual(decodeOtherSite(Buffer.from(notes[0] ?? '')), { wholeMs: toldMs, settled: 'zero' });
 });
 
-test('where clocks differ nothing is said to be settled: some of it goes by time', async (t) => {
+test('with clock skew nothing is reported as settled, because that partly depends on time', async (t) => {
   const { clock, notes, sites } = node();
   sites.told(bucket, { since: 'first', isCaughtUp: true });
   sites.heard(bucket, 'first', settledWord('zero', clock.wallMs() - 60_000));

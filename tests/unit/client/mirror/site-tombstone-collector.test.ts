@@ -1,6 +1,6 @@
 /**
- * Goal: a site forgets what it deleted only once the other one has said that every node there has had it, and a while later.
- * Method: the keeper of one bucket on a clock that is moved by hand; what the other site says comes step by step.
+ * Goal: a site purges its tombstones only some time after the other site has confirmed that all its nodes have them.
+ * Method: the collector of one bucket runs on a manual clock, and gets the other site's reports step by step.
  */
 import test from '#ava';
 import type { OtherSite } from '../../../../src/client/mirror/other-sites.js';
@@ -32,7 +32,7 @@ function keeper(hasOther = true) {
   return { clock, forgotten, state, forgetting, control, end, pass };
 }
 
-test('the other site is waited for, however long it is away', async (t) => {
+test('the collector waits for the other site, however long that is down', async (t) => {
   const { forgotten, state, forgetting, control, pass, clock } = keeper();
   const beganMs = clock.nowMs();
   await pass(3_600_000);
@@ -49,7 +49,7 @@ test('the other site is waited for, however long it is away', async (t) => {
   control.abort();
 });
 
-test('where there is no other site any more nobody is waited for', async (t) => {
+test('the collector does not wait once there is no other site', async (t) => {
   const { forgotten, control, pass } = keeper(false);
   await pass(60_000);
   t.true(forgotten.length > 0);

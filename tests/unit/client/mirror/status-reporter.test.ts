@@ -1,10 +1,10 @@
-/** Goal: a mirror that fails does not say that it follows. */
+/** Goal: a failing mirror does not report that it is following. */
 import test from '#ava';
 import type { BucketId } from '../../../../src/base/index.js';
 import { StatusReporter } from '../../../../src/client/mirror/status-reporter.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
-test('a problem stands until a page has come again', async (t) => {
+test('a problem stays reported until the next page arrives', async (t) => {
   const clock = new VirtualClock();
   const problems: unknown[] = [];
   const put = async (_bucket: string, _key: string, status: string) => void problems.push(JSON.parse(status).problem);

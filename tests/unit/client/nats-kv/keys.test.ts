@@ -1,4 +1,7 @@
-/** Goal: a filter finds the keys that NATS would, and what a node is asked for leaves none of them out. Method: random keys and filters. */
+/**
+ * Goal: a filter matches the keys that NATS would, and the request to a node excludes none of them. Method: random keys
+ * and filters.
+ */
 import test from '#ava';
 import { Base64KeyCodec, keyFilter } from '../../../../src/client/nats-kv/keys.js';
 import { fc } from '../../../support/fast-check.js';
@@ -13,7 +16,7 @@ const filters = fc.array(filter, { minLength: 1, maxLength: 3 });
 
 const same = (text: string): string => text;
 
-test('keys match as subjects do, and begin as the node is told', (t) => {
+test('keys match as subjects do, and have the prefix that is sent to the node', (t) => {
   fc.assert(
     fc.property(key, filters, (key, filters) => {
       const found = keyFilter(filters, same);

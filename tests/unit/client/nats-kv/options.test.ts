@@ -25,7 +25,7 @@ void isComplete;
 
 type Sent = { readonly subject: string; readonly headers: Record<string, string>; readonly timeout: unknown };
 
-/** `bodies`: the response to each operation, by the second token of its subject. */
+/** `bodies` holds the response to each operation, keyed by the second token of its subject. */
 function scripted(bodies: Readonly<Record<string, object>> = {}) {
   const sent: Sent[] = [];
   const connection: NatsConnection = {
@@ -49,7 +49,7 @@ function scripted(bodies: Readonly<Record<string, object>> = {}) {
   return { sent, connection, kvm: new Kvm(connection, { cluster: 'c' }) };
 }
 
-/** Calls a method as a program without types does. */
+/** Calls a method as untyped JavaScript does. */
 const call = (target: object, method: string, ...args: unknown[]): Promise<unknown> =>
   Reflect.apply(Reflect.get(target, method), target, args);
 
@@ -132,7 +132,7 @@ test("a bucket's timeout limits every request", async (t) => {
   );
 });
 
-test('a watch goes on behind an entry that its codec cannot decode, and the error names the key', async (t) => {
+test('a watch continues after an entry that its codec cannot decode, and the error names the key', async (t) => {
   const events = [
     { op: 'put', key: btoa('a'), value: 'bad', revision: 1 },
     { op: 'put', key: 'not-base64', value: 'good', revision: 2 },

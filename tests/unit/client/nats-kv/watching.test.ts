@@ -1,6 +1,6 @@
 /**
- * Goal: whoever watches by `ringraft/kv` ends with the state that there is, also when nodes have forgotten which keys went.
- * Method: answers of nodes, one by one.
+ * Goal: a `ringraft/kv` watcher converges to the current state, even when nodes have forgotten which keys were deleted.
+ * Method: scripted responses of nodes.
  */
 import test from '#ava';
 import type { Ask } from '../../../../src/client/nats-kv/asking.js';
@@ -11,7 +11,7 @@ import { beginWatch, type Told, watched } from '../../../../src/client/nats-kv/w
 
 type Asked = Parameters<Ask>[0];
 
-/** Answers in order; after the last one the connection is closed. An error is thrown. */
+/** Watches a connection that gives `answers` in order and then closes. An Error among them is thrown. */
 async function watch(answers: readonly (object | Error)[], filter = '>', liveNode?: string) {
   const asked: Asked[] = [];
   const ask: Ask = async (question) => {
@@ -35,7 +35,7 @@ async function watch(answers: readonly (object | Error)[], filter = '>', liveNod
 
 const put = (key: string, revision: number): object => ({ op: 'put', key, value: 'v', revision });
 
-test('what went while nobody remembered is told as deleted', async (t) => {
+test('keys whose deletion the nodes have forgotten are reported as deleted', async (t) => {
   const { told } = await watch([
     { events: [put('a', 1), put('b', 2), put('c', 3)], since: '1', caughtUp: true },
     { events: [{ op: 'del', key: 'c', revision: 4 }], since: '2', caughtUp: true },
@@ -46,7 +46,7 @@ test('what went while nobody remembered is told as deleted', async (t) => {
   t.deepEqual(told, ['PUT a 1', 'PUT b 2', 'PUT c 3', 'DEL c 4', 'PUT b 2', 'PUT d 9', 'DEL a 1']);
 });
 
-test('a second loss of memory while everything is told again loses nothing', async (t) => {
+test('a second reset during a resync loses nothing', async (t) => {
   const { told } = await watch([
     { events: [put('a', 1), put('b', 2)], since: '1', caughtUp: true },
     { events: [put('a', 1)], since: '2', caughtUp: false, reset: true },
@@ -55,7 +55,7 @@ test('a second loss of memory while everything is told again loses nothing', asy
   t.deepEqual(told.slice(2), ['PUT a 1', 'PUT b 2', 'DEL a 1']);
 });
 
-test('each request goes on where the last answer ended, also after one that was lost', async (t) => {
+test('each request resumes where the last response ended, also after a lost one', async (t) => {
   const long = 'x'.repeat(8000);
   const { asked, all } = await watch(
     [
@@ -80,7 +80,7 @@ test('each request goes on where the last answer ended, also after one that was 
   );
 });
 
-test('a watch leaves a node that hears no leader, and stays with the first that does', async (t) => {
+test('a watch leaves a node that has no leader, and stays with the first that has one', async (t) => {
   const givenUp = { events: [], since: '2', caughtUp: false, noLeader: true, otherNodes: ['n2', 'n3'] };
   const changed = { events: [put('a', 1)], since: '3', caughtUp: true };
   const { asked, told } = await watch([{ events: [], since: '1', caughtUp: true }, givenUp, givenUp, changed, changed]);
@@ -91,7 +91,7 @@ test('a watch leaves a node that hears no leader, and stays with the first that 
   );
 });
 
-test('a request that waits is missed within 3 s, and goes to a node that answers', async (t) => {
+test('a lost long poll is detected within 3 s, and goes to a responsive node', async (t) => {
   const first = { events: [], since: '1', caughtUp: true };
   const changed = { events: [put('a', 1)], since: '2', caughtUp: true };
   const { asked, told } = await watch([first, new Error('timeout'), changed, new Error('timeout')], '>', 'n2');
@@ -100,7 +100,7 @@ test('a request that waits is missed within 3 s, and goes to a node that answers
   t.like(asked[2], { operation: 'watch-at', node: 'n2' });
 });
 
-test('an error that would come again ends the watch', async (t) => {
+test('a permanent error ends the watch', async (t) => {
   const gone = errorOf({ code: 'NOT_FOUND', message: 'no bucket', happened: 'no' });
   await t.throwsAsync(watch([{ events: [], since: '1', caughtUp: true }, gone]), { message: 'stream not found' });
 });

@@ -1,6 +1,6 @@
 /**
- * Goal: a store honours everything that a call is given, or refuses it by name before anything is sent.
- * Method: a store over the direct client and fake nodes. Arguments are passed as a program without types would.
+ * Goal: a store honours every argument of a call, or refuses it by name before anything is sent.
+ * Method: a store over the direct client and fake nodes. Arguments are passed as untyped JavaScript would pass them.
  */
 import test from '#ava';
 import type { RingraftError } from '../../../../src/base/index.js';
@@ -107,7 +107,7 @@ for (const [call, message] of refusals) {
   });
 }
 
-test('a condition holds where it is inherited, or is a getter', async (t) => {
+test('a condition applies when it is inherited or is a getter', async (t) => {
   const { clock, cluster, bucket } = await startStore();
   class Guarded {
     get ifRevision() {
@@ -142,7 +142,7 @@ test('an index is not created when the signal is aborted already', async (t) => 
   t.deepEqual(orders, []);
 });
 
-test('undefined counts as absent, and what a bucket says of itself can be given back', async (t) => {
+test('undefined counts as absent, and the description of a bucket is accepted as its settings', async (t) => {
   const { clock, store, bucket, orders } = await startStore();
   await t.notThrowsAsync(clock.until(bucket.put('k', 'v', { ttl: undefined, lease: undefined })));
   const info = await clock.until(store.admin.createBucket('default', wrong({ ttl: undefined })));

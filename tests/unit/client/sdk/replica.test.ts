@@ -1,6 +1,7 @@
 /**
- * Goal: a copy has what the bucket has, is never empty for a while, and reads behind `fresh()` miss nothing that was written before.
- * Method: nodes that answer `kv.watch` from a list of changes; they forget, die and fall silent as the test wants it.
+ * Goal: a local replica matches its bucket and is never temporarily empty, and reads after `fresh()` see all earlier
+ * writes.
+ * Method: fake nodes serve `kv.watch` from a list of changes, and forget, die or hang as the test chooses.
  */
 import test from '#ava';
 import type { RingraftError } from '../../../../src/base/index.js';
@@ -10,7 +11,7 @@ import { watchedBucket } from '../../../support/watch-node.js';
 const contents = (replica: Replica<string>): Record<string, string> =>
   Object.fromEntries(Array.from(replica, ({ key, value }) => [key, value]));
 
-test('a copy is whole, then follows each change', async (t) => {
+test('a replica loads the whole bucket, then follows each change', async (t) => {
   const { clock, keys, bucket, start } = watchedBucket();
   start('n1').maxEvents = 2;
   for (const key of ['a', 'b', 'c', 'd', 'e']) keys.put(key, '1');
@@ -28,7 +29,7 @@ test('a copy is whole, then follows each change', async (t) => {
   t.false(replica.has('b'));
 });
 
-test('where all is told anew the old copy serves until the new one is whole, and only differences are told', async (t) => {
+test('during a resync the old data serve until the new are complete, and only differences are reported', async (t) => {
   const { clock, bus, keys, bucket, start } = watchedBucket();
   start('n1').maxEvents = 2;
   for (const key of ['a', 'b', 'c', 'd', 'e']) keys.put(key, '1');
@@ -52,12 +53,12 @@ test('where all is told anew the old copy serves until the new one is whole, and
   t.true(replica.isCurrent);
 });
 
-test('fresh() has everything that was written before, and leaves no request behind', async (t) => {
+test('fresh() covers all earlier writes, and leaves no request pending', async (t) => {
   const { clock, bus, keys, bucket, start } = watchedBucket();
   const node = start('n1');
   const replica = bucket.replica();
   await clock.until(replica.ready);
-  // What the node that waits has to tell is late.
+  // Delay the response to the long poll.
   bus.delayMs = ({ options }) => (options.headers !== undefined && node.lastWaited ? 300 : 1);
   for (let round = 0; round < 20; round++) {
     keys.put('a', String(round));
@@ -74,7 +75,7 @@ test('fresh() has everything that was written before, and leaves no request behi
   t.is(replica.get('a')?.value, 'last');
 });
 
-test('a value that cannot be read spoils no other', async (t) => {
+test('an undecodable value does not affect other keys', async (t) => {
   const { clock, keys, bucket, start } = watchedBucket();
   start('n1');
   keys.put('a', '1');
@@ -91,7 +92,7 @@ test('a value that cannot be read spoils no other', async (t) => {
   t.deepEqual(changes, ['a', 'b']);
 });
 
-test('a copy that ended says why: at once, and to whoever waits', async (t) => {
+test('a replica that has ended reports why, to new and to waiting callers', async (t) => {
   const { clock, keys, bucket, start } = watchedBucket();
   const node = start('n1');
   node.error = 'NOT_FOUND';
@@ -117,7 +118,7 @@ test('a copy that ended says why: at once, and to whoever waits', async (t) => {
   t.is(node.asked.length, asked);
 });
 
-test('a key whose time is over is gone, also before the cluster says so', async (t) => {
+test('an expired key is absent, even before the cluster reports its expiry', async (t) => {
   const { clock, keys, bucket, start } = watchedBucket();
   start('n1');
   keys.put('a', '1', Date.now() - 1);
@@ -129,7 +130,7 @@ test('a key whose time is over is gone, also before the cluster says so', async 
   t.deepEqual(contents(replica), { b: '1' });
 });
 
-test('after a rollback onChange hears of a key that has another value under the same revision', async (t) => {
+test('after a rollback onChange reports a key that has another value under the same revision', async (t) => {
   const { clock, keys, bucket, start } = watchedBucket();
   start('n1');
   keys.put('a', 'undone');

@@ -70,7 +70,7 @@ test('a watch resumed in the middle of a page reports a newer undecodable value 
   t.deepEqual(await clock.until(untilStop(bucket.watch({ since: stopped.since }))), ['delete a', '!b']);
 });
 
-test('without revisions a mark hides only the same value, and only until the key has another', (t) => {
+test('without revisions a skip marker hides only the same value, and only until the key changes', (t) => {
   const put = (value: string) =>
     ({ op: 'put', key: Buffer.from('k'), value: Buffer.from(value), revision: 0, expiresAtMs: 0 }) as const;
   const pageOf = (value: string) => ({ changes: [put(value)], since: 'next', isCaughtUp: false, isReset: false });
@@ -86,7 +86,7 @@ test('without revisions a mark hides only the same value, and only until the key
   }
 });
 
-test('a mark outlasts a caught-up page of a node that does not have its change yet', (t) => {
+test('a skip marker outlasts a caught-up page of a node that does not have its change yet', (t) => {
   const bad = { op: 'put', key: Buffer.from('k'), value: Buffer.from('bad'), revision: 7, expiresAtMs: 0 } as const;
   const stopped = new WatchPosition('token');
   stopped.pass(bad);

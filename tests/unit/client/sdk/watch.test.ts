@@ -1,6 +1,7 @@
 /**
- * Goal: a watch tells the last state of every key once, in order, whatever becomes of nodes and connections, and holds nothing more than it must.
- * Method: nodes that answer `kv.watch` from a list of changes, on a bus and a clock that the test has in hand.
+ * Goal: a watch delivers the latest state of every key once and in order, despite node and connection failures, and
+ * buffers no more than it must.
+ * Method: fake nodes serve `kv.watch` from a list of changes, on a bus and a clock that the test controls.
  */
 import test from '#ava';
 import { isRingraftError, type RingraftError } from '../../../../src/base/index.js';
@@ -14,7 +15,7 @@ const shown = (event: Event): string => {
   return 'key' in event ? `${event.type} ${event.key}` : event.type;
 };
 
-/** Goes through a watch on its own, and notes what it gives. */
+/** Consumes a watch in the background and records its events. */
 function listen(watch: Watch<string>) {
   const events: string[] = [];
   const over = (async () => {
@@ -24,7 +25,7 @@ function listen(watch: Watch<string>) {
   return { events, over };
 }
 
-test('what there is, a sign, then each change; nothing is asked twice', async (t) => {
+test('a watch delivers the current state, a caught-up event, then each change, without repeating a request', async (t) => {
   const { clock, keys, bucket, start } = watchedBucket();
   const node = start('n1');
   keys.put('a', '1');
@@ -44,7 +45,7 @@ test('what there is, a sign, then each change; nothing is asked twice', async (t
   t.true(node.asked.length < 20, 'a request waits for a minute at least');
 });
 
-test('a watch goes on behind the token of an earlier one', async (t) => {
+test('a watch resumes from the token of an earlier one', async (t) => {
   const { clock, keys, bucket, start } = watchedBucket();
   start('n1');
   keys.put('a', '1');
@@ -59,7 +60,7 @@ test('a watch goes on behind the token of an earlier one', async (t) => {
   t.deepEqual(events, ['a=2', 'caughtUp']);
 });
 
-test('events of one answer have its token once all are given', async (t) => {
+test('the token of a response applies once all its events are delivered', async (t) => {
   const { clock, keys, bucket, start } = watchedBucket();
   start('n1');
   keys.put('a', '1');
@@ -73,7 +74,7 @@ test('events of one answer have its token once all are given', async (t) => {
   t.deepEqual(tokens, [undefined, undefined, '1-2']);
 });
 
-test('a slow reader keeps nothing waiting, and gets the newest state', async (t) => {
+test('a slow reader causes no backlog, and gets the newest state', async (t) => {
   const { clock, keys, bucket, start } = watchedBucket();
   const node = start('n1');
   keys.put('a', '0');
@@ -87,7 +88,7 @@ test('a slow reader keeps nothing waiting, and gets the newest state', async (t)
   t.is(shown((await clock.until(watch.next())).value as Event), 'a=1000');
 });
 
-test('the node that has the request dies: the next change is heard within 2 s, again and again, once', async (t) => {
+test('each time the polled node dies, the next change arrives once and within 2 s', async (t) => {
   const { clock, keys, bucket, start } = watchedBucket();
   let node = start('n1');
   const { events } = listen(bucket.watch());
@@ -104,13 +105,13 @@ test('the node that has the request dies: the next change is heard within 2 s, a
   }
 });
 
-test('many watches of one process: a busy one does not hide that another is lost', async (t) => {
+test('among the watches of one process, a busy one does not hide the loss of another', async (t) => {
   const { clock, keys, bucket, start } = watchedBucket();
   const first = start('n1');
   const idle = Array.from({ length: 5 }, () => listen(bucket.watch({ prefix: 'idle' })));
   await clock.advance(5000);
   t.is(first.held, 5);
-  // From here on the busy ones are with the second node.
+  // From here on the second node serves the busy watches.
   first.leave();
   const second = start('n2');
   const busy = Array.from({ length: 5 }, () => listen(bucket.watch({ prefix: 'busy' })));
@@ -129,7 +130,7 @@ test('many watches of one process: a busy one does not hide that another is lost
   t.is(second.asked.filter(({ prefix }) => prefix === 'idle').length, 10, 'each asked again, once, and then for more');
 });
 
-test('nodes that are heard are not asked again', async (t) => {
+test("requests are not repeated while the node's heartbeats arrive", async (t) => {
   const { clock, bus, keys, bucket, start } = watchedBucket();
   const node = start('n1');
   listen(bucket.watch());
@@ -144,7 +145,7 @@ test('nodes that are heard are not asked again', async (t) => {
   t.is(node.asked.length, 3);
 });
 
-test('a node that hangs is given up as well, however often it is asked', async (t) => {
+test('a hanging node is abandoned too, however often it is polled', async (t) => {
   const { clock, keys, bucket, start } = watchedBucket();
   const node = start('n1');
   const { events } = listen(bucket.watch());
@@ -159,9 +160,9 @@ test('a node that hangs is given up as well, however often it is asked', async (
   t.deepEqual(events, ['caughtUp', 'a=1']);
 });
 
-test('a node that hangs goes on getting requests from NATS: each change is heard within 2 s all the same', async (t) => {
+test('each change arrives within 2 s although NATS keeps routing requests to a hanging node', async (t) => {
   const { clock, keys, bucket, start } = watchedBucket();
-  // The bus gives it whatever any node may answer.
+  // The bus routes all requests that any node may serve to this node.
   const first = start('n1');
   const { events } = listen(bucket.watch());
   await clock.advance(1000);
@@ -181,7 +182,7 @@ test('a node that hangs goes on getting requests from NATS: each change is heard
   t.is(third.held, 1);
 });
 
-test('where no node can be named, requests go to any', async (t) => {
+test('if no node can be addressed, requests go to any node', async (t) => {
   const { clock, keys, bucket, start } = watchedBucket();
   const first = start('n1', true);
   const { events } = listen(bucket.watch());
@@ -195,7 +196,7 @@ test('where no node can be named, requests go to any', async (t) => {
   }
 });
 
-test('whoever may not name a node asks any', async (t) => {
+test('a client without permission to address a node sends to any node', async (t) => {
   const { clock, bus, keys, bucket, start } = watchedBucket();
   const first = start('n1');
   const { events } = listen(bucket.watch());
@@ -215,7 +216,7 @@ test('whoever may not name a node asks any', async (t) => {
   t.is(second.held, 1);
 });
 
-test('whoever has asked none but nodes that hang does not take that for silence everywhere', async (t) => {
+test('a client that has reached only hanging nodes does not conclude that all nodes are silent', async (t) => {
   const { clock, keys, bucket, start } = watchedBucket();
   const first = start('n1');
   first.hang();
@@ -231,7 +232,7 @@ test('whoever has asked none but nodes that hang does not take that for silence 
   t.deepEqual(events, ['a=1', 'caughtUp']);
 });
 
-test('where no node is ever heard requests wait for a short time only, and none is left behind', async (t) => {
+test('without any heartbeats, long polls are short and none is left pending', async (t) => {
   const { clock, keys, bucket, start } = watchedBucket();
   const node = start('n1');
   node.beats = false;
@@ -244,7 +245,7 @@ test('where no node is ever heard requests wait for a short time only, and none 
   t.deepEqual(events, ['caughtUp', 'a=1']);
 });
 
-test('what passes is asked again with the same token', async (t) => {
+test('a transient error is retried with the same token', async (t) => {
   const { clock, bus, keys, bucket, troubles, start } = watchedBucket();
   const { events } = listen(bucket.watch());
   await clock.advance(2000);
@@ -270,7 +271,7 @@ test('what passes is asked again with the same token', async (t) => {
   t.deepEqual(events.splice(0), ['a=2']);
 });
 
-test('what does not pass ends the watch with that error', async (t) => {
+test('a permanent error ends the watch with that error', async (t) => {
   const { clock, watcher, bucket, start } = watchedBucket();
   const node = start('n1');
   for (const code of ['NOT_FOUND', 'BAD_REQUEST']) {
@@ -286,7 +287,7 @@ test('what does not pass ends the watch with that error', async (t) => {
   t.throws(() => bucket.watch({ prefix: 'a', key: 'b' }), { message: /exclude each other/ });
 });
 
-test('a signal and a break end it without an error, and nothing is asked any more', async (t) => {
+test('a signal or a break ends a watch without an error or further requests', async (t) => {
   const { clock, keys, bucket, start } = watchedBucket();
   const node = start('n1');
   const control = new AbortController();
@@ -306,7 +307,7 @@ test('a signal and a break end it without an error, and nothing is asked any mor
   t.is(clock.armed, 1, 'the beat of the node alone');
 });
 
-test('an answer that comes late is given once', async (t) => {
+test('a late response is delivered once', async (t) => {
   const { clock, bus, keys, bucket, start } = watchedBucket();
   const node = start('n1');
   const { events } = listen(bucket.watch());
@@ -327,7 +328,7 @@ test('an answer that comes late is given once', async (t) => {
   t.is(values.at(-1), 30);
 });
 
-test('a value that is too long for an answer is read by itself, and nothing older follows', async (t) => {
+test('a value too large for a response is fetched separately, and no older value follows', async (t) => {
   const { clock, keys, long, bucket, start } = watchedBucket();
   const node = start('n1');
   const { events } = listen(bucket.watch());
@@ -346,7 +347,7 @@ test('a value that is too long for an answer is read by itself, and nothing olde
   t.is(node.held, 1);
 });
 
-test('a value that cannot be read ends the loop, and the next loop goes on behind it', async (t) => {
+test('an undecodable value ends the loop, and the next loop continues after it', async (t) => {
   const { clock, keys, bucket, start } = watchedBucket();
   start('n1');
   keys.put('a', '1');

@@ -1,4 +1,4 @@
-/** What users of the model asked for and were told, as the checker wants it. */
+/** The history of the model's requests and responses, in the format of the linearizability checker. */
 import type { HistoryRecord, TransactionInput, TransactionOutput } from '../../../../../src/harness/checker/index.js';
 import type { Decided } from './shard.js';
 
@@ -13,7 +13,7 @@ const unknown = { completed: Number.POSITIVE_INFINITY, output: { kind: 'unknown'
 
 export class Ledger {
   stamp = 0;
-  /** By request: it is one operation, however often it was asked for. */
+  /** Keyed by request: a request is one operation, however often it was retried. */
   private readonly asked = new Map<number, Asked>();
   private readonly others: Asked[] = [];
 
@@ -50,7 +50,7 @@ export class Ledger {
     }
   }
 
-  /** Keys that are read as of one moment. */
+  /** Records an atomic read of several keys. */
   read(keys: readonly string[]): (values: readonly (string | null)[]) => void {
     const invoked = this.stamp;
     const input: TransactionInput = { comparisons: [], thenDo: keys.map((key) => ({ op: 'get', key })), elseDo: [] };
@@ -60,7 +60,7 @@ export class Ledger {
     };
   }
 
-  /** The time of what a key holds is over, and somebody may see that from here on. */
+  /** Records that the value of a key has expired. Clients may observe that from now on. */
   end(key: string, value: string): void {
     const input: TransactionInput = {
       comparisons: [{ key, is: value }],

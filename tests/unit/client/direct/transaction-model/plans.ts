@@ -1,11 +1,14 @@
-/** What a part of a transaction comes to in one shard, before anything is changed. */
+/** Computes the effect of one shard's part of a transaction, before anything is changed. */
 import type { KeyComparison, KeyOperation, KeyOutcome } from '../../../../../src/harness/checker/index.js';
 
-/** `endsAt`: by the time of its shard. `revision`: of the change that left it; 0 while it is planned. */
+/**
+ * `endsAt` is the expiry time by the shard's clock. `revision` is that of the last change, or 0 while the entry is only
+ * planned.
+ */
 export type Entry = { readonly value: string; readonly endsAt: number; readonly revision: number };
 export type Look = (key: string) => Entry | undefined;
 
-/** An operation of a transaction with its place in its branch. */
+/** An operation of a transaction with its position in its branch. */
 export type Placed = { readonly place: number; readonly operation: KeyOperation };
 
 export type Part = {
@@ -39,7 +42,7 @@ export function doesHold(comparison: KeyComparison, look: Look): boolean {
   return 'isAtLeast' in comparison ? Number(value) >= comparison.isAtLeast : Number(value) <= comparison.isAtMost;
 }
 
-/** `endOf`: when what is written to this key now will be over. */
+/** `endOf` returns the expiry time of a value that is written to the key now. */
 export function planOf(operations: readonly Placed[], look: Look, endOf: (key: string) => number): Plan {
   const outcomes: PlacedOutcome[] = [];
   const changes: Change[] = [];

@@ -1,4 +1,4 @@
-/** Runs of the model, one seed after the other. */
+/** Runs the model with consecutive seeds. */
 import { messageOf } from '../../../../../src/base/index.js';
 import { checkHistory, encodeHistory } from '../../../../../src/harness/checker/index.js';
 import { mistakes, type Rules, rulesAsTheyAre } from './rules.js';
@@ -7,7 +7,7 @@ import { Run } from './run.js';
 export type Mistake = keyof typeof mistakes;
 export type Failure = { readonly seed: number; readonly wrong: string };
 
-/** undefined: nothing was wrong. */
+/** Returns the first failure, or undefined if all runs pass. */
 export function playRuns(from: number, runs: number, mistake?: Mistake): Failure | undefined {
   const rules: Rules = { ...rulesAsTheyAre, ...(mistake === undefined ? {} : mistakes[mistake]) };
   for (let seed = from; seed < from + runs; seed++) {
@@ -22,7 +22,7 @@ const maxSteps = 5000;
 function playOne(seed: number, rules: Rules): string | undefined {
   try {
     const result = checkHistory(new Run(seed, rules).play(), { maxSteps });
-    // A few in a thousand have too many orders to look at.
+    // A few histories in a thousand have too many orderings to check.
     return result.ok === false ? `no order explains\n${encodeHistory(result.operations)}` : undefined;
   } catch (error) {
     return messageOf(error);

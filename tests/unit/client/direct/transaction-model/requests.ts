@@ -1,4 +1,4 @@
-/** Transactions of all kinds over a few keys. */
+/** Generates transactions of all kinds over a few keys. */
 import type { KeyComparison, KeyOperation, TransactionInput } from '../../../../../src/harness/checker/index.js';
 
 type Between = (min: number, max: number) => number;

@@ -1,28 +1,28 @@
-/** The rules of transactions over several shards as they are, and mistakes that the model has to find. */
+/** The rules of the two-phase commit across shards, and the mistakes that the model must detect. */
 
 export type Rules = {
-  /** An attempt that was given up is never decided for. */
+  /** An aborted attempt is never committed. */
   readonly remembersAborts: boolean;
-  /** A step that comes again, however late, changes nothing. */
+  /** A repeated prepare changes nothing, however late it arrives. */
   readonly remembersPrepare: boolean;
-  /** Of all attempts for a request one is carried out. */
+  /** Only one of the attempts for a request is executed. */
   readonly remembersRequests: boolean;
   readonly remembersImpossible: boolean;
-  /** What was decided is known until every shard has done its part, also when its request is long forgotten. */
+  /** A decision is kept until every shard has applied its part, even after its request is forgotten. */
   readonly abortLooksAtDecisions: boolean;
   readonly forgetsLast: boolean;
-  /** Only the attempt that was itself decided for is carried out. */
+  /** Only the attempt that won the decision is executed. */
   readonly looksAtTheWinner: boolean;
   readonly readsAskHome: boolean;
-  /** Where what was there is over by the time that home has answered. */
+  /** A read queries the primary shard again if the value has expired by the time that shard responds. */
   readonly asksAgainAfterEnds: boolean;
-  /** Several keys, to know what they held at one moment. */
+  /** A multi-key read reads twice, to get the values of one moment. */
   readonly readsTwice: boolean;
   readonly writesWait: boolean;
   readonly locksComparedKeys: boolean;
-  /** Where one operation cannot be done, none is. */
+  /** If one operation is impossible, none is executed. */
   readonly isAllOrNothing: boolean;
-  /** Home decides nothing once a key that was looked at elsewhere may be over. */
+  /** The primary shard makes no decision once a key that was read on another shard may have expired. */
   readonly heedsEnds: boolean;
 };
 

@@ -1,6 +1,7 @@
 /**
- * A random run: coordinators carry out transactions and die at any step, steps come late and twice, users ask for a request again, shards look
- * after what was left, and clients write and read beside them. Whoever does something yields wherever others may come between.
+ * A random run of the model. Coordinators execute transactions and crash at any step, messages are delayed and
+ * duplicated, users retry requests, shards resolve abandoned transactions, and clients read and write concurrently.
+ * Each activity yields wherever another one may interleave.
  */
 import { type Random, randomBetween, seededRandom } from '../../../../../src/base/index.js';
 import type { HistoryRecord, KeyOperation, TransactionInput } from '../../../../../src/harness/checker/index.js';
@@ -14,10 +15,10 @@ type Activity = Generator<undefined, void, undefined>;
 type Request = { readonly id: number; readonly input: TransactionInput; readonly since: number };
 
 const shardCount = 3;
-/** `e` keys are over after a while. */
+/** Keys that begin with `e` expire. */
 const allKeys = ['a0', 'b0', 'a1', 'e1', 'a2', 'e2'];
 const shardOf = (key: string): number => Number(key.slice(1));
-/** So long a user waits, and asks again. */
+/** How long a user waits and retries. */
 const patience = 60;
 
 export class Run {
@@ -25,14 +26,14 @@ export class Run {
   private readonly shards: readonly Shard[];
   private readonly ledger = new Ledger();
   private activities: Activity[] = [];
-  /** Steps that were sent once more, and may come at any time. */
+  /** Duplicated steps, which may arrive at any time. */
   private copies: (() => unknown)[] = [];
   private requests: Request[] = [];
   private now = 0;
   private lastId = 0;
-  /** Some are enough: then more happens to each. */
+  /** A subset of the keys, so that each one sees more contention. */
   private readonly keys: readonly string[];
-  /** Some things happen often in one run, and hardly in another. */
+  /** The frequency of each kind of activity, which varies between runs. */
   private readonly often: Readonly<Record<'requests' | 'reads' | 'writes' | 'care', number>>;
 
   constructor(
@@ -59,7 +60,7 @@ export class Run {
   private readonly pick = <T>(list: readonly T[]): T => list[this.between(0, list.length - 1)] as T;
   private readonly homeOf = (key: string): Shard => this.shards[shardOf(key)] as Shard;
 
-  /** What users saw. */
+  /** Runs the model and returns the history that users observed. */
   play(steps = 120): readonly HistoryRecord[] {
     for (let step = 0; step < steps; step++) {
       this.ledger.stamp++;
@@ -105,7 +106,7 @@ export class Run {
     this.activities.push(this.coordinate(request));
   }
 
-  /** The part of each shard; that of home, where the first write is, comes first. */
+  /** The part of each shard. The primary shard, which has the first write, comes first. */
   private partsOf({ comparisons, thenDo, elseDo }: TransactionInput): ReadonlyMap<Shard, Part> {
     const all = [...thenDo, ...elseDo];
     const home = all.find(({ op }) => op !== 'get') ?? all[0];
@@ -126,7 +127,7 @@ export class Run {
     );
   }
 
-  /** Does a step, perhaps once more later. */
+  /** Executes a step, and may schedule a duplicate of it. */
   private send<T>(step: () => T): T {
     if (this.chance(25)) this.copies.push(step);
     return step();
@@ -191,7 +192,8 @@ export class Run {
     for (let isInformed = false; ; isInformed = true) {
       const lock = shard.locks.get(key);
       const entry = shard.read(key);
-      // What has locked the key since it asked was not decided when this began. But what was there may be over since then, and replaced before.
+      // A transaction that locked the key after the query was undecided when this read began. But the old value may
+      // have expired since, and have been replaced before it did.
       const isSure = isInformed && (entry !== undefined || wasAbsent || !this.rules.asksAgainAfterEnds);
       if (lock === undefined || isSure || !this.rules.readsAskHome) {
         yield;
@@ -207,7 +209,7 @@ export class Run {
     }
   }
 
-  /** What has the same revision twice was so all the while between. */
+  /** A key with the same revision in two reads did not change between them. */
   private *readTogether(some: readonly string[]): Activity {
     const tell = this.ledger.read(some);
     const first: (Entry | undefined)[] = [];
@@ -235,7 +237,7 @@ export class Run {
     }
   }
 
-  /** What coordinators may have left. */
+  /** Resolves the transactions that coordinators may have abandoned. */
   private lookAfter(shard: Shard): void {
     const [lock] = shard.locks.values();
     const [decided] = shard.decisions;
@@ -263,7 +265,10 @@ export class Run {
     home.forget(attempt);
   }
 
-  /** A shard was down for longer than anything is remembered. No message is so late, no process hangs so long, and no user asks so late again. */
+  /**
+   * Simulates a shard outage that outlasts every retention period. No message, stalled process or user retry is delayed
+   * that long.
+   */
   private outlive(): void {
     this.activities = [];
     this.clearUp();
@@ -273,14 +278,19 @@ export class Run {
     for (const shard of this.shards) shard.outlive();
   }
 
-  /** Nothing is under way. What a shard does not know of then has not happened, and will not. */
+  /**
+   * Settles the open requests while nothing is in flight: a request that no shard knows has not happened, and never
+   * will.
+   */
   private clearUp(): void {
     this.ledger.clearUp((request) =>
       this.shards.map((shard) => shard.outcomeOf(request)).find((known) => known !== undefined),
     );
   }
 
-  /** Everything goes on to its end, users ask again for what they do not know, and all that was left is looked after. */
+  /**
+   * Runs all activities to their end, retries requests with unknown outcomes, and resolves all abandoned transactions.
+   */
   private settleAll(): void {
     this.now += patience;
     for (const request of this.requests) {

@@ -1,4 +1,7 @@
-/** One shard of the model: the commands of its log, one after another. Leaders and replicas are left out: a log hides them. */
+/**
+ * One shard of the model, which applies the commands of its log in order. Leaders and replicas are omitted, because the
+ * log hides them.
+ */
 import {
   type BranchName,
   doesHold,
@@ -16,11 +19,11 @@ export type Attempt = { readonly id: number; readonly request: number; readonly 
 export type Prepared = {
   readonly holds: boolean;
   readonly plans: Readonly<Record<BranchName, Plan>>;
-  /** By the time of the shard: home has to decide before. */
+  /** The time by the shard's clock before which the primary shard must decide. */
   readonly notAfter: number;
 };
 
-/** `attempt`: whose decision it is. */
+/** `attempt` is the attempt that the decision belongs to. */
 export type Decided = {
   readonly kind: 'done' | 'impossible';
   readonly attempt: number;
@@ -31,10 +34,10 @@ export type Decided = {
 type Lock = { readonly attempt: Attempt; readonly plans: Readonly<Record<BranchName, Plan>> };
 type Decision = { readonly branch: BranchName; readonly others: readonly Shard[] };
 
-/** Clocks differ by less. */
+/** The bound on clock skew between shards. */
 export const maxSkew = 3;
 const maxAttemptTime = 200;
-/** Keys that begin so are over after a while. */
+/** Keys with this prefix expire. */
 const endingMark = 'e';
 const lifetime = 8;
 
@@ -51,7 +54,7 @@ export class Shard {
   constructor(
     private readonly rules: Rules,
     private readonly clock: () => number,
-    /** A key was found to be over, for the first time. */
+    /** Called when a key is first found to have expired. */
     private readonly onEnd: (key: string, value: string) => void,
   ) {}
 
@@ -94,7 +97,10 @@ export class Shard {
     return this.look(key);
   }
 
-  /** All of a transaction, or a plain write; undefined: another transaction has a key, and nothing was done. */
+  /**
+   * Executes a single-shard transaction or a plain write. Returns undefined, without effect, if another transaction has
+   * locked a key.
+   */
   transact(request: number, part: Part): Decided | undefined {
     this.tick();
     const known = this.requests.get(request);
@@ -124,7 +130,7 @@ export class Shard {
     return { holds, plans, notAfter: Math.min(this.time + maxAttemptTime, ...ends) };
   }
 
-  /** `others`: what the other shards have answered. */
+  /** `others` holds the prepare responses of the other shards. */
   decide(attempt: Attempt, part: Part, others: ReadonlyMap<Shard, Prepared>): Decided | 'aborted' {
     this.tick();
     const known = this.attempts.get(attempt.id) ?? this.requests.get(attempt.request);
@@ -154,7 +160,7 @@ export class Shard {
     return decided;
   }
 
-  /** What was decided for the attempt; from here on that stands. */
+  /** Aborts the attempt unless it is already decided, and returns the decision, which is then final. */
   abort(attempt: Attempt): BranchName | undefined {
     this.tick();
     const { rules } = this;
@@ -165,7 +171,7 @@ export class Shard {
     return known === undefined || known === 'aborted' ? undefined : this.branchFor(attempt, known);
   }
 
-  /** What the other shards are to do after this answer. */
+  /** The branch that the other shards must apply after this response. */
   branchFor(attempt: Attempt, { kind, attempt: winner, branch }: Decided): BranchName | undefined {
     return kind === 'done' && (winner === attempt.id || !this.rules.looksAtTheWinner) ? branch : undefined;
   }
@@ -190,7 +196,7 @@ export class Shard {
     this.decisions.delete(attempt);
   }
 
-  /** So much time has passed that nothing is remembered but what stands in records of its own. */
+  /** Simulates so long a time that the shard forgets everything without a record of its own. */
   outlive(): void {
     for (const memory of [this.attempts, this.requests, this.prepared]) memory.clear();
   }

@@ -24,7 +24,7 @@ export const nodes = ['n1', 'n2', 'n3'];
 const probeMs = 400;
 const serverPath = fileURLToPath(new URL('../../src/tools/faults/main.js', import.meta.url));
 
-/** Waits for a fact; one that never comes true ends with the time-out of the file. */
+/** Polls until a condition holds. If it never does, the test file times out. */
 export async function until<T>(look: () => Promise<T>, isDone: (seen: T) => boolean): Promise<T> {
   for (;;) {
     const seen = await look();
@@ -39,14 +39,14 @@ export async function timed(work: () => Promise<unknown>): Promise<number> {
   return Math.round(performance.now() - startedMs);
 }
 
-/** `from>to` of what was not heard. */
+/** The links that delivered nothing, as `from>to`. */
 export const unheard = (reach: readonly Reach[]): string[] =>
   reach
     .filter(({ reached }) => !reached)
     .map(({ from, to }) => `${from}>${to}`)
     .sort();
 
-/** What a plan cuts, in the same words. */
+/** The links that a plan partitions, as `from>to`. */
 export const planned = ({ effects }: FaultPlan): string[] => effects.map(({ from, to }) => `${from}>${to}`).sort();
 
 const pairs = [
@@ -104,7 +104,7 @@ export class BrokerCluster<Config extends FaultServerConfig> {
     return cluster;
   }
 
-  /** Each host in its namespace of the plan, which is there. */
+  /** Starts each host in its network namespace of the plan. The namespaces must exist. */
   static async inNamespaces(netns: NetnsPlan): Promise<BrokerCluster<NetnsServerConfig>> {
     const [clientPort, routePort, monitorPort] = [4222, 6222, 8222];
     const directory = mkdtempSync(join(tmpdir(), 'ringraft-netns-'));
@@ -172,7 +172,7 @@ export class BrokerCluster<Config extends FaultServerConfig> {
     return this.control.probe(probeMs);
   }
 
-  /** How long it took. */
+  /** Waits until the cluster is fully connected, and returns how long that took. */
   untilWhole(): Promise<number> {
     return timed(() =>
       until(
@@ -194,7 +194,7 @@ export class BrokerCluster<Config extends FaultServerConfig> {
     return found.flat().sort();
   }
 
-  /** The exit code. */
+  /** Stops the fault server and returns its exit code. */
   stopServer(): Promise<number | null> {
     return stop(this.server, 'SIGTERM');
   }

@@ -1,6 +1,6 @@
 /**
- * A process that listens on a bus and prints what it hears, one line of JSON a message: whether its bytes are whole,
- * and its number. For tests that stop it, to see what a slow consumer gets.
+ * A process that subscribes on a bus and prints one JSON line per message: whether its bytes are intact, and its
+ * number. Tests suspend it to see what a slow consumer receives.
  */
 import { connectNats, type Lane } from '../../src/protocol/transport/index.js';
 import { isWhole } from './numbered-payload.js';

@@ -1,4 +1,7 @@
-/** Loads for caches, from a seed, and what the product's caches hit of them. A key that is missed is written, as applications do. */
+/**
+ * Seeded cache workloads, and the hit rates of the product's caches on them. A key is written after a miss
+ * (cache-aside).
+ */
 import { bucketId, seededRandom } from '../../src/base/index.js';
 import type { EvictionPolicy } from '../../src/protocol/wire/index.js';
 import { KeyOrder } from '../../src/storage/state-machine/index.js';
@@ -8,10 +11,10 @@ import { ValueTable } from '../../src/storage/state-machine/values/value-table.j
 
 export type LoadSize = { readonly keys: number; readonly requests: number; readonly seed: number };
 
-/** The numbers of the keys that are asked for, in order. */
+/** The numbers of the requested keys, in order. */
 export type Requests = Uint32Array;
 
-/** The key of rank n is asked for in proportion to n^-exponent. */
+/** The key of rank n is requested in proportion to n^-exponent. */
 function zipfian({ keys, requests, seed }: LoadSize, exponent: number): Requests {
   const random = seededRandom(seed);
   const upTo = new Float64Array(keys);
@@ -37,12 +40,12 @@ const phases = 20;
 
 export const cacheLoads = {
   zipfian: (size: LoadSize): Requests => zipfian(size, usualExponent),
-  /** The last third of each phase asks for keys that nobody asks for again. */
+  /** The last third of each phase requests keys that are never requested again. */
   scanning(size: LoadSize): Requests {
     const phase = size.requests / phases;
     return zipfian(size, usualExponent).map((key, at) => (at % phase < (2 * phase) / 3 ? key : size.keys + at));
   },
-  /** With each phase other keys are in demand. */
+  /** Each phase has different hot keys. */
   shifting(size: LoadSize): Requests {
     const step = Math.floor(size.keys / phases);
     const shifted = (key: number, at: number): number => key + step * Math.floor((at * phases) / size.requests);
@@ -50,7 +53,7 @@ export const cacheLoads = {
   },
 } as const;
 
-/** `ask` says whether it was a hit. The first fifth fills the cache, and does not count. */
+/** `ask` returns whether the request was a hit. The first fifth warms the cache and does not count. */
 function hitRate(requests: Requests, ask: (key: Buffer) => boolean): number {
   const from = Math.floor(requests.length / 5);
   const key = Buffer.alloc(4);
@@ -62,7 +65,7 @@ function hitRate(requests: Requests, ask: (key: Buffer) => boolean): number {
   return hits / (requests.length - from);
 }
 
-/** Of a shard of a bucket that has room for so many keys, as its leader would choose. */
+/** The hit rate of one shard of a bucket with a capacity of `room` keys, evicting as its leader would. */
 export function hitRateOfBucket(policy: EvictionPolicy, requests: Requests, room: number): number {
   let keys = 0;
   const order = new KeyOrder(policy, Number.POSITIVE_INFINITY, () => keys);
@@ -79,7 +82,10 @@ export function hitRateOfBucket(policy: EvictionPolicy, requests: Requests, room
   });
 }
 
-/** Of a part of a node's memory that has the bytes of so many records. Without a policy: as in the common cache. */
+/**
+ * The hit rate of a partition of a node's memory cache, sized for `room` records. Without a policy it evicts like the
+ * shared cache.
+ */
 export function hitRateOfMemory(policy: EvictionPolicy | undefined, requests: Requests, room: number): number {
   const bucket = bucketId(1);
   const encoded = Buffer.alloc(500);

@@ -1,4 +1,6 @@
-/** What watchers are told by a store in memory: everything there is, then each change; and its lies about that. */
+/**
+ * The watch stream of the in-memory store: the current state, then each change. It can inject faults into the stream.
+ */
 import { pause } from '../../src/base/index.js';
 import type { Changes, ChangesConnection, Watched } from '../../src/client/connection/index.js';
 import { type ChaosStore, watchedKeys } from './chaos-store.js';

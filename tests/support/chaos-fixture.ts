@@ -1,4 +1,7 @@
-/** Whole chaos runs on a store in memory and a virtual clock: a minute of them takes a second, and a seed replays one. */
+/**
+ * Complete chaos runs on an in-memory store and a virtual clock. A simulated minute takes a second, and a seed replays
+ * a run.
+ */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -23,7 +26,7 @@ export type FixtureOptions = {
   readonly optionsFor?: (store: ChaosStore) => Partial<ChaosOptions>;
 };
 
-/** Lets the clock run until the promise settles; real files may take a moment without any timer. */
+/** Advances the clock until the promise settles. Real file I/O may be pending while no timer is. */
 export async function drive<T>(clock: VirtualClock, promise: Promise<T>): Promise<T> {
   let isSettled = false;
   const mark = (): void => {
@@ -34,7 +37,7 @@ export async function drive<T>(clock: VirtualClock, promise: Promise<T>): Promis
   while (!isSettled) {
     if (clock.nowMs() > endMs) throw new Error('still pending after 1,000 virtual seconds');
     if (clock.armed > 0) await clock.advance(50);
-    // No timer: it waits for a file, which takes the time it takes.
+    // No timer is pending, so the run is waiting for file I/O.
     else await new Promise((resolve) => setTimeout(resolve, 1));
   }
   return promise;

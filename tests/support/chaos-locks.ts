@@ -1,6 +1,6 @@
 /**
- * Locks in memory, for clients in this process: one after the other holds each, with leases that are renewed unless their holder stands still. And
- * its lies.
+ * In-memory locks for clients in this process, with injectable faults. A lock has one holder at a time, whose lease is
+ * renewed unless the holder is paused.
  */
 import { type Clock, pause, RingraftError, seededRandom } from '../../src/base/index.js';
 import { type Contend, Contender, type HeldLock } from '../../src/harness/chaos/index.js';
@@ -8,7 +8,7 @@ import type { ChaosStore } from './chaos-store.js';
 
 const everyMs = 20;
 
-/** Whose timers do not run while he stands still. */
+/** A client whose timers do not fire while it is paused. */
 type Client = { stillUntilMs: number };
 
 class MemoryLease implements HeldLock {
@@ -29,7 +29,7 @@ class MemoryLease implements HeldLock {
     return this.control.signal;
   }
 
-  /** As the store sees it. Nobody renews what he does not know to be over. */
+  /** Whether the lease has expired as the store sees it. Until then, a holder that is not paused renews it. */
   get isOver(): boolean {
     const nowMs = this.clock.nowMs();
     if (this.isReleased || nowMs >= this.renewedMs + this.ttlMs) return true;
@@ -43,7 +43,7 @@ class MemoryLease implements HeldLock {
     return false;
   }
 
-  /** The store says that it is over. */
+  /** The store reports that the lease has ended. */
   end(cause: unknown): void {
     if (!this.isReleased) this.control.abort(new RingraftError('LEASE_OVER', 'over', { cause }));
   }

@@ -1,7 +1,7 @@
-/** Operations as a recorder would have them, in few words. */
+/** Shorthand constructors for the operations of a recorded history. */
 import type { Answer, Call, Operation, Outcome, WorkloadName } from '../../src/harness/chaos/index.js';
 
-/** The operations of one key of one workload; stamps are whole and small. */
+/** The operations on one key of one workload. Timestamps are small integers. */
 export function operationsOf(workload: WorkloadName, key = 'k') {
   const make = (client: string, startMs: number, endMs: number, call: Call, outcome: Outcome): Operation => ({
     workload,
@@ -16,7 +16,7 @@ export function operationsOf(workload: WorkloadName, key = 'k') {
   });
   return {
     make,
-    /** A linearizable read that saw this. */
+    /** A linearizable read that returned the given value. */
     read: (
       client: string,
       startMs: number,

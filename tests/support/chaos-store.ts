@@ -1,6 +1,7 @@
 /**
- * A store in memory as clients of the real one see it, behind delays of a virtual clock: linearizable, with request ids,
- * with calls whose answers are lost. And the lies: each makes it break exactly one promise, now and then.
+ * An in-memory store that behaves like the real one towards clients, with delays on a virtual clock: it is
+ * linearizable, deduplicates by request id, and loses some responses. Each "lie" is an injected fault that occasionally
+ * breaks exactly one guarantee.
  */
 import { type Clock, nodeId, pause, type Random, RingraftError, randomBetween } from '../../src/base/index.js';
 import type {
@@ -22,17 +23,17 @@ import { aClusterMap, aMapShard } from './maps.js';
 export const lies = [
   /** A strong read shows an earlier value. */
   'staleRead',
-  /** A write is acknowledged and not done. */
+  /** A write is acknowledged but not applied. */
   'lostWrite',
-  /** An increment or an append is done twice. */
+  /** An increment or an append is applied twice. */
   'doubleApply',
-  /** What a request id was answered is forgotten. */
+  /** The response stored for a request id is forgotten. */
   'forgottenRequest',
-  /** A write that is said not to have happened happens. */
+  /** A write that is reported as not applied is applied. */
   'failedYetDone',
   /** A client's read at `one` shows an earlier value than it has seen. */
   'sessionBack',
-  /** A compare-and-swap is done though its condition does not hold. */
+  /** A compare-and-swap is applied although its condition does not hold. */
   'blindSwap',
   /** The tokens of a list change places. */
   'reordered',
@@ -42,19 +43,19 @@ export const lies = [
   'forgottenKey',
   /** A read claims to be fresher than it is. */
   'wrongAge',
-  /** A part of a transaction is not done. */
+  /** A part of a transaction is not applied. */
   'halfTransaction',
-  /** A watcher is not told of a change. */
+  /** A watcher misses a change. */
   'silentChange',
-  /** A watcher is told of an earlier value behind the present one. */
+  /** A watcher receives an earlier value after the current one. */
   'changeBack',
   /** A lock has two holders. */
   'sharedLock',
-  /** A lock is given with a smaller number than before. */
+  /** A lock is granted with a smaller fencing token than before. */
   'numberBack',
-  /** A lease that is renewed is over. */
+  /** A lease expires although it is renewed. */
   'leaseCutShort',
-  /** Nobody gets a lock that is free. */
+  /** A free lock is never granted. */
   'stuckLock',
 ] as const;
 export type Lie = (typeof lies)[number];
@@ -63,7 +64,7 @@ type Version = {
   readonly value: Buffer | undefined;
   readonly revision: number;
   readonly atMs: number;
-  /** Its time to live was over. */
+  /** Whether the key's TTL expired. */
   readonly isOver?: boolean;
 };
 
@@ -71,12 +72,12 @@ export type StoreOptions = {
   readonly clock: Clock;
   readonly random: Random;
   readonly lie?: Lie | undefined;
-  /** Of a hundred operations that it can befall, so many. */
+  /** The percentage of eligible operations that the fault affects. */
   readonly liePercent?: number;
 };
 
 const latencyMs = [1, 12] as const;
-/** How old data at `one` may be at most. */
+/** The maximum staleness of a read at `one`. */
 const maxAgeMs = 60;
 
 export class ChaosStore {
@@ -86,7 +87,7 @@ export class ChaosStore {
   readonly changes: { readonly key: string; readonly version: Version }[] = [];
   private readonly requests = new Map<string, () => unknown>();
   private revision = 0;
-  /** Hosts whose calls are not answered; writes are done nevertheless, one in two. */
+  /** Hosts whose calls get no response. Half of their writes are applied anyway. */
   readonly silent = new Set<string>();
   liesTold = 0;
 
@@ -123,7 +124,7 @@ export class ChaosStore {
     return this.revision;
   }
 
-  /** What there is under keys that begin so. */
+  /** The current entries whose keys have the prefix. */
   entries(prefix: string): readonly { readonly key: string; readonly version: Version }[] {
     const keys = [...this.keys.keys()].filter((key) => key.startsWith(prefix));
     return keys
@@ -136,7 +137,7 @@ export class ChaosStore {
     return this.versionsOf(key).at(-2) ?? { value: undefined, revision: 0, atMs: 0 };
   }
 
-  /** There and back; in between the operation takes effect. */
+  /** Simulates a round trip. The operation takes effect between the request and the response. */
   async serve<T>(host: string, isWrite: boolean, timeoutMs: number, act: () => T): Promise<T> {
     await pause(this.clock, this.between(...latencyMs));
     if (this.silent.has(host)) {
@@ -149,7 +150,7 @@ export class ChaosStore {
     return result;
   }
 
-  /** Repeats under the same id get the first answer. */
+  /** A retry with the same request id gets the first response. */
   once<T>(requestId: string | undefined, act: () => T): T {
     if (requestId === undefined) return act();
     const known = this.requests.get(requestId);
@@ -236,7 +237,7 @@ export class ChaosStore {
 
   transact({ if: asked = [], do: first = [], else: second = [] }: TransactionRequest): TransactionResult {
     const numberAt = (key: Key): number => Number(this.current(String(key)).value?.toString());
-    // The workload compares numbers alone.
+    // The workload compares only numbers.
     const succeeded = asked.every(({ key, number = 0 }) => numberAt(key) > number);
     const works = succeeded ? first : second;
     if (works.some(({ op, key }) => op === 'incr' && Number.isNaN(numberAt(key)))) {
@@ -261,7 +262,7 @@ export class ChaosStore {
   }
 }
 
-/** It is one bucket for all, but for those who watch: to them it is that of their own writers. */
+/** The store is a single bucket. Watchers see only this prefix, as if it were the bucket of their own writers. */
 export const watchedKeys = 'watch/';
 
 function answer({ value, revision }: Version, consistency: Consistency, maybeStale: boolean): LookUpResult {
@@ -276,7 +277,7 @@ const storeMap = aClusterMap(
   equalArcs(4).map(({ shardId, start, end }) => aMapShard({ id: shardId, arcStart: start, arcEnd: end }, storeNodes)),
 );
 
-/** What the workloads use of a client. */
+/** The part of the client API that the workloads use. */
 class StoreClient {
   private readonly seen = new Map<string, number>();
 

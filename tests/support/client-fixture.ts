@@ -18,7 +18,7 @@ export type FixtureOptions = Partial<ConnectOptions> & {
   readonly shards?: number;
   readonly maxPayloadBytes?: number;
   readonly seed?: number;
-  /** The client is in the process of this node. */
+  /** The node in whose process the client runs. */
   readonly home?: string;
 };
 
@@ -38,7 +38,7 @@ export async function startFixture(options: FixtureOptions = {}): Promise<Fixtur
   return { clock, bus, cluster, client };
 }
 
-/** What the promise was rejected with; throws when it was not. */
+/** Returns the reason for which the promise was rejected. Throws if it was fulfilled. */
 export async function rejection(clock: VirtualClock, promise: Promise<unknown>): Promise<unknown> {
   const outcome = await clock.until(
     promise.then(

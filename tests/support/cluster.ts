@@ -22,7 +22,7 @@ export const kvctlPath = join(distribution, 'bin', 'kvctl.js');
 
 export type { RunResult };
 
-/** Runs one of our programs to its end. */
+/** Runs one of the project's programs to completion. */
 export function runProgram(
   path: string,
   args: readonly string[],
@@ -56,13 +56,13 @@ export type TestClusterOptions = {
   readonly nodes?: number;
   readonly shards?: number;
   readonly settings?: Readonly<Record<string, unknown>>;
-  /** Of the nodes, beside that of this process. */
+  /** Environment variables for the nodes, in addition to those of this process. */
   readonly environment?: Readonly<Record<string, string>>;
   /** The kvd of another build. */
   readonly kvd?: string;
   /** Text of nats-server's configuration. */
   readonly natsConfig?: string;
-  /** The default time-out of its clients and of `kvctl()`. */
+  /** The default timeout of the cluster's clients and of `kvctl()`. */
   readonly timeoutMs?: number;
 };
 
@@ -71,10 +71,10 @@ export class TestCluster {
   readonly configPath = join(this.directory, 'cluster.config.json');
   readonly nodeIds: readonly string[];
   private readonly processes = new Map<string, NodeProcess>();
-  /** Zones of the nodes that are in no configuration. */
+  /** The zones of the nodes that joined without a configuration file. */
   private readonly joined = new Map<string, string>();
   private readonly clients: RingraftClient[] = [];
-  /** With which nodes are started from now on; undefined: with that of this build. */
+  /** The kvd with which nodes are started from now on. Undefined means this build's. */
   kvd: string | undefined;
 
   private constructor(
@@ -101,7 +101,7 @@ export class TestCluster {
     );
   }
 
-  /** A cluster of this build is ready once it has the newest feature level; another build has another one. */
+  /** A cluster of this build is ready once it has the newest feature level. Another build has a different level. */
   static async start(
     options: TestClusterOptions = {},
     isReady = (options.kvd ?? process.env.RINGRAFT_KVD) === undefined ? allNew : allLed,
@@ -118,13 +118,13 @@ export class TestCluster {
     return cluster;
   }
 
-  /** The server and the configuration, no node yet. */
+  /** Starts the server and writes the configuration, but starts no node. */
   static async create(options: TestClusterOptions = {}): Promise<TestCluster> {
     await initHash();
     return new TestCluster(await startNatsServer(options.natsConfig), options);
   }
 
-  /** From here on a node of this name joins when it is started, and comes back the same way. */
+  /** From now on the node with this id starts, and restarts, by joining. */
   joins(id: string, zone: string): void {
     this.joined.set(id, zone);
   }
@@ -140,12 +140,12 @@ export class TestCluster {
     return ['--join', '--cluster', 'test', '--nats', nats.url, '--zone', zone, '--data', this.dataDirectoryOf(id)];
   }
 
-  /** `output`: a file that takes what the node says, instead of `logOf`. */
+  /** `output` is a file descriptor that receives the node's log instead of `logOf`. */
   startNode(id: string, extra: readonly string[] = [], output?: number): NodeProcess {
     return this.startProcess(id, ['--node', id, ...this.originOf(id), ...extra], output);
   }
 
-  /** A node that is in no configuration, and has none. */
+  /** Starts a node that has no configuration file and is listed in none. */
   joinNode(id: string, extra: readonly string[] = []): NodeProcess {
     const data = join(this.directory, 'data', id);
     const what = ['--join', '--cluster', 'test', '--node', id];
@@ -165,7 +165,7 @@ export class TestCluster {
     return node;
   }
 
-  /** Of the process that was started last under this name; undefined once it has ended. */
+  /** The id of the node's latest process, or undefined once that has exited. */
   pidOf(id: string): number | undefined {
     const child = this.processes.get(id)?.child;
     return child === undefined || child.exitCode !== null || child.signalCode !== null ? undefined : child.pid;
@@ -175,7 +175,7 @@ export class TestCluster {
     return this.processes.get(id)?.log.join('') ?? '';
   }
 
-  /** Sends the signal and waits for the process to end; its exit code. */
+  /** Sends the signal, waits for the process to exit, and returns its exit code. */
   async signal(id: string, signal: NodeJS.Signals): Promise<number | null> {
     const node = this.processes.get(id);
     if (node === undefined) throw new Error(`no such node: ${id}`);
@@ -228,7 +228,7 @@ export class TestCluster {
     return runProgram(kvctlPath, [...this.target, ...args], { ...options, env: { NO_COLOR: '1' } });
   }
 
-  /** What kvctl prints. Throws where it fails. */
+  /** Returns what kvctl prints. Throws if it fails. */
   async output(...args: string[]): Promise<string> {
     const { code, stdout, stderr } = await this.kvctl(args);
     if (code !== 0) throw new Error(`kvctl ${args.join(' ')}: exit code ${code}\n${stderr}`);
@@ -244,7 +244,7 @@ export class TestCluster {
   }
 }
 
-/** A new cluster has its feature level a moment after it can be written to. */
+/** A new cluster reaches its feature level shortly after it accepts writes. */
 export const allNew = (answer: ClusterMapAnswer): boolean => allLed(answer) && answer.map.level === newestFeatureLevel;
 
 export const allLed = ({ leaders }: ClusterMapAnswer): boolean => leaders.every((leader) => leader !== null);

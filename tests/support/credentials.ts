@@ -10,7 +10,7 @@ import {
 
 export const dayMs = 86_400_000;
 
-/** A whole second, as certificates and JWTs have. Never 29 February, which most years lack. */
+/** Rounded to a whole second, as in certificates and JWTs. Never 29 February, which most years lack. */
 export function inDays(days: number): number {
   const date = new Date(Math.floor(Date.now() / 1000) * 1000 + days * dayMs);
   const isLeapDay = date.getUTCMonth() === 1 && date.getUTCDate() === 29;
@@ -53,7 +53,7 @@ export class JwtOperator {
       resolver_preload: { ${account.getPublicKey()}: "${accountJwt}" }`;
   }
 
-  /** The text of a `.creds` file. `endMs` 0: it never expires. */
+  /** The text of a `.creds` file. With `endMs` 0 it never expires. */
   credentials(name: string, endMs: number): string {
     const user = createUser();
     const jwt = signed(this.account, user, {

@@ -1,6 +1,7 @@
 /**
- * Compares a door's outcome with the model's. The model cannot know the cluster's revisions, contexts and page tokens, so it has names of its
- * own for them. A name is bound when its value is first seen, and later calls are sent with the value.
+ * Compares an API's outcome with the model's. The model cannot know the cluster's revisions, contexts and page tokens,
+ * so it uses symbolic names for them. A name is bound when its value is first seen, and later calls are sent with the
+ * value.
  */
 import { type Call, type Fields, futureRevision } from './vocabulary.js';
 
@@ -42,7 +43,7 @@ export class Bindings {
       if (this.opaque.size > 400) this.opaque.delete(this.opaque.keys().next().value as string);
       return true;
     }
-    // Some doors leave out the value of a deletion, or of a listing of keys, and others give an empty one.
+    // Some APIs omit the value of a deletion, or of a listing of keys, and the rest return an empty one.
     return expected === actual || (name === 'value' && expected === '' && actual === undefined);
   }
 
@@ -55,7 +56,7 @@ export class Bindings {
     if ('maybe' in expected) return actual ? this.difference(expected.maybe, actual, omitted, path) : undefined;
     if (typeof actual !== 'object' || actual === null) return path;
     if (Array.isArray(expected) && expected.length !== (actual as unknown[]).length) return `${path}.length`;
-    // A result is no error, and is not about a missing key, unless the model says so.
+    // A result must not be an error or a missing key unless the model predicts that.
     const isMissing = (actual as Fields).found === false && !('found' in expected);
     if ('error' in actual !== 'error' in expected || isMissing) return `${path}.${isMissing ? 'found' : 'error'}`;
     for (const [field, value] of Object.entries(expected)) {

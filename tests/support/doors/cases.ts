@@ -1,6 +1,7 @@
 /**
- * What a run must contain: for each door, operation and option a call that shows the option's effect, and calls with mistakes in it. The
- * model itself says whether a call shows the effect: without the option its outcome, or the state afterwards, would be different.
+ * The cases that a run must cover: for each API, operation and option, a call that shows the option's effect, and
+ * malformed calls. The model decides whether a call shows the effect: without the option its outcome, or the state
+ * afterwards, would differ.
  */
 import { type Door, isPositional, knownIn, optionsTaken } from './door.js';
 import { type Generator, missingBucket, wordsOf } from './generator.js';
@@ -43,7 +44,7 @@ const mistypedValues: Readonly<Record<OptionType, readonly unknown[]>> = {
   any: [],
 };
 
-/** Options that change what a call does to the data or gives of them. Every operation that does not take one must refuse it. */
+/** Options that change what a call writes or returns. Every operation that does not take one must refuse it. */
 const foreignOptions: readonly Option[] = [
   'ifAbsent',
   'ifRevision',
@@ -67,7 +68,7 @@ function isInvisible(door: Door, op: Op, option: Option): boolean {
   return ['timeoutMs', 'stallTimeoutMs', 'withOver', 'onLevel', 'onMore'].includes(option);
 }
 
-/** Options whose effect, with one copy of each key, is that some calls are refused, or no longer refused. */
+/** Options whose only effect, with one replica of each key, is that some calls are refused, or no longer refused. */
 function isSeenByRefusal(op: Op, option: Option): boolean {
   if (['readQuorum', 'writeQuorum', 'maxStalenessMs'].includes(option)) return true;
   if (option === 'strict') return !adminOps.includes(op);
@@ -76,7 +77,10 @@ function isSeenByRefusal(op: Op, option: Option): boolean {
   return op === 'changeBucket' && option === 'merge';
 }
 
-/** The generator has no good value at hand: a page token follows from an earlier call, and a context is that of one key. */
+/**
+ * The generator has no valid value for these: a page token comes from an earlier call, and a context belongs to one
+ * key.
+ */
 const isNeverAccepted = (op: Op, option: Option | undefined): boolean =>
   option === 'afterToken' || (option === 'context' && op.endsWith('Many'));
 
@@ -115,7 +119,7 @@ export class Cases {
     private readonly helpers: readonly Door[],
   ) {}
 
-  /** Whether the door has all operations and options of a call that has no mistake yet. */
+  /** Whether the API supports all operations and options of a call that has no injected mistake yet. */
   private canSay(door: Door, call: Call): boolean {
     const hasAll = ({ op, options }: Call): boolean =>
       door.ops.includes(op) &&
@@ -166,7 +170,7 @@ export class Cases {
     return this.search(door, `${op} that is accepted with ${option}`, draw, isGood);
   }
 
-  /** A call with the option that cannot be answered without a node. */
+  /** A call with the option that the client cannot complete without a node. */
   remote(door: Door, op: Op, option: Option): Promise<Call> {
     const isGood = (call: Call): boolean => {
       const { error, count, items, found } = predicted(this.session.state, call)?.outcome ?? {};
@@ -195,7 +199,7 @@ export class Cases {
     await this.session.run({ door, call: await this.search(door, `the effect of ${option} on ${op}`, draw, isGood) });
   }
 
-  /** Sends a call with a request id through any door, changes its bucket, and sends it again. */
+  /** Sends a call with a request id through any API, changes its bucket, and sends it again. */
   private async repetition(door: Door, op: Op): Promise<void> {
     const { session, generator } = this;
     for (let attempts = 0; attempts < maxShakes; attempts++) {
@@ -234,7 +238,10 @@ export class Cases {
     return door.canSay?.(call) === false ? undefined : this.session.run({ door, call });
   }
 
-  /** The options of other operations that the product lists for this one. Fails on a name that the door's tables lack. */
+  /**
+   * The options of other operations that the product lists for this one. Fails on a name that the adapter's tables
+   * lack.
+   */
   private async listedForeign(door: Door, op: Op): Promise<readonly Option[]> {
     const refusal = await this.mistaken(door, op, { type: 'unknown' });
     const hasNames = optionsTaken(door, op).some((option) => !isPositional(door.names(op)[option] ?? ''));
@@ -319,7 +326,7 @@ export class Cases {
     return pair.length === 2 ? [run] : [];
   }
 
-  /** The cases of a door: every option's effect, every mistake in a `find` condition, and `percent` of the others. */
+  /** The cases of an API: every option's effect, every mistake in a `find` condition, and `percent` of the rest. */
   async of(door: Door, percent: number): Promise<Case[]> {
     const cases: Case[] = [() => this.runInMissingBucket(door)];
     for (const op of door.ops) {

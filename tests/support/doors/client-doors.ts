@@ -1,4 +1,4 @@
-/** The direct client (`connectClient`): its methods, and operations as data through `batch` and `run`. */
+/** Adapters for the direct client (`connectClient`): its methods, and operations as data through `batch` and `run`. */
 import { type Random, randomBetween } from '../../../src/base/index.js';
 import type { RingraftClient, Settled } from '../../../src/index.js';
 import {

@@ -1,4 +1,7 @@
-/** What an adapter of a door provides, and what all adapters share. */
+/**
+ * The interface of a "door", the adapter through which the conformance tests call one API of the product, and the code
+ * that all adapters share.
+ */
 import { isRingraftError } from '../../../src/index.js';
 import {
   type Call,
@@ -17,28 +20,34 @@ export type Names = Partial<Record<Option, string>>;
 export type Door = {
   readonly name: string;
   readonly ops: readonly Op[];
-  /** The door's spelling of each option that it has. A name in parentheses is an argument by position, which cannot be misspelt. */
+  /**
+   * The API's spelling of each of its options. A name in parentheses is a positional argument, which cannot be
+   * misspelt.
+   */
   readonly names: (op: Op) => Names;
-  /** Options that the door has, but not with this operation. It must refuse them there. */
+  /** Options that the API has, but not with this operation. It must refuse them there. */
   readonly lacks?: Partial<Record<Op, readonly Option[]>>;
-  /** Options of other operations that the door lets through, because the result is the same without them. */
+  /** Options of other operations that the API accepts, because the result is the same without them. */
   readonly ignores?: (op: Op) => readonly Option[];
-  /** Names that the adapter itself gives with an operation, such as `key`. */
+  /** Names that the adapter itself sends with an operation, such as `key`. */
   readonly ownNames?: (op: Op) => readonly string[];
-  /** Fields of the model's outcome that the door does not report. */
+  /** Fields of the model's outcome that the API does not report. */
   readonly omits?: (op: Op) => readonly string[];
-  /** Whether the door has a way to say this call. */
+  /** Whether the API can express this call. */
   readonly canSay?: (call: Call) => boolean;
   /** Whether the value would arrive as a mistyped one. In a header, for instance, 7 is good text. */
   readonly canMistype: (op: Op, option: Option, value: unknown) => boolean;
-  /** The names that the product accepts with an operation, for a door whose refusal of an unknown name does not list them. */
+  /**
+   * The names that the product accepts with an operation, for an API whose refusal of an unknown name does not list
+   * them.
+   */
   readonly accepted?: (op: Op) => Promise<readonly string[]>;
   /** The wire format has numbers in place of names, so a refusal cannot name an unknown field. */
   readonly isNameless?: boolean;
   readonly send: (call: Call) => Promise<Outcome>;
 };
 
-/** No verdict depends on the machine's speed. */
+/** A timeout so long that no verdict depends on the machine's speed. */
 export const patienceMs = 600_000;
 
 const takenByDoor = new WeakMap<Door, Partial<Record<Op, readonly Option[]>>>();
@@ -72,7 +81,7 @@ export const comparisonNames: Names = { is: 'is', hasRevision: 'revision', hasVa
 
 export type Encode = (value: unknown, type: OptionType, option: Option) => unknown;
 
-/** The options of a call under the door's names, with the call's mistake. */
+/** The options of a call under the API's names, with the call's injected mistake. */
 export function spelt(call: Call, names: Names, encode: Encode = (value) => value): Record<string, unknown> {
   const { mistake } = call;
   const fields: Record<string, unknown> = mistake?.type === 'unknown' ? { [unknownOption]: 'x' } : {};
@@ -86,7 +95,7 @@ export function spelt(call: Call, names: Names, encode: Encode = (value) => valu
   return fields;
 }
 
-/** `{ age: { gte: 18 } }`. `more` stands beside the conditions. */
+/** Builds `{ age: { gte: 18 } }`. The fields of `more` are added next to the conditions. */
 export function whereOf({ parts: [where] = [] }: Call, more: object = {}): Fields {
   if (where === undefined) return {};
   const conditions = spelt(where, whereNames);
@@ -96,7 +105,7 @@ export function whereOf({ parts: [where] = [] }: Call, more: object = {}): Field
 export const bytesOf = (text: unknown): Buffer => Buffer.from(String(text), 'latin1');
 export const isPlainText = (text: string): boolean => /^[ -~]*$/.test(text);
 
-/** Times to live are whole hours, and a run is shorter than one. */
+/** TTLs are whole hours, and a run is shorter than one. */
 const wholeHours = (ms: number): number => Math.ceil(ms / hourMs - 0.01) * hourMs;
 
 function plainField(name: string, value: unknown): readonly [string, unknown] {
@@ -108,7 +117,7 @@ function plainField(name: string, value: unknown): readonly [string, unknown] {
   return [name, plain(value)];
 }
 
-/** A result in the model's terms: bytes as Latin-1 text, expiry as a time to live. */
+/** A result in the model's terms: bytes as Latin-1 text, expiry as a TTL. */
 export function plain(value: unknown): unknown {
   if (value instanceof Uint8Array) return Buffer.from(value).toString('latin1');
   if (Array.isArray(value)) return value.map(plain);

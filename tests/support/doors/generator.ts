@@ -1,4 +1,7 @@
-/** Random calls. Keys and values are few, and conditions are often taken from the model's state, so that calls meet what earlier ones wrote. */
+/**
+ * Generates random calls. Keys and values are few, and conditions are often taken from the model's state, so that calls
+ * hit what earlier ones wrote.
+ */
 import { type Random, randomBetween } from '../../../src/base/index.js';
 import { type Door, optionsTaken, patienceMs } from './door.js';
 import { contextPrefix, fieldFor, malformedContext } from './model-merging.js';
@@ -34,7 +37,7 @@ export const dataBuckets: Readonly<Record<string, Options>> = {
   ),
 };
 
-/** Where an option has most effect. */
+/** The buckets in which an option has the most effect. */
 const bucketsFor: Partial<Record<Option, readonly string[]>> = {
   field: ['map'],
   context: ['siblings'],
@@ -212,7 +215,8 @@ export class Generator {
       ...(bare.op === 'cas' ? [this.pick(taken.filter((option) => option.startsWith('if')))] : []),
       ...(bare.op === 'txn.when' ? [this.pick(['hasRevision', 'hasValue', 'hasNumber'] as const)] : []),
     ];
-    // A page token follows from an earlier call, and a unique index takes long to make: those come only when they are wanted.
+    // A page token comes from an earlier call, and a unique index is slow to build, so these are chosen only on
+    // request.
     const chosen = taken.filter(
       (option) => !['afterToken', 'unique'].includes(option) && this.chance(isMerging ? 6 : 14),
     );

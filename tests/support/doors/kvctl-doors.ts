@@ -93,7 +93,7 @@ function names(op: Op): Names {
   return { ...flags, by: '(by)', ...(op === 'cas' ? { ifValue: '(value)' } : {}) };
 }
 
-/** Of the model's options, those that a command has no flag for. */
+/** The model's options for which a command has no flag. */
 const lacks: Partial<Record<Op, readonly Option[]>> = {
   put: conditions,
   putIfAbsent: ['lease'],
@@ -126,7 +126,7 @@ const ownFlags: Readonly<Record<string, readonly string[]>> = {
   'bucket index': ['drop'],
 };
 
-/** Every command has these, beside `timeout` and `consistency`. */
+/** Every command has these, in addition to `timeout` and `consistency`. */
 const globalFlags = [
   ...['help', 'version', 'output', 'bucket', 'server', 'cluster', 'config', 'key-encoding', 'value-encoding'],
   ...['state-dir', 'timeout', 'consistency'],
@@ -134,7 +134,7 @@ const globalFlags = [
 
 const helps = new Map<string, readonly string[]>();
 
-/** The flags in the help of a command, without those that all have. */
+/** The flags in the help of a command, without the global ones. */
 export async function flagsOf(command: readonly string[]): Promise<readonly string[]> {
   const known = helps.get(command.join(' '));
   if (known !== undefined) return known;
@@ -162,7 +162,7 @@ const needsHex = (call: Call): boolean =>
     ({ value, options }) => !isPlainText(value + (options.ifValue ?? '') + (options.hasValue ?? '')),
   );
 
-/** The flags of a call, and its arguments by position. */
+/** The flags and the positional arguments of a call. */
 function wordsOf(call: Call, isHex: boolean): [string[], Fields] {
   const fields = spelt(call, names(call.op), (value, type, option) => {
     if (type === 'duration') return `${value}ms`;
@@ -294,7 +294,7 @@ export function kvctlDoors(config: string, directory: string): Record<'kvctl' | 
       omits,
       accepted,
       send,
-      // These two go to the deletions, of which a dry run or an unused prefix has none.
+      // These two options apply to the deletions, and a dry run or an unused prefix has none.
       ignores: (op) => (op === 'deletePrefix' ? ['strict', 'writeQuorum'] : (sharedWithLists[op] ?? [])),
       ownNames: (op) => ownFlags[commandOf(op).join(' ')] ?? [],
       canSay: (call) => withParts(call).every(canBeTyped) && !hasElseAlone(call),
@@ -308,7 +308,7 @@ export function kvctlDoors(config: string, directory: string): Record<'kvctl' | 
       omits,
       lacks: { txn: ['timeoutMs'] },
       ownNames: () => ['op', 'key', 'value', 'if', 'then', 'else'],
-      // As since its release, null stands for an absent field.
+      // As in every release, null stands for an absent field.
       canMistype: (_op, _option, value) => value !== null && isJsonValue(value),
       send: async (call) => outcomeIn(call, await run(call, [], [], jsonOf(call))),
     },
@@ -319,7 +319,7 @@ export function kvctlDoors(config: string, directory: string): Record<'kvctl' | 
 const hasElseAlone = ({ parts = [] }: Call): boolean =>
   parts.some(({ isElse }) => isElse === true) && !parts.some(({ op }) => op === 'txn.when');
 
-/** The text of a comparison has one operand, and a condition of `find` is no list of names. */
+/** The text of a comparison has one operand, and a condition of `find` is not a list of names. */
 function canBeTyped({ op, options, mistake }: Call): boolean {
   const operands = [options.hasRevision, options.hasValue, options.hasNumber].filter((each) => each !== undefined);
   if (op === 'txn.when' || op === 'find.where') {

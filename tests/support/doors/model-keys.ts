@@ -1,4 +1,4 @@
-/** The model of keys and leases in buckets with leaders. */
+/** The model of keys and leases in Raft buckets. */
 import { checkUnique } from './model-queries.js';
 import { type Bucket, current, liveKeys, Refusal, refuseIf, type State, skipIf, type Version } from './state.js';
 import type { Call, Options, Outcome } from './vocabulary.js';
@@ -19,7 +19,7 @@ export function checkCondition(bucket: Bucket, { key, options }: Call): void {
 /** The level that a read is served at. With `available` a slow machine may serve a weaker one. */
 function servedOf(bucket: Bucket, options: Options): object {
   const { consistency = bucket.settings.defaultLevel ?? 'linearizable', readQuorum, maxStalenessMs } = options;
-  // A read waits for replicas that there are not.
+  // Such a read would wait for replicas that do not exist.
   skipIf((readQuorum ?? 1) > 1);
   if (options.available === true) return {};
   refuseIf(readQuorum !== undefined && consistency !== 'quorum');

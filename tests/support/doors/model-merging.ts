@@ -1,9 +1,12 @@
-/** The model of leaderless buckets with one copy. A context is the model's clock at the time of a read: it covers the writes until then. */
+/**
+ * The model of leaderless buckets with one replica. A causal context is the model's clock at the time of a read: it
+ * covers the writes until then.
+ */
 import { type Bucket, type Cell, refuseIf, type State, skipIf } from './state.js';
 import { type Call, changesOf, instantMs, type Op, type Option, type Outcome } from './vocabulary.js';
 
 const values = ['siblings', 'newest'];
-/** The kinds of merging that have an operation; `get`, `exists`, `ttl` and `del` go with all. */
+/** The merge types (CRDTs) that support each operation. All support `get`, `exists`, `ttl` and `del`. */
 const kindsOf: Partial<Record<Op, readonly string[]>> = {
   put: values,
   touch: values,
@@ -93,9 +96,9 @@ function write(state: State, kind: string, cell: Cell, { op, value, options }: C
   const others = cell.items.filter((item) => item.value !== value || item.event > seen);
   const found = unseen.length < cell.items.length;
   const added = ttlMs === instantMs ? [] : [{ value, event }];
-  // The later write wins in `newest`, whatever its writer had seen.
+  // `newest` is last write wins, whatever the writer had seen.
   const survivors = kind === 'newest' ? [] : unseen;
-  // The model has one time to live for a key, not one for each sibling.
+  // The model has one TTL per key, not one per sibling.
   skipIf(kind === 'siblings' && unseen.length > 0 && (ttlMs ?? cell.ttlMs) !== undefined);
   switch (op) {
     case 'put':

@@ -35,7 +35,7 @@ export function scan(bucket: Bucket, { op, options }: Call): Outcome {
   return { items, ...facts, more: keys.length < matching.length };
 }
 
-/** The values that an index over `$.field` has of a key. */
+/** The values that an index over `$.field` holds for a key. */
 function indexed(bucket: Bucket, on: string, key: string): readonly Scalar[] {
   try {
     const field = JSON.parse(current(bucket, key)?.value ?? '')[on.slice('$.'.length)];

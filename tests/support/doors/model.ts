@@ -1,6 +1,6 @@
 /**
- * The reference model: a pure function from a state and a call to the next state and the outcome. It imports nothing of the product, and
- * describes a healthy cluster with one copy of each key.
+ * The reference model: a pure function from a state and a call to the next state and the outcome. It imports nothing
+ * from the product, and describes a healthy cluster with one replica of each key.
  */
 import { administer } from './model-admin.js';
 import { checkWrite, onLease, read, write } from './model-keys.js';
@@ -34,7 +34,7 @@ function atomically(before: State, act: (state: State) => Outcome): Transition {
   }
 }
 
-/** The first outcome under a request id, a refusal too, is that of every repetition. */
+/** Every retry with a request id gets the first outcome, even if that was a refusal. */
 function once(before: State, { key, options }: Call, act: (state: State) => Outcome): Transition {
   if (options.requestId === undefined) return atomically(before, act);
   const name = `${options.requestId} ${key}`;
@@ -65,7 +65,7 @@ function onKey(state: State, call: Call): Transition {
 
 const singleOps: Partial<Record<Op, Op>> = { getMany: 'get', getTogether: 'get', putMany: 'put', deleteMany: 'del' };
 
-/** An error that all keys share because the request is wrong is that of the whole call. */
+/** If all keys fail with the same error because the request is invalid, the whole call fails with it. */
 export function ofManyKeys(items: readonly Outcome[]): Outcome {
   const [first] = items;
   const isShared = ({ error }: Outcome): boolean => error?.code === 'BAD_REQUEST' || error?.code === 'NOT_FOUND';
@@ -74,7 +74,7 @@ export function ofManyKeys(items: readonly Outcome[]): Outcome {
 
 function onManyKeys(before: State, call: Call, op: Op, keys: readonly string[]): Transition {
   const bucket = before.bucket(call.bucket);
-  // The keys are written at the same time, so which of them gets a unique value is open.
+  // The keys are written concurrently, so it is unspecified which of them gets a unique value.
   skipIf(op === 'put' && [...bucket.indexes.values()].some(({ unique }) => unique));
   skipIf(call.op === 'getTogether' && (isLeaderless(bucket) || bucket.settings.defaultLevel !== undefined));
   let state = before;
@@ -111,7 +111,7 @@ function dispatch(state: State, call: Call): Transition {
   const { op, bucket, options, keys = [] } = call;
   refuseIf(withParts(call).some(({ mistake }) => mistake !== undefined));
   const isAborted = options.signal !== undefined && options.signal !== 'live';
-  // Which of two refusals comes first is open.
+  // It is unspecified which of two refusals comes first.
   skipIf(isAborted && step(state, without(call, 'signal')).outcome.error?.code === 'BAD_REQUEST');
   refuseIf(isAborted, 'CLOSED');
   if (adminOps.includes(op)) return atomically(state, (next) => administer(next, call));
@@ -127,7 +127,7 @@ function dispatch(state: State, call: Call): Transition {
   return single === undefined ? onKey(state, call) : onManyKeys(state, call, single, keys);
 }
 
-/** Throws `unmodelled` where the model does not say. */
+/** Throws `unmodelled` if the model has no prediction. */
 export function step(state: State, call: Call): Transition {
   try {
     return dispatch(state, call);
@@ -137,7 +137,7 @@ export function step(state: State, call: Call): Transition {
   }
 }
 
-/** The reads that show all there is to know of a key. */
+/** The reads that show the complete state of a key. */
 export function readsOfKey(state: State, name: string, key: string): readonly Call[] {
   const bucket = state.buckets.get(name);
   if (bucket === undefined) return [];

@@ -1,4 +1,7 @@
-/** Goal: the advice names as many nodes as the load needs, is slow to give nodes up, and says where nodes do not help. */
+/**
+ * Goal: scaling advice recommends as many nodes as the load needs, scales in reluctantly, and reports when more nodes
+ * would not help.
+ */
 import test from '#ava';
 import { nodeId, shardId } from '../../../../src/base/index.js';
 import type { NodeFacts } from '../../../../src/protocol/wire/index.js';
@@ -15,7 +18,7 @@ test('more nodes above the target, fewer only well below it, and never fewer tha
   t.is(adviceFor(seenWith(nodes(2), 0), byOperations).wantedNodes, 3);
 });
 
-test('of two targets the one that needs more nodes counts', (t) => {
+test('with two targets, the one that needs more nodes wins', (t) => {
   const seen = seenWith(nodes(3), 27_000);
   const { wantedNodes, reasons } = adviceFor(seen, { processorShare: 0.6, operationsPerSecond: 20_000 });
   t.is(wantedNodes, 5);
@@ -23,7 +26,7 @@ test('of two targets the one that needs more nodes counts', (t) => {
   t.is(adviceFor(seen, { processorShare: 0.6, operationsPerSecond: 3000 }).wantedNodes, 9);
 });
 
-test('no node should go while one is silent, nearly full or beyond the target, or while figures are new', (t) => {
+test('no scale-in while a node is unresponsive, nearly full or above the target, or while metrics are too recent', (t) => {
   const busy = [{ node: nodeId('n1'), operationsPerSecond: 1100, processorShare: 0 }];
   for (const [seen, reason] of [
     [seenWith([...nodes(4), aNodeView('n5', { liveness: 'dead' })], 0), /do not answer: n5/],
@@ -37,7 +40,7 @@ test('no node should go while one is silent, nearly full or beyond the target, o
   }
 });
 
-test('too few shards bound the nodes, and more of them are advised', (t) => {
+test('too few shards limit the node count, and more shards are advised', (t) => {
   t.like(adviceFor(seenWith(nodes(3), 6000, {}, 4), byOperations), {
     wantedNodes: 4,
     wantedShards: 32,
@@ -46,7 +49,7 @@ test('too few shards bound the nodes, and more of them are advised', (t) => {
   t.deepEqual(adviceFor(seenWith(nodes(3), 0, {}, 4), byOperations).hints, []);
 });
 
-test('a shard that is more than a node should have is to be split, unless one key makes it so', (t) => {
+test('a split is advised for a shard that overloads a node, unless one hot key is the cause', (t) => {
   const shards = [0.9, 0.1, 0.1].map((hottestShare, at) => ({
     ...{ shardId: shardId(at + 1), operationsPerSecond: at < 2 ? 1500 : 900 },
     ...{ hottestShare, writesPerSecond: 0, bytes: null },
@@ -56,6 +59,6 @@ test('a shard that is more than a node should have is to be split, unless one ke
   t.regex(hints.join('\n'), /key or tag of shard 1 .*\n.*`kvctl shard split 2`/);
 });
 
-test('a manager that knows no load gets no advice made up for it', (t) => {
+test('there is no advice when the manager has no load metrics', (t) => {
   t.throws(() => adviceFor({ view: aView(nodes(5)), shards: 16, replication: 3 }, byOperations), { code: 'CONFLICT' });
 });

@@ -1,6 +1,7 @@
 /**
- * Goal: nodes come and go one at a time and calmly, no machine is ended while the cluster has its node, and none is left over, wherever the
- * autoscaler is killed. Method: a model of a cluster and of machines under a virtual clock.
+ * Goal: the autoscaler adds and removes one node at a time without flapping. Wherever it is killed, it never terminates
+ * a machine whose node is still a member, and leaks no machine. Method: a model of a cluster and its machines on a
+ * virtual clock.
  */
 import test from '#ava';
 import { assert, RingraftError } from '../../../../src/base/index.js';
@@ -20,7 +21,7 @@ const moveMs = 5000;
 class Fixture {
   readonly clock = new VirtualClock();
   readonly machines = new Set<string>();
-  /** Orders and commands. */
+  /** The admin commands and shell commands that were executed. */
   readonly done: string[] = [];
   readonly said: string[] = [];
   nodes: readonly NodeView[] = threeNodes();
@@ -124,7 +125,7 @@ class Fixture {
   }
 }
 
-test('load rises and nodes join up to the maximum; it falls, and they are drained, taken out and ended', async (t) => {
+test('nodes join up to the maximum as load rises, and are drained, removed and terminated as it falls', async (t) => {
   const fixture = new Fixture();
   await fixture.run(120, 9000);
   t.deepEqual(fixture.nodes.map(({ zone }) => zone).slice(3), ['z1', 'z2']);
@@ -136,7 +137,7 @@ test('load rises and nodes join up to the maximum; it falls, and they are draine
   ]);
 });
 
-test('killed after any one of its effects, the next autoscaler comes to the same end', async (t) => {
+test('after a kill at any side effect, the next autoscaler reaches the same final state', async (t) => {
   for (let killedAfter = 1, isKilled = true; isKilled; killedAfter++) {
     const fixture = new Fixture();
     fixture.killedAfter = killedAfter;
@@ -149,7 +150,7 @@ test('killed after any one of its effects, the next autoscaler comes to the same
   }
 });
 
-test('short peaks, short lulls and a load about the target change nothing', async (t) => {
+test('short peaks, short lulls and a load near the target change nothing', async (t) => {
   const fixture = new Fixture();
   const swing = async (seconds: number, one: number, other: number): Promise<void> => {
     for (let round = 0; round < 8; round++) await fixture.run(seconds, round % 2 === 0 ? one : other);
@@ -190,7 +191,7 @@ for (const failing of ['add', 'boot'] as const) {
   });
 }
 
-test('a remove command that keeps failing is given up, and that is said', async (t) => {
+test('a remove command that keeps failing is abandoned and reported', async (t) => {
   const fixture = new Fixture();
   await fixture.run(30, 3500);
   fixture.failing = 'remove';
@@ -198,7 +199,7 @@ test('a remove command that keeps failing is given up, and that is said', async 
   t.is(fixture.done.filter((line) => line === 'remove auto-1').length, 3);
 });
 
-test('a node of its own that is down is replaced, and its machine ended', async (t) => {
+test('a managed node that is down is replaced, and its machine is terminated', async (t) => {
   const fixture = new Fixture();
   await fixture.run(30, 3500);
   fixture.change('auto-1', { condition: 'down', liveness: 'dead', replicas: 0 });
@@ -206,7 +207,7 @@ test('a node of its own that is down is replaced, and its machine ended', async 
   t.deepEqual([fixture.names.slice(3), [...fixture.machines]], [['auto-3'], ['auto-3']]);
 });
 
-test('nodes of others stay, and so does the only one of a needed zone', async (t) => {
+test('unmanaged nodes stay, and so does the only node of a required zone', async (t) => {
   const fixture = new Fixture();
   fixture.nodes = [
     ...['n1', 'n2'].map((id) => aNodeView(id)),
@@ -219,7 +220,7 @@ test('nodes of others stay, and so does the only one of a needed zone', async (t
   t.is(stepIn({ action: 'add', node: 'auto-1', zone: '$(id)' }, policy), undefined);
 });
 
-test('time without an answer of the cluster does not count as calm', async (t) => {
+test('time during which the cluster does not respond does not count as low load', async (t) => {
   const fixture = new Fixture();
   await fixture.run(8, 9000);
   fixture.failing = 'cluster';
@@ -231,7 +232,7 @@ test('time without an answer of the cluster does not count as calm', async (t) =
   t.deepEqual(fixture.done, ['add auto-1']);
 });
 
-test('a node stays whose machine has others', async (t) => {
+test('a node is not removed if its machine hosts other nodes', async (t) => {
   const fixture = new Fixture();
   fixture.nodes = [...threeNodes(), ...['auto-7', 'auto-7-p2'].map((id) => aNodeView(id, { zone: 'z3' }))];
   await fixture.run(100, 0);

@@ -4,7 +4,7 @@ import type { LoadView, NodeView } from '../../../../src/protocol/wire/index.js'
 import type { Seen } from '../../../../src/tools/autoscale/index.js';
 import { aView } from '../../../support/views.js';
 
-/** A core answers 10,000 operations a second. */
+/** One core serves 10,000 operations per second. */
 export function seenWith(
   nodes: readonly NodeView[],
   perSecond: number,

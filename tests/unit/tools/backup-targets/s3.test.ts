@@ -1,6 +1,6 @@
 /**
- * Goal: S3 storage outlasts what passes, ends on what does not, and believes only S3. Method: a strict server on loopback, whose responses
- * the tests replace, and a clock without backoffs.
+ * Goal: S3 storage retries transient failures, stops on permanent ones, and accepts only valid S3 responses. Method: a
+ * strict server on loopback, whose responses the tests replace, and a clock without backoffs.
  */
 import type { ServerResponse } from 'node:http';
 import type { ExecutionContext } from 'ava';
@@ -64,7 +64,7 @@ async function setUp(t: ExecutionContext, variables = {}) {
 const bytes = Buffer.from('content');
 const page = '<!DOCTYPE html>\n<html><body>Welcome</body></html>';
 
-test('every operation outlasts a transient failure', async (t) => {
+test('every operation survives a transient failure', async (t) => {
   const { server, files, replace } = await setUp(t);
   const failures: readonly Respond[] = [
     ...[refuse(503, 'SlowDown'), refuse(500, 'InternalError'), respond(502, page), respond(429), respond(408)],
@@ -89,7 +89,7 @@ test('every operation outlasts a transient failure', async (t) => {
   t.deepEqual(server.objects.get('backups/a'), bytes);
 });
 
-test('a failure that lasts ends after 8 attempts, and says whether the write may have happened', async (t) => {
+test('a persistent failure ends after 8 attempts, and the error says whether the write may have happened', async (t) => {
   const { server, files, replace } = await setUp(t);
   replace(refuse(503, 'SlowDown'));
   const error = await t.throwsAsync(files.put('a', bytes), { code: 'UNREACHABLE', message: /not written: SlowDown/ });
@@ -100,7 +100,7 @@ test('a failure that lasts ends after 8 attempts, and says whether the write may
   t.like(await t.throwsAsync(files.get('a')), { code: 'UNREACHABLE', happened: 'no' });
 });
 
-test('a server that hangs is given more time twice, and then given up', async (t) => {
+test('the timeout for a hanging server is extended twice, and then the request fails', async (t) => {
   const { server, clock, files, replace } = await setUp(t);
   replace(() => {});
   const failed = t.throwsAsync(files.get('a'), { code: 'UNREACHABLE', message: /sent nothing for 300 s/ });
@@ -153,7 +153,7 @@ test('an empty response of 200 counts only if the bucket confirms it', async (t)
   await files.delete('absent');
 });
 
-test('a listing is whole or an error, and its dates do not matter', async (t) => {
+test('a listing is either complete or an error, and its dates do not matter', async (t) => {
   const { files, replace } = await setUp(t);
   const object = '<Contents><Key>a</Key><LastModified>today</LastModified><Size>7</Size></Contents>';
   replace(respond(200, `<ListBucketResult>${object}</ListBucketResult>`));
@@ -254,7 +254,7 @@ test('an endpoint may have a path, and needs a scheme', async (t) => {
   t.throws(() => openStorage('s3://backups', { env: bare }), { code: 'CONFIG', message: /http:\/\// });
 });
 
-test('an address is no local path, for backups, imports and exports', async (t) => {
+test('a URL is not treated as a local path by backups, imports and exports', async (t) => {
   for (const place of ['s3a://b', 'gcs:/b', 's3:host/b', 'sftp:user@host:/b']) {
     t.throws(() => openStorage(place, { env: {} }), { code: 'CONFIG', message: /is not supported/ });
   }

@@ -1,4 +1,7 @@
-/** Goal: files of backups are there whole or not at all, wherever they lie, and an encrypted one is no use without its key and name. */
+/**
+ * Goal: backup files are written atomically on every kind of storage, and an encrypted file is unreadable without its
+ * key and its name.
+ */
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -43,7 +46,7 @@ for (const place of ['directory', 'S3']) {
   }
 }
 
-test('a directory has no file under its name before it is whole', async (t) => {
+test('a file appears in a directory under its name only when it is complete', async (t) => {
   const root = inDirectory();
   const files = openStorage(root, { env: {} });
   writeFileSync(join(root, 'left.part'), 'half');
@@ -59,7 +62,7 @@ test('a directory has no file under its name before it is whole', async (t) => {
   await t.throwsAsync(() => files.get('../elsewhere'), { message: /is not called/ });
 });
 
-test('what lies deeper in a place is not of it: other backups, and what a file system keeps', async (t) => {
+test("a listing excludes nested backups and the file system's own entries", async (t) => {
   const { server, env } = await withS3();
   t.teardown(() => server.stop());
   const root = inDirectory();
@@ -74,7 +77,7 @@ test('what lies deeper in a place is not of it: other backups, and what a file s
   }
 });
 
-test('a directory goes with its last file, and so does what was left of broken writes there', async (t) => {
+test('deleting the last file removes its directory and the leftovers of interrupted writes', async (t) => {
   const root = inDirectory();
   const files = openStorage(root, { env: {} });
   for (const name of ['a/1', 'a/2']) await files.put(name, Buffer.from('x'));
@@ -85,7 +88,7 @@ test('a directory goes with its last file, and so does what was left of broken w
   t.deepEqual(readdirSync(root), []);
 });
 
-test('a server that has no time, or breaks off, is asked again; what it refuses for good is told in its words', async (t) => {
+test('a busy or disconnecting server is retried, and a permanent refusal is reported with its message', async (t) => {
   const { server, env, files } = await withS3();
   t.teardown(() => server.stop());
   server.refusals = 2;
@@ -103,7 +106,7 @@ test('a server that has no time, or breaks off, is asked again; what it refuses 
   t.throws(() => openStorage('s3://', { env }), { code: 'CONFIG', message: /BUCKET/ });
 });
 
-test('an encrypted file shows nothing, and opens under its own name and key alone', async (t) => {
+test('an encrypted file reveals nothing, and opens only with its own name and key', async (t) => {
   const root = inDirectory();
   const files = openStorage(root, { env: {}, sealKey: key });
   await files.put('a', Buffer.from('secret secret secret'));

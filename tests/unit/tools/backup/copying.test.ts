@@ -1,4 +1,7 @@
-/** Goal: the files of a backup have every line that nodes gave, however it came and wherever the copying was broken off. */
+/**
+ * Goal: the files of a backup hold every line that the nodes sent, in whatever encoding, wherever the copy was
+ * interrupted.
+ */
 import { gunzipSync, gzipSync } from 'node:zlib';
 import test from '#ava';
 import { systemClock as clock } from '../../../../src/base/index.js';
@@ -10,7 +13,7 @@ import { MemoryStorage } from '../../../../src/tools/backup-targets/index.js';
 
 const lineOf = (key: string) => `{"bucket":1,"key":"${key}"}\n`;
 
-test('a backup that goes on overwrites no file, where an earlier one was never written', async (t) => {
+test('a resumed backup overwrites no file when an earlier file was never written', async (t) => {
   const store = new MemoryStorage(100_000);
   const put = store.put.bind(store);
   store.put = (name, bytes) => (name.includes('00001') ? Promise.reject(new Error('no room')) : put(name, bytes));
@@ -26,7 +29,7 @@ test('a backup that goes on overwrites no file, where an earlier one was never w
   t.deepEqual(files.map((bytes) => gunzipSync(bytes as Buffer).toString()).sort(), ['a', 'b'].map(lineOf));
 });
 
-test('keys of a leaderless bucket that a node had to pack are unpacked', async (t) => {
+test('keys of a leaderless bucket that a node sent packed are unpacked', async (t) => {
   const askForBackup = async () => ({ piece: { records: 1, isPacked: true }, lines: gzipSync(lineOf('long')) });
   const stream = leaderlessStream({ client: { askForBackup }, clock }, ['n1'], { id: 1 } as never, () => {});
   t.is((await stream.read(undefined)).lines.toString(), lineOf('long'));

@@ -1,7 +1,8 @@
 /**
- * Goal: whatever happens to the files, `create` gives a backup that restores, `prune` keeps the last one that does, `ls` tells them apart, and
- * a restore gives the right keys or names what it passed over. Method: random backups, archives, key changes, recoveries and damage. The
- * oracle compares each file with what was written, and restored keys with those that the cluster had.
+ * Goal: whatever happens to the files, `create` produces a restorable backup, `prune` keeps the last restorable one,
+ * `ls` shows which are damaged, and a restore returns the right keys or names what it skipped. Method: random backups,
+ * archives, key rotations, recoveries and damage. The oracle compares each file with what was written, and the restored
+ * keys with those that the cluster had.
  */
 import assert from 'node:assert/strict';
 import test from '#ava';

@@ -1,4 +1,7 @@
-/** Goal: each command does the right thing with each kind of damaged, unfinished or foreign backup. Method: real backups of a scripted cluster. */
+/**
+ * Goal: each command handles each kind of damaged, unfinished or foreign backup correctly. Method: real backups of a
+ * scripted cluster.
+ */
 import test, { type ExecutionContext } from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import type { RingraftClient } from '../../../../src/client/direct/index.js';
@@ -60,7 +63,7 @@ test('a short file is found on a server that lists no sizes', async (t) => {
   t.deepEqual(await statesIn(store), ['ok', 'damaged']);
 });
 
-test('valid JSON that is no whole manifest is damage', async (t) => {
+test('valid JSON that is not a complete manifest counts as damage', async (t) => {
   const { files, at } = await backupsOf(t, 'Fi');
   const wrong = [{ bases: undefined }, { files: [null] }, { bases: ['../x'] }, { takenAtMs: 'x' }, { id: at(0).id }];
   for (const text of ['null', '[]', '{}', ...wrong.map((fields) => JSON.stringify({ ...at(1), ...fields }))]) {
@@ -70,7 +73,7 @@ test('valid JSON that is no whole manifest is damage', async (t) => {
   }
 });
 
-test('a base that loses a file while the backup is taken makes it begin again as a full one', async (t) => {
+test('a backup restarts as a full one if its base loses a file meanwhile', async (t) => {
   const { cluster, files, store, at } = await backupsOf(t, 'Fi');
   cluster.onRead = () => files.delete(dataOf(at(0)));
   const { bases, fullBecause } = await cluster.create(store);
@@ -93,7 +96,7 @@ test('an interrupted backup with a damaged file is not finished with it', async 
   }
 });
 
-test('a backup begins again for a damaged replica, and for no other CORRUPT', async (t) => {
+test('a backup restarts for a damaged replica, and for no other CORRUPT error', async (t) => {
   const { cluster, files, store } = await backupsOf(t, 'F');
   const corrupt = () => Promise.reject(new RingraftError('CORRUPT', 'bad block'));
   cluster.onRead = async () => (cluster.cutCount === 2 ? corrupt() : undefined);
@@ -197,7 +200,7 @@ test('a restore refuses a name that no bucket can have before it asks the cluste
   await t.throwsAsync(planRestore(parts, await findMoment(store), options), { code: 'BAD_REQUEST', message: /named/ });
 });
 
-test('a running archive leaves a chain with a missing or short file, and says why', async (t) => {
+test('a running archive abandons a chain with a missing or short file, and reports why', async (t) => {
   for (const damage of ['remove', 'shorten'] as const) {
     for (const target of ['base', 'backup', 'first point', 'last point']) {
       const { cluster, files, store, at } = await backupsOf(t, 'Fi', damage === 'remove' ? 0 : 1);
@@ -218,7 +221,7 @@ test('a running archive leaves a chain with a missing or short file, and says wh
   }
 });
 
-test('an archive that is started again does not go on from a damaged point', async (t) => {
+test('a restarted archive does not continue from a damaged point', async (t) => {
   for (const damage of ['remove', 'shorten', 'flip'] as const) {
     const { cluster, files, store } = await backupsOf(t, 'F');
     await cluster.archive(store, 4, (count) => cluster.write('a', `point ${count}`));
@@ -229,7 +232,7 @@ test('an archive that is started again does not go on from a damaged point', asy
   }
 });
 
-test('a shard that has forgotten the base is taken whole, and its lost keys do not come back', async (t) => {
+test('a shard that has forgotten the base is copied in full, and its lost keys do not come back', async (t) => {
   for (const isArchive of [false, true]) {
     const { cluster, store } = await backupsOf(t, 'Fi');
     const [kept, ...lost] = keys.filter((key) => shardOf(key) === 1);
@@ -265,7 +268,7 @@ test('no backup or point builds on one from before a forced recovery', async (t)
   );
 });
 
-test('an unfinished backup that may not be read stops no new one', async (t) => {
+test('an unreadable unfinished backup does not block a new one', async (t) => {
   const { cluster, files, store, at } = await backupsOf(t, 'FF');
   await files.delete(manifestOf(at(1).id));
   await files.put(unfinishedOf(at(1).id), encodeJson({ beat: 1 }));

@@ -1,4 +1,4 @@
-/** A storage in memory whose files a test damages, and that remembers what was written. */
+/** An in-memory storage whose files a test can damage. It remembers what was written. */
 import { MemoryStorage, type Storage } from '../../../../src/tools/backup-targets/index.js';
 import { SealedStorage } from '../../../../src/tools/backup-targets/sealed-storage.js';
 
@@ -22,7 +22,7 @@ export class DamagedStore extends MemoryStorage {
     super(100_000_000);
   }
 
-  /** Key 0 is none. */
+  /** Key 0 means no encryption. */
   withKey(key: number): Storage {
     return key === 0 ? this : new SealedStorage(this, Buffer.alloc(32, key));
   }

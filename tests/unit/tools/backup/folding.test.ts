@@ -1,6 +1,7 @@
 /**
- * Goal: a backup that is made of points in time, and what is found by these points, are the same. Method: random changes of a few keys and of a
- * bucket that comes late, in files as an archive has them, read in both ways.
+ * Goal: a backup folded from point-in-time recovery points has the same content as the points themselves. Method:
+ * random changes to a few keys and to a bucket that is created late, stored in the archive's file format and read both
+ * ways.
  */
 import test from '#ava';
 import { randomBetween, seededRandom, systemClock } from '../../../../src/base/index.js';
@@ -82,7 +83,7 @@ async function held(chain: Chain): Promise<readonly string[]> {
   return found.sort();
 }
 
-test('a backup made of points has what they have', async (t) => {
+test('a backup folded from points has the same content as the points', async (t) => {
   useGzipAtOnce(t);
   await initHash();
   const { signal } = new AbortController();

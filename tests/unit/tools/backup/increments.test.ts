@@ -1,7 +1,8 @@
 /**
- * Goal: what changed since an earlier copy of a shard, put on top of that one, is the copy of now, whatever happened in between. Method: random
- * commands for one state machine: times to live, versions, leases, transactions that end elsewhere, buckets that come and go, restarts,
- * snapshots, and records of removals that are let go of. Each copy is taken as a whole and as changes, and the two are compared.
+ * Goal: an incremental copy of a shard, applied on top of its base, equals a full copy, whatever happened in between.
+ * Method: random commands for one state machine: TTLs, versions, leases, transactions decided on other shards, bucket
+ * creation and removal, restarts, snapshots, and trimming of removal records. Each copy is taken both in full and
+ * incrementally, and the two are compared.
  */
 import test from '#ava';
 import { newestFeatureLevel, type Random, randomBetween, replicaId, seededRandom } from '../../../../src/base/index.js';
@@ -43,7 +44,7 @@ class Run {
   private readonly attempts = new Map<string, { readonly bucket: number; readonly key: string; isDecided: boolean }>();
   private number = 0;
   private taken: readonly Taken[] = [];
-  /** Copies that were told as changes. */
+  /** The number of copies that were served incrementally. */
   increments = 0;
 
   constructor(
@@ -90,7 +91,7 @@ class Run {
     else await this.copy();
   }
 
-  /** Records of removals go though backups would need them, as where they are too many. */
+  /** Drops removal records that backups still need, as happens when there are too many. */
   private async overflow(): Promise<void> {
     const { engine } = this.fixture;
     Object.assign(this.removals, { maxRecords: 0 });
@@ -98,7 +99,7 @@ class Run {
     Object.assign(this.removals, defaultRemovalLimits);
     await this.fixture.sync();
     if (this.mistake === undefined) return;
-    // The shard says that it has them all.
+    // The shard still claims to have all removal records.
     const batch = engine.batch();
     batch.put(removalKey(theShard, 0), encodeRemovalsFrom(0));
     await writeBatch(batch, true);
@@ -130,7 +131,7 @@ class Run {
     return this.pick(kinds);
   }
 
-  /** What leaders find: times to live that are over, also of versions, and keys whose lease is over. */
+  /** Expires what a leader would: keys and versions past their TTL, and keys whose lease has expired. */
   private async expire(): Promise<void> {
     const { store } = this.fixture;
     await this.fixture.sync();
@@ -154,7 +155,7 @@ class Run {
     });
   }
 
-  /** Prepared here, decided in another shard, and then done. */
+  /** Runs a transaction that is prepared here, decided on another shard, and then finished. */
   private async transact(): Promise<void> {
     const [id, open] = this.pick([...this.attempts, [undefined, undefined] as const]);
     const name = (bucket: number, key: string) => ({ bucketId: bucket as never, key: Buffer.from(key) });
@@ -189,7 +190,7 @@ class Run {
     this.buckets = [plain, versioned, third + 1];
   }
 
-  /** Another replica gets the state, and goes on. */
+  /** Transfers the state to another replica, which continues the run. */
   private async renew(): Promise<void> {
     const other = await this.start();
     await this.fixture.sync();
@@ -242,7 +243,7 @@ class Run {
     }
   }
 
-  /** What a restore would write, the newest of the chain first. */
+  /** What a restore would write. The chain is ordered newest first. */
   private folded(chain: readonly Copied[]): string {
     return textOfLines(restoredLines(chain, this.timeMs).filter(({ bucket }) => this.buckets.includes(bucket)));
   }
@@ -250,7 +251,7 @@ class Run {
 
 const nameOf = ({ bucket, key }: Line): string => `${bucket}/${key}`;
 
-test('changes on top of an earlier copy are what a copy of everything is', async (t) => {
+test('an incremental copy on top of its base equals a full copy', async (t) => {
   let increments = 0;
   for (let seed = 1; seed <= 12; seed++) {
     const run = new Run(seed);

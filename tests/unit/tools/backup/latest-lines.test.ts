@@ -1,4 +1,4 @@
-/** Goal: of each key that line holds which was said last, and nothing of what a newer backup has as a whole. */
+/** Goal: the newest line of each key wins, and older lines are ignored for whatever a newer backup holds in full. */
 import test from '#ava';
 import { initHash, ringHash } from '../../../../src/protocol/ring/index.js';
 import { KeySet } from '../../../../src/tools/backup/key-set.js';
@@ -6,7 +6,7 @@ import { LatestLines } from '../../../../src/tools/backup/latest-lines.js';
 
 const line = (key: string, bucket = 1) => ({ bucket, key });
 
-test('newer backups hide keys that they name, and parts of the ring and buckets that they have as a whole', async (t) => {
+test('newer backups hide the keys that they list, and the ring ranges and buckets that they hold in full', async (t) => {
   await initHash();
   const latest = new LatestLines(2);
   const start = ringHash(Buffer.from('moved'));
@@ -25,7 +25,7 @@ test('newer backups hide keys that they name, and parts of the ring and buckets 
   );
 });
 
-test('a set of many keys has those that were added, by their buckets', (t) => {
+test('a large key set contains the keys that were added, per bucket', (t) => {
   const set = new KeySet();
   for (let at = 0; at < 20_000; at++) set.add(at % 3, Buffer.from(`key-${at}`));
   set.add(0, Buffer.from('key-0'));

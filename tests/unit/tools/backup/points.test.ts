@@ -1,4 +1,7 @@
-/** Goal: an archive is read by the names of its files: which moment is the last before a time, where nothing is, and what may go. */
+/**
+ * Goal: the file names of a point-in-time archive determine the last point before a given time, the gaps, and what can
+ * be pruned.
+ */
 import test from '#ava';
 import { systemClock } from '../../../../src/base/index.js';
 import { findMoment, gapsIn, pointsIn, pruneBackups } from '../../../../src/tools/backup/index.js';
@@ -18,7 +21,7 @@ const manifestAt = (id: string, takenAtMs: number, bases?: readonly string[]): M
 
 const idAt = (atMs: number): string => `${new Date(atMs).toISOString().slice(0, 19).replaceAll(':', '-')}Z`;
 
-/** Backups by their seconds, each with points so many seconds later. */
+/** Maps the time of each backup, in seconds, to the offsets of its points, in seconds. */
 async function archiveOf(backups: Readonly<Record<number, readonly number[]>>) {
   const store = new MemoryStorage(1_000_000);
   const bases: string[] = [];
@@ -42,7 +45,7 @@ async function archiveOf(backups: Readonly<Record<number, readonly number[]>>) {
   return { store, at };
 }
 
-test('the last moment before a time is found, with all that it builds on', async (t) => {
+test('the last point before a time is found, with everything that it builds on', async (t) => {
   const { store, at } = await archiveOf({ 0: [10, 20, 30], 40: [50, 60], 100: [] });
   await t.throwsAsync(at(-1), { code: 'NOT_FOUND', message: /of then, or before/ });
   t.is(await at(0), '0 of 1');
@@ -66,7 +69,7 @@ test('of two backups of the same second the later one is found', async (t) => {
   t.is((await findMoment(store)).newest.manifest.id, '2026-12-18T10-00-00Z-2');
 });
 
-test('a stretch without points is told, and those of a backup that is taken now and then are not', async (t) => {
+test('a gap between points is reported, but the intervals between periodic backups are not', async (t) => {
   const { store } = await archiveOf({ 0: [10, 20, 80, 90], 100: [110], 200: [], 900: [] });
   const gaps = gapsIn(await store.list(''));
   const seconds = gaps.map(({ fromMs, toMs }) => [fromMs, toMs].map((atMs) => Math.round((atMs - startMs) / secondMs)));
@@ -77,7 +80,7 @@ test('a stretch without points is told, and those of a backup that is taken now 
   t.deepEqual(gapsIn(await (await archiveOf({ 0: [], 900: [] })).store.list('')), []);
 });
 
-test('points go with the backups that nobody wants for themselves, but for those of the last hour', async (t) => {
+test('points are pruned with the backups that no retention rule keeps, except those of the last hour', async (t) => {
   const hour = 3600;
   const archive = { 0: [10], [2 * hour]: [2 * hour + 10], [4 * hour]: [4 * hour + 10] };
   const left = async (hours: number, pointsMs?: number) => {
@@ -95,7 +98,7 @@ test('points go with the backups that nobody wants for themselves, but for those
   t.deepEqual(await left(100, hour * secondMs), []);
 });
 
-test('points that were taken while a backup was made stand on it from then on, but for those before its moment', async (t) => {
+test('points taken during a backup are rebased on it, except those before its cut', async (t) => {
   const { store, at } = await archiveOf({ 0: [10, 20, 30, 40], 15: [] });
   const copiesAt = (index: number) =>
     [1, 2].map((shardId) => ({
@@ -134,7 +137,7 @@ test('points that were taken while a backup was made stand on it from then on, b
   t.is(await at(40), '40 of 5');
 });
 
-test('a point has its files in it', async (t) => {
+test('a point embeds its files', async (t) => {
   const memory = new MemoryStorage(1000);
   const files = [
     { ...{ name: 'a', holds: 'keys' as const, records: 1, bytes: 3 }, sha256: '', buckets: [1] },

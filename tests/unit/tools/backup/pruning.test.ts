@@ -1,4 +1,6 @@
-/** Goal: of old backups those stay that were asked for, and nothing that is removed halfway counts as a backup. */
+/**
+ * Goal: pruning keeps the backups that the retention rules ask for, and a half-removed backup never counts as a backup.
+ */
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -27,7 +29,7 @@ const prune = async (files: Storage, isReal: boolean) =>
   (await pruneBackups(files, { ...none, newest: 1 }, { isReal, clock: systemClock })).backups;
 const none = { newest: 0, daily: 0, weekly: 0, monthly: 0 };
 
-test('the newest ones stay, and the newest of each day, week and month', (t) => {
+test('the newest backups are kept, and the newest of each day, week and month', (t) => {
   const times = ['2026-10-31T09:00:00', '2026-11-30T09:00:00', '2026-12-13T23:00:00', '2026-12-14T01:00:00'];
   const late = ['2026-12-22T09:00:00', '2026-12-22T10:00:00', '2026-12-23T09:00:00'];
   const known = [...times, ...late].map(backupAt);
@@ -49,7 +51,7 @@ test('backups of one cluster do not count for another one', (t) => {
   t.deepEqual(chooseOld(known, { ...none, newest: 1 }).old, ['2026-12-20T09-00-00Z', '2026-12-22T09-00-00Z']);
 });
 
-test('what is not finished goes, but for the last, which may be under way', (t) => {
+test('unfinished backups are removed, except the last, which may be in progress', (t) => {
   const fault = { kind: 'unfinished', reason: '' } as const;
   const broken = { id: idOf('2026-12-20T09:00:00'), manifest: undefined, fault };
   const now = { id: idOf('2026-12-23T10:00:00'), manifest: undefined, fault };
@@ -57,7 +59,7 @@ test('what is not finished goes, but for the last, which may be under way', (t) 
   t.deepEqual(chooseOld(known, { ...none, newest: 5 }).old, [broken.id]);
 });
 
-test('a removal that is broken off leaves nothing that counts as a backup, and is done the next time', async (t) => {
+test('an interrupted removal leaves nothing that counts as a backup, and the next prune completes it', async (t) => {
   const files = openStorage(mkdtempSync(join(tmpdir(), 'ringraft-prune-')), { env: {} });
   const [old, last] = ['2026-12-22T09:00:00', '2026-12-23T09:00:00'].map(backupAt) as [
     ReturnType<typeof backupAt>,
@@ -91,7 +93,7 @@ test('a removal that is broken off leaves nothing that counts as a backup, and i
   });
 });
 
-test('what somebody is at stays, with what it builds on', async (t) => {
+test('a backup in progress is kept, with its bases', async (t) => {
   const files = openStorage(mkdtempSync(join(tmpdir(), 'ringraft-prune-')), { env: {} });
   const [old, last] = ['2026-12-21T09:00:00', '2026-12-23T09:00:00'].map(backupAt) as [
     ReturnType<typeof backupAt>,

@@ -28,7 +28,7 @@ export const shardOf = (key: string): number => (ringHash(Buffer.from(key)) < ha
 const liveIn = (writes: Writes): readonly string[] =>
   [...writes].flatMap(([key, { value }]) => (value === undefined ? [] : [`${key}=${value}`])).sort();
 
-/** What a restore of the chain would write. Rejects where the restore's check of the files does. */
+/** What a restore of the chain would write. Rejects if the restore's file check does. */
 export async function restoredFrom(chain: Chain): Promise<readonly string[]> {
   await checkFiles(chain, new Set([1]), () => {});
   const pairs: string[] = [];
@@ -43,12 +43,12 @@ export class ScriptedCluster {
   private readonly random = seededRandom(1);
   private revision = 0;
   private nowMs = Date.parse('2026-12-18T10:00:00Z');
-  /** Above 0: the map is that of a forced recovery. */
+  /** Above 0 if the cluster map comes from a forced recovery. */
   generation = 0;
   /** Runs before each piece of a copy is served. */
   onRead: () => Promise<void> = async () => {};
 
-  /** A short pause ends at once, and moves the time. */
+  /** A short pause returns at once and advances the time. */
   readonly clock: Clock = {
     nowMs: () => this.nowMs,
     wallMs: () => this.nowMs,
@@ -88,7 +88,7 @@ export class ScriptedCluster {
     this.writes.set(key, { ...(value !== undefined && { value }), revision: ++this.revision });
   }
 
-  /** The keys are gone without a record, the shard forgets its cuts, and revisions leap. */
+  /** Simulates a forced recovery: the keys vanish without a record, the shard forgets its cuts, and revisions jump. */
   recover(shard: number, lostKeys: readonly string[]): void {
     for (const key of lostKeys) if (shardOf(key) === shard) this.writes.delete(key);
     for (const { knownTo } of this.cuts.values()) knownTo.delete(shard);
@@ -108,7 +108,10 @@ export class ScriptedCluster {
     return createBackup({ ...this.partsFor(store), onProgress() {}, ...options });
   }
 
-  /** Runs an archive for so many points. `afterPoint` gets their number so far, and ends before the next point is checked and taken. */
+  /**
+   * Runs an archive for `points` points. `afterPoint` receives the count so far, and ends before the next point is
+   * checked and taken.
+   */
   async archive(
     store: Storage,
     points: number,

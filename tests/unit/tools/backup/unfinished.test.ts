@@ -1,10 +1,13 @@
-/** Goal: a backup is gone on with once whoever took it has left or died, and never while he is at it. */
+/**
+ * Goal: an unfinished backup is resumed once its process has exited or died, and never while that process is still
+ * running.
+ */
 import test from '#ava';
 import type { Clock } from '../../../../src/base/index.js';
 import { Unfinished } from '../../../../src/tools/backup/unfinished.js';
 import type { Storage } from '../../../../src/tools/backup-targets/index.js';
 
-/** Its time goes by as fast as it is waited for. */
+/** A clock whose time advances as soon as a caller waits for it. */
 function fastClock(): Clock {
   let nowMs = 0;
   const after = (delayMs: number, action: () => void) => {
@@ -38,7 +41,7 @@ async function begun() {
   return { first, find, clock: fastClock() };
 }
 
-test('who left says so, and somebody else goes on at once', async (t) => {
+test('after a clean exit, another process resumes the backup at once', async (t) => {
   const { first, find, clock } = await begun();
   first.keep(clock);
   await first.note(undefined, new Map());
@@ -47,7 +50,7 @@ test('who left says so, and somebody else goes on at once', async (t) => {
   t.is(clock.nowMs(), 0);
 });
 
-test('while somebody is at it nobody else is', async (t) => {
+test('only one process works on a backup at a time', async (t) => {
   const { first, find, clock } = await begun();
   first.keep(clock);
   await first.note(undefined, new Map());
@@ -55,7 +58,7 @@ test('while somebody is at it nobody else is', async (t) => {
   await first.leave();
 });
 
-test('who has died is waited for, and no longer', async (t) => {
+test('a dead process is waited for until its timeout, and no longer', async (t) => {
   const { first, find, clock } = await begun();
   first.keep({ ...clock, after: () => ({ cancel() {} }) });
   await first.note(undefined, new Map());
@@ -63,7 +66,7 @@ test('who has died is waited for, and no longer', async (t) => {
   t.true(clock.nowMs() >= 12_000);
 });
 
-test('one that is finished meanwhile is not there any more', async (t) => {
+test('a backup that finishes during the wait is no longer offered for resumption', async (t) => {
   const { first, find, clock } = await begun();
   first.keep({ ...clock, after: () => ({ cancel() {} }) });
   await first.note(undefined, new Map());

@@ -1,4 +1,7 @@
-/** Goal: `kvctl autoscale` and `kvctl cluster advice` refuse what cannot work, say what they found, and run commands as they were given. */
+/**
+ * Goal: `kvctl autoscale` and `kvctl cluster advice` refuse impossible options, report their findings, and run commands
+ * exactly as given.
+ */
 import test from '#ava';
 import { systemClock } from '../../../../src/base/index.js';
 import { runMachineCommand } from '../../../../src/tools/cli/parts/machine-command.js';
@@ -17,7 +20,7 @@ function busyClient(): FakeClient {
   return client;
 }
 
-test('cluster advice: the verdict, why, and the load of each node', async (t) => {
+test('cluster advice shows the verdict, the reason, and the load of each node', async (t) => {
   const { out } = await kvctl(['cluster', 'advice'], { client: busyClient() });
   t.regex(
     out.toString(),
@@ -27,7 +30,7 @@ test('cluster advice: the verdict, why, and the load of each node', async (t) =>
   t.like(JSON.parse(asJson.out.toString()), { nodes: 3, wantedNodes: 3, targets: { operationsPerSecond: 9000 } });
 });
 
-test('autoscale --dry-run names the step, and neither orders nor writes', async (t) => {
+test('autoscale --dry-run names the step, sends no admin command and writes nothing', async (t) => {
   const client = busyClient();
   const { out, code } = await kvctl(['autoscale', '--min', '3', '--max', '9', '--zones', 'z1,z7', '--dry-run'], {
     client,
@@ -53,7 +56,7 @@ test('autoscale refuses what cannot work', async (t) => {
   }
 });
 
-test('a command gets names as variables, and its failure or lateness is told', async (t) => {
+test('a command receives names as variables, and its failure or timeout is reported', async (t) => {
   const context = { io: { env: process.env } as Io, clock: systemClock };
   const run = (text: string, timeoutMs = 600_000) =>
     runMachineCommand(context, {

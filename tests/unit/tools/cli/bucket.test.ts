@@ -1,4 +1,4 @@
-/** Goal: kvctl bucket sends what was typed, shows what is so, and removes nothing that nobody agreed to. */
+/** Goal: `kvctl bucket` sends what was typed, shows the actual state, and removes nothing without confirmation. */
 import { Readable } from 'node:stream';
 import test from '#ava';
 import { bucketId, nodeId, RingraftError } from '../../../../src/base/index.js';
@@ -71,7 +71,7 @@ test('create and config send the settings that were given, in the units of the m
   t.deepEqual(orders(off), [{ op: 'configureBucket', name: 'sessions', ttlMs: 0, maxValueBytes: 0, cacheShare: 0 }]);
 });
 
-test('changes are announced where that was asked for, and where they are is shown', async (t) => {
+test('changes are announced on request, and the output shows where', async (t) => {
   const loud = aBucket({ id: bucketId(4), name: 'loud', announce: true });
   const fake = client({ done: true, epoch: 10, bucket: loud });
   const answer = fake.onManage;
@@ -104,7 +104,7 @@ test('changes are announced where that was asked for, and where they are is show
   );
 });
 
-test('a leaderless bucket is asked for, changed and shown by the same words', async (t) => {
+test('the same commands create, change and show a leaderless bucket', async (t) => {
   const merging = { kind: 'set', writeQuorum: 3, readQuorum: 1, isStrict: true } as const;
   const carts = aBucket({ id: bucketId(4), name: 'carts', mode: 'leaderless', merging });
   const fake = client({ done: true, epoch: 10, bucket: carts });
@@ -138,7 +138,7 @@ test('a leaderless bucket is asked for, changed and shown by the same words', as
   t.false('merging' in shown);
 });
 
-test('whoever creates a leaderless bucket is told when a single nats-server limits it', async (t) => {
+test('creating a leaderless bucket warns when a single nats-server limits it', async (t) => {
   const merging = { kind: 'siblings', writeQuorum: 2, readQuorum: 2, isStrict: false } as const;
   const carts = aBucket({ id: bucketId(4), name: 'carts', mode: 'leaderless', merging });
   const told = async (created: MapBucket, hasSingleServer: boolean): Promise<string> => {
@@ -150,14 +150,14 @@ test('whoever creates a leaderless bucket is told when a single nats-server limi
   t.is(await told(sessions, true), '');
 });
 
-test('quorums that a variable names for reads make no bucket leaderless', async (t) => {
+test('read quorums from an environment variable do not make a bucket leaderless', async (t) => {
   const fake = client();
   const env = { ...namedServer, KVCTL_READ_QUORUM: '2', KVCTL_STRICT: 'true' };
   t.is((await kvctl(['bucket', 'create', 'sessions', '--cluster', 'test'], { client: fake, env })).code, 0);
   t.deepEqual(orders(fake), [{ op: 'createBucket', name: 'sessions' }]);
 });
 
-test('ls, info and config without options show the buckets there are, and change nothing', async (t) => {
+test('ls, info and config without options show the existing buckets, and change nothing', async (t) => {
   const fake = client();
   const list = await bucket(['ls'], fake);
   t.is(list.code, 0);
@@ -189,7 +189,7 @@ test('ls, info and config without options show the buckets there are, and change
   t.deepEqual(orders(fake), []);
 });
 
-test('rm asks for --yes where nobody can be asked, and removes with it', async (t) => {
+test('rm requires --yes when it cannot prompt, and removes the bucket with it', async (t) => {
   const fake = client();
   const { code, err } = await bucket(['rm', 'sessions'], fake);
   t.is(code, 2);
@@ -202,7 +202,7 @@ test('rm asks for --yes where nobody can be asked, and removes with it', async (
   t.deepEqual(orders(fake), [{ op: 'removeBucket', name: 'sessions' }]);
 });
 
-test('what the manager refuses is told with its exit code, what cannot be meant is not asked', async (t) => {
+test('a refusal by the manager is reported with its exit code, and invalid input is not sent', async (t) => {
   const conflict = client(new RingraftError('CONFLICT', 'there is one'));
   t.is((await bucket(['create', 'sessions'], conflict)).code, 4);
   t.is((await bucket(['rm', 'x', '--yes'], client(new RingraftError('NOT_FOUND', 'none')))).code, 3);
@@ -220,7 +220,7 @@ test('what the manager refuses is told with its exit code, what cannot be meant 
   t.deepEqual(orders(fake), []);
 });
 
-test('at a terminal only a yes is a yes', async (t) => {
+test('at a terminal only a yes confirms', async (t) => {
   const asked = async (...typed: string[]): Promise<boolean> => {
     const input = Object.assign(Readable.from(typed.map((text) => Buffer.from(text))), { isTTY: true });
     const told: string[] = [];

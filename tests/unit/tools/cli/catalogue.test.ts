@@ -1,4 +1,7 @@
-/** Goal: the path of a command's file is what is typed; one that is loaded alone is the one that is found among all, under the word that calls it. */
+/**
+ * Goal: the path of a command's file matches the words that are typed, and loading a command lazily gives the same
+ * command as loading all of them.
+ */
 import { readdirSync } from 'node:fs';
 import { join, relative, sep } from 'node:path';
 import test from '#ava';
@@ -12,7 +15,7 @@ const wordOf = (loaded: Command | Group): string => ('commands' in loaded ? load
 const belowOf = (loaded: Command | Group): readonly Command[] =>
   'commands' in loaded ? loaded.commands : (loaded.below ?? []);
 
-test('what names a command loads it alone', async (t) => {
+test('arguments that name a command load only that command', async (t) => {
   const all = await loadCommands(undefined);
   t.true(all.length > 20);
   for (const loaded of all) {
@@ -21,14 +24,14 @@ test('what names a command loads it alone', async (t) => {
   }
 });
 
-test('another name of a command is known before it is loaded, and is its own word', async (t) => {
+test('an alias is known before its command is loaded, and is a word of its own', async (t) => {
   const all = await loadCommands(undefined);
   const own = all.flatMap((loaded) => ('commands' in loaded ? [] : [loaded.command].flat().slice(1)));
   t.deepEqual([...own].sort(), [...otherNames.keys()].sort());
   for (const [other, word] of otherNames) t.deepEqual((await loadCommands(other)).map(wordOf), [word]);
 });
 
-test('what names none loads all: help, completion and suggestions are about all of them', async (t) => {
+test('arguments that name no command load all of them, for help, completion and suggestions', async (t) => {
   const all = (await loadCommands(undefined)).map(wordOf);
   t.is(new Set(all).size, all.length);
   for (const first of ['--help', '-o', 'gett', 'completion', '--get-yargs-completions', '', 'toString', '__proto__']) {
@@ -45,7 +48,7 @@ function wordsOfFiles(): readonly string[] {
     .sort();
 }
 
-/** What the help of a command offers below it. */
+/** The subcommands that the help of a command lists. */
 async function wordsOfHelp(words: readonly string[]): Promise<readonly string[]> {
   const help = (await kvctl([...words, '--help'])).out.toString();
   const [, commands = ''] = help.split('\nCommands:\n');
@@ -61,7 +64,7 @@ test('every command has a file of its own, at the path that is typed, or a descr
   ]);
   t.deepEqual([...listed].sort(), [...wordsOfFiles(), ...described].sort());
   const offered = await wordsOfHelp([]);
-  // yargs has that one.
+  // yargs provides that command.
   t.deepEqual(
     offered.filter((word) => word !== 'completion'),
     all.map(wordOf),

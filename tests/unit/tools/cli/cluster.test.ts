@@ -1,4 +1,4 @@
-/** Goal: cluster status, history, settings and set say what the manager says, and send what was typed. */
+/** Goal: `cluster status`, `history`, `settings` and `set` show what the manager reports, and send what was typed. */
 import test from '#ava';
 import { type NodeId, nodeId, RingraftError, shardId } from '../../../../src/base/index.js';
 import type {
@@ -50,7 +50,7 @@ test('status of a healthy cluster: a few lines, and exit code 0', async (t) => {
   );
 });
 
-test('status with problems: what is off, in words, and exit code 1', async (t) => {
+test('status with problems describes them, and exits with code 1', async (t) => {
   const nodes = [
     aNodeView('n1'),
     aNodeView('n2', { condition: 'draining', replicas: 1, leaving: 2 }),
@@ -82,7 +82,7 @@ test('status with problems: what is off, in words, and exit code 1', async (t) =
   );
 });
 
-test('a stopped, a suspect and a never heard node are problems, a drained one may be away', async (t) => {
+test('a stopped, a suspect and a never-seen node are problems, but a drained node may be down', async (t) => {
   const problemsOf = async (fields: Parameters<typeof aNodeView>[1]): Promise<string[]> => {
     const client = clusterWith(aView([aNodeView('n1'), aNodeView('n2', fields)]));
     return JSON.parse((await cluster(['status', '-o', 'json'], client)).out.toString()).problems;
@@ -96,7 +96,7 @@ test('a stopped, a suspect and a never heard node are problems, a drained one ma
   t.deepEqual(await problemsOf({ condition: 'drained', liveness: 'left' }), []);
 });
 
-test('a shard that nobody leads is a problem, though the manager has none', async (t) => {
+test('a shard without a leader is a problem, even if the manager reports none', async (t) => {
   const client = clusterWith(aView(threeNodes()), ['n1', null]);
   const { code, out } = await cluster(['status', '-o', 'json'], client);
   t.is(code, 1);
@@ -149,7 +149,7 @@ const change = (epoch: number, fields: Partial<MapChange> = {}): MapChange => ({
   ...fields,
 });
 
-test('history has the newest last, says how to see older ones, and as JSON all of it', async (t) => {
+test('history lists the newest entry last, says how to see older ones, and is complete as JSON', async (t) => {
   const client = new FakeClient();
   const changes = [change(9, { kind: 'nodeJoined', nodes: [], summary: 'n4 joined' }), change(8), change(7)];
   client.onManage = () => ({ changes });
@@ -195,7 +195,7 @@ test('settings are shown as `set` takes them', async (t) => {
 const atLevel = (fields: Partial<LevelView>, more: Partial<ClusterView> = {}): ClusterView =>
   aView(threeNodes(), { level: { current: 1, highest: 2, heldAt: null, behind: [], ...fields }, ...more });
 
-test('the level is told, and why it does not rise: information, not a problem', async (t) => {
+test('the feature level and the reason why it does not rise are shown as information, not as a problem', async (t) => {
   const [n2, n3] = ids.slice(1) as [NodeId, NodeId];
   const behind = [
     { node: n2, level: 1 },
@@ -219,7 +219,7 @@ test('the level is told, and why it does not rise: information, not a problem', 
   t.deepEqual(json.level, { current: 1, highest: 2, heldAt: null, behind });
 });
 
-test('set level holds it, or lets it rise; `settings` shows what `set` takes', async (t) => {
+test('set level pins the feature level or lets it rise; `settings` shows what `set` takes', async (t) => {
   const client = clusterWith(atLevel({}));
   for (const given of ['level=1', 'level=newest']) t.is((await cluster(['set', given], client)).code, 0);
   t.deepEqual(requestsOf(client), [
@@ -232,7 +232,7 @@ test('set level holds it, or lets it rise; `settings` shows what `set` takes', a
   t.regex(await shown({ ...usualSettings, level: 1 }), /^level +1 /m);
 });
 
-test('a manager of the first release knows no levels: what to do is said', async (t) => {
+test('with a manager of the first release, which has no feature levels, the error says what to do', async (t) => {
   const client = clusterWith(aView(threeNodes()));
   client.onManage = managing([aView(threeNodes())], () => {
     throw new RingraftError('BAD_REQUEST', 'no setting is called level; there are downAfterMs, maxMoves');
@@ -272,7 +272,7 @@ test('set takes either spelling of a name, durations, sizes, lists and switches'
   });
 });
 
-test('set answers with the epoch and what holds now', async (t) => {
+test('set prints the epoch and the current settings', async (t) => {
   const client = clusterWith(aView(threeNodes(), { settings: { ...usualSettings, maxMoves: 8 } }));
   t.regex((await cluster(['set', 'maxMoves=8'], client)).out.toString(), /^epoch 43: downAfter=1m maxMoves=8 /);
   const json = JSON.parse((await cluster(['set', 'maxMoves=8', '-o', 'json'], client)).out.toString());
@@ -283,7 +283,7 @@ test('set answers with the epoch and what holds now', async (t) => {
   t.is(after.out.toString(), 'epoch 43\n');
 });
 
-test('a wrong setting is named with what is right, and nothing is sent', async (t) => {
+test('an invalid setting is reported with the valid form, and nothing is sent', async (t) => {
   for (const [given, said] of [
     ['maxMove=8', /did you mean maxMoves\?.*there are downAfter, maxMoves, .*rebalance/],
     ['nonsense=1', /there is no setting nonsense \(there are downAfter/],
@@ -311,7 +311,7 @@ test('a wrong setting is named with what is right, and nothing is sent', async (
   t.is(JSON.parse(last.out.toString()).epoch, 43, 'of any other option the last counts');
 });
 
-test('what the manager refuses ends in its exit code', async (t) => {
+test('a refusal by the manager gives its exit code', async (t) => {
   for (const [code, exit] of [
     ['BAD_REQUEST', 2],
     ['NO_LEADER', 5],
@@ -330,7 +330,7 @@ test('what the manager refuses ends in its exit code', async (t) => {
   }
 });
 
-test('an answer of another kind is an error, not a crash', async (t) => {
+test('a response of the wrong kind is an error, not a crash', async (t) => {
   const client = clusterWith(aView(threeNodes()));
   client.onManage = (request: ManagerRequest) =>
     request.op === 'settings' ? { changes: [] } : { done: true, epoch: 1 };

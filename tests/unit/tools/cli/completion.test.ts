@@ -1,4 +1,7 @@
-/** Goal: completion offers what can stand at a place, from the cluster where only that knows, and never runs or says anything. */
+/**
+ * Goal: shell completion offers what is valid at a position, queries the cluster for names, and never runs a command or
+ * prints an error.
+ */
 import test from '#ava';
 import { bucketId, nodeId, RingraftError, shardId } from '../../../../src/base/index.js';
 import { FakeClient, kvctl, type RunOptions } from '../../../support/fake-client.js';
@@ -19,7 +22,7 @@ function client(): FakeClient {
   return fake;
 }
 
-/** `line`: as typed; the last word is being typed. */
+/** `line` is the command line so far. Its last word is incomplete. */
 async function offered(line: string, options: RunOptions = {}): Promise<readonly string[]> {
   const { code, out, err } = await kvctl(['--get-yargs-completions', ...line.split(' ')], {
     client: client(),
@@ -48,7 +51,7 @@ test('names of nodes, shards and buckets come from the cluster', async (t) => {
   }
 });
 
-test('nothing is offered for a file or a name that is new, so that the shell goes on', async (t) => {
+test('nothing is offered for a file or a new name, so that the shell falls back to its default', async (t) => {
   for (const line of ['import ', 'put k --from-file ', '-c ', 'get k --timeout ']) {
     t.deepEqual(await offered(`kvctl ${line}`), [], line);
   }
@@ -64,7 +67,7 @@ test('commands, options and choices are offered', async (t) => {
   t.deepEqual(await offered('kvctl completion '), ['bash', 'zsh', 'fish']);
 });
 
-test('without a cluster completion is silent and asks briefly; no command runs', async (t) => {
+test('without a cluster, completion is silent and uses a short timeout; no command runs', async (t) => {
   const absent = new FakeClient();
   t.deepEqual(await offered('kvctl node drain ', { client: absent }), []);
   const failing = client();

@@ -1,4 +1,4 @@
-/** Goal: faults are asked for in the words of the documentation; wrong words are refused with what is right. */
+/** Goal: `kvctl fault` accepts the syntax of the documentation, and refuses anything else with the valid form. */
 import test from '#ava';
 import {
   leaderOf,
@@ -14,7 +14,7 @@ import { FakeLocal } from '../../../support/fake-local.js';
 
 const nodes = ['n1', 'n2', 'n3', 'n4', 'n5'];
 
-test('groups stand on sides of a bar, or in words of their own; who is not named is the last side', (t) => {
+test('groups are separated by a bar or given as separate arguments; unnamed nodes form the last group', (t) => {
   const halves = [
     ['n1', 'n2'],
     ['n3', 'n4', 'n5'],
@@ -27,7 +27,7 @@ test('groups stand on sides of a bar, or in words of their own; who is not named
   t.throws(() => parseGroups(['n1,n2,n3,n4,n5'], nodes), { message: /two sides at least/ });
 });
 
-test('a direction has a beginning and an end', (t) => {
+test('a one-way fault has a source and a destination', (t) => {
   t.deepEqual(parseDirection(['n1 -> n2']), ['n1', 'n2']);
   t.deepEqual(parseDirection(['n1->n2']), ['n1', 'n2']);
   t.deepEqual(parseDirection(['n1', 'n2']), ['n1', 'n2']);
@@ -36,7 +36,7 @@ test('a direction has a beginning and an end', (t) => {
   t.throws(() => parseDirection(['n1', 'n2', 'n3']), { message: /from whom to whom/ });
 });
 
-test('shares, delays, rates and offsets are read as people write them', (t) => {
+test('percentages, delays, rates and offsets are parsed in their usual notations', (t) => {
   t.is(parseShare('20%'), 0.2);
   t.is(parseShare('0.2'), 0.2);
   t.throws(() => parseShare('100%'), { message: /0% to 99%/ });
@@ -55,7 +55,7 @@ test('shares, delays, rates and offsets are read as people write them', (t) => {
   t.is(undoText({ kind: 'kill', node: 'n1' }, 'kill-1'), 'kvctl fault heal kill-1');
 });
 
-test('kill ends a node and starts it again; ls, heal and probe say what there is', async (t) => {
+test('kill stops a node and restarts it; ls, heal and probe report the current faults', async (t) => {
   const local = new FakeLocal();
   t.teardown(() => local.remove());
   const detached = await local.run(['fault', 'kill', 'n2', '--detach', '-o', 'json']);
@@ -80,7 +80,7 @@ test('kill ends a node and starts it again; ls, heal and probe say what there is
   );
 });
 
-test('what needs links is refused where all nodes share one nats-server', async (t) => {
+test('link faults are refused when all nodes share one nats-server', async (t) => {
   const local = new FakeLocal();
   t.teardown(() => local.remove());
   for (const argv of [['split', 'n1'], ['probe'], ['disk-full', 'n1'], ['clock-jump', 'n1', '+1h']]) {

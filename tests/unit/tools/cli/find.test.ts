@@ -1,4 +1,4 @@
-/** kvctl find and kvctl bucket index: what is typed becomes a question to an index, or an order. */
+/** Goal: `kvctl find` and `kvctl bucket index` turn their arguments into an index query or an admin command. */
 import test from '#ava';
 import { FakeClient, kvctl } from '../../../support/fake-client.js';
 
@@ -9,7 +9,7 @@ async function started() {
   return client;
 }
 
-test('conditions become a question to one index', async (t) => {
+test('conditions become a query on one index', async (t) => {
   const client = await started();
   const asked = async (...args: string[]) => {
     const { code, err } = await kvctl(['find', '-b', 'users', ...args], { client });
@@ -27,7 +27,7 @@ test('conditions become a question to one index', async (t) => {
   }
 });
 
-test('what is found is shown as scans are, counted, or ranked', async (t) => {
+test('results are shown like a scan, counted, or ranked', async (t) => {
   const client = await started();
   const run = (...args: string[]) => kvctl(['find', '-b', 'users', 'n', ...args], { client });
   t.is((await run('-o', 'raw')).out.toString(), 'a\t{"n":"a"}\nb\t{"n":"b"}\nc\t{"n":"c"}\n');

@@ -1,6 +1,6 @@
 /**
- * Goal: kvctl honours or refuses by name what users of redis-cli, etcdctl and `nats kv` type, and drops no word of a line.
- * Method: lines against a fake client; a refusal must leave the store as it was.
+ * Goal: kvctl honours or refuses by name what users of redis-cli, etcdctl and `nats kv` type, and drops no word of a
+ * command line. Method: command lines against a fake client; a refusal must leave the store unchanged.
  */
 import test from '#ava';
 import type { ClusterMapAnswer } from '../../../../src/protocol/wire/index.js';
@@ -18,7 +18,7 @@ async function ran(line: string, keys: readonly string[] = [], env: Record<strin
   return { ...result, out: result.out.toString(), stored, calls: client.calls };
 }
 
-test("set honours the times to live and NX of Redis' SET, in any case and order", async (t) => {
+test("set honours the TTL options and NX of Redis' SET, in any case and order", async (t) => {
   const expected: Readonly<Record<string, object>> = {
     'EX 60': { ttlMs: 60_000 },
     'ex 60': { ttlMs: 60_000 },
@@ -38,7 +38,7 @@ test("set honours the times to live and NX of Redis' SET, in any case and order"
   t.like((await ran('set k v EX 60', [], { KVCTL_TTL: '1h' })).calls[0]?.options, { ttlMs: 60_000 });
 });
 
-test('put takes every word as a key or a value, and so does set where they are no options', async (t) => {
+test('put takes every word as a key or a value, and so does set if the words are not options', async (t) => {
   const expected: Readonly<Record<string, string>> = {
     'put k v EX 60': 'k=v EX=60',
     'put k v NX XX': 'k=v NX=XX',
@@ -97,7 +97,7 @@ test('a line with a word that would be lost or misread is refused by its name, a
   }
 });
 
-test('of a setting the last value counts, and what loses no word is taken', async (t) => {
+test('the last value of a repeated setting wins, and a line that loses no word is accepted', async (t) => {
   t.like((await ran('-b x put k v -b y --ttl 1h --ttl 1s')).calls[0], { bucket: 'y', options: { ttlMs: 1000 } });
   t.is((await ran('put k --value v')).stored, 'k=v');
   t.is((await ran('put k -- --key')).stored, 'k=--key');

@@ -1,6 +1,7 @@
 /**
- * Goal: kvctl init writes what a cluster can be started from, secrets that nobody else can read, and changes only what it
- * was told to. Method: the command in this process, real files, certificates looked at with Node's own parser.
+ * Goal: `kvctl init` writes files that a cluster can start from, keeps secrets readable by their owner only, and
+ * changes only what was requested. Method: the command in this process, real files, and certificates checked with
+ * Node's own parser.
  */
 import { X509Certificate } from 'node:crypto';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -41,7 +42,7 @@ test('a repeatable option keeps all its values in camel case too', (t) => {
   t.deepEqual(hideOperands(['init', '--removeApp', 'a', '--removeApp=b']).visible, ['init', '--remove-app=a,b']);
 });
 
-test('init writes ping settings for nats-server, and keeps a server configuration that is there', async (t) => {
+test('init writes ping settings for nats-server, and keeps an existing server configuration', async (t) => {
   const { root, config, read, init } = place(t);
   const pings = /^ping_interval: "2s"\nping_max: 4$/m;
   await init();
@@ -55,7 +56,7 @@ test('init writes ping settings for nats-server, and keeps a server configuratio
   t.is(readFileSync(server, 'utf8'), 'port: 1\n');
 });
 
-test('every user has a seed of its own, a configuration that loads, and its public key with the server', async (t) => {
+test('every user has its own seed, a configuration that loads, and its public key in the server configuration', async (t) => {
   const { directory, path, read, init } = place(t);
   const { files, users } = await init('--app', 'shop:orders,carts', '--app', 'web:carts.web.>');
   t.deepEqual(readdirSync(directory).sort(), [...files].sort());
@@ -82,7 +83,7 @@ test('every user has a seed of its own, a configuration that loads, and its publ
   t.notRegex(read('app-shop.config.json'), /carts/, 'no other buckets');
 });
 
-test('the report for people names the grants of an application, not each of its subjects', async (t) => {
+test('the text report names the grants of an application, not each of its subjects', async (t) => {
   const { config, directory } = place(t);
   const argv = ['init', '-c', config, '--secure', directory, '--app', 'shop:orders,carts.web.>'];
   const { out } = await kvctl(argv, { clock: hastyClock() });
@@ -92,7 +93,7 @@ test('the report for people names the grants of an application, not each of its 
   );
 });
 
-test('nobody else can read keys and seeds', async (t) => {
+test('only the owner can read keys and seeds', async (t) => {
   const { directory, path, init } = place(t);
   const { files } = await init('--app', 'shop:orders');
   const mode = (file: string): number => statSync(file).mode & 0o777;
@@ -100,7 +101,7 @@ test('nobody else can read keys and seeds', async (t) => {
   for (const name of files) t.is(mode(path(name)), /\.nk$|-key\.pem$/.test(name) ? 0o600 : 0o644, name);
 });
 
-test('the certificate is by the authority, for all hosts and for this machine', async (t) => {
+test('the certificate is signed by the CA, and covers all hosts and this machine', async (t) => {
   const { read, init } = place(t);
   await init('--host', 'nats.example.org', '--host', '10.0.0.7', '--host', '::1', '--port', '4333');
   const authority = new X509Certificate(read('ca.pem'));
@@ -124,7 +125,7 @@ test('the certificate is by the authority, for all hosts and for this machine', 
   t.is(yearsOf(certificate), 2);
 });
 
-test('a directory that holds something is left alone without --force, and with it every key is another', async (t) => {
+test('a non-empty directory is left alone without --force, and with it every key is regenerated', async (t) => {
   const { path, read, run, init } = place(t);
   const before = usersIn(await init('--app', 'shop:orders'));
   const authority = read('ca.pem');
@@ -179,7 +180,7 @@ test('a change keeps the keys it does not name', async (t) => {
   }
 });
 
-test('a change that nats-server takes only by a restart says so, and later ones remember it', async (t) => {
+test('a change that needs a restart of nats-server says so, and later changes remember it', async (t) => {
   const { directory, config, init } = place(t);
   const change = async (...argv: string[]): Promise<string> => {
     const { code, out, err } = await kvctl(['init', '-c', config, '--secure', directory, ...argv], {
@@ -206,7 +207,7 @@ test('a change that nats-server takes only by a restart says so, and later ones 
   );
 });
 
-test('the cluster of a configuration is secured with its names, settings and data', async (t) => {
+test('securing an existing configuration keeps its names, settings and data', async (t) => {
   const { root, config, path, init } = place(t);
   const known = {
     cluster: 'demo',
@@ -232,7 +233,7 @@ test('the cluster of a configuration is secured with its names, settings and dat
   );
 });
 
-test('without --secure it is one plain file, which is not written over', async (t) => {
+test('without --secure init writes one plain file, and does not overwrite it', async (t) => {
   const { root } = place(t);
   const path = join(root, 'plain.config.json');
   const init = (...argv: string[]): Promise<Ran> => kvctl(['init', '-c', path, ...argv]);
@@ -249,7 +250,7 @@ test('without --secure it is one plain file, which is not written over', async (
   );
 });
 
-test('what is wrong is said before anything is written', async (t) => {
+test('invalid input is reported before anything is written', async (t) => {
   const { directory, run } = place(t);
   for (const argv of [
     ['--app', 'shop'],

@@ -1,4 +1,7 @@
-/** Goal: commands that add to values, ask about keys or read several. Method: run() over a client in memory. */
+/**
+ * Goal: the commands that modify values in place, inspect keys or read several keys work. Method: run() over an
+ * in-memory client.
+ */
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import { FakeClient, hastyClock, kvctl } from '../../../support/fake-client.js';
@@ -8,7 +11,7 @@ const printed = async (client: FakeClient, ...argv: string[]): Promise<string> =
   return code === 0 ? out.toString() : `${code}: ${err}`;
 };
 
-test('incr adds 1 or what is said, and prints the number', async (t) => {
+test('incr adds 1 or the given amount, and prints the result', async (t) => {
   const client = new FakeClient();
   t.is(await printed(client, 'incr', 'n'), '1\n');
   t.is(await printed(client, 'incr', 'n', '41'), '42\n');
@@ -22,7 +25,7 @@ test('incr adds 1 or what is said, and prints the number', async (t) => {
   }
 });
 
-test('incr shows the value that is no number, in one line that says nothing to a terminal', async (t) => {
+test('incr shows a non-numeric value on one line, without terminal control characters', async (t) => {
   const client = new FakeClient();
   for (const [value, shown] of [
     ['apples', /: "apples"\n$/],
@@ -77,7 +80,7 @@ test('touch takes a duration or --forever, one of them; exit code 3 when there i
   t.is((await kvctl(['touch', 'k', '--ttl', '1h', '--forever'])).code, 2);
 });
 
-test('ttl prints what is left, and says where there is no end', async (t) => {
+test('ttl prints the remaining time, and says when a key never expires', async (t) => {
   const client = new FakeClient();
   const clock = hastyClock();
   t.is((await kvctl(['ttl', 'k'], { client })).code, 3);
@@ -157,7 +160,7 @@ test('options of reads and the request id reach the client', async (t) => {
   }
 });
 
-test('a value that may be old is told so: on standard error, or as fields', async (t) => {
+test('a possibly stale value is flagged on standard error, or in fields', async (t) => {
   const client = new FakeClient();
   const served = { consistency: 'one', maybeStale: true, stalenessMs: 12, expiresAtMs: 7 } as const;
   client.get = async () => ({ value: Buffer.from('v'), revision: 3, ...served }) as never;

@@ -1,4 +1,4 @@
-/** Goal: kvctl passes keys and values on exactly as typed. Method: run() over a client in memory. */
+/** Goal: kvctl passes keys and values on exactly as typed. Method: run() over an in-memory client. */
 import { writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -61,7 +61,7 @@ test('get prints exactly the bytes; on a terminal what it can show, and a newlin
   t.is(await shown(), 'zwei Stühle\r\n\tund ein Tisch\n');
 });
 
-test('get -o json says key, value, revision and consistency; bytes as base64', async (t) => {
+test('get -o json prints key, value, revision and consistency, with bytes as base64', async (t) => {
   const client = new FakeClient();
   await client.put('default', 'k', 'text');
   const first = await kvctl(['get', 'k', '-o', 'json'], { client });
@@ -97,7 +97,7 @@ test('keys and values in hex and base64 are decoded, and refused when they are n
   }
 });
 
-test('cas replaces by value, by revision and where there is nothing, else says what it found', async (t) => {
+test('cas swaps by value, by revision or if absent, and otherwise reports what it found', async (t) => {
   const client = new FakeClient();
   t.is((await kvctl(['cas', 'k', 'first', '--absent'], { client })).code, 0);
   const again = await kvctl(['cas', 'k', 'other', '--absent'], { client });

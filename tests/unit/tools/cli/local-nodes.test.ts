@@ -1,6 +1,6 @@
 /**
- * Goal: single nodes of a local cluster start with the flags they had, stop, join, and are restarted one after the other
- * without a shard being taken away. Method: processes that are numbers, a state file that is real.
+ * Goal: single nodes of a local cluster stop, join, start with their earlier flags, and go through a rolling restart
+ * without making a shard unavailable. Method: fake processes and a real state file.
  */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -37,7 +37,7 @@ const joinFlags = (id: string, zone: string, weight: string): string[] =>
     ' ',
   );
 
-test('node stop waits for the end, node start starts it again as it was', async (t) => {
+test('node stop waits for the exit, and node start restarts the node with the same flags', async (t) => {
   const local = aLocal(t);
   local.looksToStop = 3;
   const stopped = await local.run(['node', 'stop', 'n2']);
@@ -63,7 +63,7 @@ test('node stop --kill sends SIGKILL', async (t) => {
   t.deepEqual(local.signals, ['SIGKILL n3']);
 });
 
-test('a node that does not end in time is a time-out that names --kill', async (t) => {
+test('a node that does not exit in time gives a timeout that suggests --kill', async (t) => {
   const local = aLocal(t);
   local.looksToStop = Number.POSITIVE_INFINITY;
   const { code, err } = await local.run(['node', 'stop', 'n2', '--wait-timeout', '2s']);
@@ -71,7 +71,7 @@ test('a node that does not end in time is a time-out that names --kill', async (
   t.regex(err, /n2 \(process \d+\) has not ended; `kvctl node stop n2 --kill`/);
 });
 
-test('a node that dies at its start is told with the end of its log', async (t) => {
+test('a node that dies at startup is reported with the tail of its log', async (t) => {
   const local = aLocal(t);
   local.kill('n2');
   local.staysUp = () => false;
@@ -80,7 +80,7 @@ test('a node that dies at its start is told with the end of its log', async (t) 
   t.regex(err, /UNREACHABLE: node n2 stopped\. The end of its log/);
 });
 
-test('an unknown node is named with those there are, and nothing is touched', async (t) => {
+test('an unknown node is reported with the existing ones, and nothing is touched', async (t) => {
   const local = aLocal(t);
   for (const command of ['start', 'stop', 'restart']) {
     const { code, err } = await local.run(['node', command, 'n9']);
@@ -93,7 +93,7 @@ test('an unknown node is named with those there are, and nothing is touched', as
   t.deepEqual(local.started, []);
 });
 
-test('what is not a local cluster is refused, with what to do instead', async (t) => {
+test('a cluster that is not local is refused, with what to do instead', async (t) => {
   const elsewhere = ['--cluster', 'test', '--server', 'nats://a:1', '--state-dir', '/nonexistent'];
   const local = aLocal(t);
   for (const [argv, said] of [
@@ -140,7 +140,7 @@ test('node add starts a node that joins, and records it', async (t) => {
   t.deepEqual(local.started[1], local.started[0], 'with the flags it had');
 });
 
-test('node add --wait stays until nothing moves, also when the manager takes a while to begin', async (t) => {
+test('node add --wait waits until all moves are done, even if the manager is slow to start them', async (t) => {
   const local = aLocal(t);
   const still = (): ReturnType<typeof aView> => aView(['n1', 'n2', 'n3', 'n4'].map((id) => aNodeView(id)));
   const answer = local.client.onManage;
@@ -182,7 +182,7 @@ test('node add starts nothing while there is no manager, and forgets a node that
   t.false(local.recorded.nodes.some(({ id }) => id === 'n4'));
 });
 
-test('node add is exit code 2 for a name, zone or weight that cannot be', async (t) => {
+test('node add exits with code 2 for an invalid name, zone or weight', async (t) => {
   const local = aLocal(t);
   for (const argv of [['N4'], ['n4', '--zone', 'Zone 4'], ['n4', '--weight', '-1'], ['n4', '--weight', '0'], []]) {
     t.is((await local.run(['node', 'add', ...argv])).code, 2, argv.join(' '));
@@ -204,7 +204,7 @@ test('a decommissioned node is not started again, and forgotten when it is stopp
   t.deepEqual(local.started, [], 'neither the one that was added nor the one of the configuration');
 });
 
-test('up beside a cluster some of whose nodes are dead starts those again, added ones if their data are there', async (t) => {
+test('up restarts the dead nodes of a running cluster, including added nodes whose data exists', async (t) => {
   const local = aLocal(t);
   await local.run(['node', 'add', 'n4', '--zone', 'z4']);
   await local.run(['node', 'add', 'n5']);
@@ -226,7 +226,7 @@ test('up beside a cluster some of whose nodes are dead starts those again, added
   t.is(local.started.length, 2, 'all run: nothing to start');
 });
 
-test('up whose node dies again says so and leaves the others alone', async (t) => {
+test('up reports a node that dies again, and leaves the other nodes alone', async (t) => {
   const local = aLocal(t);
   local.kill('n2');
   local.staysUp = () => false;
@@ -262,7 +262,7 @@ test('node restart stops, starts and waits until the new process follows', async
   t.not(local.recorded.nodes.find(({ id }) => id === 'n2')?.pid, before);
 });
 
-test('an answer of the process that was there before does not count', async (t) => {
+test('a response from the previous process does not count', async (t) => {
   for (const argv of [
     ['node', 'restart', 'n2'],
     ['node', 'start', 'n2'],
@@ -277,7 +277,7 @@ test('an answer of the process that was there before does not count', async (t) 
   }
 });
 
-test('node restart of a node that does not run starts it', async (t) => {
+test('node restart starts a node that is not running', async (t) => {
   const local = aLocal(t);
   local.kill('n2');
   t.is((await local.run(['node', 'restart', 'n2', '-o', 'json'])).code, 0);
@@ -285,7 +285,7 @@ test('node restart of a node that does not run starts it', async (t) => {
   t.deepEqual(local.started, [flagsOf('n2')]);
 });
 
-test('rolling-restart takes one node after the other, none before the last one is back', async (t) => {
+test('rolling-restart restarts one node at a time, each after the previous one is back', async (t) => {
   const local = aLocal(t);
   const running: string[] = [];
   const start = local.processes.start;
@@ -307,7 +307,7 @@ test('rolling-restart takes one node after the other, none before the last one i
   );
 });
 
-test('rolling-restart of some nodes, with time between, as JSON', async (t) => {
+test('rolling-restart takes a subset of nodes and a pause, and prints JSON', async (t) => {
   const local = aLocal(t);
   const clock = hastyClock();
   const argv = ['cluster', 'rolling-restart', '--node', 'n3', '--node', 'n1', '--pause', '10s', '-o', 'json'];
@@ -322,7 +322,7 @@ test('rolling-restart of some nodes, with time between, as JSON', async (t) => {
   t.true(json.tookMs >= 10_000);
 });
 
-test('rolling-restart waits while a replica lags, and stops nobody when it does not catch up', async (t) => {
+test('rolling-restart waits while a replica lags, and stops no node if it does not catch up', async (t) => {
   const local = aLocal(t);
   const behind = { commitIndex: 5000, appliedIndex: 5000 };
   let looks = 0;
@@ -348,7 +348,7 @@ test('rolling-restart waits while a replica lags, and stops nobody when it does 
   t.deepEqual(local.signals, []);
 });
 
-test('rolling-restart stops where a node does not come back, and says which', async (t) => {
+test('rolling-restart aborts when a node does not come back, and names it', async (t) => {
   const local = aLocal(t);
   local.staysUp = (id) => id !== 'n2';
   const { code, err } = await local.run(['cluster', 'rolling-restart']);
@@ -381,7 +381,7 @@ test('Ctrl-C in a rolling restart starts what was stopped, and stops no further 
   t.regex(err, /interrupted; back after their restart: none; no further node is stopped/);
 });
 
-test('a rolling restart leaves alone what was stopped on purpose', async (t) => {
+test('a rolling restart skips nodes that were stopped on purpose', async (t) => {
   const local = aLocal(t);
   await local.run(['node', 'add', 'n4']);
   await local.run(['node', 'stop', 'n4']);
@@ -392,7 +392,7 @@ test('a rolling restart leaves alone what was stopped on purpose', async (t) => 
   t.false(local.runs('n4'));
 });
 
-test('a wrong --pause or --wait-timeout stops nobody', async (t) => {
+test('an invalid --pause or --wait-timeout stops no node', async (t) => {
   const local = aLocal(t);
   for (const argv of [
     ['--pause', 'long'],
@@ -403,7 +403,7 @@ test('a wrong --pause or --wait-timeout stops nobody', async (t) => {
   t.deepEqual(local.signals, []);
 });
 
-test('up --secure beside a cluster that runs without is refused, and so is a second configuration', async (t) => {
+test('up --secure is refused while an unsecured cluster runs, and so is a second configuration', async (t) => {
   const local = aLocal(t);
   const { client, processes, directory } = local;
   const secure = join(directory, 'keys');

@@ -1,4 +1,7 @@
-/** Goal: what kvctl asks of leaderless buckets, and how it tells what they answer. Method: run() over a client in memory. */
+/**
+ * Goal: kvctl sends the right requests to leaderless buckets, and prints their responses correctly. Method: run() over
+ * an in-memory client.
+ */
 import test from '#ava';
 import type { BatchOperation, BatchResult, GetResult } from '../../../../src/client/direct/index.js';
 import { FakeClient, kvctl } from '../../../support/fake-client.js';
@@ -6,7 +9,7 @@ import { FakeClient, kvctl } from '../../../support/fake-client.js';
 const merged = { context: 'AQx', copies: 2, quorum: 'met' } as const;
 const served = { consistency: 'quorum', maybeStale: true, overlap: false, ...merged } as const;
 
-/** Answers as a leaderless bucket would, whatever it holds. */
+/** Responds as a leaderless bucket would, whatever it holds. */
 class Merging extends FakeClient {
   readonly asked: BatchOperation[] = [];
   value: Partial<GetResult> = {};
@@ -32,7 +35,7 @@ const ran = async (client: FakeClient, ...argv: string[]) => {
   return { code, out: out.toString(), err };
 };
 
-test('get prints all values that stand side by side, and says how one takes their place', async (t) => {
+test('get prints all siblings, and says how to replace them with one value', async (t) => {
   const client = new Merging();
   client.value = { siblings: [Buffer.from('pears'), Buffer.from('plums')] };
   t.deepEqual(await ran(client, 'get', 'my cart'), {
@@ -49,7 +52,7 @@ test('get prints all values that stand side by side, and says how one takes thei
   t.deepEqual(JSON.parse((await ran(client, 'get', 'cart', '-o', 'json')).out).siblings, ['pears', { base64: '/w==' }]);
 });
 
-test('one value is printed as any other, without a revision', async (t) => {
+test('a single value is printed like any other, without a revision', async (t) => {
   const client = new Merging();
   t.deepEqual(await ran(client, 'get', 'cart'), { code: 0, out: 'pears', err: '' });
   t.false('revision' in JSON.parse((await ran(client, 'get', 'cart', '-o', 'json')).out));
@@ -66,7 +69,7 @@ test('options of leaderless buckets reach the client', async (t) => {
   t.is((await ran(client, 'put', 'k', 'v', '-W', 'many')).code, 2);
 });
 
-test('a write that has too few copies says so, and is done', async (t) => {
+test('a write that reached too few replicas says so, and succeeds', async (t) => {
   const client = new Merging();
   client.result = { copies: 1, quorum: 'missed' };
   const { code, out, err } = await ran(client, 'put', 'k', 'v');
@@ -74,7 +77,7 @@ test('a write that has too few copies says so, and is done', async (t) => {
   t.is(err, "kvctl: quorum missed: stored on 1 node, too few of the key's own replicas\n");
 });
 
-test('members go in and out of sets, and are listed one a line', async (t) => {
+test('members are added to and removed from sets, and are listed one per line', async (t) => {
   const client = new Merging();
   t.deepEqual(await ran(client, 'add', 'tags', 'red', '--ttl', '1h'), { code: 0, out: '', err: '' });
   t.like(client.asked.at(-1), { op: 'add', key: Buffer.from('tags'), member: Buffer.from('red') });

@@ -18,7 +18,7 @@ const map = aClusterMap([nodeId('n1')], [], { buckets: [bucket] });
 
 type Said = readonly [node: string, confirmed: number, copied?: number] | undefined;
 
-/** The last status stays. */
+/** The last status repeats. */
 async function promote(...statuses: Said[]) {
   const client = new FakeClient();
   client.onManage = ({ op }) => (op === 'map' ? { map } : { done: true, epoch: 10, bucket });
@@ -40,7 +40,7 @@ test('a mirror is promoted though its node reconnects to the source meanwhile', 
   t.is((await promote(['n1', 7], ['n1', 1], ['n1', 3])).code, 0);
 });
 
-test('a mirror is promoted though no node followed yet at first', async (t) => {
+test('a mirror is promoted though no node was following at first', async (t) => {
   t.is((await promote(undefined, ['n1', 1], ['n1', 3])).code, 0);
 });
 
@@ -53,6 +53,6 @@ test('a promotion waits for as long as the first copy advances', async (t) => {
   t.is((await promote(...copying, ['n1', 1], ['n1', 2])).code, 0);
 });
 
-test('a promotion gives up on a copy that stands still', async (t) => {
+test('a promotion gives up on a copy that stalls', async (t) => {
   t.regex((await promote(['n1', 0, 5])).err, /does not say whether that is all/);
 });

@@ -1,4 +1,7 @@
-/** Goal: orders about nodes are sent once and as typed, and waiting follows what the manager tells until it is done. */
+/**
+ * Goal: admin commands about nodes are sent once and as typed, and `--wait` follows the manager's reports until the
+ * work is done.
+ */
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import type { ClusterView, ManagerRequest, NodeView } from '../../../../src/protocol/wire/index.js';
@@ -27,7 +30,7 @@ const draining = (replicas: number, leaving: number): ClusterView =>
 
 const drained = viewWith({ condition: 'drained', replicas: 0 });
 
-test('drain, recommission and set send one order and say the epoch', async (t) => {
+test('drain, recommission and set send one admin command and print the epoch', async (t) => {
   for (const [argv, request, said] of [
     [['drain', 'n2'], { op: 'drain', node: 'n2' }, 'n2 is being drained (epoch 43); --wait stays until it is\n'],
     [['recommission', 'n2'], { op: 'recommission', node: 'n2' }, 'n2 is up (epoch 43)\n'],
@@ -48,7 +51,7 @@ test('drain, recommission and set send one order and say the epoch', async (t) =
   }
 });
 
-test('drain --wait shows what is left until the node is drained, and outlives a change of the manager', async (t) => {
+test('drain --wait shows what is left until the node is drained, and survives a manager failover', async (t) => {
   const client = clientWith([
     draining(2, 2),
     draining(0, 3),
@@ -74,19 +77,19 @@ test('drain --wait shows what is left until the node is drained, and outlives a 
   ]);
 });
 
-test('drain --wait -o json keeps standard output for the answer', async (t) => {
+test('drain --wait -o json reserves standard output for the result', async (t) => {
   const { out } = await node(['drain', 'n2', '--wait', '-o', 'json'], clientWith([draining(1, 0), drained]));
   t.deepEqual(JSON.parse(out.toString()), { node: 'n2', epoch: 43, condition: 'drained' });
 });
 
-test('what keeps a drain from going on is told once', async (t) => {
+test('the reason why a drain is blocked is reported once', async (t) => {
   const stuck = viewWith({ condition: 'draining', liveness: 'dead' }, { problems: ['shard 3 has nowhere to go'] });
   const { err } = await node(['drain', 'n2', '--wait'], clientWith([stuck, stuck, stuck, drained]));
   t.is(err.match(/problem: shard 3 has nowhere to go/g)?.length, 1);
   t.regex(err, /the node is dead/);
 });
 
-test('--wait-timeout ends the waiting, not the order', async (t) => {
+test('--wait-timeout ends the wait, not the drain', async (t) => {
   const { code, err } = await node(['drain', 'n2', '--wait-timeout', '3s'], clientWith([draining(1, 1)]));
   t.is(code, 6);
   t.regex(err, /TIMEOUT: not done within 3s: node n2 holds replicas still; they go on being moved away/);
@@ -94,7 +97,7 @@ test('--wait-timeout ends the waiting, not the order', async (t) => {
   t.is((await node(['drain', 'n2', '--wait-timeout', '3s'], silent)).code, 6, 'nor does silence make it longer');
 });
 
-test('Ctrl-C while waiting: exit code 130, and the order stays in force', async (t) => {
+test('Ctrl-C while waiting gives exit code 130, and the command stays in effect', async (t) => {
   for (const [argv, turn, said] of [
     [['drain', 'n2', '--wait'], draining(1, 1), /stays in force: n2 goes on draining; `kvctl node recommission n2`/],
     [['decommission', 'n2', '--wait'], draining(1, 1), /stays in force: n2 goes on draining; .*decommission n2/],
@@ -118,7 +121,7 @@ test('Ctrl-C while waiting: exit code 130, and the order stays in force', async 
   }
 });
 
-test('Ctrl-C does not wait for an answer that does not come', async (t) => {
+test('Ctrl-C does not wait for a response that never comes', async (t) => {
   const interrupt = new AbortController();
   const client = new FakeClient();
   client.onManage = ({ op }) => {
@@ -131,7 +134,7 @@ test('Ctrl-C does not wait for an answer that does not come', async (t) => {
   t.regex(err, /stays in force/);
 });
 
-test('a drain that somebody takes back is a conflict, of a node that is removed it is done', async (t) => {
+test('a drain that is cancelled meanwhile is a conflict, but is done if the node was removed', async (t) => {
   const back = await node(['drain', 'n2', '--wait'], clientWith([draining(1, 1), viewWith({})]));
   t.is(back.code, 4);
   t.regex(back.err, /n2 is up again/);
@@ -139,7 +142,7 @@ test('a drain that somebody takes back is a conflict, of a node that is removed 
   t.is(gone.code, 0);
 });
 
-/** Refuses to remove n2 until it has been asked so many times. */
+/** Refuses to remove n2 until it has received `times` requests. */
 function removingAt(times: number): { readonly onOrder: (request: ManagerRequest) => { done: true; epoch: number } } {
   let asked = 0;
   return {
@@ -158,7 +161,7 @@ test('decommission of a node that holds nothing is done at once', async (t) => {
   t.deepEqual(ordersOf(client), [{ op: 'decommission', node: 'n2', force: true }]);
 });
 
-test('decommission without --wait of a node that holds something says how to go on, exit code 1', async (t) => {
+test('decommission without --wait of a node that holds data says how to proceed, with exit code 1', async (t) => {
   const client = clientWith([draining(3, 0)], removingAt(99).onOrder);
   const { code, err } = await node(['decommission', 'n2'], client);
   t.is(code, 1);
@@ -175,7 +178,7 @@ test('decommission --wait drains, and removes only when nothing is left', async 
   t.regex(err, /draining n2 {2}100 % {2}2 of 2 replicas\n$/);
 });
 
-test('decommission --wait is content when somebody else removed the node, and not when somebody took it back', async (t) => {
+test('decommission --wait succeeds if another client removed the node, and fails if one recommissioned it', async (t) => {
   const gone = await node(
     ['decommission', 'n2', '--wait'],
     clientWith([draining(1, 0), aView([aNodeView('n1')], { epoch: 60 })], removingAt(9).onOrder),
@@ -186,7 +189,7 @@ test('decommission --wait is content when somebody else removed the node, and no
   t.is(back.code, 4);
 });
 
-test('what is asked wrongly is exit code 2, and nothing is sent', async (t) => {
+test('invalid arguments give exit code 2, and nothing is sent', async (t) => {
   for (const argv of [
     ['drain'],
     ['drain', 'N2'],
@@ -208,7 +211,7 @@ test('what is asked wrongly is exit code 2, and nothing is sent', async (t) => {
   }
 });
 
-test('what the manager refuses ends in its exit code, also with --wait', async (t) => {
+test('a refusal by the manager gives its exit code, also with --wait', async (t) => {
   for (const argv of [
     ['drain', 'n9', '--wait'],
     ['recommission', 'n9'],

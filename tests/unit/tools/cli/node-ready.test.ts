@@ -17,7 +17,7 @@ function clusterOf(...told: readonly Told[]): FakeClient {
 const ready = (client: FakeClient, ...argv: readonly string[]) =>
   kvctl(['node', 'ready', ...argv], { client, clock: hastyClock() });
 
-test('every node is looked at unless some are named', async (t) => {
+test('every node is checked unless some are named', async (t) => {
   const client = clusterOf(second(), 'down');
   const all = await ready(client);
   t.is(all.out.toString(), 'n1 is ready\nn2 is ready\nn3 is not ready: it does not answer\n');
@@ -34,7 +34,7 @@ test('every node is looked at unless some are named', async (t) => {
   });
 });
 
-test('a node that answers is not ready while a replica does not vote, is damaged or unknown to the map', async (t) => {
+test('a responding node is not ready while a replica does not vote, is damaged or is unknown to the map', async (t) => {
   for (const [told, node, said] of [
     [second({ role: 'learner' }), 'n2', 'its replica of shard 7 does not vote yet'],
     [second({ role: 'damaged' }), 'n2', 'its replica of shard 7 is damaged'],
@@ -46,7 +46,7 @@ test('a node that answers is not ready while a replica does not vote, is damaged
   }
 });
 
-test('--wait stays until it is, over a change of the manager', async (t) => {
+test('--wait waits until the node is ready, across a manager failover', async (t) => {
   const client = clusterOf(second(), 'down');
   client.onManage = managing([new RingraftError('NO_LEADER', 'an election'), aView(threeNodes())]);
   let looks = 0;

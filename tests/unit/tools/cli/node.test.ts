@@ -1,4 +1,4 @@
-/** Goal: node ls tells who answers, what they hold, and where what they say of each other does not fit. */
+/** Goal: `node ls` shows which nodes respond, what they hold, and where their views of each other disagree. */
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import type { NodeStatus, NodeView } from '../../../../src/protocol/wire/index.js';
@@ -17,7 +17,7 @@ const listed = async (client: FakeClient) =>
 const warningsOf = async (...told: readonly Told[]): Promise<string[]> =>
   (await listed(clusterTelling(...told))).warnings;
 
-test('node ls: up, silent and down are told apart, and who was heard how long ago', async (t) => {
+test('node ls distinguishes up, silent and down, and shows when each node was last heard', async (t) => {
   const { code, out } = await kvctl(['node', 'ls'], { client: clusterTelling(first(), second(), 'down') });
   t.is(code, 0);
   t.is(
@@ -40,7 +40,7 @@ test('node ls: up, silent and down are told apart, and who was heard how long ag
   });
 });
 
-test('nodes that tell nothing of peers or uptime are listed all the same', async (t) => {
+test('nodes that report no peers or uptime are still listed', async (t) => {
   const older = (id: string): NodeStatus => {
     const { uptimeMs: _uptime, ...rest } = aNode(id, [onNode(1)], { startedAtMs: Date.now() - 60_000 });
     return rest;
@@ -66,7 +66,7 @@ test('a disk that is much slower than the others is named, with both times', asy
   t.regex(text, /^warning: n2: its disk takes 740 ms a write, the others' 3 ms$/m);
 });
 
-test('two nodes that disagree about a third: a link that works one way', async (t) => {
+test('two nodes that disagree about a third indicate a one-way link', async (t) => {
   const third = aNode('n3', [onNode(3)], { peers: [aPeer('n1', 10), aPeer('n2', 10)] });
   const deaf = first({ peers: [aPeer('n2', 20), aPeer('n3', 12_000, true)] });
   t.deepEqual(await warningsOf(deaf, second(), third), [
@@ -76,7 +76,7 @@ test('two nodes that disagree about a third: a link that works one way', async (
   t.regex((await warningsOf(never, second(), third))[0] ?? '', /n1 does not \(never\)/);
 });
 
-test('a node that just died is no disagreement; one that only we reach is told', async (t) => {
+test('a node that just died is not a disagreement; a node that only kvctl reaches is reported', async (t) => {
   const noticed = first({ peers: [aPeer('n2', 20), aPeer('n3', 1010, true)] });
   t.deepEqual(await warningsOf(noticed, second({ peers: [aPeer('n1', 5), aPeer('n3', 995)] }), 'down'), []);
   const both = second({ peers: [aPeer('n1', 5), aPeer('n3', 9000, true)] });
@@ -174,7 +174,7 @@ test('--wide has every column, with and without a manager', async (t) => {
   t.regex((await kvctl(['node', 'ls', '--wide'], { client: alone })).out.toString(), names);
 });
 
-test('where the manager and we disagree about a node there is a warning', async (t) => {
+test('a warning appears when the manager and kvctl disagree about a node', async (t) => {
   const warningsWith = async (fields: Partial<NodeView>, ...told: readonly Told[]): Promise<string[]> => {
     const client = clusterTelling(...told);
     client.onManage = managing([aView([aNodeView('n1', fields)])]);
@@ -189,13 +189,13 @@ test('where the manager and we disagree about a node there is a warning', async 
   t.deepEqual(await warningsWith({ liveness: 'dead' }, 'down', second(), 'down'), []);
 });
 
-test('a manager that must not be asked is an error, not a cluster without one', async (t) => {
+test('denied access to the manager is an error, not a cluster without a manager', async (t) => {
   const client = clusterTelling(first(), second(), 'down');
   client.onManage = managing([new RingraftError('DENIED', 'not permitted')]);
   t.is((await kvctl(['node', 'ls'], { client })).code, 7);
 });
 
-test('--watch follows nodes that come', async (t) => {
+test('--watch shows nodes that join', async (t) => {
   const interrupt = new AbortController();
   const client = clusterTelling(first(), second(), 'down');
   const whole = client.clusterMap as NonNullable<typeof client.clusterMap>;

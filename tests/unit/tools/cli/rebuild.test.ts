@@ -1,4 +1,4 @@
-/** Goal: a rebuild is asked for once, waited for as told, and what is damaged shows in the status. */
+/** Goal: a rebuild is requested once and awaited on request, and damaged replicas show in the status. */
 import test from '#ava';
 import { nodeId, RingraftError, replicaId, shardId } from '../../../../src/base/index.js';
 import type { NodeStatus, ShardStatus } from '../../../../src/protocol/wire/index.js';
@@ -37,7 +37,7 @@ const status = (shards: readonly ShardStatus[], node = n2): NodeStatus => ({
 
 const damaged = shard({ role: 'damaged', leaderNode: null, damage: 'segment 3 does not read' });
 
-/** Before it is asked, and then one after another, the last for ever. */
+/** The first state is that before the request. The rest follow in order, and the last one repeats. */
 function clientWith(...states: readonly (ShardStatus | 'away')[]): FakeClient {
   const client = new FakeClient();
   let at = 0;
@@ -51,7 +51,7 @@ function clientWith(...states: readonly (ShardStatus | 'away')[]): FakeClient {
 
 const asked = [{ what: 'rebuildReplica', bucket: '7', options: { nodeId: 'n2' } }];
 
-test('shard rebuild asks the node once and does not wait unless told', async (t) => {
+test('shard rebuild sends one request to the node, and does not wait by default', async (t) => {
   const client = clientWith(shard());
   const { code, err, out } = await kvctl(['shard', 'rebuild', '7', '--node', 'n2'], { client });
   t.is(code, 0);
@@ -60,7 +60,7 @@ test('shard rebuild asks the node once and does not wait unless told', async (t)
   t.is(out.length, 0);
 });
 
-test('with --wait it says how far it is until a new replica votes', async (t) => {
+test('with --wait it shows progress until a new replica votes', async (t) => {
   const fresh = { replicaId: replicaId(70_000) };
   const learner = shard({ ...fresh, role: 'learner', appliedIndex: 4 });
   const leaderless = shard({ ...fresh, leaderNode: null });
@@ -77,14 +77,14 @@ test('with --wait it says how far it is until a new replica votes', async (t) =>
   ]);
 });
 
-test('with --wait a replica that does not come back is a time-out that says it goes on', async (t) => {
+test('with --wait a replica that does not come back gives a timeout that says the rebuild continues', async (t) => {
   const client = clientWith(shard(), damaged);
   const { code, err } = await kvctl(['shard', 'rebuild', '7', '--node', 'n2', '--wait', '-t', '250ms'], { client });
   t.is(code, 6);
   t.regex(err, /it goes on by itself/);
 });
 
-test('an unknown shard is exit code 1, no majority 5, a change under way 1', async (t) => {
+test('an unknown shard gives exit code 1, no majority 5, and a change in progress 1', async (t) => {
   for (const [name, exit] of [
     ['WRONG_SHARD', 1],
     ['NO_QUORUM', 5],
@@ -116,7 +116,7 @@ function clusterOf(shards: readonly ShardStatus[]): FakeClient {
 
 const statusArguments = ['status', '--cluster', 'test', '--server', 'nats://a:1', '--state-dir', '/nonexistent'];
 
-test('status shows damaged and unfinished replicas, and is not well then', async (t) => {
+test('status shows damaged and unfinished replicas, and is then unhealthy', async (t) => {
   const learner = shard({ shardId: shardId(8), role: 'learner' });
   const client = clusterOf([damaged, learner]);
   const drawn = await kvctl(statusArguments, { client });
@@ -130,7 +130,7 @@ test('status shows damaged and unfinished replicas, and is not well then', async
   });
 });
 
-test('status without damage has no such column and is well', async (t) => {
+test('status without damage has no such column and is healthy', async (t) => {
   const client = clusterOf([shard()]);
   const drawn = await kvctl(statusArguments, { client });
   t.is(drawn.code, 0, drawn.err);

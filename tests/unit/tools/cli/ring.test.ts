@@ -1,4 +1,7 @@
-/** Goal: where shards lie is shown truly, a plan says what would move, and neither changes or asks more than it must. */
+/**
+ * Goal: `ring` shows the actual shard placement, `ring plan` shows what would move, and neither changes or requests
+ * more than it must.
+ */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import picocolors from 'picocolors';
@@ -44,7 +47,7 @@ const withConfig = (fields: object, body: (path: string) => Promise<void>): Prom
     await body(path);
   });
 
-test('ring shows for every node what it should hold and holds', async (t) => {
+test('ring shows for every node what it should hold and what it holds', async (t) => {
   const { code, out, err } = await ring([]);
   t.is(code, 0, err);
   const [first, names, ...rows] = out.toString().trimEnd().split('\n');
@@ -62,7 +65,7 @@ test('with --shards there is a line for each, with its arc', async (t) => {
   t.regex(text, /\n +8 {2}e0000000-ffffffff {2}n\d n\d n\d\n$/);
 });
 
-test('ring -o json has nodes and shards, whatever else is asked for', async (t) => {
+test('ring -o json has nodes and shards, whatever the other options', async (t) => {
   const answer = jsonOf(await ring(['-o', 'json', '--draw']));
   t.like(answer, { cluster: 'test', source: 'cluster', replication: 3 });
   t.is(answer.shards.length, 8);
@@ -98,7 +101,7 @@ const layout = (shards: number, nodeCount: number, replication: number): Layout 
   };
 };
 
-test('the drawing tells leader, replica and neither without colour', (t) => {
+test('the drawing distinguishes leader, replica and neither without colour', (t) => {
   t.is(
     drawRing(layout(4, 3, 2), 24, colors),
     [
@@ -113,7 +116,7 @@ test('the drawing tells leader, replica and neither without colour', (t) => {
   );
 });
 
-test('the drawing keeps to the width, and to few lines, however many shards there are', (t) => {
+test('the drawing fits the width and a few lines, however many shards there are', (t) => {
   for (const shards of [1, 2, 16, 60, 64, 75, 76, 100, 256, 512, 1000, 4096]) {
     for (const columns of [50, 80, 120]) {
       const lines = drawRing(layout(shards, 5, 3), columns, colors).split('\n');
@@ -142,7 +145,7 @@ test('ring plan --moves lists as many as the summary counts, and json the same',
   t.is(text.match(/^ +\d +n2 +n4$/gm)?.length, 8);
 });
 
-test('the weight may stand before the zone; of two numbers the second is the weight', async (t) => {
+test('the weight may come before the zone; of two numbers the second is the weight', async (t) => {
   const added = async (given: string): Promise<unknown> =>
     jsonOf(await ring(['plan', '--add', given, '-o', 'json'])).nodes.find(({ id }: { id: string }) => id === 'n4');
   t.like(await added('n4:2.5:d'), { zone: 'd', weight: 2.5 });
@@ -151,7 +154,7 @@ test('the weight may stand before the zone; of two numbers the second is the wei
   t.like(await added('n4:2:3'), { zone: '2', weight: 3 });
 });
 
-test('several nodes come and go, given apart, with = or in a list', async (t) => {
+test('several nodes are added and removed, given separately, with = or in a list', async (t) => {
   const spread = jsonOf(await ring(['plan', '--add', 'n4:d', '--add=n5:e:2.5', '--remove', 'n1', '-o', 'json']));
   const listed = jsonOf(await ring(['plan', '--add', 'n4:d,n5:e:2.5', '--remove', 'n1', '-o', 'json']));
   t.deepEqual(spread, listed);
@@ -176,7 +179,7 @@ test('without a change, or with fewer replicas, nothing moves', async (t) => {
   t.is(fewer.match(/\(dropped\)/g)?.length, 16);
 });
 
-test('--offline asks no cluster', async (t) => {
+test('--offline contacts no cluster', async (t) => {
   await withConfig({}, async (path) => {
     const shown = await kvctl(['ring', '--offline', '-c', path]);
     t.is(shown.code, 0, shown.err);
@@ -208,7 +211,7 @@ test('an offline placement is the one nodes compute', async (t) => {
   });
 });
 
-test('what is asked wrongly ends with exit code 2 and says what is right', async (t) => {
+test('invalid arguments give exit code 2 and show the valid form', async (t) => {
   const cases: readonly (readonly [readonly string[], RegExp])[] = [
     [['nonsense'], /unknown command "ring nonsense"; ring has plan/],
     [['plan', '--draw'], /Unknown argument: draw/],
@@ -254,7 +257,7 @@ test('both have help with examples, and an operand is never taken for --add', as
   t.is(client.valueOf('--add')?.toString(), '--remove');
 });
 
-test('ring tells of moves under way, and with --shards who leaves and where the system shard is', async (t) => {
+test('ring reports moves in progress, and with --shards the leaving replicas and the system shard', async (t) => {
   const client = clusterOf();
   const { map, leaders } = client.clusterMap as NonNullable<typeof client.clusterMap>;
   const shards = map.shards.map((shard) =>

@@ -1,4 +1,4 @@
-/** Goal: scan in its three forms, however many keys there are, and page by page. */
+/** Goal: `kvctl scan` works in its three output formats, for any number of keys, and page by page. */
 import { execFileSync } from 'node:child_process';
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
@@ -32,7 +32,7 @@ test('the table has a heading, aligned columns and values cut to one line', asyn
   t.is(lines.length, 6);
 });
 
-test('prefix, limit, reverse and keys-only hold in every form', async (t) => {
+test('prefix, limit, reverse and keys-only apply in every format', async (t) => {
   t.is(await scan('-p', 'a/', '-k', '-o', 'raw'), 'a/1\na/2\n');
   t.is(await scan('-n', '1', '-o', 'raw'), 'a/1\tone\n');
   t.is(await scan('-r', '-n', '1', '-k', '-o', 'raw', '--key-encoding', 'hex'), 'ff\n');
@@ -43,7 +43,7 @@ test('prefix, limit, reverse and keys-only hold in every form', async (t) => {
   t.deepEqual(JSON.parse(await scan('-k', '-n', '1', '-o', 'json')), [{ key: 'a/1', revision: 1 }]);
 });
 
-test('no keys: an empty list as JSON, a word on standard error as a table', async (t) => {
+test('an empty result is an empty list as JSON, and a note on standard error as a table', async (t) => {
   t.deepEqual(JSON.parse(await scan('-p', 'zz', '-o', 'json')), []);
   const empty = await kvctl(['ls']);
   t.is(empty.code, 0);
@@ -51,7 +51,7 @@ test('no keys: an empty list as JSON, a word on standard error as a table', asyn
   t.is(empty.err, 'no keys\n');
 });
 
-test('a long read may go without progress for 30 s once it has begun, or for as long as was said', async (t) => {
+test('a long read that has begun may stall for 30 s, or for the given timeout', async (t) => {
   for (const command of ['scan', 'count', 'export']) {
     const client = await filled();
     await kvctl([command], { client });
@@ -61,16 +61,16 @@ test('a long read may go without progress for 30 s once it has begun, or for as 
   }
 });
 
-/** More items than a call takes arguments. */
+/** More items than a function call can take as arguments. */
 const manyItems = 130_000;
 
-test('the first rows are printed while the scan goes on, and any number of them is', async (t) => {
+test('the first rows are printed while the scan continues, and any number of rows is printed', async (t) => {
   for (const output of ['table', 'json', 'raw']) {
     const client = new FakeClient();
     let given = 0;
     client.scan = async function* (): AsyncGenerator<ScanItem> {
       for (; given < manyItems; given++) {
-        // A reader that is told of the first rows needs a moment to look.
+        // Yield, so that the reader of the output can see the first rows.
         if (given % 10_000 === 0) await new Promise((resolve) => setImmediate(resolve));
         yield { key: Buffer.from(`key${given}`), value: Buffer.from('v'), revision: given };
       }
@@ -100,7 +100,7 @@ test('a cell that is longer than those of the first rows moves its own line only
   t.is(lines[102], 'k199-and-so-much-more-that-it-needs-room  102  v');
 });
 
-test('start is within, end is not, in the encoding of the other keys', async (t) => {
+test('start is inclusive, end is exclusive, and both use the encoding of the other keys', async (t) => {
   t.is(await scan('--start', 'a/2', '--end', 'b', '-k', '-o', 'raw'), 'a/2\n');
   t.is(await scan('--start', 'a/2', '-k', '-o', 'raw', '--key-encoding', 'hex', '--start', '62'), '62\nff\n');
   t.is(await scan('--end', 'a/2', '--start', '', '-k', '-o', 'raw'), 'a/1\n');
@@ -110,21 +110,21 @@ test('start is within, end is not, in the encoding of the other keys', async (t)
   t.is(counted.out.toString(), '3\n');
 });
 
-test('a page says how to go on when there is more, and only then', async (t) => {
+test('a page says how to continue when there is more, and only then', async (t) => {
   const page = await kvctl(['scan', '-n', '1', '-k', '-o', 'raw'], { client: await filled() });
   t.is(page.out.toString(), 'a/1\n');
   t.is(page.err, 'there are more keys: --after a/1\n');
   t.is((await kvctl(['scan', '-n', '4'], { client: await filled() })).err, '');
 });
 
-/** What a shell makes of the options. */
+/** Splits the options into words as a shell does. */
 const wordsOf = (options: string): string[] =>
   execFileSync('sh', ['-c', `printf '%s\\0' ${options}`])
     .toString()
     .split('\0')
     .slice(0, -1);
 
-test('pages lead over every key, whatever bytes it has', async (t) => {
+test('paging visits every key, whatever bytes it has', async (t) => {
   const special = [
     '-n',
     "it's",
@@ -169,7 +169,7 @@ test('pages lead over every key, whatever bytes it has', async (t) => {
   );
 });
 
-test('a scan that fails has printed what it read, and says where to go on', async (t) => {
+test('a scan that fails has printed what it read, and says where to resume', async (t) => {
   for (const output of ['table', 'json', 'raw']) {
     const client = new FakeClient();
     client.scan = async function* (): AsyncGenerator<ScanItem> {
@@ -185,7 +185,7 @@ test('a scan that fails has printed what it read, and says where to go on', asyn
   }
 });
 
-test('on a terminal keys and values cannot speak to it', async (t) => {
+test('keys and values cannot send control sequences to a terminal', async (t) => {
   const client = new FakeClient();
   await client.put('default', 'a\u001b[2J', 'v\u001b]0;title\u0007\u009b31m');
   for (const argv of [

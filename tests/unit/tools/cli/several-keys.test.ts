@@ -1,4 +1,7 @@
-/** Goal: one command about several keys, or about all below a prefix, says what came of each and does nothing more. Method: run() over a client in memory. */
+/**
+ * Goal: a command on several keys, or on a prefix, reports the outcome for each key and touches no other. Method: run()
+ * over an in-memory client.
+ */
 import { Readable } from 'node:stream';
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
@@ -26,7 +29,7 @@ test('set is put, rm and delete are del, ls is scan', async (t) => {
   }
 });
 
-test('put stores several pairs in one request, with the same time to live', async (t) => {
+test('put stores several pairs in one request, with the same TTL', async (t) => {
   const client = new FakeClient();
   const { code, out, err } = await kvctl(['put', 'a', '1', 'b', '', '--ttl', '5m', '--', '-c', '-3'], { client });
   t.deepEqual([code, out.toString(), err], [0, '', '']);
@@ -37,7 +40,7 @@ test('put stores several pairs in one request, with the same time to live', asyn
   );
 });
 
-test('put tells of each pair that failed, stores the others, and ends with the exit code of the worst', async (t) => {
+test('put reports each pair that failed, stores the rest, and exits with the code of the worst failure', async (t) => {
   const long = 'x'.repeat(101);
   const client = new FakeClient();
   const some = await kvctl(['put', long, '1', 'b', '2', '', '3'], { client });
@@ -60,7 +63,7 @@ test('put tells of each pair that failed, stores the others, and ends with the e
   t.is(late.err, 'kvctl: TIMEOUT: b: no answer (it may have happened, or may yet)\n');
 });
 
-test('pairs that cannot be meant are refused before anything is sent', async (t) => {
+test('invalid pairs are refused before anything is sent', async (t) => {
   for (const [argv, reason] of [
     [['a', '1', 'b'], /"b" has no value/],
     [['a', '1', 'a', '2'], /"a" is given two values/],
@@ -90,7 +93,7 @@ test('del removes several keys in one request, and names those that were not the
   t.deepEqual(keysOf(client), ['d']);
 });
 
-test('del --prefix removes what begins so, once that is agreed to', async (t) => {
+test('del --prefix removes the matching keys after confirmation', async (t) => {
   const client = await filled('a/1', 'a/2', 'b/1');
   const unasked = await kvctl(['del', '--prefix', 'a/'], { client });
   t.is(unasked.code, 2);
@@ -106,7 +109,7 @@ test('del --prefix removes what begins so, once that is agreed to', async (t) =>
   t.is((await kvctl(['del', '-p', 'b/'], { client })).out.toString(), 'removed 0 keys\n', 'nothing to ask about');
 });
 
-test('del --prefix asks on a terminal, and takes anything but yes for no', async (t) => {
+test('del --prefix prompts on a terminal, and takes anything but yes for no', async (t) => {
   for (const [answer, left] of [
     ['y\n', 0],
     ['\n', 1],
@@ -148,7 +151,7 @@ test('del removes nothing that was not named', async (t) => {
   t.deepEqual(keysOf(client), ['b']);
 });
 
-test('more keys than fit a request are removed, and a failure says how far it came', async (t) => {
+test('more keys than fit in a request are removed, and a failure says how far it got', async (t) => {
   const many = Array.from({ length: 2500 }, (_, at) => `k${at}`);
   const client = await filled(...many);
   t.is((await kvctl(['del', '-p', 'k', '-y'], { client })).out.toString(), 'removed 2,500 keys\n');
@@ -168,7 +171,7 @@ test('more keys than fit a request are removed, and a failure says how far it ca
   );
 });
 
-test('keys prints keys alone, one a line, with the options of scan', async (t) => {
+test('keys prints only keys, one per line, with the options of scan', async (t) => {
   const client = await filled('a/1', 'a/2', 'b');
   const keys = async (...argv: string[]): Promise<string> =>
     (await kvctl(['keys', ...argv], { client })).out.toString();
@@ -180,7 +183,7 @@ test('keys prints keys alone, one a line, with the options of scan', async (t) =
   t.deepEqual([none.code, none.out.length, none.err], [0, 0, '']);
 });
 
-test('a prefix stands behind the command or in --prefix; two different ones are refused', async (t) => {
+test('a prefix is an argument or --prefix; two different ones are refused', async (t) => {
   const client = await filled('a/1', 'a/2', 'b');
   for (const [command, all, some] of [
     [['scan', '-k', '-o', 'raw'], 'a/1\na/2\nb\n', 'a/1\na/2\n'],

@@ -1,6 +1,6 @@
 /**
- * Goal: shard check has every shard compared once, waits for it wherever it is led, and says what is not equal; bucket info and status say
- * the same later. Method: nodes that answer as a script says.
+ * Goal: `shard check` has the replicas of every shard compared once, waits for whichever node leads it, and reports
+ * differences; `bucket info` and `status` report the same later. Method: nodes with scripted responses.
  */
 import test from '#ava';
 import { bucketId, nodeId, RingraftError, type ShardId, shardId } from '../../../../src/base/index.js';
@@ -26,7 +26,7 @@ const undecided = { ...decided, sides: ids.map((id) => [id]), isDecided: false }
 
 const nothing: NodeComparisons = { comparisons: [], underWay: [] };
 
-/** n1 leads shards 0 and 1, n2 leads 2. What is ordered is done two questions later. */
+/** n1 leads shards 0 and 1, n2 leads 2. A requested comparison finishes two polls later. */
 function client(results: Readonly<Record<number, Partial<ShardComparison>>> = {}): FakeClient {
   const fake = new FakeClient();
   fake.clusterMap = { map, leaders: [ids[0] as never, ids[1] as never] };
@@ -47,7 +47,7 @@ function client(results: Readonly<Record<number, Partial<ShardComparison>>> = {}
 
 const run = (argv: readonly string[], fake: FakeClient) => kvctl(argv, { client: fake, clock: hastyClock() });
 
-test('every shard is ordered once, of every node; all equal is exit code 0', async (t) => {
+test("each shard's comparison is requested once from every node; all equal gives exit code 0", async (t) => {
   const fake = client();
   const { code, out, err } = await run(['shard', 'check'], fake);
   t.is(code, 0, err);
@@ -61,7 +61,7 @@ test('every shard is ordered once, of every node; all equal is exit code 0', asy
   t.is((await run(['shard', 'check', '7'], client())).code, 1);
 });
 
-test('what differs, and what could not be compared, is said; exit code 1', async (t) => {
+test('differences and failed comparisons are reported, with exit code 1', async (t) => {
   const fake = (): FakeClient =>
     client({ 1: { difference: decided }, 2: { difference: undecided, missing: [ids[2] as never] } });
   const { code, out } = await run(['shard', 'check'], fake());
@@ -80,11 +80,11 @@ test('what differs, and what could not be compared, is said; exit code 1', async
   t.like(told, { equal: false, shards: [{ shard: 1, equal: false, missing: [], difference: { isDecided: true } }] });
 });
 
-test('an order that went with its leader is given again; a cluster that compares nothing says why', async (t) => {
+test('a request that was lost with its leader is sent again; a cluster that compares nothing says why', async (t) => {
   const fake = client();
   const { comparisonsOf } = fake;
   let questions = 0;
-  // The first order is lost.
+  // The first request is lost.
   fake.comparisonsOf = (node, order) => (++questions <= 6 ? nothing : comparisonsOf(node, order, []));
   t.is((await run(['shard', 'check'], fake)).code, 0);
   const old = client();
@@ -97,7 +97,7 @@ test('an order that went with its leader is given again; a cluster that compares
   t.regex(refused.err, /from feature level 5 on/);
 });
 
-test('bucket info tells of the shards that differ in this bucket, and when the first was compared', async (t) => {
+test('bucket info reports the shards that differ in this bucket, and when the first was compared', async (t) => {
   const info = async (name: string, comparisons: readonly Partial<ShardComparison>[]) => {
     const fake = client();
     fake.comparisonsOf = (node) => {
@@ -124,7 +124,10 @@ test('bucket info tells of the shards that differ in this bucket, and when the f
   t.like(JSON.parse(out.toString()), { replicas: { shards: 2, compared: 0, checkedAgoMs: null, differing: [] } });
 });
 
-/** The same cluster with a leaderless bucket. n3 compares the copies of shard 1, n1 those of shard 2; `known` is what it found before. */
+/**
+ * The same cluster with a leaderless bucket. n3 compares the replicas of shard 1, n1 those of shard 2; `known` holds
+ * the earlier results.
+ */
 function leaderlessClient(
   known: readonly ShardComparison[],
   results: Readonly<Record<number, Partial<ShardComparison>>>,
@@ -150,7 +153,7 @@ function leaderlessClient(
   return fake;
 }
 
-test('leaderless copies are compared as well: what differs is said, and was found after the order', async (t) => {
+test('leaderless replicas are compared too, and the reported differences were found after the request', async (t) => {
   const before = [{ shardId: shardId(1), index: 1000, agoMs: 5000, difference: decided }];
   const equal = leaderlessClient(before, {});
   const { code, out, err } = await run(['shard', 'check'], equal);
@@ -178,7 +181,7 @@ test('leaderless copies are compared as well: what differs is said, and was foun
   t.like(told.leaderless, [{ shard: 1, equal: false, missing: [], difference: { isDecided: true } }]);
 });
 
-test('where a node cannot compare leaderless copies yet the replicas are compared all the same', async (t) => {
+test('Raft replicas are compared even if a node cannot compare leaderless replicas yet', async (t) => {
   const fake = leaderlessClient([], {});
   const { comparisonsOf } = fake;
   fake.comparisonsOf = (node, order, leaderlessOrder) => {
@@ -191,7 +194,7 @@ test('where a node cannot compare leaderless copies yet the replicas are compare
   t.regex(err, /leaderless copies are not compared: n2 /);
 });
 
-test('bucket info of a leaderless bucket tells of its copies', async (t) => {
+test('bucket info of a leaderless bucket reports on its replicas', async (t) => {
   const info = async (name: string, comparisons: readonly ShardComparison[]): Promise<string> => {
     const { out } = await run(['bucket', 'info', name], leaderlessClient(comparisons, {}));
     const text = out.toString();
@@ -209,7 +212,7 @@ test('bucket info of a leaderless bucket tells of its copies', async (t) => {
   t.is(await info('default', [{ ...one, difference }, other]), 'replicas     not compared yet\n');
 });
 
-test('status says that leaderless copies differ, and fails', async (t) => {
+test('status says that leaderless replicas differ, and fails', async (t) => {
   const nodes = [aNode('n1', [aLeader()], { counters: { leaderlessDiffering: 1 } }), aNode('n2', [onNode(2)])];
   const { code, out } = await kvctl(['status'], { client: clusterTelling(...nodes, aNode('n3', [onNode(3)])) });
   t.is(code, 1);

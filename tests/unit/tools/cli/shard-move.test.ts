@@ -1,4 +1,7 @@
-/** Goal: a move is ordered as typed, followed entry by entry, and called done only when the map says so. */
+/**
+ * Goal: a shard move is requested as typed, followed entry by entry, and reported as done only when the cluster map
+ * says so.
+ */
 import test from '#ava';
 import { nodeId, RingraftError, shardId } from '../../../../src/base/index.js';
 import type { ClusterMap, ClusterView, ManagerRequest } from '../../../../src/protocol/wire/index.js';
@@ -36,7 +39,7 @@ const ordersOf = (client: FakeClient): readonly object[] =>
 
 const move = ['move', '7', '--from', 'n1', '--to', 'n4'];
 
-test('shard move orders and does not wait unless told; --cancel cancels', async (t) => {
+test('shard move sends the command and does not wait by default; --cancel cancels', async (t) => {
   const client = clientWith([still]);
   const moved = await shard(move, client);
   t.is(moved.code, 0, moved.err);
@@ -52,7 +55,7 @@ test('shard move orders and does not wait unless told; --cancel cancels', async 
   t.deepEqual(json, { shard: 7, epoch: 43, cancelled: true });
 });
 
-test('shard move --wait shows the entries, and is done when the map has nobody leaving', async (t) => {
+test('shard move --wait shows the entries, and is done when the map has no leaving replica', async (t) => {
   const client = clientWith(
     [
       still,
@@ -106,7 +109,7 @@ test('--wait-timeout and Ctrl-C end the waiting, not the move', async (t) => {
   t.is(out.length, 0);
 });
 
-test('shard moves lists those under way, as text and as JSON', async (t) => {
+test('shard moves lists the moves in progress, as text and as JSON', async (t) => {
   const view = aView(threeNodes(), {
     moves: [
       aMove(),
@@ -132,7 +135,7 @@ test('shard moves lists those under way, as text and as JSON', async (t) => {
   t.is(json.moves.length, 2);
 });
 
-test('shard moves --watch goes on until Ctrl-C', async (t) => {
+test('shard moves --watch continues until Ctrl-C', async (t) => {
   const interrupt = new AbortController();
   const client = clientWith([underWay(1), still]);
   const answer = client.onManage;
@@ -146,7 +149,7 @@ test('shard moves --watch goes on until Ctrl-C', async (t) => {
   t.regex(out.toString(), /1 replica under way.*nothing moves/s);
 });
 
-test('what is asked wrongly is exit code 2, and nothing is sent', async (t) => {
+test('invalid arguments give exit code 2, and nothing is sent', async (t) => {
   for (const argv of [
     ['move'],
     ['move', 'seven', '--from', 'n1', '--to', 'n4'],

@@ -1,4 +1,7 @@
-/** Goal: shard ls, info and transfer-leader say what nodes tell, and in words what is off. Method: statuses as they would come. */
+/**
+ * Goal: `shard ls`, `info` and `transfer-leader` show what the nodes report, and describe any problem. Method: canned
+ * node statuses.
+ */
 import test from '#ava';
 import { nodeId, RingraftError, replicaId, systemShardId } from '../../../../src/base/index.js';
 import type { NodeStatus, ShardStatus } from '../../../../src/protocol/wire/index.js';
@@ -23,7 +26,7 @@ const jsonOf = async (argv: readonly string[], client: FakeClient) =>
 const warningsOf = async (...told: readonly Told[]): Promise<string[]> =>
   (await jsonOf(['shard', 'info', '7'], clusterTelling(...told))).warnings;
 
-test('shard ls marks leader, learner, damaged and unanswering replicas', async (t) => {
+test('shard ls marks leader, learner, damaged and unresponsive replicas', async (t) => {
   const client = clusterTelling(
     aNode('n1', [aLeader({ lagEntries: 12, isQuiet: true })]),
     aNode('n2', [onNode(70_000, { role: 'learner' })]),
@@ -61,7 +64,7 @@ test('shard ls --node leaves out what is elsewhere, and an unknown node is exit 
   t.regex(err, /has no node n9; it has n1, n2, n3/);
 });
 
-test('shard info lays the replicas side by side, and has nothing to say of a shard that is well', async (t) => {
+test('shard info shows the replicas side by side, and has no remarks on a healthy shard', async (t) => {
   const { code, out } = await kvctl(['shard', 'info', '7'], { client: well() });
   t.is(code, 0);
   t.is(
@@ -93,7 +96,7 @@ n3              3  replicate     10    11      0  yes
   t.deepEqual(await warningsOf(aNode('n1', [aLeader()]), aNode('n2', [onNode(2)]), aNode('n3', [onNode(3)])), []);
 });
 
-test('shard info asks for one shard, and goes on with nodes that do not know what is meant', async (t) => {
+test('shard info requests one shard, and copes with nodes that do not understand that request', async (t) => {
   const older = (shard: ShardStatus): ShardStatus => {
     const { isQuiet: _quiet, detail: _detail, ...rest } = shard;
     return rest;
@@ -118,7 +121,7 @@ test('shard info asks for one shard, and goes on with nodes that do not know wha
   t.notRegex(out.toString(), /warning/);
 });
 
-test('nobody leads: exit code 5, and whether the voters that are there could elect anyone', async (t) => {
+test('without a leader: exit code 5, and whether the remaining voters could elect one', async (t) => {
   const alone = onNode(1, { role: 'preCandidate', leaderNode: null });
   const client = clusterTelling(aNode('n1', [alone]), 'silent', 'down');
   t.is((await kvctl(['shard', 'info', '7'], { client })).code, 5);
@@ -131,7 +134,7 @@ test('nobody leads: exit code 5, and whether the voters that are there could ele
   t.deepEqual(await warningsOf(aNode('n1', [alone]), aNode('n2', [onNode(2)]), 'down'), ['nobody leads', 'n3 is down']);
 });
 
-test('two leaders: of different terms the earlier one has not heard, of one term it must never be', async (t) => {
+test('two leaders in different terms mean that one is stale, and two in one term are a violation', async (t) => {
   const follower = aNode('n3', [onNode(3)]);
   const [first, second] = [aLeader({ term: 3 }), aLeader({ term: 4 })];
   t.deepEqual(await warningsOf(aNode('n1', [first]), aNode('n2', [second]), follower), [
@@ -140,7 +143,7 @@ test('two leaders: of different terms the earlier one has not heard, of one term
   t.regex((await warningsOf(aNode('n1', [second]), aNode('n2', [second]), follower))[0] ?? '', /must never be/);
 });
 
-test('a joint configuration, a learner and a transfer under way are told', async (t) => {
+test('a joint configuration, a learner and a transfer in progress are reported', async (t) => {
   const nodes = { ...aDetail().nodes, 70000: nodeId('n2') };
   const fresh = replicaId(70_000);
   const joint = { voters: [1, 70_000, 3].map(replicaId), outgoing: [1, 2, 3].map(replicaId), nodes };
@@ -155,7 +158,7 @@ test('a joint configuration, a learner and a transfer under way are told', async
   ]);
 });
 
-test('what lags, is deaf, damaged or missing is told, once', async (t) => {
+test('a replica that lags, hears nothing, is damaged or is missing is reported once', async (t) => {
   const followers = [
     aFollower(2, { matchIndex: 100, isActive: false }),
     aFollower(3, { matchIndex: 0, state: 'snapshot' }),
@@ -178,7 +181,7 @@ test('what lags, is deaf, damaged or missing is told, once', async (t) => {
   t.deepEqual(await warningsOf(aNode('n1', [quiet]), aNode('n2', [onNode(2)]), aNode('n3', [onNode(3)])), []);
 });
 
-test('an unknown shard is exit code 1 for info and for transfer-leader, before anything is asked of it', async (t) => {
+test('an unknown shard gives exit code 1 for info and transfer-leader, before any request to it', async (t) => {
   for (const argv of [
     ['shard', 'info', '99'],
     ['shard', 'transfer-leader', '99', '--to', 'n2'],
@@ -191,7 +194,7 @@ test('an unknown shard is exit code 1 for info and for transfer-leader, before a
   }
 });
 
-test('shard transfer-leader says who leads and how long it took, and that it will not last', async (t) => {
+test('shard transfer-leader reports the new leader, the time taken, and that the change is temporary', async (t) => {
   for (const argv of [
     ['shard', 'transfer-leader', '7', '--to', 'n2'],
     ['shard', 'transfer-leader', '7', 'n2'],
@@ -208,7 +211,7 @@ test('shard transfer-leader says who leads and how long it took, and that it wil
   t.like(await jsonOf(['shard', 'transfer-leader', '7', '--to', 'n2'], well()), { shard: 7, leader: 'n2', from: 'n1' });
 });
 
-test('a transfer that fails ends in its exit code', async (t) => {
+test('a failed transfer gives its exit code', async (t) => {
   for (const [name, exit] of [
     ['BUSY', 1],
     ['BAD_REQUEST', 2],
@@ -248,7 +251,7 @@ test('help has examples', async (t) => {
   }
 });
 
-/** As `clusterTelling`, n3 on its way out of shard 7. */
+/** Like `clusterTelling`, with n3 leaving shard 7. */
 function leavingCluster(...told: readonly Told[]): FakeClient {
   const client = clusterTelling(...told);
   const { map, leaders } = client.clusterMap as NonNullable<typeof client.clusterMap>;
@@ -261,7 +264,7 @@ function leavingCluster(...told: readonly Told[]): FakeClient {
   return client;
 }
 
-test('shard ls marks a replica that is to go, as long as its node may hold it', async (t) => {
+test('shard ls marks a leaving replica as long as its node may hold it', async (t) => {
   const [n1, n2] = [aNode('n1', [aLeader()]), aNode('n2', [onNode(2)])];
   const textOf = async (...told: readonly Told[]): Promise<string> =>
     (await kvctl(['shard', 'ls'], { client: leavingCluster(...told) })).out.toString();
@@ -272,7 +275,7 @@ test('shard ls marks a replica that is to go, as long as its node may hold it', 
   t.regex(out.toString(), /^a move is under way: leaving n3$/m);
 });
 
-test('shard ls and info know the system shard where nodes tell of it', async (t) => {
+test('shard ls and info include the system shard if nodes report it', async (t) => {
   const system = { shardId: systemShardId };
   const client = clusterTelling(
     aNode('n1', [aLeader(), aLeader(system)]),

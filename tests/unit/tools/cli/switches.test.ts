@@ -1,4 +1,4 @@
-/** Goal: a switch does what the word behind it says, or the command is refused; no word turns it the other way. */
+/** Goal: a boolean flag follows its explicit value, or the command is refused; no value has the opposite effect. */
 import test from '#ava';
 import { FakeClient, kvctl, namedServer } from '../../../support/fake-client.js';
 
@@ -19,7 +19,7 @@ test('every word for on turns a switch on, every word for off turns it off, and 
   t.is((await switchOf(['--no-available', '--available=on'])).available, true);
 });
 
-test('a word that is neither is refused, with those there are, and nothing is sent', async (t) => {
+test('any other value is refused with the valid ones, and nothing is sent', async (t) => {
   for (const [word, said] of [
     ['maybe', 'maybe'],
     ['', 'empty'],
@@ -41,7 +41,7 @@ test('variables are read in the same way', async (t) => {
   t.is(calls, 0);
 });
 
-test('--dry-run=yes removes nothing, and -y=no agrees to nothing', async (t) => {
+test('--dry-run=yes removes nothing, and -y=no confirms nothing', async (t) => {
   const client = new FakeClient();
   await client.put('default', 'a/1', 'v');
   const tried = await kvctl(['del', '--prefix', 'a/', '--dry-run=yes', '-y'], { client });

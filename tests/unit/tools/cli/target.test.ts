@@ -1,6 +1,6 @@
 /**
- * Goal: kvctl speaks to the cluster that was named, or to the one it runs here, and to nobody else. Method: the tests run where this
- * project's own cluster.config.json lies, which names no server; every connection that would be made is recorded, none is.
+ * Goal: kvctl connects only to the cluster that was named, or to the local one that it runs. Method: the tests run next
+ * to this project's own cluster.config.json, which names no server; connections are recorded instead of made.
  */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -12,7 +12,7 @@ import { inDirectory } from '../../../support/temporary-directory.js';
 
 const env = {};
 
-/** One of every kind: keys, whole buckets, the manager, nodes, shards, measuring. */
+/** One command of every kind: keys, whole buckets, the manager, nodes, shards, benchmarks. */
 const commands = [
   'put k v',
   'get k',
@@ -47,7 +47,7 @@ const commands = [
   'shard rebuild 1 --node n2',
 ];
 
-test('with nothing that runs here and nothing named every command says what to do, and asks nobody', (t) =>
+test('with no local cluster and no named one, every command says what to do and connects to nothing', (t) =>
   inDirectory('nowhere', async (directory) => {
     for (const command of commands) {
       const argv = [...command.split(' '), '--state-dir', directory];
@@ -87,7 +87,7 @@ test('a cluster that was stopped is named as such, with how to start it again', 
     t.deepEqual(requests, []);
   }));
 
-test('where the processes of the local cluster died, its ports are asked no more', async (t) => {
+test('the ports of a local cluster whose processes died are no longer contacted', async (t) => {
   const local = new FakeLocal();
   t.teardown(() => local.remove());
   local.kill('nats-server');
@@ -102,7 +102,7 @@ test('where the processes of the local cluster died, its ports are asked no more
   t.deepEqual(named.requests[0]?.servers, ['nats://a:1']);
 });
 
-test('of several nats-servers of the local cluster those are asked that run', async (t) => {
+test('only the running nats-servers of the local cluster are contacted', async (t) => {
   const local = new FakeLocal();
   t.teardown(() => local.remove());
   const { brokers, ...state } = local.recorded;
@@ -113,7 +113,7 @@ test('of several nats-servers of the local cluster those are asked that run', as
   t.deepEqual(requests[0]?.servers, ['nats://127.0.0.1:4999']);
 });
 
-test('the local cluster has the name it was started with, whatever the file in this directory says by now', async (t) => {
+test('the local cluster keeps the name it was started with, whatever the file in this directory says now', async (t) => {
   const local = new FakeLocal();
   t.teardown(() => local.remove());
   const { client, processes } = local;
@@ -121,7 +121,7 @@ test('the local cluster has the name it was started with, whatever the file in t
   t.like(requests[0], { cluster: 'test', servers: ['nats://127.0.0.1:4999'], config: undefined });
 });
 
-test('a named configuration of another cluster means that one, whatever runs here', (t) =>
+test('a named configuration of another cluster selects that cluster, whatever runs locally', (t) =>
   inDirectory('another', async (directory) => {
     const local = new FakeLocal();
     t.teardown(() => local.remove());
@@ -133,7 +133,7 @@ test('a named configuration of another cluster means that one, whatever runs her
     t.like(requests[0], { cluster: 'other', servers: ['nats://b:2'] });
   }));
 
-test('a named configuration with the name of the cluster that runs here means that one only where it was started from it', (t) =>
+test("a named configuration with the local cluster's name selects it only if it was started from that file", (t) =>
   inDirectory('same-name', async (directory) => {
     const local = new FakeLocal();
     t.teardown(() => local.remove());
@@ -157,7 +157,7 @@ test('a named configuration with the name of the cluster that runs here means th
     }
   }));
 
-test('a configuration that is named says where to go; one that lies there only what the cluster is called', (t) =>
+test('a named configuration selects the servers; one found in the directory gives only the cluster name', (t) =>
   inDirectory('named', async (directory) => {
     const path = join(directory, 'mine.json');
     writeFileSync(path, '{"cluster":"mine","nats":{"servers":["nats://b:2"]},"nodes":[{"id":"n1"}],"replication":1}');
@@ -168,7 +168,7 @@ test('a configuration that is named says where to go; one that lies there only w
     t.like(lying.requests[0], { cluster: 'demo', servers: ['nats://a:1'] });
   }));
 
-test('what needs no cluster works without one', (t) =>
+test('commands that need no cluster work without one', (t) =>
   inDirectory('nowhere', async (directory) => {
     for (const argv of [
       ['--help'],

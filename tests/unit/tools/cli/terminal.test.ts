@@ -50,7 +50,7 @@ test('no command lets a key or a value control the terminal', async (t) => {
   }
 });
 
-test('nor do the changes of a watch, or an error from a node', async (t) => {
+test('neither the changes of a watch nor an error from a node can control the terminal', async (t) => {
   const change = {
     op: 'put',
     key: Buffer.from(hostile),

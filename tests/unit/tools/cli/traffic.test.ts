@@ -15,7 +15,7 @@ const key = (text: string, readsPerSecond: number, writesPerSecond: number) => (
   ...{ readsPerSecond, writesPerSecond },
 });
 
-test('hot: keys of all nodes together, and what helps where one stands out', async (t) => {
+test('hot combines the keys of all nodes, and gives advice when one stands out', async (t) => {
   const client = clientOf();
   client.trafficOf = (node) => ({
     seconds: 30,
@@ -33,7 +33,7 @@ test('hot: keys of all nodes together, and what helps where one stands out', asy
   t.notRegex(text, /smaller tags/);
 });
 
-test('hot: where all keys are asked for alike, shards are told all the same', async (t) => {
+test('hot reports shards even when the load on keys is uniform', async (t) => {
   const client = clientOf();
   const shards = [{ shardId: 1, readsPerSecond: 0, writesPerSecond: 100 }];
   client.trafficOf = () => ({ seconds: 30, keys: [], shards, slow: [] });
@@ -63,7 +63,7 @@ test('hot: a split is advised for a busy shard, unless one key or tag has most o
   t.regex(advice[2], /^shard 3 has 29 %.*`kvctl shard split 3`.*autoSplit=on/);
 });
 
-test('slow: the slowest first, with what they waited for', async (t) => {
+test('slow lists the slowest first, with what they waited for', async (t) => {
   const client = clientOf();
   const one = { atMs: 1_790_000_000_000, bucketId: 1, key: Buffer.from('a').toString('base64'), shardId: 3 };
   client.trafficOf = (node) => {

@@ -1,4 +1,4 @@
-/** Goal: a transaction as people write it means what it says, and one that does not read is refused with its line. */
+/** Goal: the text form of a transaction is parsed as written, and a syntax error is reported with its line. */
 import test from '#ava';
 import { transactionInJson } from '../../../../src/tools/cli/parts/transaction-json.js';
 import { decodedText, transactionIn } from '../../../../src/tools/cli/parts/transaction-text.js';
@@ -8,7 +8,7 @@ const read = { key: (text: string) => Buffer.from(text), value: (text: string) =
 const parse = (text: string) => transactionIn(text, read);
 const key = (text: string): Buffer => Buffer.from(text);
 
-test('three parts, with comments, quotes, either line end and times to live', (t) => {
+test('three parts are parsed, with comments, quotes, either line ending and TTLs', (t) => {
   const text =
     '# sell one\r\nnumber(stock) > 0\r\nrevision("a b") = 7\r\nvalue(k)!="x = y"\r\n\r\nincr stock -1\r\nput "a b" \'two words\' --ttl 1m\r\n\r\nget stock\r\n\r\n';
   t.deepEqual(parse(text), {
@@ -25,13 +25,13 @@ test('three parts, with comments, quotes, either line end and times to live', (t
   });
 });
 
-test('who compares nothing begins with what is done, or with an empty line as for etcdctl', (t) => {
+test('a text without comparisons begins with its operations, or with an empty line as for etcdctl', (t) => {
   const done = { if: [], do: [{ op: 'del', key: key('a') }].map((work) => ({ ...work, op: 'delete' })), else: [] };
   t.deepEqual(parse('del a'), done);
   t.deepEqual(parse('\ndel a\n'), done);
 });
 
-test('files for etcdctl read: mod is revision, and create = 0 says that there is no such key', (t) => {
+test('etcdctl files are accepted: mod is the revision, and create = 0 means that the key is absent', (t) => {
   t.deepEqual(parse('mod("key1") > "0"\ncreate("key2") = "0"\n\nput key1 "over"\n').if, [
     { key: key('key1'), is: '>', revision: 0 },
     { key: key('key2'), is: '=', revision: 0 },
@@ -68,7 +68,7 @@ test('writes take conditions, and a quoted word is no flag', (t) => {
   ]);
 });
 
-test('a text that has no meaning, or two, is refused with the number of its line', (t) => {
+test('a meaningless or ambiguous text is refused with its line number', (t) => {
   for (const [text, line, said] of [
     ['put a', 1, /put takes a key and a value: put a/],
     ['get a\r\nget a b', 2, /get takes a key alone: get a b/],
@@ -115,7 +115,7 @@ test('a text that has no meaning, or two, is refused with the number of its line
   }
 });
 
-test('JSON is that of kv.txn', (t) => {
+test('the JSON form is that of kv.txn', (t) => {
   const { request, requestId } = transactionInJson(
     '{"if":[{"key":"a","revision":0}],"then":[{"op":"del","keyB64":"/w==","expectedValue":"\\"a\\":"}],"requestId":"r"}',
   );
@@ -161,7 +161,7 @@ test('two different request ids are refused', async (t) => {
   t.deepEqual(client.calls, []);
 });
 
-test('exit code 4 where a comparison does not hold and there is nothing to do else', async (t) => {
+test('exit code 4 when a comparison fails and there is no else branch', async (t) => {
   const client = new FakeClient();
   client.transacted = { succeeded: false, results: [] };
   const ask = (input: string) => kvctl(['txn'], { client, input: [Buffer.from(input)] });

@@ -1,10 +1,13 @@
-/** Goal: a word that is no command is called so, with what was meant where something is near; a value is never taken for a command. */
+/**
+ * Goal: an unknown command is reported as such, with a suggestion if one is close, and a value is never taken for a
+ * command.
+ */
 import test from '#ava';
 import { loadCommands } from '../../../../src/tools/cli/catalogue.js';
 import { otherTools, refuseUnknown } from '../../../../src/tools/cli/frame/unknown-command.js';
 import { FakeClient, kvctl } from '../../../support/fake-client.js';
 
-test('a word that is no command is called so, and what comes near is named', async (t) => {
+test('an unknown command is reported as such, and a close one is suggested', async (t) => {
   for (const [line, message] of [
     ['gte x', 'unknown command "gte"; did you mean get?'],
     ['-b cities gte x', 'unknown command "gte"; did you mean get?'],
@@ -25,7 +28,7 @@ test('a word that is no command is called so, and what comes near is named', asy
   }
 });
 
-test('words of other tools are none here, and what is named instead is there', async (t) => {
+test('commands of other tools are unknown here, and the suggested alternatives exist', async (t) => {
   const commands = await loadCommands(undefined);
   for (const [words, instead] of Object.entries(otherTools)) {
     t.throws(() => refuseUnknown(words.split(' '), commands), { message: /did you mean/ }, words);
@@ -34,7 +37,7 @@ test('words of other tools are none here, and what is named instead is there', a
   }
 });
 
-test('a value may be `help`; behind the command it asks for help', async (t) => {
+test('a value may be `help`; right after the command it requests help', async (t) => {
   const client = new FakeClient();
   t.is((await kvctl(['put', 'k', 'help'], { client })).code, 0);
   t.is(client.valueOf('k')?.toString(), 'help');
@@ -47,6 +50,6 @@ test('a value may be `help`; behind the command it asks for help', async (t) => 
   }
 });
 
-test('what stands behind -- and is too much is named as it was typed', async (t) => {
+test('surplus arguments after -- are reported as they were typed', async (t) => {
   t.is((await kvctl(['get', 'k', '--', '-x'])).err, 'kvctl: Unknown argument: -x\n');
 });

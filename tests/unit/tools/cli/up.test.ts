@@ -1,6 +1,6 @@
 /**
- * Goal: `kvctl up` waits as long as the cluster comes nearer, stops no majority, and refuses by name what contradicts the cluster there
- * is. Method: processes that are numbers, a clock that leaps, files that are real.
+ * Goal: `kvctl up` waits as long as the cluster makes progress, never stops a majority, and refuses by name options
+ * that contradict the existing cluster. Method: fake processes, a clock that jumps, and real files.
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -24,7 +24,10 @@ function aLocal(t: ExecutionContext): FakeLocal {
   return local;
 }
 
-/** n2 was started again and answers after so many looks; `installs`: how many snapshots it has installed by then. */
+/**
+ * n2 was restarted and responds after `looks` polls. `installs` gives the number of snapshots it has installed at each
+ * poll.
+ */
 function busy(local: FakeLocal, looks: number, installs: (look: number) => number): void {
   const { statusOf } = local.client;
   let look = 0;
@@ -40,7 +43,7 @@ function busy(local: FakeLocal, looks: number, installs: (look: number) => numbe
 
 test('up waits for minutes while snapshots are being installed, and says what it waits for', async (t) => {
   const local = aLocal(t);
-  // A look every 50 ms: 200 s, with something new every 20 s.
+  // One poll every 50 ms: 200 s in all, with progress every 20 s.
   busy(local, 4000, (look) => Math.floor(look / 400));
   const { code, err } = await local.run(['up']);
   t.is(code, 0, err);
@@ -94,7 +97,7 @@ test('up names the nodes that keep their state in LevelDB, and says nothing of t
   t.regex(err, /^the state is kept in LevelDB, not RocksDB: n2$/m);
 });
 
-test('up ends when its nats-server has stopped, whoever answers at that port', async (t) => {
+test('up ends when its nats-server has stopped, even if another process responds on that port', async (t) => {
   const local = aLocal(t);
   busy(local, 4000, (look) => {
     if (look === 10) local.kill('nats-server');
@@ -105,7 +108,7 @@ test('up ends when its nats-server has stopped, whoever answers at that port', a
   t.regex(err, /UNREACHABLE: nats-server stopped\. The end of its log/);
 });
 
-test('beside a cluster that runs, options that ask for another one are refused by name, and nothing is started', async (t) => {
+test('while a cluster runs, options for a different one are refused by name, and nothing is started', async (t) => {
   const local = aLocal(t);
   local.kill('n2');
   for (const [options, said] of [
@@ -130,7 +133,9 @@ test('beside a cluster that runs, options that ask for another one are refused b
 
 const nodes = ['n1', 'n2', 'n3'].map((id) => ({ id, zone: `z${id}` }));
 
-/** A cluster that was founded with options, and stopped; the path of its configuration file. */
+/**
+ * Sets up a cluster that was bootstrapped with options and then stopped. Returns the path of its configuration file.
+ */
 function founded(directory: string, file: object, options: object): string {
   const source = join(directory, 'mine.json');
   writeFileSync(source, JSON.stringify(file));
@@ -149,7 +154,7 @@ const refusal = (action: () => void): string => {
   return '';
 };
 
-test('what a cluster was founded with is found again, from its own configuration file', (t) =>
+test('the bootstrap options of a cluster are recovered from its own configuration file', (t) =>
   inDirectory('founded', async (directory) => {
     t.is(readFounded(directory, 'usual.json'), undefined);
     const file = { cluster: 'test', shards: 16, nodes, engine: { type: 'classic-level' } };
@@ -187,7 +192,7 @@ test('what a cluster was founded with is found again, from its own configuration
     );
   }));
 
-test('a configuration file that was changed since, or another one, is refused with what it says otherwise', (t) =>
+test('a changed or different configuration file is refused, with the differences', (t) =>
   inDirectory('founded', async (directory) => {
     const file = { cluster: 'test', shards: 16, nodes };
     const source = founded(directory, file, { shards: 4 });

@@ -1,4 +1,4 @@
-/** Goal: what goes wrong ends in one line on standard error and the right exit code, before anything is sent. */
+/** Goal: a usage error gives one line on standard error and the right exit code, before anything is sent. */
 import test from '#ava';
 import { type ErrorCode, RingraftError } from '../../../../src/base/index.js';
 import { FakeClient, kvctl, namedServer } from '../../../support/fake-client.js';
@@ -55,7 +55,7 @@ test('a mistyped command gets a suggestion', async (t) => {
   t.regex((await kvctl(['imprt', 'f'])).err, /import/);
 });
 
-test('every error code ends in its exit code', async (t) => {
+test('every error code maps to its exit code', async (t) => {
   const expected: Partial<Record<ErrorCode, number>> = {
     CORRUPT: 1,
     UNREACHABLE: 1,
@@ -83,7 +83,7 @@ test('every error code ends in its exit code', async (t) => {
   }
 });
 
-test('what is missing comes with the command that lists what there is', async (t) => {
+test('a not-found error suggests the command that lists what exists', async (t) => {
   const client = new FakeClient();
   for (const [code, missing, command] of [
     ['NOT_FOUND', 'bucket "card"', 'bucket ls'],
@@ -102,12 +102,12 @@ test('a file that cannot be used is named, with the reason in words', async (t) 
   t.is(err, 'kvctl: cannot open /dev/null/a.json: a part of the path is no directory (ENOTDIR)\n');
 });
 
-test('whoever leaves an argument out is told where it is explained', async (t) => {
+test('a missing argument points to the help', async (t) => {
   t.regex((await kvctl(['get'])).err, /^kvctl: Not enough .*; --help behind the command shows what it takes\n$/);
   t.is((await kvctl(['get', '--availble', 'paris'])).err, 'kvctl: Unknown argument: availble\n');
 });
 
-test('an error cannot speak to the terminal', async (t) => {
+test('an error cannot send control sequences to the terminal', async (t) => {
   const client = new FakeClient();
   client.failure = new RingraftError('BAD_REQUEST', 'not \u001b[2Jthis\nnor that');
   t.is((await kvctl(['get', 'k'], { client })).err, 'kvctl: BAD_REQUEST: not \\x1b[2Jthis\nnor that\n');
@@ -136,7 +136,7 @@ test('with -o json errors are JSON on standard error', async (t) => {
   t.is(out.length, 0);
 });
 
-test('an error that is no operating error shows itself, with exit code 1', async (t) => {
+test('an unexpected error is printed as it is, with exit code 1', async (t) => {
   const client = new FakeClient();
   client.failure = new TypeError('a bug');
   const { code, err } = await kvctl(['get', 'k'], { client });
@@ -144,7 +144,7 @@ test('an error that is no operating error shows itself, with exit code 1', async
   t.regex(err, /unexpected: TypeError: a bug/);
 });
 
-test('options come from KVCTL_ variables, and from flags before them', async (t) => {
+test('options come from KVCTL_ variables, and flags take precedence', async (t) => {
   const client = new FakeClient();
   const env = { ...namedServer, KVCTL_BUCKET: 'cities', KVCTL_TIMEOUT: '7s', KVCTL_KEY_ENCODING: 'hex' };
   await kvctl(['get', '00ff'], { client, env });
@@ -157,7 +157,7 @@ test('options come from KVCTL_ variables, and from flags before them', async (t)
   t.is((await kvctl(['get', 'k'], { client, env: { ...namedServer, KVCTL_OUTPUT: 'xml' } })).code, 2);
 });
 
-// The variables are the whole process's.
+// Serial, because environment variables are shared by the whole process.
 test.serial('variables that only look like options break no command', async (t) => {
   const others = {
     ...{
@@ -234,7 +234,7 @@ test('help and version go to standard output with exit code 0', async (t) => {
   t.regex(one.out.toString(), /--ttl/);
 });
 
-test('help has one line for a command, with its other names, and says all of one that is named', async (t) => {
+test('help has one line per command, with its aliases, and full details for a named command', async (t) => {
   for (const words of [[], ['cluster'], ['node'], ['shard'], ['bucket'], ['backup'], ['fault']]) {
     const help = (await kvctl([...words, '--help'])).out.toString();
     const [, list = ''] = help.split('\nCommands:\n');

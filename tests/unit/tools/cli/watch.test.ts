@@ -1,4 +1,7 @@
-/** Goal: kvctl watch prints each change in its form, and a stop leaves the file with the token at what was dealt with. */
+/**
+ * Goal: `kvctl watch` prints each change in the chosen format, and on exit the token file points at the last change
+ * handled.
+ */
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -26,7 +29,7 @@ const pages = [
   page('t3', [gone('del', 'a', 7), gone('expire', 'b\n', 8)]),
 ];
 
-/** Ctrl-C comes when all pages were taken, or at the latest after a while. */
+/** Sends Ctrl-C once all pages were consumed, or after a while at the latest. */
 async function watched(argv: readonly string[], changes: readonly ChangePage[], options: RunOptions = {}) {
   const control = new AbortController();
   const client = new FakeClient();
@@ -47,7 +50,7 @@ test('every sibling of a key is printed', async (t) => {
   t.deepEqual(JSON.parse(line), { op: 'put', key: 'cart', value: 'pears', siblings: ['pears', 'plums'] });
 });
 
-test('for people a line each, which commands no terminal; Ctrl-C is exit code 130', async (t) => {
+test('text output is one line per change, without control sequences; Ctrl-C gives exit code 130', async (t) => {
   const { code, out, err } = await watched(['p/'], pages, { isTTY: true });
   t.is(code, 130);
   t.deepEqual(
@@ -57,14 +60,14 @@ test('for people a line each, which commands no terminal; Ctrl-C is exit code 13
   t.is(err, 'kvctl: that is all there is; changes follow, until Ctrl-C\n');
 });
 
-test('raw output goes on behind bytes that are not UTF-8, and a warning names the key', async (t) => {
+test('raw output continues after bytes that are not UTF-8, and a warning names the key', async (t) => {
   const changes = [put('a', Buffer.of(0xff), 1), { ...put('', '2', 2), key: Buffer.of(0xfe) }, put('c', '3', 3)];
   const { out, err } = await watched(['-o', 'raw'], [page('t1', changes)]);
   t.is(out, 'put\ta\t\ufffd\nput\t\ufffd\t2\nput\tc\t3\n');
   t.regex(err, /^kvctl: the value of a is not UTF-8.*\nkvctl: key 0xfe is not UTF-8.*\nkvctl: that is all/);
 });
 
-test('for programs an object on each line, and the signs among them', async (t) => {
+test('JSON output is one object per line, including the markers', async (t) => {
   const anew = page('t4', [put('c', Buffer.from([0xff]), 9)], { isReset: true, resetReason: 'diverged' });
   const { out, err, asked } = await watched(['--key', 'k', '-o', 'json'], [...pages, anew]);
   t.deepEqual(
@@ -89,7 +92,7 @@ test('for programs an object on each line, and the signs among them', async (t) 
   t.is((await watched(['-o', 'raw'], pages.slice(0, 1))).out, 'put\ta\t1\n');
 });
 
-test('--since-file goes on where the last one ended', async (t) => {
+test('--since-file resumes where the last watch ended', async (t) => {
   const file = join(directory, 'seen');
   const first = await watched(['--since-file', file], pages);
   t.is(first.asked.since, undefined);
@@ -104,7 +107,7 @@ test('--since-file goes on where the last one ended', async (t) => {
   t.is((await watched(['p/', '--key', 'k'], [])).code, 2);
 });
 
-test('--exec runs for each change, in order; users text is in no command line', async (t) => {
+test('--exec runs for each change, in order, and no user text is on its command line', async (t) => {
   const env = {
     ...namedServer,
     PATH: process.env.PATH as string,
@@ -133,7 +136,7 @@ test('--exec runs for each change, in order; users text is in no command line', 
   t.false(existsSync('hurt'));
 });
 
-test('a command that fails stops the watch with its exit code, and its change comes again', async (t) => {
+test('a command that fails stops the watch with its exit code, and its change is delivered again', async (t) => {
   const file = join(directory, 'job');
   const env = { ...namedServer, PATH: process.env.PATH as string };
   const argv = ['--since-file', file, '--exec', 'echo "$KV_KEY"; test "$KV_KEY" != b || exit 7'];

@@ -1,4 +1,7 @@
-/** Goal: without a majority kvctl reads each range from the best replica that is left, names what it lacks, and points to the way on. */
+/**
+ * Goal: without a majority kvctl reads each range from the best surviving replica, names the missing ranges, and says
+ * how to proceed.
+ */
 import test from '#ava';
 import { nodeId, RingraftError, shardId } from '../../../../src/base/index.js';
 import { initHash, ringHash } from '../../../../src/protocol/ring/index.js';
@@ -84,7 +87,7 @@ test('a damaged replica is read only where there is no other', async (t) => {
   );
 });
 
-test('a node that is applying its log again is waited for', async (t) => {
+test('a node that is replaying its log is waited for', async (t) => {
   const replicas = { n1: { 1: at(5), 2: at(5) }, n2: { 1: { ...at(9), appliedIndex: 1 }, 2: at(9) } };
   const client = survivors(replicas);
   const { statusOf } = client;
@@ -98,7 +101,7 @@ test('a node that is applying its log again is waited for', async (t) => {
   );
 });
 
-test('after a replica fails the next one goes on, and the other replicas of its node are still read', async (t) => {
+test('after a replica fails the next one continues, and the other replicas of its node are still read', async (t) => {
   const isBroken = (key: string): boolean => shardOf(key) === 2 && key > 'e';
   const replicas = { n1: { 1: at(9), 2: at(9) }, n2: { 1: at(8), 2: at(8) } };
   const { code, records, err } = await exported(survivors(replicas, (node, key) => node === 'n1' && isBroken(key)));
@@ -143,7 +146,7 @@ test('the half of a split that no survivor has applied is read from the shard th
   );
 });
 
-test('--partial needs level one, and a variable gives neither', async (t) => {
+test('--partial needs level one, and an environment variable sets neither', async (t) => {
   for (const command of [['export'], ['backup', 'create', 'nowhere']]) {
     const { code, err } = await kvctl([...command, '--partial'], { env: { ...namedServer, KVCTL_CONSISTENCY: 'one' } });
     t.is(code, 2);
@@ -163,7 +166,7 @@ test('a read without a leader keeps its code, and points to level one and to rec
   }
 });
 
-test('an export says when its level has fallen', async (t) => {
+test('an export says when its consistency level was lowered', async (t) => {
   const client = new FakeClient();
   client.scan = async function* (_bucket, { onLevel } = {}) {
     onLevel?.('linearizable');

@@ -1,4 +1,4 @@
-/** Goal: nobody gets into the console but who was told its address, and no page but its own. */
+/** Goal: the console admits only a user who has its URL with the token, and only requests from its own pages. */
 import test from '#ava';
 import { type Asked, admit } from '../../../../src/tools/console/admission.js';
 
@@ -13,28 +13,28 @@ const refusal = (fields: Partial<Asked>): string => {
   return 'text' in answer ? answer.text : 'admitted';
 };
 
-test('behind the token are a path and a query', (t) => {
+test('a path and a query follow the token', (t) => {
   const admitted = admit(asked(), token);
   if ('status' in admitted) return t.fail(admitted.text);
   t.is(admitted.path, 'keys');
   t.is(admitted.query.get('prefix'), 'a b');
 });
 
-test('names of this machine are let in, at any port: a tunnel has its own', (t) => {
+test('host names of this machine are admitted on any port, because a tunnel has its own', (t) => {
   for (const host of ['127.0.0.1', 'localhost:9', 'LOCALHOST:9', '[::1]:9']) t.is(refusal({ host }), 'admitted', host);
   for (const host of [undefined, '', 'example.org', 'localhost.example.org', '127.0.0.1.example.org', '10.0.0.1:9']) {
     t.regex(refusal({ host }), /localhost only/, host);
   }
 });
 
-test('pages of others are not, whatever they know', (t) => {
+test('pages of other origins are refused, even with the token', (t) => {
   t.is(refusal({ origin: 'http://127.0.0.1:8080' }), 'admitted');
   for (const origin of ['null', 'https://127.0.0.1:8080', 'http://127.0.0.1:8081', 'http://example.org']) {
     t.regex(refusal({ origin }), /another page/, origin);
   }
 });
 
-test('without the token there is nothing, nor with a part of it', (t) => {
+test('nothing is served without the token, or with a part of it', (t) => {
   for (const url of [undefined, '', '/', '/?token=secret', '/secre/', '/secrets/', '//secret/', '/SECRET/', 'secret']) {
     t.regex(refusal({ url }), /has a token in it/, url);
   }

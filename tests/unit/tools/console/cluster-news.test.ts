@@ -1,4 +1,4 @@
-/** Goal: the sentence says how the cluster is, and figures are those of the last two looks. */
+/** Goal: the console's summary sentence describes the cluster's health, and rates come from the last two polls. */
 import test from '#ava';
 import { nodeId, shardId } from '../../../../src/base/index.js';
 import { clusterNews, type Seen } from '../../../../src/tools/console/cluster-news.js';
@@ -32,7 +32,7 @@ const seen = (fields: Partial<Seen> = {}): Seen => ({
 
 const news = (fields: Partial<Seen> = {}) => clusterNews(seen(fields), ({ type }) => type);
 
-test('a cluster that is well says so; the leader is who says that it leads', (t) => {
+test('a healthy cluster is reported as such; the leader is the node that claims to lead', (t) => {
   const { isWell, sentence, shards, manager } = news();
   t.true(isWell);
   t.is(sentence, 'All is well: 3 nodes, 1 shard, each with a leader.');
@@ -40,12 +40,12 @@ test('a cluster that is well says so; the leader is who says that it leads', (t)
   t.is(manager, 'n1');
 });
 
-test('nodes lead and hold what the ring shows: the shard of the cluster map is not counted', (t) => {
+test('the shard counts of nodes match the ring: the system shard is not counted', (t) => {
   const manager = { ...up('n1'), status: aNode('n1', [aLeader({ shardId: shardId(0) }), aLeader()]) };
   t.like(news({ nodes: [manager, up('n2'), up('n3')] }).nodes[0], { leaders: 1, replicas: 1 });
 });
 
-test('the first problem is in the sentence, others are counted', (t) => {
+test('the summary names the first problem, and counts the rest', (t) => {
   const view = aView([...threeNodes().slice(0, 2), aNodeView('n3', { liveness: 'dead' })]);
   t.like(news({ view, nodes: [up('n1'), up('n2'), down('n3')] }), { isWell: false, sentence: 'Not well: nodeUnwell.' });
   const unled = news({ view, nodes: [down('n1'), up('n2'), down('n3')] });
@@ -54,7 +54,7 @@ test('the first problem is in the sentence, others are counted', (t) => {
   t.deepEqual(unled.shards[0]?.leader, null);
 });
 
-test('without a manager there is news all the same', (t) => {
+test('there is a summary even without a manager', (t) => {
   const { isWell, manager, findings } = news({ view: undefined, nodes: [up('n1'), up('n2'), down('n3')] });
   t.false(isWell);
   t.is(manager, null);
@@ -71,7 +71,7 @@ test('busy keys are named as in the list of keys', (t) => {
   t.deepEqual(busy.advice, ['spread it']);
 });
 
-test('moves say how far they are', (t) => {
+test('moves show their progress', (t) => {
   const view = aView(threeNodes(), { moves: [aMove(), aMove({ progress: null })], waitingMoves: 3 });
   const { moves, sentence } = news({ view });
   t.regex(sentence, /^All is well: .* 5 replicas to be moved\.$/);
@@ -81,7 +81,7 @@ test('moves say how far they are', (t) => {
   );
 });
 
-test('rates are of nodes that went on counting', (t) => {
+test('rates come from nodes whose counters were not reset', (t) => {
   const before = { atMs: 0, nodes: [up('n1', { gets: 100, puts: 10 }), up('n2', { gets: 9 }), down('n3')] };
   const after = {
     atMs: 2000,
@@ -92,7 +92,7 @@ test('rates are of nodes that went on counting', (t) => {
   t.is(ratesBetween(after, after).size, 0);
 });
 
-test('nodes that tell how long operations took count those of every bucket', (t) => {
+test('nodes that report latencies count the operations of every bucket', (t) => {
   const counts = (...first: number[]): readonly number[] => [...first, ...new Array(18 - first.length).fill(0)];
   const telling = (reads: readonly number[], writes: readonly number[]): SurveyedNode => {
     const none = { counts: counts(), sumMs: 0 };

@@ -1,4 +1,4 @@
-/** Goal: a page hears of the keys that it shows, and nobody reads a large bucket for it. */
+/** Goal: a console page receives changes of the keys that it shows, without a read of a whole large bucket. */
 import test from '#ava';
 import type { ChangePage, WatchedChange } from '../../../../src/client/connection/index.js';
 import { startConsole } from '../../../../src/tools/console/index.js';
@@ -16,7 +16,7 @@ const page = (changes: readonly WatchedChange[], more: Partial<ChangePage> = {})
 
 type Told = { readonly event: string; readonly data: unknown };
 
-/** What a page is told until the changes end. */
+/** The events that a page receives until the changes end. */
 async function told(pages: readonly ChangePage[], query = ''): Promise<readonly Told[]> {
   const client = new FakeClient();
   await client.put('default', 'b', 'too long to be told');
@@ -43,7 +43,7 @@ async function told(pages: readonly ChangePage[], query = ''): Promise<readonly 
   }
 }
 
-test('keys behind the last one on the page are left out; long values are read', async (t) => {
+test('keys after the last one on the page are left out; long values are read', async (t) => {
   const gone: WatchedChange = { ...put('a', undefined), op: 'del' };
   const until = Buffer.from('b').toString('base64url');
   const [first, ...others] = await told([page([gone, put('b', undefined), put('c', 'x')])], `until=${until}`);

@@ -1,4 +1,4 @@
-/** Goal: what pages show of a value is the value, and what they follow stays in order. */
+/** Goal: console pages show values faithfully, and keep live data in order. */
 import test from '#ava';
 import { arcPath } from '../../../../src/tools/console/pages/arcs.js';
 import { hexText } from '../../../../src/tools/console/pages/hex-text.js';
@@ -17,11 +17,11 @@ test('JSON is indented as it is written: numbers keep their digits, fields their
     jsonPieces('{"a":"b"}').map(({ type }) => type),
     ['plain', 'name', 'plain', 'string', 'plain'],
   );
-  // The beginning of a long one.
+  // A truncated prefix of a long value.
   t.is(indentedJson('{"a":["bc'), '{\n  "a": [\n    "bc');
 });
 
-test('bytes are shown with their places and letters', (t) => {
+test('bytes are shown as a hex dump, with offsets and characters', (t) => {
   const [first = '', second = ''] = hexText(Buffer.from('0123456789abcdef\0é').toString('base64')).split('\n');
   t.regex(first, /^000000 {2}30 31 .* 66 {2}0123456789abcdef$/);
   t.regex(second, /^000010 {2}00 c3 a9 +···$/);
@@ -37,12 +37,12 @@ test('bytes come back from the form in which they were typed', (t) => {
   for (const form of ['hex', 'base64'] as const) t.deepEqual(bytesIn(form, written(form, all) ?? ''), all, form);
   t.is(written('hex', all.subarray(0, 17)), '00 01 02 03 04 05 06 07 08 09 0a 0b 0c 0d 0e 0f\n10');
   const lines = Buffer.from('\ufeffä\r\nb\r\n');
-  // A field of text gives them back with other ends.
+  // A text field returns the lines with different line endings.
   const typed = written('text', lines)?.replaceAll('\r', '') ?? '';
   t.deepEqual(Buffer.from(bytesIn('text', typed, '\r\n')), lines);
 });
 
-test('what would come back as other bytes is no text, and what is no hex or base64 is refused', (t) => {
+test('bytes that would not round-trip are not text, and invalid hex or base64 is refused', (t) => {
   for (const bytes of [Buffer.of(0xff), Buffer.from('a\r\nb\n')]) t.is(written('text', bytes), undefined);
   for (const [form, typed] of [
     ['hex', '0'],

@@ -1,4 +1,7 @@
-/** Goal: the console answers its own pages, changes a key only as it was shown, and takes nothing away unless the name was typed. */
+/**
+ * Goal: the console serves only its own pages, changes a key only at the revision that was shown, and removes nothing
+ * unless its name was typed.
+ */
 import test from '#ava';
 import { bucketId, nodeId } from '../../../../src/base/index.js';
 import { wholeBucket } from '../../../../src/protocol/wire/index.js';
@@ -34,7 +37,7 @@ test.after.always(() => console.close());
 
 const id = (key: string): string => Buffer.from(key).toString('base64url');
 const get = (path: string): Promise<Response> => fetch(`${console.url}${path}`);
-/** What a question is answered. */
+/** The JSON response to a GET request. */
 const told = async <T>(path: string): Promise<T> => (await (await get(path)).json()) as T;
 const errorOf = async (answer: Response): Promise<{ readonly message: string }> =>
   ((await answer.json()) as { readonly error: { readonly message: string } }).error;
@@ -45,7 +48,7 @@ const post = (path: string, fields: object, type = 'application/json'): Promise<
     body: JSON.stringify('node' in fields ? fields : { bucket: 'default', ...fields }),
   });
 
-test.serial('pages come with a policy that lets nothing else in; without the token there are none', async (t) => {
+test.serial('pages come with a strict content security policy, and are not served without the token', async (t) => {
   const page = await get('');
   t.regex(await page.text(), /<title>Ringraft/);
   t.regex(page.headers.get('content-security-policy') ?? '', /default-src 'none'; script-src 'self';/);
@@ -57,7 +60,7 @@ test.serial('pages come with a policy that lets nothing else in; without the tok
   t.is((await fetch(console.url, { method: 'DELETE' })).status, 405);
 });
 
-test.serial('a key is written upon the revision that was shown', async (t) => {
+test.serial('a write is conditional on the revision that was shown', async (t) => {
   const created = await (await post('put', { name: 'ü/1', text: '{"a":1}', revision: 0 })).json();
   t.deepEqual(created, { id: id('ü/1'), revision: 1 });
   t.is((await post('put', { name: 'ü/1', text: 'x', revision: 0 })).status, 409);
@@ -70,7 +73,7 @@ test.serial('a key is written upon the revision that was shown', async (t) => {
   t.like(client.calls.at(-1)?.options, { ttlMs: 4000 });
 });
 
-test.serial('values come as what they are', async (t) => {
+test.serial('values are returned with their kind', async (t) => {
   const value = async (bytes: Uint8Array | string) => {
     await client.put('default', 'v', bytes);
     const { shown } = await told<KeyValue>(`value?bucket=default&key=${id('v')}`);
@@ -99,7 +102,7 @@ test.serial('keys come a page at a time', async (t) => {
   t.deepEqual([next.rows.length, next.more], [3, false]);
 });
 
-test.serial('nothing is taken away unless its name was typed', async (t) => {
+test.serial('nothing is removed unless its name was typed', async (t) => {
   await client.put('default', 'gone', 'x');
   const { revision } = (await client.get('default', 'gone')) ?? { revision: 0 };
   const calls = client.calls.length;
@@ -121,7 +124,7 @@ test.serial('nothing is taken away unless its name was typed', async (t) => {
   t.is(client.valueOf('gone'), undefined);
 });
 
-test.serial('an order that a form of another page could send is none', async (t) => {
+test.serial('a request that a cross-site form could send is refused', async (t) => {
   const answer = await post('put', { name: 'form', text: 'x', revision: 0 }, 'text/plain');
   t.is(answer.status, 400);
   t.is(client.valueOf('form'), undefined);
@@ -164,7 +167,7 @@ test.serial('an unknown, repeated, mistyped or conflicting field of a body is re
   t.is(String(client.valueOf('k')), fromPage.text);
 });
 
-test.serial('so is such a query parameter, also of an event stream', async (t) => {
+test.serial('an invalid query parameter is refused by name, also for an event stream', async (t) => {
   await client.put('default', 'q', 'v');
   const key = `bucket=default&key=${id('q')}`;
   for (const [path, field] of [

@@ -1,6 +1,6 @@
 /**
- * Goal: fault control is the same through the unix socket as without it: arguments, answers, errors. Method: a real socket
- * in a directory of the test, a control that records.
+ * Goal: fault control behaves the same through the unix socket as without it: arguments, responses, errors. Method: a
+ * real socket in a temporary directory, and a control that records its calls.
  */
 import { statSync, writeFileSync } from 'node:fs';
 import { request } from 'node:http';
@@ -56,7 +56,7 @@ const served = (
     }
   });
 
-test('every operation arrives as it was called, and so does its answer', async (t) => {
+test('every operation arrives as it was called, and so does its response', async (t) => {
   await served(async (client, control) => {
     t.is(await client.inject(fault), undefined);
     t.true(await client.remove('a'));
@@ -84,7 +84,7 @@ test('an error arrives as the same error', async (t) => {
   });
 });
 
-/** What the server says to a body that no client of ours sends. */
+/** Returns the server's response to a body that the real client never sends. */
 const post = (path: string, operation: string, body: string): Promise<string> =>
   new Promise((resolve, reject) => {
     const sent = request({ socketPath: path, path: `/${operation}`, method: 'POST' }, (response) => {
@@ -97,7 +97,7 @@ const post = (path: string, operation: string, body: string): Promise<string> =>
     sent.on('error', reject).end(body);
   });
 
-test('what makes no sense is a BAD_REQUEST that names the place', async (t) => {
+test('a malformed request is a BAD_REQUEST that names the field', async (t) => {
   await served(async (_client, control, path) => {
     const bad: readonly (readonly [string, string, RegExp])[] = [
       ['inject', '{"fault":{"id":"a","description":"x","effects":[{"from":"b"}]}}', /inject\.fault\.effects\[0\]\.to/],
@@ -146,7 +146,7 @@ test('no server is UNREACHABLE, and a second one on the same socket a CONFLICT',
   });
 });
 
-test('what a crashed server left is replaced', async (t) => {
+test('a socket left by a crashed server is replaced', async (t) => {
   await inDirectory('faults', async (directory) => {
     const path = join(directory, 'faults.sock');
     writeFileSync(path, '');

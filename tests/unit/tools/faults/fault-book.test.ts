@@ -1,4 +1,7 @@
-/** Goal: what the book says is in force is in force, whatever fails. Method: a back end that records what it is told. */
+/**
+ * Goal: the faults that the book lists as active are the active ones, whatever fails. Method: a back end that records
+ * its calls.
+ */
 import test from '#ava';
 import { isRingraftError, RingraftError } from '../../../../src/base/index.js';
 import { FaultBook } from '../../../../src/tools/faults/fault-book.js';
@@ -46,7 +49,7 @@ function aBook() {
 
 const fault = (id: string, plan: Omit<LinkFault, 'id'> = oneWay('n1', 'n2')): LinkFault => ({ id, ...plan });
 
-test('faults add up, and each goes by itself', async (t) => {
+test('faults add up, and each is removed independently', async (t) => {
   const { backEnd, book } = aBook();
   await book.inject(fault('a'));
   await book.inject(fault('b', oneWay('n2', 'n3')));
@@ -62,7 +65,7 @@ test('faults add up, and each goes by itself', async (t) => {
   t.deepEqual(backEnd.applied.at(-1), []);
 });
 
-test('an id in use is a CONFLICT, also while the first is on its way', async (t) => {
+test('an id in use is a CONFLICT, also while the first request is in flight', async (t) => {
   const { book } = aBook();
   const [one, other] = await Promise.allSettled([book.inject(fault('a')), book.inject(fault('a'))]);
   t.is(one.status, 'fulfilled');
@@ -70,13 +73,13 @@ test('an id in use is a CONFLICT, also while the first is on its way', async (t)
   t.is((await book.list()).length, 1);
 });
 
-test('changes asked for at the same time are made one after the other', async (t) => {
+test('concurrent changes are applied one after the other', async (t) => {
   const { book } = aBook();
   await Promise.all([book.inject(fault('a')), book.inject(fault('b')), book.remove('a'), book.heal(), book.heal()]);
   t.deepEqual(await book.list(), []);
 });
 
-test('what is refused leaves nothing: unknown links, bad numbers, what the back end cannot', async (t) => {
+test('a refused fault leaves nothing: unknown links, bad numbers, what the back end does not support', async (t) => {
   const { backEnd, book } = aBook();
   const effects = [{ from: 'nats-n1', to: 'nats-n2', effect: { delayMs: -1 } }];
   const refused = [fault('a', split([['n1'], ['n4']])), fault('b', { description: 'x', effects })];

@@ -1,6 +1,6 @@
 /**
- * Goal: a fault counts only when it was seen, stands in the ledger as long as anything of it is in force, and leaves nothing
- * behind. Method: a cluster of words, whose links can be told not to obey.
+ * Goal: a fault counts only once its effect was observed, stays in the ledger while any part of it is active, and
+ * leaves nothing behind. Method: a fake cluster whose links can be set to ignore faults.
  */
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
@@ -17,7 +17,7 @@ import { FakeGround } from '../../../support/fault-ground.js';
 const options = { seenTimeoutMs: 1000, mustShow: true };
 const split: FaultSpec = { kind: 'split', groups: [['n1', 'n2'], ['n3']] };
 
-test('a split is seen by messages that do not arrive any more, and gone when it is removed', async (t) => {
+test('a partition is verified by messages that no longer arrive, and ends when it is removed', async (t) => {
   const ground = new FakeGround(3);
   const injection = await injectFault(ground, split, options);
   t.is(injection.id, 'split-1');
@@ -33,7 +33,7 @@ test('a split is seen by messages that do not arrive any more, and gone when it 
   t.deepEqual(ground.ledger.list(), []);
 });
 
-test('a fault that cannot be shown is taken back, and the error says so', async (t) => {
+test('a fault that cannot be verified is rolled back, and the error says so', async (t) => {
   const ground = new FakeGround(3);
   ground.obeys = false;
   const error = await t.throwsAsync(injectFault(ground, split, options));
@@ -43,7 +43,7 @@ test('a fault that cannot be shown is taken back, and the error says so', async 
   t.deepEqual(ground.ledger.list(), []);
 });
 
-test('where it need not show it stays in force', async (t) => {
+test('a fault that need not be verified stays active', async (t) => {
   const ground = new FakeGround(3);
   ground.obeys = false;
   const { evidence } = await injectFault(ground, split, { ...options, mustShow: false });
@@ -51,7 +51,7 @@ test('where it need not show it stays in force', async (t) => {
   t.is(ground.links.length, 1);
 });
 
-test('a cut of links that are silent already proves nothing: CONFLICT', async (t) => {
+test('partitioning links that are already silent proves nothing: CONFLICT', async (t) => {
   const ground = new FakeGround(3);
   await injectFault(ground, split, options);
   const error = await t.throwsAsync(injectFault(ground, { kind: 'isolate', node: 'n3' }, options));
@@ -84,7 +84,7 @@ test('faults inside one node add up, and the end of one leaves the other', async
   t.deepEqual(ground.told.get('n1'), { disk: { full: true } });
 });
 
-test('a delay is seen by a message that takes as long', async (t) => {
+test('a delay is verified by a message that takes that long', async (t) => {
   const ground = new FakeGround(3);
   const flaky: FaultSpec = { kind: 'flaky', nodes: ['n1', 'n2'], lossShare: 0, delayMs: 80, jitterMs: 0 };
   t.regex((await injectFault(ground, flaky, options)).evidence ?? '', /nats-n1 -> nats-n2 took 81 ms/);
@@ -107,7 +107,7 @@ test('a slow consumer is one that its server dropped; one that gave up first cou
   t.true(quiet.nowMs() >= 10_000);
 });
 
-test('heal ends what another program left, the newest first, and tells what could not be undone', async (t) => {
+test('heal ends the faults that another process left, newest first, and reports what could not be undone', async (t) => {
   const ground = new FakeGround(3);
   await injectFault(ground, { kind: 'kill', node: 'n1' }, options);
   await injectFault(ground, split, options);
@@ -121,7 +121,7 @@ test('heal ends what another program left, the newest first, and tells what coul
   t.deepEqual([ground.links, ground.ledger.list().map(({ id }) => id)], [[], ['kill-1']]);
 });
 
-test('what a cluster has not is refused before anything is done', async (t) => {
+test('a fault that the cluster does not support is refused before anything is done', async (t) => {
   const ground = new FakeGround(3);
   const unknown = await t.throwsAsync(injectFault(ground, { kind: 'kill', node: 'n9' }, options));
   t.regex(unknown.message, /there is no node n9 here; there are n1, n2, n3/);
@@ -133,7 +133,7 @@ test('what a cluster has not is refused before anything is done', async (t) => {
   t.deepEqual([ground.done, ground.ledger.list()], [[], []]);
 });
 
-test('every kind is known by its name once, and names its nodes', (t) => {
+test('every kind of fault has a unique name, and names its nodes', (t) => {
   t.is(new Set(faultKinds).size, faultKinds.length);
   t.deepEqual(nodesOf(split), ['n1', 'n2', 'n3']);
   t.deepEqual(nodesOf({ kind: 'one-way', from: 'n1', to: 'n2' }), ['n1', 'n2']);

@@ -1,6 +1,6 @@
 /**
- * Goal: a proxy does to the bytes of each direction what its link says, in order, and holds no more than it may. Method:
- * real sockets on the loopback, time that moves only when the test says so.
+ * Goal: a link proxy shapes the bytes of each direction as its link specifies, keeps their order, and bounds its
+ * buffers. Method: real sockets on loopback, and a clock that only the test advances.
  */
 import { createServer, connect as dial, type Server, type Socket } from 'node:net';
 import test, { type ExecutionContext } from '#ava';
@@ -13,7 +13,7 @@ import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-/** Real sockets take as long as they take; a fact that never comes true ends with the time-out of the run. */
+/** Polls, because real sockets need real time. If the condition never holds, the run times out. */
 async function until(isDone: () => boolean): Promise<void> {
   while (!isDone()) await turn();
 }
@@ -108,7 +108,7 @@ function shape(
   line.proxy.reshape();
 }
 
-test('without faults bytes pass both ways, and the end of each way by itself', async (t) => {
+test('without faults bytes pass both ways, and each direction closes independently', async (t) => {
   const line = await Line.open(t);
   const [client, server] = await line.pair(line.proxy);
   client.socket.end('question');
@@ -122,7 +122,7 @@ test('without faults bytes pass both ways, and the end of each way by itself', a
   t.is(line.clock.armed, 0);
 });
 
-test('much data passes whole and in order, either way at once', async (t) => {
+test('a large transfer passes intact and in order, in both directions at once', async (t) => {
   const line = await Line.open(t);
   const [client, server] = await line.pair(line.proxy);
   const block = Buffer.alloc(8 * 1024 * 1024, 'abcdefg');
@@ -132,7 +132,7 @@ test('much data passes whole and in order, either way at once', async (t) => {
   t.deepEqual([server.bytes, client.bytes], [block.length, block.length]);
 });
 
-test('what is sent into a cut arrives when it heals; the other way is open all along', async (t) => {
+test('bytes sent into a partition arrive when it heals; the other direction stays open', async (t) => {
   const line = await Line.open(t);
   const [client, server] = await line.pair(line.proxy);
   shape(line, { cut: true });
@@ -146,7 +146,7 @@ test('what is sent into a cut arrives when it heals; the other way is open all a
   t.is(line.clock.armed, 0);
 });
 
-test('a sender into a cut is held back: the proxy stops reading', async (t) => {
+test('a sender into a partition gets backpressure: the proxy stops reading', async (t) => {
   const line = await Line.open(t);
   const [client, server] = await line.pair(line.proxy);
   shape(line, { cut: true });
@@ -164,7 +164,7 @@ test('a sender into a cut is held back: the proxy stops reading', async (t) => {
   t.pass();
 });
 
-test('the end of a connection is not seen across a cut before it heals', async (t) => {
+test('the end of a connection is not seen across a partition before it heals', async (t) => {
   const line = await Line.open(t);
   const [client, server] = await line.pair(line.proxy);
   shape(line, { cut: true });
@@ -176,7 +176,7 @@ test('the end of a connection is not seen across a cut before it heals', async (
   t.is(server.text, 'last words');
 });
 
-test('nor is a reset; after it the other end can still not speak to anybody, and nothing is left in the end', async (t) => {
+test('a reset is not seen across a partition; the other end reaches nothing afterwards, and nothing leaks', async (t) => {
   const line = await Line.open(t);
   const [client, server] = await line.pair(line.proxy);
   shape(line, { cut: true });
@@ -191,7 +191,7 @@ test('nor is a reset; after it the other end can still not speak to anybody, and
   t.is(server.error?.code, 'ECONNRESET');
 });
 
-test('a connection made during a cut, either way, is held: its target is dialled when it heals', async (t) => {
+test('a connection made during a partition in either direction is held, and dialled when it heals', async (t) => {
   const line = await Line.open(t);
   shape(line, {}, { cut: true });
   const client = await line.connect(line.proxy.port);
@@ -203,7 +203,7 @@ test('a connection made during a cut, either way, is held: its target is dialled
   t.pass();
 });
 
-test('who gives up while its connection is held leaves no trace', async (t) => {
+test('a client that gives up while its connection is held leaves no trace', async (t) => {
   const line = await Line.open(t);
   shape(line, { cut: true });
   const patient = await line.connect(line.proxy.port);
@@ -219,7 +219,7 @@ test('who gives up while its connection is held leaves no trace', async (t) => {
   t.is(line.accepted.length, 1);
 });
 
-test('connections held for ever are bounded: the oldest goes', async (t) => {
+test('the number of held connections is bounded: the oldest is dropped', async (t) => {
   const line = await Line.open(t);
   shape(line, { cut: true });
   const first = await line.connect(line.proxy.port);
@@ -229,7 +229,7 @@ test('connections held for ever are bounded: the oldest goes', async (t) => {
   t.pass();
 });
 
-test("a target where nobody listens ends the dialler's connection", async (t) => {
+test("a target with no listener ends the dialler's connection", async (t) => {
   const line = await Line.open(t);
   await new Promise((resolve) => line.target.close(resolve));
   const client = await line.connect(line.proxy.port);
@@ -237,7 +237,7 @@ test("a target where nobody listens ends the dialler's connection", async (t) =>
   t.is(client.error?.code, 'ECONNRESET');
 });
 
-test('delay: nothing arrives before its time, then it does, and the end after it', async (t) => {
+test('with a delay nothing arrives early, and the end of the connection follows the data', async (t) => {
   const line = await Line.open(t);
   const [client, server] = await line.pair(line.proxy);
   shape(line, { delayMs: 100 });
@@ -268,13 +268,13 @@ test('jitter changes when bytes arrive, never their order', async (t) => {
   t.is(server.text, sent);
 });
 
-/** Says for each chunk whether it is lost, as often as it says so. */
+/** A random source for which `answers` says, chunk by chunk, whether it is lost. */
 const losing = (answers: readonly boolean[]): Random => {
   const left = [...answers];
   return { nextU32: () => (left.shift() ? 0 : 0xffff_ffff) };
 };
 
-test('a lost chunk waits one retransmission, twice lost three, and everything behind it waits', async (t) => {
+test('a lost chunk waits one retransmission timeout, three if lost twice, and blocks everything behind it', async (t) => {
   const line = await Line.open(t, losing([true, true, false, false]));
   const [client, server] = await line.pair(line.proxy);
   shape(line, { lossShare: 0.5 });
@@ -310,7 +310,7 @@ test('a throttled link trickles at its rate, for all its connections together', 
   t.is(line.clock.armed, 0);
 });
 
-test('what waits for a narrow link goes at once when it heals', async (t) => {
+test('bytes queued on a throttled link pass at once when it heals', async (t) => {
   const line = await Line.open(t);
   const [client, server] = await line.pair(line.proxy);
   shape(line, { bytesPerSecond: 1 });
@@ -323,7 +323,7 @@ test('what waits for a narrow link goes at once when it heals', async (t) => {
   t.is(line.clock.armed, 0);
 });
 
-test('no more is held than the bound, however late the link is', async (t) => {
+test('the buffer stays within its bound, however long the delay', async (t) => {
   const line = await Line.open(t);
   const [client, server] = await line.pair(line.proxy);
   shape(line, { delayMs: 1000 });

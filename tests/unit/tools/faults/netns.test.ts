@@ -1,5 +1,5 @@
 /**
- * Goal: the kernel is told exactly what the links should be, on kernels that have all it takes and on those that have not.
+ * Goal: the kernel is configured with exactly the planned link faults, whether or not it has all the needed features.
  * Method: the commands are recorded instead of run.
  */
 import test from '#ava';
@@ -44,7 +44,7 @@ const done: CommandResult = { code: 0, stdout: '', stderr: '' };
 class Recorder {
   readonly commands: string[] = [];
   readonly inputs: string[] = [];
-  /** undefined: it works and prints nothing. */
+  /** Undefined means that the command succeeds and prints nothing. */
   answer: (command: string) => Partial<CommandResult> | undefined = () => undefined;
 
   readonly run: CommandRunner = async (command, input = '') => {
@@ -80,7 +80,7 @@ const table = (...rules: readonly string[]): string =>
 
 const restore = (namespace: string): string => `ip netns exec ${namespace} iptables-legacy-restore\n`;
 
-test('a cut is a rule of the router, for its direction; the whole table is replaced at once', async (t) => {
+test('a partition is a router rule for its direction; the whole table is replaced at once', async (t) => {
   const { backEnd, recorder } = await opened();
   await inject(backEnd, oneWay('n1', 'n2'));
   t.deepEqual(recorder.inputs, [restore('rr-abc-router') + table('-A FORWARD -s 10.1.2.6 -d 10.1.2.10 -j DROP')]);
@@ -102,7 +102,7 @@ test('loss is a rule with a probability, a split one rule each way', async (t) =
   t.is(recorder.inputs[0]?.match(/-j DROP/g)?.length, 2);
 });
 
-test('rate and delay are a class of the interface towards the receiver, by who sends', async (t) => {
+test('rate and delay are a class on the interface towards the receiver, selected by sender', async (t) => {
   const { backEnd, recorder } = await opened();
   const effect = { bytesPerSecond: 5000, delayMs: 20, jitterMs: 4 };
   const late = { description: '', effects: [{ from: 'nats-n1', to: 'nats-n2', effect }] };
@@ -129,7 +129,7 @@ test('rate and delay are a class of the interface towards the receiver, by who s
   t.deepEqual(recorder.commands, ['tc -n rr-abc-router qdisc delete dev host1 root']);
 });
 
-test('delay alone leaves the rate open; a rate alone takes no netem', async (t) => {
+test('a delay alone does not limit the rate; a rate alone needs no netem', async (t) => {
   const { backEnd, recorder } = await opened();
   await inject(backEnd, flaky('n1', 'n2', { delayMs: 1 }));
   t.is(
@@ -142,7 +142,7 @@ test('delay alone leaves the rate open; a rate alone takes no netem', async (t) 
   t.is(recorder.commands.filter((command) => command.includes('qdisc delete')).length, 2, 'the old queues go first');
 });
 
-test('a kernel without netem is told so, for delays only', async (t) => {
+test('a kernel without netem is reported, for delays only', async (t) => {
   const { backEnd, recorder } = await opened();
   recorder.answer = (command) =>
     command.includes('netem') ? { code: 2, stderr: 'Error: Specified qdisc kind is unknown.' } : undefined;
@@ -155,7 +155,7 @@ test('a kernel without netem is told so, for delays only', async (t) => {
   t.is(recorder.commands.length, 1);
 });
 
-test('a change that failed is made whole by the next', async (t) => {
+test('the next change repairs one that failed', async (t) => {
   const { backEnd, recorder } = await opened();
   recorder.answer = (command) => (command.includes('-batch') ? { code: 1, stderr: 'no memory' } : undefined);
   await t.throwsAsync(inject(backEnd, throttle('n1', 'n2', 1000)), { message: /-batch -` failed: no memory/ });
@@ -165,7 +165,7 @@ test('a change that failed is made whole by the next', async (t) => {
   t.true(recorder.commands.includes('tc -n rr-abc-router qdisc delete dev host1 root'));
 });
 
-test('between a node and its broker only cuts and losses are possible: rules on its loopback', async (t) => {
+test('between a node and its broker only partitions and loss are possible, as rules on its loopback', async (t) => {
   const { backEnd, recorder } = await opened();
   await inject(backEnd, slowConsumer('n2'));
   const rule = '-A INPUT -i lo -p tcp --sport 4222 -j DROP';
@@ -196,7 +196,7 @@ test('a reset ends the sockets at both hosts and counts each connection once', a
   t.true(isRingraftError(await t.throwsAsync(backEnd.reset(links)), 'BAD_REQUEST'));
 });
 
-test('the newer iptables is used where the older is not, and none is refused', async (t) => {
+test('the newer iptables is used if the older is missing, and it is an error if both are', async (t) => {
   const recorder = new Recorder();
   recorder.answer = (command) => (command.startsWith('iptables-legacy-restore') ? { code: 127 } : undefined);
   const backEnd = await openNetnsBackEnd(plan, ports, recorder.run);
@@ -209,7 +209,7 @@ test('the newer iptables is used where the older is not, and none is refused', a
   });
 });
 
-test('a new server forgets what an earlier one left in force', async (t) => {
+test('a new server clears the faults that an earlier one left', async (t) => {
   const recorder = new Recorder();
   await openNetnsBackEnd(plan, ports, recorder.run);
   t.deepEqual(
@@ -219,7 +219,7 @@ test('a new server forgets what an earlier one left in force', async (t) => {
   t.is(recorder.commands.filter((command) => / qdisc delete dev host[01] root/.test(command)).length, 2);
 });
 
-test('a plan avoids every network this machine has a way to', async (t) => {
+test('a plan avoids every network that this machine has a route to', async (t) => {
   const recorder = new Recorder();
   // All of 10.0.0.0/8 but 10.128.0.0/16.
   const taken = Array.from({ length: 256 }, (_, at) => `10.${at}.0.0/16`).filter((each) => each !== '10.128.0.0/16');
@@ -267,7 +267,7 @@ test('names are short enough and addresses distinct, inside the network', (t) =>
   );
 });
 
-test('what is set up is routed by the router alone, and torn down by the recorded names', async (t) => {
+test('all traffic goes through the router, and teardown uses the recorded names', async (t) => {
   const recorder = new Recorder();
   await setUpNetns(plan, recorder.run);
   t.is(recorder.commands.length, 9 + 8 * 2);

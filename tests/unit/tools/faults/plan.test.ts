@@ -1,6 +1,6 @@
 /**
- * Goal: every partition shape is the shape it is called. Method: fast-check over host lists; what a host sees is worked
- * out from the effects alone.
+ * Goal: every partition shape matches its name. Method: fast-check over host lists; what a host reaches is computed
+ * from the effects alone.
  */
 import test, { type ExecutionContext } from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
@@ -24,7 +24,7 @@ const hostLists = (least: number, most = 12): fc.Arbitrary<string[]> =>
 const isCut = ({ effects }: FaultPlan, from: string, to: string): boolean =>
   effects.some((each) => each.from === brokerOf(from) && each.to === brokerOf(to) && each.effect.cut === true);
 
-/** Whom it hears and who hears it, itself counted. */
+/** The hosts that `host` reaches in both directions, including itself. */
 const seenBy = (plan: FaultPlan, hosts: readonly string[], host: string): readonly string[] =>
   hosts.filter((other) => other === host || (!isCut(plan, host, other) && !isCut(plan, other, host)));
 
@@ -56,7 +56,7 @@ test('a split cuts exactly the pairs of different groups, both ways and once', (
   );
 });
 
-test('an isolated host sees nobody, the others see each other', (t) => {
+test('an isolated host sees no other, and the rest see each other', (t) => {
   fc.assert(
     fc.property(hostLists(2), fc.nat(), (hosts, pick) => {
       const alone = hosts[pick % hosts.length] as string;
@@ -130,7 +130,7 @@ test('single links: one way, flaky, throttled, a node that does not read', (t) =
   t.deepEqual(slowConsumer('a').effects, [{ from: 'nats-a', to: 'a', effect: { cut: true } }]);
 });
 
-test('shapes that hosts cannot take are refused', (t) => {
+test('shapes that the hosts cannot form are refused', (t) => {
   const refused = [
     () => split([['a', 'b']]),
     () => split([['a'], ['b', 'a']]),

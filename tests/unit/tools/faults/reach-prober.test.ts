@@ -1,4 +1,7 @@
-/** Goal: the matrix says who hears whom, no more. Method: one bus for each broker, joined by a table of open links. */
+/**
+ * Goal: the reachability matrix shows exactly which broker receives from which. Method: one bus for each broker, joined
+ * by a table of open links.
+ */
 import test from '#ava';
 import { RingraftError, seededRandom } from '../../../../src/base/index.js';
 import type { Bus } from '../../../../src/protocol/transport/index.js';
@@ -16,7 +19,7 @@ class Brokers {
   readonly cut = new Set<string>();
   readonly held: (() => void)[] = [];
   isHolding = false;
-  /** How often a connection is refused first. */
+  /** The number of connection attempts to refuse first. */
   refusals = 0;
   readonly prober: ReachProber;
 
@@ -60,13 +63,13 @@ async function joined(): Promise<Brokers> {
   return brokers;
 }
 
-test('all pairs are heard, and the probe ends before its time', async (t) => {
+test('all pairs are reachable, and the probe ends before its timeout', async (t) => {
   const brokers = await joined();
   const reach = await brokers.probe(60_000);
   t.is(reach.length, 6);
   t.deepEqual(unheard(reach), []);
   t.true(brokers.clock.nowMs() < 60_000);
-  // Messages may be under way still.
+  // Messages may still be in flight.
   await brokers.clock.advance(10);
   t.is(brokers.clock.armed, 0);
 });
@@ -77,7 +80,7 @@ test('exactly the cut directions are missing', async (t) => {
   t.deepEqual(unheard(await brokers.probe()), ['nats-n1>nats-n2', 'nats-n3>nats-n1']);
 });
 
-test('what a cut held back counts for no later probe', async (t) => {
+test('messages that a partition held back do not count for a later probe', async (t) => {
   const brokers = await joined();
   brokers.cut.add('nats-n1>nats-n2');
   brokers.isHolding = true;
@@ -88,13 +91,13 @@ test('what a cut held back counts for no later probe', async (t) => {
   t.deepEqual(unheard(await brokers.clock.until(late)), ['nats-n1>nats-n2']);
 });
 
-test('probes at the same time each hear their own', async (t) => {
+test('concurrent probes each receive their own messages', async (t) => {
   const brokers = await joined();
   const both = Promise.all([brokers.prober.probe(100), brokers.prober.probe(200)]);
   t.deepEqual((await brokers.clock.until(both)).map(unheard), [[], []]);
 });
 
-test('brokers that start later are found; until then nobody hears them', async (t) => {
+test('brokers that start later are found, and are unreachable until then', async (t) => {
   const brokers = new Brokers();
   brokers.refusals = 3;
   brokers.prober.start();

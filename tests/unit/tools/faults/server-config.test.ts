@@ -1,4 +1,4 @@
-/** Goal: the fault server takes what the supervisor writes, and says where a file is wrong. */
+/** Goal: the fault server accepts the configuration that the supervisor writes, and says where a file is invalid. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
@@ -36,7 +36,7 @@ test('both kinds read back as they were written', async (t) => {
   });
 });
 
-test('what is wrong is named by its place', (t) => {
+test('an invalid field is named by its path', (t) => {
   const [proxy] = configs;
   const wrong: readonly (readonly [object, RegExp])[] = [
     [{ ...proxy, backEnd: 'magic' }, /config\.backEnd: has to be proxy or netns/],
@@ -51,7 +51,7 @@ test('what is wrong is named by its place', (t) => {
   }
 });
 
-test('a broker advertises an address where nobody listens, and dials only what it is told', (t) => {
+test('a broker advertises an address with no listener, and dials only its configured routes', (t) => {
   const text = brokerConfig({
     name: 'nats-n1',
     clusterName: 'local',

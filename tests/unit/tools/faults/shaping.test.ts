@@ -1,4 +1,7 @@
-/** Goal: faults in force add up as the types say. Method: fast-check over sets of effects, a dumb oracle for each field. */
+/**
+ * Goal: active faults combine as their types document. Method: fast-check over sets of effects, with a naive oracle for
+ * each field.
+ */
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
 import type { LinkEffect } from '../../../../src/tools/faults/index.js';
@@ -19,7 +22,7 @@ const effect: fc.Arbitrary<LinkEffect> = fc.record(
 const sum = (numbers: readonly (number | undefined)[]): number =>
   numbers.reduce<number>((total, each) => total + (each ?? 0), 0);
 
-test('cut by any, delays and jitters add, losses multiply what gets through, the least rate counts', (t) => {
+test('any cut wins, delays and jitters add, delivery probabilities multiply, and the lowest rate counts', (t) => {
   fc.assert(
     fc.property(fc.array(effect, { maxLength: 6 }), (effects) => {
       const shape = combineEffects(effects);
@@ -52,7 +55,7 @@ test('the order of faults does not matter but for rounding, and no fault is no e
   t.false(isUnshaped(combineEffects([{ jitterMs: 1 }])));
 });
 
-test('what loses every packet is cut', (t) => {
+test('a link that loses every packet is cut', (t) => {
   t.true(combineEffects([{ lossShare: 1 }]).cut);
   t.false(combineEffects([{ lossShare: 0.999 }]).cut);
 });
@@ -75,7 +78,7 @@ test('a link has only the effects that name it, in its direction, of all faults'
   t.deepEqual(shapeOf(back, faults), { ...unshaped, cut: true });
 });
 
-test('numbers no link can have are refused by name', (t) => {
+test('impossible numbers are refused by name', (t) => {
   for (const bad of [{ delayMs: -1 }, { jitterMs: Number.NaN }, { lossShare: 1.01 }, { bytesPerSecond: 0 }]) {
     const error = t.throws(() => checkEffect(bad));
     t.true(isRingraftError(error, 'BAD_REQUEST'));

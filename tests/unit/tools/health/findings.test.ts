@@ -1,4 +1,4 @@
-/** Goal: what is wrong in a cluster is told as data: what, where, how bad. Method: pure functions. */
+/** Goal: a cluster's health problems are reported as data: kind, location and severity. Method: pure functions. */
 import test from '#ava';
 import { nodeId, shardId } from '../../../../src/base/index.js';
 import { readFacts } from '../../../../src/node/cluster/swim/message.js';
@@ -13,14 +13,14 @@ import { aClusterMap, aMapShard } from '../../../support/maps.js';
 import { aDetail, aFollower, aLeader, aNode, onNode } from '../../../support/statuses.js';
 import { aNodeView, aView } from '../../../support/views.js';
 
-/** What a node tells others of itself, in every version. */
+/** The facts that a node reports about itself, in every version. */
 const aFacts = {
   ...{ version: '1', zone: 'z', weight: 1, groups: 3, leaders: 1 },
   ...{ diskFreeBytes: null, diskUsedBytes: null, mapEpoch: 1, startedAtMs: 1 },
 };
 const [n1, n2, n3] = [nodeId('n1'), nodeId('n2'), nodeId('n3')];
 
-test('a cluster that is well has no findings, one that is not names node and shard', (t) => {
+test('a healthy cluster has no findings, and an unhealthy one names node and shard', (t) => {
   const nodes = ['n1', 'n2'].map((id) => aNodeView(id));
   t.deepEqual(judgeCluster(aView(nodes), []), []);
   const shards = [7, 8].map((id, at) => aMapShard({ id: shardId(id), arcStart: at, arcEnd: at + 1 }, [n1]));
@@ -33,7 +33,7 @@ test('a cluster that is well has no findings, one that is not names node and sha
   ]);
 });
 
-test('a disk that is full is a problem, one that soon is a warning', (t) => {
+test('a full disk is a problem, and a nearly full one a warning', (t) => {
   const found = (['roomy', 'nearlyFull', 'full'] as const).map((state) => {
     const status = aNode('n1', [], { disk: { state, freeBytes: 5, reserveBytes: 10 } });
     return judgeNodes([{ id: n1, state: 'up', status }], undefined);
@@ -45,7 +45,7 @@ test('a disk that is full is a problem, one that soon is a warning', (t) => {
   ]);
 });
 
-test('leaderless copies that wait are a warning once none got done for ten minutes', (t) => {
+test('pending leaderless replicas are a warning after ten minutes without progress', (t) => {
   const told = (counters: Record<string, number>) =>
     judgeNodes([{ id: n1, state: 'up', status: aNode('n1', [], { counters }) }], undefined);
   const [soon, late] = [600_000, 600_001];
@@ -60,14 +60,14 @@ test('leaderless copies that wait are a warning once none got done for ten minut
   ]);
 });
 
-test('leaderless copies that differ are a problem, as long as they do', (t) => {
+test('leaderless replicas that differ are a problem, as long as they do', (t) => {
   const told = (leaderlessDiffering: number) =>
     judgeNodes([{ id: n1, state: 'up', status: aNode('n1', [], { counters: { leaderlessDiffering } }) }], undefined);
   t.deepEqual(told(0), []);
   t.deepEqual(told(2), [{ type: 'copiesDiffer', severity: 'problem', node: n1, shards: 2 }]);
 });
 
-test('replicas that differ are a problem of their shard, and of the cluster as far as their leaders tell', (t) => {
+test('replicas that differ are a problem of their shard, and of the cluster if their leaders report it', (t) => {
   const sides = [[n1], [n2, n3]];
   const replica = aLeader({ difference: { sides, isDecided: true } });
   t.deepEqual(judgeShard([{ nodeId: n1, state: 'up', replica }]), [
@@ -81,7 +81,7 @@ test('replicas that differ are a problem of their shard, and of the cluster as f
   ]);
 });
 
-test('what ends by itself is a notice', (t) => {
+test('a condition that resolves itself is a notice', (t) => {
   const detail = aDetail({ followers: [aFollower(2, { state: 'snapshot' })] });
   const seen = [
     { nodeId: n1, state: 'up' as const, replica: aLeader({ detail }) },

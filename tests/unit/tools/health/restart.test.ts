@@ -1,4 +1,7 @@
-/** Goal: a node is stopped only when no shard needs it, and back only when all its replicas follow. Method: pure functions. */
+/**
+ * Goal: a node is stopped only when no shard needs it, and counts as back only when all its replicas follow. Method:
+ * pure functions.
+ */
 import test from '#ava';
 import { nodeId, shardId, systemShardId } from '../../../../src/base/index.js';
 import type { ShardStatus } from '../../../../src/protocol/wire/index.js';
@@ -8,7 +11,7 @@ import { aBucket, aClusterMap, aMapShard } from '../../../support/maps.js';
 import { aNode, aShard } from '../../../support/statuses.js';
 import { aMove, aNodeView, aView } from '../../../support/views.js';
 
-/** In words, as people read it. */
+/** What the node still lacks, as the text that users see. */
 function missingOf(id: string, found: Situation): string | undefined {
   const reason = missing(id, found);
   return reason && notBackText(reason);
@@ -19,7 +22,7 @@ function reasonToKeep(id: string, found: Situation): string | undefined {
   return reason && neededText(reason);
 }
 
-/** What n1, n2, ... tell of shard 7; undefined: the node is down. n1 leads unless told otherwise. */
+/** What n1, n2, ... report about shard 7; undefined means that the node is down. n1 leads by default. */
 function situation(
   told: readonly (Partial<ShardStatus> | 'nothing' | undefined)[],
   fields: Partial<Situation> = {},
@@ -38,7 +41,7 @@ function situation(
   return { map: aClusterMap(ids, shards), view: aView(ids.map((each) => aNodeView(each))), nodes, ...fields };
 }
 
-test('in a healthy shard any one may go, and everyone is back', (t) => {
+test('in a healthy shard any one node may stop, and all count as back', (t) => {
   const well = situation([{}, {}, {}]);
   for (const id of ['n1', 'n2', 'n3']) {
     t.is(reasonToKeep(id, well), undefined);
@@ -46,7 +49,7 @@ test('in a healthy shard any one may go, and everyone is back', (t) => {
   }
 });
 
-test('with one of three away, behind, without a leader or damaged, the others must stay, that one may go', (t) => {
+test('if one of three is down, behind, without a leader or damaged, only that one may stop', (t) => {
   for (const [third, said] of [
     [undefined, /n3: it tells nothing of shard 7/],
     ['nothing', /n3: it tells nothing of shard 7/],
@@ -65,20 +68,20 @@ test('with one of three away, behind, without a leader or damaged, the others mu
   t.is(reasonToKeep('n2', situation([{}, {}, { appliedIndex: 4000 }])), undefined, 'a little behind is usual');
 });
 
-test('of five two may be away, not three; of two neither may go; a single replica always goes', (t) => {
+test('of five replicas two may be down, not three; of two neither may stop; a single replica always may', (t) => {
   t.is(reasonToKeep('n2', situation([{}, {}, {}, {}, undefined])), undefined);
   t.truthy(reasonToKeep('n2', situation([{}, {}, {}, undefined, undefined])));
   t.truthy(reasonToKeep('n2', situation([{}, {}])));
   t.is(reasonToKeep('n1', situation([{}])), undefined);
 });
 
-test('a shard that nobody leads needs everyone', (t) => {
+test('a shard without a leader needs every replica', (t) => {
   const lost = situation([{ role: 'follower' }, {}, {}]);
   t.regex(reasonToKeep('n2', lost) ?? '', /shard 7 has no leader/);
   t.regex(missingOf('n2', lost) ?? '', /shard 7 has no leader/);
 });
 
-test('the system shard counts as any other, where nodes tell of it', (t) => {
+test('the system shard counts like any other, if nodes report it', (t) => {
   const behind = situation([{}, {}, { appliedIndex: 0 }], {}, systemShardId);
   t.regex(reasonToKeep('n2', behind) ?? '', /without it the system shard would have no majority/);
   t.regex(missingOf('n3', behind) ?? '', /lacks 5,000 entries of the system shard/);
@@ -92,7 +95,10 @@ const leaderlessBucket = (writeQuorum: number, isRemoved = false) =>
     isRemoved,
   });
 
-/** Healthy but for leaderless copies that are being filled: so many on each node. undefined: the node tells nothing of them. */
+/**
+ * A cluster that is healthy except for leaderless replicas that are being filled. `incomplete` is their number on each
+ * node, or undefined if the node does not report it.
+ */
 function filling(incomplete: readonly (number | undefined)[], bucket = leaderlessBucket(2)): Situation {
   const well = situation(incomplete.map(() => ({})));
   const nodes = well.nodes.map((node, at) => {
@@ -103,7 +109,7 @@ function filling(incomplete: readonly (number | undefined)[], bucket = leaderles
   return { ...well, map: { ...well.map, buckets: [...well.map.buckets, bucket] }, nodes };
 }
 
-test('while leaderless copies are being filled their node is not back, and the others stay', (t) => {
+test('while leaderless replicas are being filled their node is not back, and the other nodes must stay', (t) => {
   const third = filling([0, 0, 2]);
   t.is(missingOf('n1', third), undefined);
   t.is(missingOf('n3', third), '2 of its leaderless copies are being filled');
@@ -116,7 +122,7 @@ test('while leaderless copies are being filled their node is not back, and the o
   t.is(reasonToKeep('n1', filling([0, 0, 0])), undefined);
 });
 
-test('as many complete copies are needed as buckets have write, and never more than there are others', (t) => {
+test('the write quorum sets how many complete replicas are needed, up to the number of other replicas', (t) => {
   t.is(reasonToKeep('n1', filling([0, 0, 2], leaderlessBucket(1))), undefined);
   t.truthy(reasonToKeep('n1', filling([0, 2, 2], leaderlessBucket(1))));
   t.is(reasonToKeep('n1', filling([0, 0, 0], leaderlessBucket(3))), undefined);
@@ -124,7 +130,7 @@ test('as many complete copies are needed as buckets have write, and never more t
   t.truthy(reasonToKeep('n1', filling([0, 0, 0, 0, 2], leaderlessBucket(4))));
 });
 
-test('without leaderless buckets, and of nodes that tell nothing of copies, nobody asks for them', (t) => {
+test('leaderless replicas are not checked without leaderless buckets, or on nodes that do not report them', (t) => {
   for (const found of [
     filling([0, 0, 2], aBucket()),
     filling([0, 0, 2], leaderlessBucket(2, true)),
@@ -142,7 +148,7 @@ test('a node is not back before the manager hears it and the map has it', (t) =>
   t.is(missingOf('n3', situation([{}, {}, {}], { view: aView(nodes) })), 'the map does not have it');
 });
 
-test('a replica that is only just being moved there does not hold the others up', (t) => {
+test('a replica that is still being moved in does not block the other nodes', (t) => {
   const views = ['n1', 'n2', 'n3'].map((id) => aNodeView(id));
   const moving = { view: aView(views, { moves: [aMove({ to: [nodeId('n3')] })] }) };
   t.is(missingOf('n3', situation([{}, {}, { role: 'learner' }], moving)), undefined);

@@ -1,4 +1,4 @@
-/** Goal: every row of a file has one outcome that the summary names, and the rows that are put aside can be repaired and imported. */
+/** Goal: every row of a file has one outcome that the summary names, and skipped rows can be repaired and imported. */
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
@@ -99,7 +99,7 @@ test('a row that is refused replaces no other row of its key', async (t) => {
   t.like(first.summary, { read: 4, stored: 1, present: 2, putAside: 1 });
 });
 
-test('a row that breaks a unique index is put aside', async (t) => {
+test('a row that violates a unique index is put aside', async (t) => {
   class Unique extends FakeClient {
     override async putMany(...args: Parameters<FakeClient['putMany']>) {
       const [first] = await super.putMany(args[0], args[1].slice(0, 1), args[2]);
@@ -112,13 +112,13 @@ test('a row that breaks a unique index is put aside', async (t) => {
   t.is(asideText(), 'key,value\nb,1\n');
 });
 
-test('an import that stops says what is unfinished, and never resumes behind a line that it has not finished', async (t) => {
+test('an import that stops says what is unfinished, and never resumes after an unfinished line', async (t) => {
   const { err } = await imported('\n[{"key":"a","value":1},{"key":"b"},{"key":"c","value":1}]');
   t.regex(err, /read 3 rows: 1 stored, 0 replaced by a later row, 0 put aside, 2 unfinished/);
   t.regex(err, /--from-line 2 goes on/);
 });
 
-test('a row that gets lost breaks the account', (t) => {
+test('a lost row fails the accounting check', (t) => {
   const account = new Account();
   account.countRead(2);
   const outcomes = { stored: 1, replaced: 0, putAside: 0, present: 0, expired: 0 };

@@ -1,4 +1,4 @@
-/** Goal: a file as people have it gives the records that its author sees in it, or a message that names what is wrong. */
+/** Goal: a real-world file gives the records that its author intended, or a message that names what is wrong. */
 import { gzipSync } from 'node:zlib';
 import test from '#ava';
 import { FakeClient, kvctl } from '../../../support/fake-client.js';
@@ -80,7 +80,7 @@ for (const [name, file] of Object.entries(spellings)) {
   });
 }
 
-test('text of another encoding is read as what it is said to be, and refused with its line where nobody says', async (t) => {
+test('text in another encoding is read if the encoding is given, and otherwise refused with its line', async (t) => {
   const bytes = Buffer.from('key,value\r\na,1\r\ncaf\xe9,Z\xfcrich \x80\r\n', 'latin1');
   const told = await imported({ bytes, args: ['--encoding', 'windows-1252'] });
   t.deepEqual(told.stored, { a: '1', café: 'Zürich €' });
@@ -120,7 +120,7 @@ test('without a column of values the whole row is the value', async (t) => {
   t.deepEqual(Object.entries(list.stored), [['12345678901234567890', '{"id":12345678901234567890,"name":"a b"}']]);
 });
 
-test('what is misspelt or cannot be a record is named, and nothing is stored', async (t) => {
+test('a misspelt name or an invalid record is reported, and nothing is stored', async (t) => {
   const wrong: readonly (readonly [File, RegExp])[] = [
     [{ bytes: 'id,name\n1,a\n', args: ['--key', 'iata'] }, /line 2: unknown column iata; known here: id, name/],
     [{ bytes: 'id,name\n1,a\n', args: ['--key', 'id', '--value', 'nmae'] }, /did you mean name\?/],
@@ -152,7 +152,7 @@ test('what is misspelt or cannot be a record is named, and nothing is stored', a
   }
 });
 
-test('etcd: a lease and a listing that was cut short are told', async (t) => {
+test('etcd: a lease and a truncated listing are reported', async (t) => {
   const bytes =
     '{"header":{"revision":3,"cluster_id":1},"kvs":[{"key":"YQ==","lease":7,"value":"MQ=="},{"key":"Yg=="}],"more":true,"count":5}';
   const { stored, err } = await imported({ bytes });

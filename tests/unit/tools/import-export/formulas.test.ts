@@ -86,7 +86,7 @@ for (const format of ['csv', 'tsv', 'ndjson']) {
   });
 }
 
-test('an export keeps its times to live with --key key --value value', async (t) => {
+test('an export keeps its TTLs with --key key --value value', async (t) => {
   for (const text of [
     'key,value,encoding,expiresAtMs,export\na,1,utf8,1000,"begin, end 1"\n',
     '{"key":"a","value":"1","expiresAtMs":1000,"export":"begin, end 1"}\n',

@@ -1,4 +1,4 @@
-/** Goal: JSON is taken for what it is, and no part of a file is passed over in silence. */
+/** Goal: the kind of a JSON file is detected correctly, and no part of a file is skipped silently. */
 import test from '#ava';
 import { imported } from '../../../support/imported.js';
 
@@ -7,7 +7,7 @@ const two = { a: '1', b: '2' };
 const rows = '[{"id":"a","n":1},{"id":"b","n":2}]';
 const named = '--key id --value n';
 const ndjson = `${named} --format ndjson`;
-/** Longer than the text from which the kind of a file is told. */
+/** Longer than the sample from which the kind of a file is detected. */
 const long = `"text":"${'x'.repeat(200_000)}"`;
 const oid = '65f1c2a9e4b0a1b2c3d4e5f6';
 const document = `{"_id":{"$oid":"${oid}"},"n":{"$numberLong":"9007199254740993"}}`;
@@ -129,7 +129,7 @@ test('what only looks like a known kind, or would be stored changed, is refused'
   }
 });
 
-test('a second document, or a page behind the first, fails the import', async (t) => {
+test('a second document, or a page after the first, fails the import', async (t) => {
   const consul = '[{"key":"a","flags":0,"value":"MQ=="}]\n';
   for (const first of [etcd, consul, '[{"key":"a","value":"1"}]\n', '{\n"a":"1"}\n']) {
     for (const second of [first, '<html>Bad gateway</html>']) {

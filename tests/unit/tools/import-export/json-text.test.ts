@@ -1,4 +1,4 @@
-/** Goal: objects that hold text alone are read as `JSON.parse` reads them, and everything else is left to it. */
+/** Goal: objects with only string values are parsed as `JSON.parse` does, and everything else is left to it. */
 import test from '#ava';
 import { randomBetween, seededRandom } from '../../../../src/base/index.js';
 import { textFields } from '../../../../src/tools/import-export/json-text.js';
@@ -11,7 +11,7 @@ const parsed = (text: string) => {
   }
 };
 
-test('objects of text are read, with blanks, escapes and names that are there twice', (t) => {
+test('objects of strings are parsed, with whitespace, escapes and duplicate names', (t) => {
   for (const text of [
     '{"key":"row/1","value":"one"}',
     ' {\t"key" : "a" ,\r\n "value" : "b" } ',
@@ -23,7 +23,7 @@ test('objects of text are read, with blanks, escapes and names that are there tw
   }
 });
 
-test('what holds anything else, or is no JSON, is left alone', (t) => {
+test('objects with other values, and invalid JSON, are left alone', (t) => {
   for (const text of [
     '',
     '{}',

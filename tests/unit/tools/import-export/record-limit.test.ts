@@ -112,7 +112,7 @@ const dumpOf = (...pairs: readonly (readonly [string, Buffer])[]): Buffer =>
     Buffer.of(255),
   ]);
 
-test('a Redis string beyond the limit is neither read nor unpacked, and --prefix can leave it out', async (t) => {
+test('a Redis string beyond the limit is neither read nor decompressed, and --prefix can leave it out', async (t) => {
   const packed = Buffer.concat([Buffer.of(0xc3, 2), lengthOf(500_000_000), Buffer.of(0, 0x61)]);
   const dump = dumpOf(['big', stringOf('x'.repeat(maxSourceLength + 1))], ['bomb', packed], ['small', stringOf('v')]);
   const [big, bomb, small] = await recordsOf(inChunks(dump));
@@ -123,7 +123,7 @@ test('a Redis string beyond the limit is neither read nor unpacked, and --prefix
   t.is(code, 0, err);
 });
 
-test('a Redis key beyond the limit is a bad record, and ends no import that leaves it out', async (t) => {
+test('a Redis key beyond the limit is a bad record, and does not end an import that leaves it out', async (t) => {
   const runs = 40_000;
   // One literal byte, and back references that each repeat it 264 times.
   const lzf = Buffer.concat([Buffer.of(0, 0x6b), Buffer.alloc(3 * runs, Buffer.of(0xe0, 255, 0))]);

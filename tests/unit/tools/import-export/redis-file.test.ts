@@ -1,4 +1,7 @@
-/** Goal: what Redis saves is read as Redis means it. Method: files written here, byte by byte, by the description of the format. */
+/**
+ * Goal: a Redis RDB file is read as Redis means it. Method: files built here byte by byte, from the description of the
+ * format.
+ */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
@@ -58,7 +61,7 @@ test('the checksum is that of Redis', (t) => {
   t.is(checksum.value, 0xe9c6d914c4b8d9can);
 });
 
-test('texts are read however they are packed', async (t) => {
+test('strings are read in every encoding', async (t) => {
   const { code, err, stored } = await imported(
     saved(
       database(0),
@@ -70,7 +73,7 @@ test('texts are read however they are packed', async (t) => {
       typed(0, 'byte', Buffer.of(0xc0, 0xff)),
       typed(0, 'short', Buffer.of(0xc1, 0x39, 0x30)),
       typed(0, 'number', Buffer.of(0xc2), int32(-2_000_000_000)),
-      // One letter as it is, then a copy of 15 that begins one before.
+      // One literal byte, then a back reference of length 15 at distance 1.
       typed(0, 'repeated', Buffer.of(0xc3), lengths(5, 16), Buffer.of(0, 0x61, 0xe0, 6, 0)),
     ),
   );
@@ -88,7 +91,7 @@ test('texts are read however they are packed', async (t) => {
   });
 });
 
-test('times to live come along, in seconds and in milliseconds, and end with their key', async (t) => {
+test('TTLs are imported, in seconds and in milliseconds, and apply only to their key', async (t) => {
   const endsAtMs = Math.ceil(Date.now() / 1000) * 1000 + 3_600_000;
   const { client, err } = await imported(
     saved(
@@ -111,7 +114,7 @@ test('times to live come along, in seconds and in milliseconds, and end with the
   t.regex(err, /left out: 1 key whose time to live was over/);
 });
 
-test('values of other types are passed over and counted by type', async (t) => {
+test('values of other types are skipped and counted by type', async (t) => {
   const pair = [text('a'), text('b')];
   const stream = [
     ...[lengths(1), text('id'), text('entries')],
@@ -180,7 +183,7 @@ test('damage and types of a newer Redis end the import with a message', async (t
   t.is(newer.code, 2);
   t.regex(newer.err, /newer Redis: a value of type 99 \(file version 12\)/);
   t.deepEqual(newer.stored, {});
-  // One letter as it is, then a copy that begins two before.
+  // One literal byte, then a back reference at distance 2.
   const beforeAll = Buffer.concat([Buffer.of(0xc3), lengths(5, 16), Buffer.of(0, 0x61, 0xe0, 6, 1)]);
   const unpacked = await imported(saved(database(0), typed(0, 'key', beforeAll)));
   t.is(unpacked.code, 2);
@@ -214,7 +217,7 @@ test('type numbers from 22 on and opcode 243 mean what the magic string of the f
   }
 });
 
-test('nothing is stored of a dump whose fault lies behind good keys', async (t) => {
+test('nothing is stored from a dump that is damaged after good keys', async (t) => {
   const good = [database(0), ...Array.from({ length: 600 }, (_, at) => typed(0, `k${at}`, text('v')))];
   const whole = saved(...good);
   const faults = [
@@ -241,7 +244,7 @@ test('a dump of an unknown version is read if all its records are known, also wi
   t.deepEqual((await imported(Buffer.concat([bytes, Buffer.from('\0\0\n')]))).stored, { key: 'value' });
 });
 
-test('the names of keys that are left out are bounded in number and length, and cannot steer a terminal', async (t) => {
+test('the names of skipped keys are bounded in number and length, and cannot control a terminal', async (t) => {
   const names = ['\x1b[2J\x9b', 'x'.repeat(300), ...Array.from({ length: 23 }, (_, at) => `set${at}`)];
   const { err } = await imported(saved(...names.map((name) => typed(11, name, text('packed')))));
   t.true(err.includes(`left out: 25 of type set\n  "\\u001b[2J\\x9b", "${'x'.repeat(100)}"..., "set0", `), err);

@@ -108,7 +108,7 @@ test('an append-only file is refused in each of its forms, before anything is st
   }
 });
 
-test('a base file is imported if no later commands lie beside it, and an empty incremental file is not', (t) =>
+test('a base file is imported if no later commands accompany it, and an empty incremental file is not', (t) =>
   inDirectory('redis', async (directory) => {
     cpSync(join(root, 'redis-8.8/aof-preamble-yes/appendonlydir'), directory, { recursive: true });
     const base = join(directory, 'appendonly.aof.2.base.rdb');

@@ -118,7 +118,7 @@ test('a mistake in NDJSON is named with its line', async (t) => {
   }
 });
 
-test('NDJSON values that are no text are kept as their JSON', async (t) => {
+test('NDJSON values that are not strings are kept as their JSON', async (t) => {
   const { client, code } = await importText('{"key":"a","value":{"n":1}}\r\n\r\n{"key":"b","value":5}', 'ndjson');
   t.is(code, 0);
   t.is(client.valueOf('a')?.toString(), '{"n":1}');
@@ -136,7 +136,7 @@ test('a line with a mistake stores nothing', async (t) => {
   }
 });
 
-test('what kvctl says of a key beside its value is imported without it', async (t) => {
+test('the metadata that kvctl prints next to a value is not imported', async (t) => {
   const source = new FakeClient();
   for (const key of ['a', 'b']) await source.put('default', key, Buffer.from([0, 255]));
   const argvs = [
@@ -152,7 +152,7 @@ test('what kvctl says of a key beside its value is imported without it', async (
   }
 });
 
-test('null stands for a field that is not there, and a value given twice counts once', async (t) => {
+test('null stands for an absent field, and a value given twice counts once', async (t) => {
   const lines = [
     '{"key":"a","keyB64":null,"value":null,"valueB64":"eQ=="}',
     '{"key":"b","value":"y","valueB64":"eQ=="}',

@@ -1,4 +1,4 @@
-/** Goal: values that stand side by side are listed, exported, and stand side by side again after an import, however often it is done. */
+/** Goal: siblings are listed and exported, and are siblings again after an import, however often it is repeated. */
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
 import type { BatchOperation, BatchResult, ScanItem, Settled } from '../../../../src/client/direct/index.js';
@@ -8,7 +8,9 @@ import { aBucket, aClusterMap } from '../../../support/maps.js';
 
 type Held = { readonly value: Buffer; readonly number: number };
 
-/** A bucket that keeps what a write had not seen. A context is the number of the last write that was seen. */
+/**
+ * A bucket that keeps the values that a write had not seen. A context is the number of the last write that was seen.
+ */
 class SideBySide extends FakeClient {
   readonly held = new Map<string, readonly Held[]>();
   readonly ttls: (number | undefined)[] = [];
@@ -77,7 +79,7 @@ const bytes = Buffer.of(0xff, 0);
 const filled = (): SideBySide => new SideBySide().hold('cart', 'pears', bytes, 'a,"b"\n').hold('one', 'figs');
 const values = { cart: ['pears', '\xff\0', 'a,"b"\n'], one: ['figs'] };
 
-test('scan prints each value, and says that there are several', async (t) => {
+test('scan prints each sibling, and says that there are several', async (t) => {
   const client = new SideBySide().hold('cart', 'pears', 'plums').hold('one', 'figs');
   const raw = await kvctl(['scan', '-o', 'raw'], { client });
   t.is(raw.out.toString(), 'cart\tpears\ncart\tplums\none\tfigs\n');
@@ -117,7 +119,7 @@ test('what scan prints as JSON can be imported, too', async (t) => {
   t.deepEqual(target.values, values);
 });
 
-test('all of them keep their time to live', async (t) => {
+test('all siblings keep their TTL', async (t) => {
   const source = filled();
   source.expiresAtMs = Date.now() + 3_600_000;
   const { out } = await kvctl(['export'], { client: source });
@@ -127,7 +129,7 @@ test('all of them keep their time to live', async (t) => {
   t.true(target.ttls.every((ttlMs) => ttlMs !== undefined && ttlMs > 0 && ttlMs <= 3_600_000));
 });
 
-test('a bucket that holds one value a key takes none of several', async (t) => {
+test('a bucket with one value per key refuses a key with siblings', async (t) => {
   const { out } = await kvctl(['export'], { client: filled() });
   for (const client of [new FakeClient(), new SideBySide('newest')]) {
     const { code, err } = await kvctl(['import'], { client, input: [out] });
@@ -136,14 +138,14 @@ test('a bucket that holds one value a key takes none of several', async (t) => {
   }
 });
 
-test('other buckets are exported without a column for them', async (t) => {
+test('other buckets are exported without a siblings column', async (t) => {
   const client = new FakeClient();
   await client.put('default', 'a', 'b');
   const { out } = await kvctl(['export', '--format', 'csv'], { client });
   t.is(out.toString(), 'key,value,encoding,expiresAtMs,export\na,b,utf8,,"begin, end 1"\n');
 });
 
-test('a list that is none, or lacks the value, is named with its line', async (t) => {
+test('a sibling list that is not a list, or lacks the value, is reported with its line', async (t) => {
   for (const [siblings, said] of [
     ['"pears"', /line 1: "siblings" is a JSON list/],
     ['[1]', /line 1: "siblings" is a JSON list/],

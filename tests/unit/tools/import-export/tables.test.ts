@@ -140,7 +140,7 @@ for (const [name, text, args, stored, said] of readable) {
   });
 }
 
-test('what is ambiguous or is no table is refused with its line and the way out, and nothing is stored', async (t) => {
+test('ambiguous or non-tabular input is refused with its line and a remedy, and nothing is stored', async (t) => {
   const wrong: readonly (readonly [text: string, args: string, said: RegExp])[] = [
     ['a,1\nb,2\n', '', /unknown field .*--no-header/],
     ['a,1\n', '', /Line 1 was taken for the heading/],

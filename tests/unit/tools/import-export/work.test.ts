@@ -57,7 +57,7 @@ test('an export says where it begins and ends, and an import notices that the en
   }
 });
 
-test('a name with .gz is packed, and read back', async (t) => {
+test('a name with .gz is compressed, and read back', async (t) => {
   const client = new FakeClient();
   await client.put('default', 'a', '1');
   const path = join(directory, 'packed.csv.gz');
@@ -68,7 +68,7 @@ test('a name with .gz is packed, and read back', async (t) => {
   t.is(target.valueOf('a')?.toString(), '1');
 });
 
-test('times to live come back in every format, and what is over is left out', async (t) => {
+test('TTLs round-trip in every format, and expired keys are left out', async (t) => {
   const source = new FakeClient();
   const endsAtMs = Date.now() + 3_600_000;
   for (const [key, expiresAtMs] of [
@@ -86,7 +86,7 @@ test('times to live come back in every format, and what is over is left out', as
   }
 });
 
-test('times to live are taken as durations, as milliseconds and as a time', async (t) => {
+test('TTLs are accepted as durations, as milliseconds and as a timestamp', async (t) => {
   const { client } = await from(
     `{"key":"a","value":"","ttl":"10h"}\n{"key":"b","value":"","ttlMs":36000000}\n{"key":"c","value":"","ttl":null}\n` +
       `{"key":"d","value":"","expiresAtMs":${Date.now() + 36_000_000}}\n{"key":"e","value":"","ttl":-1}`,
@@ -101,14 +101,14 @@ test('times to live are taken as durations, as milliseconds and as a time', asyn
   );
 });
 
-test('revisions are exported for who wants them', async (t) => {
+test('revisions are exported on request', async (t) => {
   const client = new FakeClient();
   await client.put('default', 'a', '1');
   t.regex((await kvctl(['export', '--revisions'], { client })).out.toString(), /"revision":1/);
   t.notRegex((await kvctl(['export'], { client })).out.toString(), /revision/);
 });
 
-test('a mistake says what is stored and how to go on', async (t) => {
+test('an error says what is stored and how to resume', async (t) => {
   const { client, code, err } = await from(`${lines(1300)}nonsense\n${lines(5)}`);
   t.is(code, 2);
   t.is(client.entries.size, 1300);
@@ -121,7 +121,7 @@ test('a mistake says what is stored and how to go on', async (t) => {
   t.deepEqual([client.valueOf('k0')?.toString(), client.valueOf('new')?.toString()], ['v', '1']);
 });
 
-test('records that are wrong are put aside as they stood, with the heading, and can be read again', async (t) => {
+test('invalid records are put aside verbatim, with the heading, and can be read again', async (t) => {
   const path = join(directory, 'bad.csv');
   const { client, code, err } = await from(`key,value\na,1\n,2\nb,1,2\n${'x'.repeat(101)},3\nc,"3"\n`, [
     '--skip-errors',
@@ -136,7 +136,7 @@ test('records that are wrong are put aside as they stood, with the heading, and 
   t.regex(nowhere.err, /cannot write .*bad\.csv: ENOENT/);
 });
 
-test('of the same key the last one counts, whichever batch arrives first', async (t) => {
+test('the last record of a key wins, whichever batch arrives first', async (t) => {
   class Slow extends FakeClient {
     private calls_ = 0;
     override async putMany(...args: Parameters<FakeClient['putMany']>) {
@@ -153,7 +153,7 @@ test('of the same key the last one counts, whichever batch arrives first', async
   t.regex(kept.err, /left as they were: 600 keys/);
 });
 
-test('--dry-run says what would be stored and asks nobody', async (t) => {
+test('--dry-run says what would be stored and sends no request', async (t) => {
   const { client, out, requests, code } = await from('key;value\na;1\nb;2\n', ['--dry-run']);
   t.is(code, 0);
   t.is(out.toString(), 'a table with semicolons: 2 records, 4 B\n  "a" = "1"\n  "b" = "2"\n');
@@ -161,13 +161,13 @@ test('--dry-run says what would be stored and asks nobody', async (t) => {
   t.is(requests.length, 0);
 });
 
-test('prefixes choose and prepend', async (t) => {
+test('prefixes select keys and are prepended to them', async (t) => {
   const { client, err } = await from(lines(12), ['--prefix', 'k1', '--add-prefix', 'old/']);
   t.deepEqual([...client.entries.keys()], ['old/k1', 'old/k10', 'old/k11']);
   t.regex(err, /left out: 9 keys that begin otherwise/);
 });
 
-test('an import that is stopped says how to go on', async (t) => {
+test('an import that is stopped says how to resume', async (t) => {
   const stop = new AbortController();
   const client = new FakeClient();
   async function* records() {

@@ -1,6 +1,6 @@
 /**
- * Goal: what an open and a closed loop make of the same cluster. Method: operations that take as long as a test says, in
- * virtual time.
+ * Goal: an open loop and a closed loop each measure the same cluster correctly, and the open loop avoids coordinated
+ * omission. Method: operations with latencies that the test sets, in virtual time.
  */
 import test from '#ava';
 import { pause, RingraftError } from '../../../../src/base/index.js';
@@ -38,7 +38,7 @@ function setUp({ endMs, operate, rate, inFlight, answerLimitMs = 5000 }: Options
   return { clock, interrupt, measurements, load, sentMs };
 }
 
-/** Answers in a millisecond, except that nothing at all is answered for a while. */
+/** Responds in a millisecond, except for a stall with no responses at all. */
 const stalling =
   (fromMs: number, untilMs: number) =>
   (clock: VirtualClock): Promise<void> => {
@@ -48,7 +48,7 @@ const stalling =
 
 test('a stall is charged to every operation that was due during it, which a closed loop does not see', async (t) => {
   const operate = stalling(500, 1500);
-  // Whether what is due meanwhile is sent into the stall, or waits for room.
+  // Operations that fall due meanwhile are either sent into the stall, or wait for a free slot.
   for (const inFlight of [1000, 10]) {
     const open = setUp({ endMs: 1900, operate, rate: 100, inFlight });
     await open.clock.until(open.load.run());
@@ -64,7 +64,7 @@ test('a stall is charged to every operation that was due during it, which a clos
   t.true(closed.measurements.latencyMs().p99 < 2, 'one operation of 900 is slow: the closed loop waited as well');
 });
 
-test('operations that find no place wait in their order, and count from when they were due', async (t) => {
+test('operations without a free slot wait in order, and their latency counts from when they were due', async (t) => {
   const operate = (clock: VirtualClock): Promise<void> => pause(clock, 20);
   const { clock, load, measurements, sentMs } = setUp({ endMs: 1000, operate, rate: 100, inFlight: 1 });
   await clock.until(load.run(), 20_000);
@@ -81,7 +81,7 @@ test('operations that find no place wait in their order, and count from when the
   t.true(measurements.sentLatencyMs().max < 21);
 });
 
-test('the answer limit ends a run: what was never sent and never answered is told apart', async (t) => {
+test('the response timeout ends a run, and unsent and unanswered operations are counted separately', async (t) => {
   const operate = (): Promise<void> => new Promise(() => {});
   const { clock, load, measurements } = setUp({ endMs: 1000, operate, rate: 100, inFlight: 30, answerLimitMs: 400 });
   await clock.until(load.run());
@@ -107,7 +107,7 @@ test('one timer serves all that falls due, and late ones are sent together', asy
   t.true(maxArmed <= 2, `${maxArmed}: the end, and the next look at the schedule`);
 });
 
-test('at a low rate nothing is sent early and nobody is woken for nothing', async (t) => {
+test('at a low rate nothing is sent early and no timer fires needlessly', async (t) => {
   const { clock, load, sentMs } = setUp({ endMs: 1000, operate: stalling(0, 0), rate: 4, inFlight: 10 });
   await clock.until(load.run());
   t.deepEqual(sentMs, [0, 250, 500, 750]);
@@ -129,7 +129,7 @@ test('a timer that fires a little early does not cost the last second', async (t
   t.is(measurements.seconds(clock.nowMs()), 2);
 });
 
-test('an interrupt sends nothing more and waits half a second for answers', async (t) => {
+test('an interrupt sends nothing more and waits half a second for responses', async (t) => {
   const operate = (clock: VirtualClock): Promise<void> => pause(clock, clock.nowMs() < 200 ? 1 : 10_000);
   const { clock, interrupt, load, measurements, sentMs } = setUp({ endMs: 60_000, operate, rate: 100, inFlight: 1000 });
   const ran = load.run();
@@ -153,7 +153,7 @@ test('an interrupt before the beginning sends nothing', async (t) => {
   t.is(clock.armed, 0);
 });
 
-test('a closed loop keeps so many in flight, and rests after errors that come at once', async (t) => {
+test('a closed loop keeps a fixed number in flight, and backs off after immediate errors', async (t) => {
   const busy = setUp({ endMs: 1000, operate: (clock) => pause(clock, 10), inFlight: 7 });
   await busy.clock.until(busy.load.run());
   t.is(busy.load.mostInFlight, 7);
@@ -169,7 +169,7 @@ test('a closed loop keeps so many in flight, and rests after errors that come at
   t.is(refusing.measurements.failed, 400);
 });
 
-test('an open loop does not rest: errors do not lower the rate', async (t) => {
+test('an open loop does not back off: errors do not lower the rate', async (t) => {
   const operate = async (): Promise<void> => {
     throw new RingraftError('BUSY', 'later');
   };
@@ -178,7 +178,7 @@ test('an open loop does not rest: errors do not lower the rate', async (t) => {
   t.is(measurements.failed, 500);
 });
 
-test('what is no operating error ends the run at once', async (t) => {
+test('an unexpected error ends the run at once', async (t) => {
   const operate = async (): Promise<void> => {
     throw new TypeError('a bug');
   };
@@ -190,7 +190,7 @@ test('what is no operating error ends the run at once', async (t) => {
   }
 });
 
-test('a load without an end goes on until it is stopped, and then waits for what is under way', async (t) => {
+test('an endless load runs until it is stopped, and then waits for the operations in flight', async (t) => {
   const operate = (clock: VirtualClock): Promise<void> => pause(clock, 30);
   const set = setUp({ endMs: Number.POSITIVE_INFINITY, operate, rate: 100, inFlight: 1000 });
   const ran = set.load.run();

@@ -1,4 +1,7 @@
-/** Goal: keys are chosen as YCSB says. Method: many draws from a fixed seed against the probabilities that are wanted. */
+/**
+ * Goal: keys are chosen with YCSB's distributions. Method: many draws from a fixed seed, compared with the expected
+ * probabilities.
+ */
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
 import { KeyChooser, scattered, Zipfian } from '../../../../src/tools/load-generator/index.js';
@@ -62,7 +65,7 @@ test('scattering gives every rank a number of its own', (t) => {
   }
 });
 
-test('popular keys are scattered, uniform ones are alike', (t) => {
+test('popular keys are scattered, and uniform keys are equally likely', (t) => {
   const keys = 1000;
   const popular = countsOf(
     (

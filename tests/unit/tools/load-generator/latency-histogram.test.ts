@@ -1,4 +1,7 @@
-/** Goal: percentiles are what their name says, within the width of a bucket. Method: against sorted values, and Node's histogram. */
+/**
+ * Goal: percentiles are accurate to the width of a bucket. Method: comparison with sorted values, and with Node's
+ * histogram.
+ */
 import { createHistogram } from 'node:perf_hooks';
 import test from '#ava';
 import { bucketOf, LatencyHistogram, longestIn } from '../../../../src/tools/load-generator/index.js';
@@ -14,7 +17,7 @@ test('a bucket holds values that differ by at most 1.6 %, and its longest is amo
   for (let power = 0; power <= 36; power++) t.true(bucketOf(2 ** power) > bucketOf(2 ** power - 1), `2^${power}`);
 });
 
-test('it is a thousandth at most, up to the longest latency that is a whole number', (t) => {
+test('the error is a thousandth at most, up to the longest latency that is a whole number', (t) => {
   fc.assert(
     fc.property(fc.maxSafeNat(), (micros) => {
       const longest = longestIn(bucketOf(micros));
@@ -44,7 +47,7 @@ test('percentiles are those of the values, also when they were recorded in two p
   t.is(new LatencyHistogram().percentile(99), 0);
 });
 
-test('it says what the HDR histogram of Node says, of which released figures are', (t) => {
+test('it agrees with the HDR histogram of Node, which produced the released figures', (t) => {
   const micros = fc.oneof(fc.integer({ min: 1, max: 5000 }), fc.integer({ min: 1, max: 3_600_000_000 }));
   fc.assert(
     fc.property(fc.array(micros, { minLength: 1000, maxLength: 1000 }), (values) => {
@@ -67,7 +70,7 @@ test('it says what the HDR histogram of Node says, of which released figures are
   );
 });
 
-test('the rank of a percentile is the nearest, also where a product of fractions is a little too much', (t) => {
+test('a percentile uses the nearest rank, also when a floating-point product is slightly too large', (t) => {
   for (const thousands of [1, 2, 3, 7, 100]) {
     const histogram = new LatencyHistogram();
     for (let at = 0; at < thousands * 1000; at++) histogram.record(at < thousands * 999 ? 1 : 2000);

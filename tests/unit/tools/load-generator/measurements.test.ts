@@ -1,9 +1,9 @@
-/** Goal: what is counted where: by second, over all, before the beginning and after the end. */
+/** Goal: each operation is counted in the right place: per second, overall, in the warm-up or after the end. */
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import { Measurements } from '../../../../src/tools/load-generator/measurements.js';
 
-/** `latencyMs` long, answered at `finishedMs`. */
+/** An operation that took `latencyMs` and finished at `finishedMs`. */
 const answer = (finishedMs: number, latencyMs: number, sentAfterMs = 0) => ({
   dueMs: finishedMs - latencyMs,
   sentMs: finishedMs - latencyMs + sentAfterMs,
@@ -12,7 +12,7 @@ const answer = (finishedMs: number, latencyMs: number, sentAfterMs = 0) => ({
 
 const near = (found: number, expected: number): boolean => Math.abs(found - expected) <= expected * 0.002;
 
-test('each second has what was answered in it, and a second without an answer is there too', (t) => {
+test('each second has the responses that arrived in it, and a second without any is listed too', (t) => {
   const measurements = new Measurements(1000, 5000);
   measurements.succeeded(answer(1000, 1));
   measurements.succeeded(answer(1999, 3));
@@ -33,7 +33,7 @@ test('each second has what was answered in it, and a second without an answer is
   t.is(measurements.perSecond(5000), 0.75);
 });
 
-test('nothing counts that was answered in the warm-up, whenever it was due what was answered after it', (t) => {
+test('responses in the warm-up do not count, and later ones do, whenever they were due', (t) => {
   const measurements = new Measurements(1000, 2000);
   measurements.succeeded(answer(999, 1));
   measurements.didNotSucceed(new RingraftError('BUSY', 'later'), 999);
@@ -44,7 +44,7 @@ test('nothing counts that was answered in the warm-up, whenever it was due what 
   t.true(near(measurements.latencyMs().max, 400));
 });
 
-test('what is answered after the end has its latency, and is no throughput', (t) => {
+test('a response after the end counts for latency, but not for throughput', (t) => {
   const measurements = new Measurements(0, 1000);
   measurements.succeeded(answer(500, 1));
   measurements.succeeded(answer(3000, 2500, 2000));
@@ -82,7 +82,7 @@ test('a run that is ended early is measured until then, and one that ends in its
   t.deepEqual([cold.ok, cold.unknown, cold.seconds(2000), cold.perSecond(2000)], [0, 0, 0, 0]);
 });
 
-test('from two minutes on the first and the last minute stand beside each other', (t) => {
+test('a run of two minutes or more compares its first and last minute', (t) => {
   const run = (seconds: number): Measurements => {
     const measurements = new Measurements(0, seconds * 1000);
     for (let second = 0; second < seconds; second++) {

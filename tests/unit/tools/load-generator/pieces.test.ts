@@ -1,11 +1,11 @@
-/** Goal: every number is handed out once, so many pieces at a time, and none after a failure. */
+/** Goal: every number is handed out once, with bounded concurrency, and none after a failure. */
 import test from '#ava';
 import { inPieces } from '../../../../src/tools/load-generator/index.js';
 import { fc } from '../../../support/fast-check.js';
 
 const soon = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-test('pieces cover all numbers once, at most so many at a time', async (t) => {
+test('pieces cover all numbers once, within the concurrency limit', async (t) => {
   await fc.assert(
     fc.asyncProperty(fc.nat(200), fc.integer({ min: 1, max: 30 }), fc.integer({ min: 1, max: 9 }), async (...args) => {
       const [count, perPiece, atOnce] = args;
@@ -24,7 +24,7 @@ test('pieces cover all numbers once, at most so many at a time', async (t) => {
   );
 });
 
-test('after a failure none is begun', async (t) => {
+test('no piece starts after a failure', async (t) => {
   const begun: number[] = [];
   const work = async (from: number): Promise<void> => {
     begun.push(from);

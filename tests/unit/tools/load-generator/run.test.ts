@@ -1,4 +1,7 @@
-/** Goal: a run has a warm-up, a time that counts and last answers, and says when. Method: operations in virtual time. */
+/**
+ * Goal: a run has a warm-up, a measured phase and a wait for the last responses, and reports each transition. Method:
+ * operations in virtual time.
+ */
 import test from '#ava';
 import { pause, RingraftError } from '../../../../src/base/index.js';
 import { LoadRun } from '../../../../src/tools/load-generator/index.js';
@@ -6,7 +9,7 @@ import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const closed = (concurrency: number) => ({ type: 'closed', concurrency }) as const;
 
-test('what is answered in the warm-up does not count, and both edges are told once', async (t) => {
+test('responses in the warm-up do not count, and the start and the end are each reported once', async (t) => {
   const clock = new VirtualClock();
   const edges: [string, number][] = [];
   const run = new LoadRun({
@@ -38,7 +41,7 @@ test('what is answered in the warm-up does not count, and both edges are told on
   t.is(clock.armed, 0);
 });
 
-test('the last answer may come before the timer that ends the counting', async (t) => {
+test('the last response may arrive before the timer that ends the measurement', async (t) => {
   const clock = new VirtualClock();
   const edges: string[] = [];
   const run = new LoadRun({
@@ -59,7 +62,7 @@ test('the last answer may come before the timer that ends the counting', async (
   t.is(run.measurements.ok, 6);
 });
 
-test('whoever asks says which errors are counted; any other ends the run', async (t) => {
+test('the caller decides which errors are counted; any other ends the run', async (t) => {
   const clock = new VirtualClock();
   const runWith = (error: Error) =>
     new LoadRun({

@@ -1,4 +1,4 @@
-/** Programs of a local cluster are started with settings for their memory and threads; whoever set them otherwise is heard. */
+/** Goal: the processes of a local cluster start with memory and thread settings, which the environment can override. */
 import { readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
@@ -9,7 +9,7 @@ import { inDirectory } from '../../../support/temporary-directory.js';
 const names = ['GOMAXPROCS', 'MALLOC_ARENA_MAX', 'MALLOC_MMAP_THRESHOLD_', 'GLIBC_TUNABLES'];
 const script = `console.log(${JSON.stringify(names)}.map((name) => process.env[name]).join(' '))`;
 
-test.serial('what is started has settings for memory and threads; those of the environment come first', (t) =>
+test.serial('started processes get memory and thread settings, and those of the environment take precedence', (t) =>
   inDirectory('processes', async (directory) => {
     const log = join(directory, 'log');
     const run = async (): Promise<void> => {

@@ -1,4 +1,4 @@
-/** What a forced recovery decides from a survey, in situations that a simulation seldom reaches. */
+/** Goal: a forced recovery plans correctly from a survey, in situations that a simulation seldom reaches. */
 import test from '#ava';
 import { mayEnter } from '../../../../src/node/cluster/generations.js';
 import { foundingMap } from '../../../../src/node/cluster/index.js';
@@ -97,7 +97,7 @@ test('of two recoveries from one map, the one that removed more nodes wins, what
   t.false(mayEnter('n1' as never, first, second));
 });
 
-test('a survivor whose map went on after it thawed still enters the generation', (t) => {
+test('a survivor whose map advanced after it thawed still enters the generation', (t) => {
   const next = nextMap(planOf({ n1: {}, n4: {} }));
   t.true(mayEnter('n4' as never, { ...map, epoch: 9 }, next));
   t.false(mayEnter('n2' as never, map, next));

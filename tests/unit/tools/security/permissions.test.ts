@@ -1,6 +1,6 @@
 /**
- * Goal: the permissions of each user let through what it needs and nothing of another's.
- * Method: a list of subjects is asked of each user as NATS would; that NATS does the same shows tests/robustness/security.
+ * Goal: the permissions of each user allow what it needs and nothing of another user's. Method: a list of subjects is
+ * matched against each user's permissions as NATS would. tests/robustness/security shows that NATS agrees.
  */
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
@@ -36,7 +36,7 @@ const may = (patterns: readonly string[], subject: string): boolean =>
 const whoMay = (what: 'publish' | 'subscribe', subject: string): string =>
   everybody.filter((user) => may(users[user][what], subject)).join(' ');
 
-test('who may publish where', (t) => {
+test('each user may publish only to its own subjects', (t) => {
   const expected: Readonly<Record<string, string>> = {
     [subjects.nodeSubject('main', node)]: 'node admin',
     [subjects.scanSubject('main', node)]: 'node admin',
@@ -77,7 +77,7 @@ test('who may publish where', (t) => {
   for (const [subject, allowed] of Object.entries(expected)) t.is(whoMay('publish', subject), allowed, subject);
 });
 
-test('who may listen where', (t) => {
+test('each user may subscribe only to its own subjects', (t) => {
   const expected: Readonly<Record<string, string>> = {
     '_INBOX.node.x': 'node',
     '_INBOX.admin.x': 'admin',
@@ -143,7 +143,7 @@ test('no application reaches a bucket or a key it was not given', (t) => {
   );
 });
 
-test('applications are read from the command line, and what is none is refused', (t) => {
+test('applications are parsed from the command line, and invalid ones are refused', (t) => {
   t.deepEqual(parseApplications(['a:x', 'y.k.>', 'b:z']), [
     {
       name: 'a',

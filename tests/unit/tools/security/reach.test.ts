@@ -1,7 +1,8 @@
 /**
- * Goal: no subject that a generated permission allows reaches a bucket or a key outside the grants, whatever the names are.
- * Method: the wildcards of each permission are filled with tokens that mean something to a parser, and the subjects are sent, with bodies
- * and headers that name other keys, to the real public API and the real JetStream domain. The client behind them records what is asked.
+ * Goal: no subject that a generated permission allows reaches a bucket or a key outside the grants, whatever the names
+ * are. Method: the wildcards of each permission are filled with tokens that mean something to a parser, and the
+ * subjects are sent, with bodies and headers that name other keys, to the real public API and the real JetStream
+ * domain. The client behind them records each access.
  */
 import test from '#ava';
 import { nodeId, RingraftError, silentLogger } from '../../../../src/base/index.js';
@@ -30,7 +31,7 @@ import { fc } from '../../../support/fast-check.js';
 import { matches } from '../../../support/subjects.js';
 
 type Roots = { readonly cluster: string; readonly subjectPrefix: string; readonly jetstreamDomain: string };
-/** `key`: a key, or the beginning of all keys of a range. Without it only the bucket's settings are read. */
+/** `key` is a key, or the common prefix of a range. Without it only the bucket's settings are read. */
 type Access = { readonly method: string; readonly bucket: string; readonly key?: string; readonly isWrite?: boolean };
 type Request = { readonly body?: string | object; readonly headers?: Readonly<Record<string, string>> };
 type Operation = { readonly op: string; readonly key: Buffer };
@@ -41,7 +42,7 @@ const readMethods = new Set<string>(
 );
 const stopped = new RingraftError('NO_LEADER', 'the request ends here');
 
-/** The longest beginning that all keys of a scan share. */
+/** The longest prefix that all keys of a scan share. */
 function beginningOf(options: ScanOptions): string {
   const { gte, lt } = scanBounds(options) ?? {};
   const prefix = String(options.prefix ?? '');
@@ -55,7 +56,7 @@ function partsOf(value: unknown): readonly { readonly bucket?: string; readonly 
   return 'key' in value ? [value as { key: Buffer }] : Object.values(value).flatMap(partsOf);
 }
 
-/** A door that calls any other method throws a TypeError, which fails the test. */
+/** An API that calls any other method throws a TypeError, which fails the test. */
 function recordingClient(accesses: Access[]): RingraftClient {
   const stop = (...asked: readonly Access[]): never => {
     for (const access of asked) accesses.push(access);
@@ -87,7 +88,7 @@ function recordingClient(accesses: Access[]): RingraftClient {
   return client as unknown as RingraftClient;
 }
 
-/** Both doors of a node. `send` resolves with what the request asked of the store. */
+/** Starts both APIs of a node. `send` resolves with the store accesses that the request caused. */
 function startDoors({ cluster, subjectPrefix: prefix, jetstreamDomain: domain }: Roots) {
   const listeners: { readonly pattern: readonly string[]; readonly handle: (message: BusMessage) => void }[] = [];
   const accesses: Access[] = [];
@@ -226,7 +227,7 @@ test('an application with a whole bucket may use every endpoint on it', (t) => {
   );
 });
 
-test('an application hears announcements of its grants, and of nothing else', (t) => {
+test('an application receives the announcements of its grants, and no others', (t) => {
   const anyKey = fc.array(oneOf([...keyTokens, '', ' ', '*', '>']), { minLength: 1, maxLength: 4 });
   let heard = 0;
   const property = fc.property(anyRoots, anyGrants, anyKey, (roots, grants, tokens) => {
@@ -243,7 +244,7 @@ test('an application hears announcements of its grants, and of nothing else', (t
   t.true(heard > 0);
 });
 
-test('only nodes hear requests, and only nodes send responses, announcements and messages between nodes', (t) => {
+test('only nodes receive requests, and only nodes send responses, announcements and messages between nodes', (t) => {
   const property = fc.property(anyRoots, anyGrants, anyTokens, (roots, grants, tail) => {
     const { cluster, subjectPrefix } = roots;
     const relay = relaySubject(cluster, nodeId('n1'));

@@ -1,6 +1,7 @@
 /**
- * Goal: a refresh adds the rights that a directory lacks, removes the wildcards of earlier versions, and leaves every other character of its nats-server.conf alone.
- * Method: directories as this version writes them, with rights taken out and things put in as people do.
+ * Goal: a refresh adds the permissions that a directory lacks, removes the wildcards of earlier versions, and leaves
+ * every other character of its nats-server.conf alone. Method: directories as this version writes them, with
+ * permissions removed and typical manual edits added.
  */
 import {
   chmodSync,
@@ -119,7 +120,7 @@ test('lists are found in every form that nats-server takes', async (t) => {
   }
 });
 
-test('what a wider right covers is not added, and who is not limited gets no limits', async (t) => {
+test('a permission that a wider one covers is not added, and an unrestricted user stays unrestricted', async (t) => {
   const { directory, text, change } = await place(t);
   change(withoutWatch, '');
   change('"kv.get.carts.web.>"', '"kv.*.carts.web.>"');
@@ -130,7 +131,7 @@ test('what a wider right covers is not added, and who is not limited gets no lim
   t.is(text(), before);
 });
 
-test('a user whose rights cannot be found is named, and the others get theirs', async (t) => {
+test('a user whose permissions cannot be found is named, and the other users get theirs', async (t) => {
   const { directory, change } = await place(t);
   change('"_kv.main.map"', '');
   change(/(# app-web\n.*?publish: )\[.*?\]/s, '$1$WEB');
@@ -168,7 +169,7 @@ test('a directory that cannot be written or is half written says so, and stays a
   const refresh = () => refreshSecureDirectory(directory);
   change(withoutWatch, '');
   const before = text();
-  // Where the new text would be written first: nobody can, not even root.
+  // A directory at the path of the temporary file makes the write fail, even for root.
   mkdirSync(`${path}.new`);
   t.throws(refresh, { code: 'CONFIG', message: /cannot write .*nothing was changed, .* missing for app-web: / });
   t.is(text(), before);
@@ -206,7 +207,7 @@ test('a configuration is read as nats-server reads it', (t) => {
   }
 });
 
-test('one right covers another', (t) => {
+test('one permission can cover another', (t) => {
   const covered = ['a.b a.b', 'a.b a.*', 'a.b a.>', 'a.* a.*', 'a.* a.>', 'a.> a.>', 'a.b.> a.>', 'a.b.> *.b.>', 'a >'];
   const apart = [
     'a a.>',
@@ -224,7 +225,7 @@ test('one right covers another', (t) => {
   for (const pair of apart) t.false(isCovered(...(pair.split(' ') as [string, string])), pair);
 });
 
-test('a JetStream domain that the configuration has got since brings its rights', async (t) => {
+test('a JetStream domain that was configured later gets its permissions', async (t) => {
   const { directory } = await place(t);
   const path = join(directory, 'cluster.config.json');
   writeFileSync(path, JSON.stringify({ ...JSON.parse(readFileSync(path, 'utf8')), jetstreamDomain: 'd' }));

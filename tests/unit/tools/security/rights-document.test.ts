@@ -22,7 +22,7 @@ const real: Readonly<Record<string, Permissions>> = {
   '`app-NAME` with `bucket.tokens.>`': ofApplication(['<tokens>']),
 };
 
-/** What each has besides where there is a JetStream domain. */
+/** The additional permissions when there is a JetStream domain. */
 const inDomain = (permissions: (roots: SubjectRoots) => Permissions): readonly string[] => {
   const { publish, subscribe } = permissions({ ...roots, jetstreamDomain: '<domain>' });
   return [...publish, ...subscribe].filter((subject) => subject.startsWith('$JS.')).sort();
@@ -46,7 +46,7 @@ const sorted = ({ publish, subscribe }: Permissions): Permissions => ({
   subscribe: subscribe.toSorted(),
 });
 
-test('the table of rights in docs/security.md is what the server is told', (t) => {
+test('the table of permissions in docs/security.md matches the server configuration', (t) => {
   const rows = [...readFileSync('docs/security.md', 'utf8').matchAll(/^\| (.+?) \| (`.+`) \| (`.+`) \|$/gm)];
   const told = Object.fromEntries(
     rows.map(([, user = '', publish = '', subscribe = '']) => [
@@ -57,7 +57,7 @@ test('the table of rights in docs/security.md is what the server is told', (t) =
   t.deepEqual(told, Object.fromEntries(Object.entries(real).map(([user, permissions]) => [user, sorted(permissions)])));
 });
 
-test('so is the table of what a JetStream domain adds', (t) => {
+test('the table of what a JetStream domain adds matches the server configuration', (t) => {
   const rows = [
     ...readFileSync('docs/security.md', 'utf8').matchAll(/^\| (.+?) \| (?:publishes|subscribes to) (`.+`) \|$/gm),
   ];

@@ -1,4 +1,7 @@
-/** `node dist/tests/unit/tools/backup/model/main.js [runs] [mistake] [first seed]`: as many runs as you like. */
+/**
+ * Runs the backup model any number of times: `node dist/tests/unit/tools/backup/model/main.js [runs] [mistake] [first
+ * seed]`.
+ */
 import { type Mistake, playRuns } from './play.js';
 
 const [runs = '100000', name = 'none', from = '1'] = process.argv.slice(2);

@@ -1,4 +1,7 @@
-/** Where backups lie: each shard as a whole, or what changed in it since an earlier one. Put together it has to be what was copied. */
+/**
+ * The model's backup storage. It holds each shard in full or as an increment on an earlier backup. A chain must
+ * reassemble to the state that was copied.
+ */
 import type { Rules } from './rules.js';
 import type { State } from './state.js';
 
@@ -13,7 +16,7 @@ export class Place {
 
   constructor(private readonly rules: Rules) {}
 
-  /** Throws where what was put together is not what there was. */
+  /** Throws if the reassembled state differs from the copied one. */
   add(cut: number, copies: readonly State[], pick: (count: number) => number): void {
     const base = this.taken.length === 0 ? undefined : this.taken[pick(this.taken.length)];
     const shards = copies.map((copy, at) => {
@@ -25,7 +28,7 @@ export class Place {
     this.taken.push({ cut, shards });
   }
 
-  /** The revision from which on the shard can tell everything; undefined: it cannot. */
+  /** The revision since which the shard can report every change, or undefined if it cannot. */
   private since(copy: State, cut: number, revision: number): number | undefined {
     const since = this.rules.knowsTheCut ? copy.cuts.get(cut) : revision;
     if (since === undefined || (copy.removalsFrom > since && this.rules.looksAtDeletions)) return undefined;

@@ -1,4 +1,4 @@
-/** Runs of the model, one seed after the other. */
+/** Runs the backup model for consecutive seeds. */
 import { messageOf } from '../../../../../src/base/index.js';
 import { mistakes, type Rules, rulesAsTheyAre } from './rules.js';
 import { Run } from './run.js';
@@ -7,9 +7,9 @@ export type Mistake = keyof typeof mistakes;
 export type Failure = { readonly seed: number; readonly wrong: string };
 
 export type Played = {
-  /** Backups that were whole. */
+  /** The number of backups that completed. */
   readonly backups: number;
-  /** undefined: nothing was wrong. */
+  /** Undefined if no run failed. */
   readonly failure: Failure | undefined;
 };
 

@@ -1,23 +1,26 @@
-/** The rules of "hold, cut, go on", and of backups that build on others, as they are; and mistakes that the model has to find. */
+/**
+ * The rules of the consistent-cut protocol (hold writes, cut, resume) and of incremental backups, and the mutants that
+ * the model must detect.
+ */
 
 export type Rules = {
-  /** A barrier counts in the term alone in which its leader held. */
+  /** A barrier is valid only in the term in which its leader held writes. */
   readonly looksAtTheTerm: boolean;
-  /** What other shards are told of a decided transaction waits as every write does. */
+  /** The second phase of a decided transaction is held like any other write. */
   readonly holdsFinish: boolean;
-  /** A leader that went on before its barrier takes none any more. */
+  /** A leader that resumed writes before its barrier no longer accepts the barrier. */
   readonly looksAtTheEnd: boolean;
-  /** No barrier is asked for before every leader holds. */
+  /** No barrier is requested until every leader holds writes. */
   readonly waitsForAll: boolean;
-  /** Of a key that a transaction has the copy holds what was decided. */
+  /** For a key locked by a transaction, the copy holds the decided outcome. */
   readonly settlesLocks: boolean;
-  /** A shard tells what has changed only where it knows of every key that went since the base. */
+  /** A shard serves an increment only if it has a record of every key deleted since the base. */
   readonly looksAtDeletions: boolean;
-  /** And only where it remembers the very cut of the base. */
+  /** A shard serves an increment only if it remembers the exact cut of the base. */
   readonly knowsTheCut: boolean;
-  /** A key that a transaction has is told of, whenever it was written. */
+  /** An increment includes every key that a transaction has locked, whenever it was written. */
   readonly tellsSettledKeys: boolean;
-  /** Of a key that went and came back its value holds. */
+  /** For a key that was deleted and written again, the value wins over the deletion. */
   readonly valuesWin: boolean;
 };
 

@@ -1,6 +1,8 @@
 /**
- * A random run: transfers between accounts of different shards, a writer who writes to one shard after he was answered by another, keys that
- * come and go, leaders that change, a cluster that is set up anew, and backups in the midst of it, each built on an earlier one. Whoever does something yields wherever others may come between.
+ * One random run of the backup model: transfers between accounts on different shards, a client that writes to one shard
+ * after another shard has acknowledged, keys that are created and deleted, leader changes, a cluster that is
+ * re-created, and concurrent backups, each based on an earlier one. Every activity yields wherever another one may
+ * interleave.
  */
 import { type Random, randomBetween, seededRandom } from '../../../../../src/base/index.js';
 import { Place } from './place.js';
@@ -21,10 +23,10 @@ export class Run {
   private activities: Activity[] = [];
   private now = 0;
   private lastId = 0;
-  /** Written everywhere, one shard after another. */
+  /** The last value that was written to all shards, one shard after another. */
   private written = 0;
   private readonly often: Readonly<Record<'transfers' | 'elections' | 'backups', number>>;
-  /** Backups that were whole. */
+  /** The number of backups that completed. */
   backups = 0;
 
   constructor(
@@ -67,14 +69,14 @@ export class Run {
     else if (this.activities.length > 0) this.goOn(this.between(0, this.activities.length - 1));
   }
 
-  /** Under the same name, and with the same place for backups. */
+  /** Re-creates the cluster with the same name and the same backup storage. */
   private startAnew(): void {
     this.shards = this.newShards();
     this.written = 0;
     this.activities = [this.writeOn()];
   }
 
-  /** Nobody waits for it. */
+  /** Changes a key without waiting for the result. */
   private change(shard: Shard, key: string): void {
     const isPut = this.between(0, 1) === 0;
     shard.ask(shard.leader, isPut ? { kind: 'set', key, value: ++this.lastId } : { kind: 'remove', key });
@@ -90,12 +92,12 @@ export class Run {
     else shard.elect(node, this.between(0, 3));
   }
 
-  /** Most know who leads. */
+  /** Usually the current leader, but sometimes a stale guess. */
   private leaderOf(shard: Shard): Node {
     return this.between(0, 5) === 0 ? this.pick(shard.nodes) : shard.leader;
   }
 
-  /** undefined: nobody answered. */
+  /** Returns undefined if there was no response. */
   private *ask(shard: Shard, command: Command): Activity<boolean | undefined> {
     yield;
     const asked: Asked = shard.ask(this.leaderOf(shard), command);
@@ -124,7 +126,7 @@ export class Run {
     const prepared = yield* this.ask(other, { kind: 'prepare', attempt, key: 'account', by: 1 });
     const decided =
       prepared === true ? yield* this.ask(home, { kind: 'decide', attempt, key: 'account', by: -1 }) : undefined;
-    // What became of a question without an answer home alone knows.
+    // Only the primary shard knows the outcome of a request that got no response.
     const isDecided = decided ?? (yield* this.untilAnswered(home, { kind: 'abort', attempt }));
     yield* this.untilAnswered(other, { kind: 'finish', attempt, isDecided });
     yield* this.untilAnswered(home, { kind: 'forget', attempt });
@@ -152,7 +154,7 @@ export class Run {
     }
   }
 
-  /** `before`: what was written everywhere when the backup began. */
+  /** `before` is the value that all shards had when the backup began. */
   private judge(cut: number, copies: readonly State[], before: number): void {
     this.backups++;
     if (this.rules.settlesLocks) settle(copies);
@@ -167,7 +169,7 @@ export class Run {
   }
 }
 
-/** What was decided in one copy is done in the others; nothing else is. */
+/** Applies a transaction in all copies if one copy holds its commit decision, and no other transaction. */
 function settle(copies: readonly State[]): void {
   const decided = new Set(copies.flatMap((copy) => [...copy.decided]));
   for (const copy of copies) {

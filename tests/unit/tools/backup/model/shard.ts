@@ -1,6 +1,6 @@
 /**
- * One shard of the model: a log, and the nodes that lead it one after another. Who was deposed does not know it at first: what he proposes
- * is lost. Of what was proposed and is not committed the next leader may have a part.
+ * One shard of the model: a log and its successive leaders. A deposed leader does not know it at first, and its
+ * proposals are lost. The next leader may keep some of the uncommitted entries.
  */
 import type { Rules } from './rules.js';
 import { type Command, State } from './state.js';
@@ -10,7 +10,7 @@ type Entry = { readonly command: Command; readonly asked: Asked };
 type Hold = { readonly cut: number; readonly term: number; readonly endsAt: number };
 
 export class Node {
-  /** In which it leads, as far as it knows; 0: it does not. */
+  /** The term in which the node believes it leads, or 0 if it does not. */
   term = 0;
   hold: Hold | undefined;
   waiting: Entry[] = [];
@@ -19,11 +19,11 @@ export class Node {
 export class Shard {
   readonly nodes = [new Node(), new Node(), new Node()] as const;
   readonly state = new State();
-  /** By the cut that they are of. */
+  /** The copies of the state, by cut. */
   readonly copies = new Map<number, State>();
   leader: Node = this.nodes[0];
   private term = 1;
-  /** Not committed yet. */
+  /** The uncommitted entries. */
   private open: Entry[] = [];
 
   constructor(
@@ -33,7 +33,7 @@ export class Shard {
     this.leader.term = 1;
   }
 
-  /** `kept`: how much of what is open the new leader has. */
+  /** `kept` is the number of uncommitted entries that the new leader has. */
   elect(node: Node, kept: number): void {
     this.open = this.open.slice(0, kept);
     this.term++;
@@ -42,7 +42,7 @@ export class Shard {
     node.waiting = [];
   }
 
-  /** Who was deposed hears of it. */
+  /** A deposed leader learns that it was deposed. */
   notice(node: Node): void {
     if (node === this.leader) return;
     node.term = 0;
@@ -65,14 +65,14 @@ export class Shard {
     if (node.term === this.term) this.open.push(entry);
   }
 
-  /** Gives whether it does. */
+  /** Returns whether the node now holds writes. */
   holdFor(node: Node, cut: number, time: number): boolean {
     if (node.term === 0) return false;
     node.hold = { cut, term: node.term, endsAt: this.now() + time };
     return true;
   }
 
-  /** Puts the barrier into the log, and lets everything go on. False: it counts for nothing. */
+  /** Appends the barrier to the log and resumes writes. Returns false if the barrier is invalid. */
   cut(node: Node, cut: number): boolean {
     const { hold, term } = node;
     if (hold?.cut !== cut || term === 0) return false;
@@ -88,7 +88,7 @@ export class Shard {
     for (const entry of node.waiting.splice(0)) this.propose(node, entry);
   }
 
-  /** The first of what is open is on a majority. */
+  /** Commits the first uncommitted entry. */
   commit(): void {
     const entry = this.open.shift();
     if (entry === undefined) return;
@@ -101,11 +101,11 @@ export class Shard {
     for (const node of this.nodes) if (node.hold !== undefined && !this.isHeld(node)) this.letGo(node);
   }
 
-  /** The time of the hold is over, or its term: what waited goes on. */
+  /** Ends the hold, because it timed out or its term ended. The held writes proceed. */
   private letGo(node: Node): void {
     const { hold } = node;
     this.release(node);
-    // The mistakes need to know that there was one.
+    // The mutants need to know that there was a hold.
     node.hold = hold;
   }
 }

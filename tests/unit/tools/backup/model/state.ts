@@ -1,13 +1,13 @@
-/** What a shard of the model holds, and what the entries of its log do to that. */
+/** The state machine of a shard in the backup model. */
 
 export type Command =
   | { readonly kind: 'set'; readonly key: string; readonly value: number }
   | { readonly kind: 'remove'; readonly key: string }
-  /** Locks the account, and says what becomes of it. */
+  /** Locks the account and records its pending change. */
   | { readonly kind: 'prepare'; readonly attempt: number; readonly key: string; readonly by: number }
-  /** In the shard that decides: its own account changes in the same entry. */
+  /** The commit decision on the primary shard, whose own account changes in the same entry. */
   | { readonly kind: 'decide'; readonly attempt: number; readonly key: string; readonly by: number }
-  /** Unless it was decided by now it never will be. */
+  /** Aborts the attempt unless it is already committed. */
   | { readonly kind: 'abort'; readonly attempt: number }
   | { readonly kind: 'finish'; readonly attempt: number; readonly isDecided: boolean }
   | { readonly kind: 'forget'; readonly attempt: number }
@@ -20,16 +20,16 @@ export class State {
   readonly locks = new Map<number, Lock>();
   readonly decided = new Set<number>();
   private readonly aborted = new Set<number>();
-  /** Every change has one. */
+  /** Every change gets a new revision. */
   revision = 0;
-  /** Of what each key holds. */
+  /** The revision of each key's current value. */
   readonly revisions = new Map<string, number>();
-  /** Keys that went, by the revisions of that; all after `removalsFrom`. */
+  /** The deleted keys by revision of the deletion. Complete after `removalsFrom`. */
   readonly removals = new Map<number, string>();
   removalsFrom = 0;
-  /** At which revision backups had the shard. */
+  /** The shard's revision at each cut. */
   readonly cuts = new Map<number, number>();
-  /** In a copy: what was decided elsewhere is done here. */
+  /** In a copy: the keys to which a transaction decided on another shard was applied. */
   readonly settled = new Set<string>();
 
   copy(): State {
@@ -58,13 +58,13 @@ export class State {
     this.put(key, (this.values.get(key) ?? 0) + by);
   }
 
-  /** Of a copy. */
+  /** Applies a locked change to a copy. */
   settle({ key, by }: Lock): void {
     this.values.set(key, (this.values.get(key) ?? 0) + by);
     this.settled.add(key);
   }
 
-  /** The oldest records of keys that went are let go of. */
+  /** Drops the oldest removal records. */
   trim(count: number): void {
     for (const revision of [...this.removals.keys()].slice(0, count)) {
       this.removals.delete(revision);
@@ -72,7 +72,7 @@ export class State {
     }
   }
 
-  /** Gives whether it did what was wanted; of `abort` whether it had been decided. */
+  /** Returns whether the command succeeded; for `abort`, whether the attempt was already committed. */
   apply(command: Command): boolean {
     switch (command.kind) {
       case 'set':

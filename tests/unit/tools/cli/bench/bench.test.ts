@@ -1,4 +1,4 @@
-/** Goal: `kvctl bench` from its arguments to what it prints. Method: a client that answers in virtual milliseconds. */
+/** Goal: `kvctl bench` works from its arguments to its output. Method: a client that responds in virtual time. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -9,7 +9,7 @@ import { FakeClient, kvctl, type RunOptions } from '../../../../support/fake-cli
 import { aBucket, aClusterMap } from '../../../../support/maps.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 
-/** Answers each operation after so long. */
+/** Responds to each operation after a given delay. */
 class SlowClient extends FakeClient {
   constructor(
     private readonly clock: Clock,
@@ -78,7 +78,7 @@ test('an open loop reports the rate, its latencies and each second of it', async
   t.is(found.minutes, undefined);
 });
 
-test('a rate that cannot be kept is told, with what waited and what was never sent', async (t) => {
+test('a rate that cannot be sustained is reported, with the queued and the unsent operations', async (t) => {
   const argv = ['--rate', '1000', '--max-in-flight', '1', '-S', '2', '--warmup', '0', '-t', '1s'];
   const found = await jsonOf(...argv);
   t.like(found.rate, { asked: 1000, achieved: 249.5, isKept: false, mostInFlight: 1, mostWaiting: 1500 });
@@ -93,7 +93,7 @@ test('a rate that cannot be kept is told, with what waited and what was never se
   );
 });
 
-test('a closed loop has so many in flight, and no rate', async (t) => {
+test('a closed loop has a fixed number of operations in flight, and no rate', async (t) => {
   const found = await jsonOf('-C', '10', '-S', '1', '--warmup', '0');
   t.is(found.perSecond, 2490, 'what is answered at the end is after it');
   t.like(found.setting, { loop: 'closed', concurrency: 10 });
@@ -102,7 +102,7 @@ test('a closed loop has so many in flight, and no rate', async (t) => {
   t.regex(text, /^OP +IN FLIGHT +VALUE +PER SECOND +P50 ms +P99 ms +P99\.9 ms +MAX ms +ERRORS\nput +256 /);
 });
 
-test('reads find what they read, and say how they read', async (t) => {
+test('the keys that are read exist, and the report says how they were read', async (t) => {
   const { client, out } = await bench(['--op', 'get', '-N', '50', '-S', '1', '-C', '2', '-o', 'json']);
   t.is(client.entries.size, 50);
   t.is(JSON.parse(out.toString()).setting.consistency, 'linearizable');
@@ -120,7 +120,7 @@ test('a run of two minutes compares its last minute with its first', async (t) =
   );
 });
 
-test('errors are counted by what they are', async (t) => {
+test('errors are counted by kind', async (t) => {
   const client = new FakeClient();
   client.failure = new RingraftError('TIMEOUT', 'no answer', { happened: 'unknown' });
   const clock = new VirtualClock();
@@ -143,7 +143,7 @@ test('Ctrl-C ends it early with the report of what was done, and exit code 130',
   t.like(JSON.parse(json.out.toString()), { isInterrupted: true, ok: 0, seconds: 0 });
 });
 
-test('against an earlier run: the change of each figure, and a warning for each setting that differs', async (t) => {
+test('a comparison with an earlier run shows the change of each metric, and warns of each setting that differs', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'bench test '));
   t.teardown(() => rmSync(directory, { recursive: true }));
   const path = join(directory, 'before.json');
@@ -161,7 +161,7 @@ test('against an earlier run: the change of each figure, and a warning for each 
   t.true(change.figures.p50.percent < -50);
 });
 
-test('what cannot be compared with ends with exit code 2 before anything is sent', async (t) => {
+test('an unusable baseline gives exit code 2 before anything is sent', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'bench test '));
   t.teardown(() => rmSync(directory, { recursive: true }));
   const path = join(directory, 'other.json');
@@ -177,7 +177,7 @@ test('what cannot be compared with ends with exit code 2 before anything is sent
   }
 });
 
-test('options that do not go together are refused', async (t) => {
+test('incompatible options are refused', async (t) => {
   for (const argv of [
     ['--rate', '0'],
     ['--rate', '80%'],
@@ -192,7 +192,7 @@ test('options that do not go together are refused', async (t) => {
   }
 });
 
-test('the live view is drawn on a terminal, and not beside -o json or in a file', async (t) => {
+test('the live view is drawn on a terminal, but not with -o json or into a file', async (t) => {
   const argv = ['--rate', '100', '-S', '3', '--warmup', '0'];
   const live = await bench(argv, { errIsTTY: true });
   t.regex(live.err, /put, 100\/s {2}█+░+ {2}2 of 3 s/);

@@ -1,4 +1,4 @@
-/** Goal: an earlier run is read or refused with a reason, and a change is what it says. */
+/** Goal: an earlier run is loaded or refused with a reason, and the reported changes are correct. */
 import test from '#ava';
 import { changeOf, comparisonOf } from '../../../../../src/tools/cli/bench/comparison.js';
 import { parseEarlierRun } from '../../../../../src/tools/cli/bench/earlier-run.js';
@@ -25,7 +25,7 @@ const run: BenchResult = {
   clientCpuCores: 0.5,
 };
 
-test('what -o json printed is read again, whatever else stands in it', (t) => {
+test('the output of -o json is read back, and extra fields are ignored', (t) => {
   const { setting, perSecond } = parseEarlierRun(JSON.stringify({ ...run, change: {}, later: [1] }), 'a.json');
   t.deepEqual([setting, perSecond], [run.setting, 5000]);
 });
@@ -47,7 +47,7 @@ test('anything else is refused, with the file and a reason', (t) => {
   }
 });
 
-test('a change is in percent of the earlier figure, and nothing where that was none', (t) => {
+test('a change is a percentage of the earlier value, and absent if that was zero', (t) => {
   t.deepEqual(changeOf(200, 150), { earlier: 200, now: 150, percent: -25 });
   t.is(changeOf(0, 3).percent, null);
   t.deepEqual([12.34, -12.34, 0, -0.04, 0.04, null].map(signedPercent), [
@@ -60,7 +60,7 @@ test('a change is in percent of the earlier figure, and nothing where that was n
   ]);
 });
 
-test('figures then and now stand beside each other, settings that differ are named', (t) => {
+test('earlier and current metrics appear side by side, and differing settings are named', (t) => {
   const now: BenchResult = {
     ...run,
     setting: { loop: 'closed', operation: 'put', bucket: 'default', concurrency: 64, valueBytes: 1024 },

@@ -1,4 +1,4 @@
-/** Goal: what is drawn of a run while it goes on, and that it is gone afterwards. */
+/** Goal: the live view shows the progress of a run, and is erased afterwards. */
 import { PassThrough } from 'node:stream';
 import test from '#ava';
 import { LiveView, liveLines, type Viewed } from '../../../../../src/tools/cli/bench/live-view.js';
@@ -6,7 +6,7 @@ import { sparkline } from '../../../../../src/tools/cli/bench/sparkline.js';
 import { Measurements } from '../../../../../src/tools/load-generator/measurements.js';
 import { VirtualClock } from '../../../../support/virtual-clock.js';
 
-test('a sparkline shows the highest as a full bar, a little as a low one, and nothing as a gap', (t) => {
+test('a sparkline shows the maximum as a full bar, a small value as a low bar, and zero as a gap', (t) => {
   t.is(sparkline([0, 1, 50, 99, 100]), ' ▁▄██');
   t.is(sparkline([7, 7]), '██');
   t.is(sparkline([0, 0]), '  ');
@@ -14,7 +14,7 @@ test('a sparkline shows the highest as a full bar, a little as a low one, and no
   t.is(sparkline([1, 2, 3, 4, 5, 6, 7, 8]), '▁▂▃▄▅▆▇█');
 });
 
-/** Two seconds of warm-up, then in each second so many answers, `latencyMs` late. */
+/** Two seconds of warm-up, then `perSecond` responses in each second, with a latency of `latencyMs`. */
 function viewed(perSecond: readonly number[], nowMs: number, waiting = 0): Viewed {
   const measurements = new Measurements(2000, 62_000);
   perSecond.forEach((answers, second) => {
@@ -28,14 +28,14 @@ function viewed(perSecond: readonly number[], nowMs: number, waiting = 0): Viewe
   return { title: 'put, 5,000/s', nowMs, startMs: 0, endMs: 62_000, measurements, load };
 }
 
-test('before the first second is over there are only its progress and what is under way', (t) => {
+test('during the first second only the progress and the operations in flight are shown', (t) => {
   const lines = liveLines(viewed([], 1000));
   t.is(lines.length, 2);
   t.regex(lines[0] ?? '', /^put, 5,000\/s {2}█{12}░{12} {2}1 of 2 s of warm-up$/);
   t.is(lines[1], '1,234 in flight; 0 failed, 0 unknown');
 });
 
-test('then come latencies of the last second and of all, throughput and the row of bars', (t) => {
+test('later the view shows recent and overall latencies, throughput and the sparkline', (t) => {
   const lines = liveLines(viewed([10, 0, 20], 5000, 77));
   t.regex(lines[0] ?? '', /█░{23} {2}3 of 60 s$/);
   t.is(lines[1], '1,234 in flight, 77 due and waiting; 0 failed, 0 unknown');
@@ -45,18 +45,18 @@ test('then come latencies of the last second and of all, throughput and the row 
   t.is(lines[5], '▄ █  0 to 20/s');
 });
 
-test('of a long run the last 40 seconds are drawn', (t) => {
+test('a long run shows its last 40 seconds', (t) => {
   const seconds = Array.from({ length: 50 }, (_, at) => at + 1);
   const last = liveLines(viewed(seconds, 52_000)).at(-1) ?? '';
   t.is([...(last.split(' ')[0] ?? '')].length, 40);
   t.regex(last, / 11 to 50\/s$/);
 });
 
-test('while the last answers are waited for it says so', (t) => {
+test('the view says when it is waiting for the last responses', (t) => {
   t.regex(liveLines(viewed([1], 62_500))[0] ?? '', /█{24} {2}60 of 60 s, waiting for the last answers$/);
 });
 
-test('it is redrawn twice a second in its place, cut to the terminal, and wiped away at the end', async (t) => {
+test('the view is redrawn in place twice a second, clipped to the terminal, and erased at the end', async (t) => {
   const clock = new VirtualClock();
   const written: string[] = [];
   const err = Object.assign(new PassThrough(), { isTTY: true, columns: 30 });

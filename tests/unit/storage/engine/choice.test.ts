@@ -1,6 +1,7 @@
 /**
- * Goal: a state is opened with the engine that wrote it, and a new one finds an engine on every machine. Method: directories that engines
- * wrote; a process in which the binding of RocksDB does not load, as on machines that it has no build for.
+ * Goal: a state is opened with the engine that wrote it, and a new state gets an engine on every machine. Method:
+ * directories written by each engine, and a process in which the RocksDB binding does not load, as on an unsupported
+ * platform.
  */
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
@@ -13,7 +14,7 @@ import { inDirectory } from '../../../support/temporary-directory.js';
 
 const engineModule = pathToFileURL(join(packageRoot(), 'dist', 'src', 'storage', 'engine', 'index.js')).href;
 
-/** What `chooseEngine` gives, or the message it throws, in a process without RocksDB. */
+/** Returns the result of `chooseEngine`, or its error message, in a process without RocksDB. */
 function chosenWithoutRocksdb(asked: EngineType | undefined, path: string): { type?: string; lack?: string } | string {
   const program = `import { chooseEngine } from ${JSON.stringify(engineModule)};
     const said = await chooseEngine(${JSON.stringify(asked)}, [${JSON.stringify(path)}]).catch(({ message }) => message);
@@ -30,7 +31,7 @@ async function written(directory: string, type: EngineType): Promise<string> {
   return path;
 }
 
-test('without a word in the configuration a state keeps the engine that wrote it, and a new one gets RocksDB', (t) =>
+test('without a configured engine a state keeps the one that wrote it, and a new state gets RocksDB', (t) =>
   inDirectory('choice', async (directory) => {
     t.deepEqual(await chooseEngine(undefined, [join(directory, 'new')]), { type: 'rocksdb' });
     for (const type of engineTypes) {
@@ -39,13 +40,13 @@ test('without a word in the configuration a state keeps the engine that wrote it
     }
   }));
 
-test('where RocksDB does not load a new state gets the other engine, and says why', (t) =>
+test('if RocksDB does not load, a new state gets the other engine and the reason is reported', (t) =>
   inDirectory('choice', async (directory) => {
     t.like(chosenWithoutRocksdb(undefined, join(directory, 'new')), { type: 'classic-level' });
     t.regex(JSON.stringify(chosenWithoutRocksdb(undefined, join(directory, 'new'))), /"lack":"No native build/);
   }));
 
-test('a build of RocksDB that the system cannot load is given as the reason', (t) =>
+test('a RocksDB build that the system cannot load is reported as the reason', (t) =>
   inDirectory('choice', async (directory) => {
     const builds = join(directory, 'nothing', 'prebuilds', `${process.platform}-${process.arch}`);
     mkdirSync(builds, { recursive: true });
@@ -55,7 +56,7 @@ test('a build of RocksDB that the system cannot load is given as the reason', (t
     t.regex(JSON.stringify(chosen), /"lack":"[^"]*node\.napi\.node/);
   }));
 
-test('where RocksDB does not load and has to be it, that is said and nothing else is taken', (t) =>
+test('if RocksDB is required and does not load, that is an error without a fallback', (t) =>
   inDirectory('choice', async (directory) => {
     const path = await written(directory, 'rocksdb');
     t.regex(String(chosenWithoutRocksdb(undefined, path)), /was written by RocksDB, which does not load/);

@@ -1,7 +1,7 @@
 import test from '#ava';
 import { Deletions } from '../../../../src/storage/engine/index.js';
 
-/** As the engines do, a batch at a time. */
+/** Records deletions one batch at a time, as the engines do. */
 function deleteKeys(deletions: Deletions, keys: readonly string[]): void {
   deletions.add(keys.flatMap((key) => deletions.sample(Buffer.from(key)) ?? []));
 }
@@ -9,7 +9,7 @@ function deleteKeys(deletions: Deletions, keys: readonly string[]): void {
 const keysOf = (kind: string, count: number): string[] =>
   Array.from({ length: count }, (_, i) => `${kind}${String(i).padStart(7, '0')}`);
 
-test('a sample tells how many keys were deleted, and where, however many they were', (t) => {
+test('the sample shows how many keys were deleted and where, for any number of them', (t) => {
   for (const count of [100, 5000, 100_000, 1_000_000]) {
     const deletions = new Deletions();
     deleteKeys(deletions, keysOf('k', count));
@@ -22,7 +22,7 @@ test('a sample tells how many keys were deleted, and where, however many they we
   }
 });
 
-test('keys of several kinds that are deleted in turns are all met', (t) => {
+test('the sample covers every kind of key when kinds are deleted alternately', (t) => {
   for (const kinds of [2, 3, 4, 5, 8]) {
     const deletions = new Deletions();
     const names = Array.from({ length: kinds }, (_, i) => String.fromCharCode(97 + i));
@@ -34,7 +34,7 @@ test('keys of several kinds that are deleted in turns are all met', (t) => {
   }
 });
 
-test('what was taken is forgotten', (t) => {
+test('taking the sample resets it', (t) => {
   const deletions = new Deletions();
   deleteKeys(deletions, keysOf('k', 1000));
   t.is(deletions.take().length, Math.floor(1000 / 17));

@@ -1,4 +1,7 @@
-/** Goal: batches leave no memory behind that only V8's collector gives back, and one used again holds nothing of its last use. */
+/**
+ * Goal: batches leave no native memory that only V8's garbage collector frees, and a reused batch keeps nothing of its
+ * last use.
+ */
 import { createRequire } from 'node:module';
 import test from '#ava';
 import { AssertionError, RingraftError } from '../../../../src/base/index.js';
@@ -7,12 +10,12 @@ import { loadRocksdb } from '../../../../src/storage/engine/rocks-binding.js';
 import { getValues } from '../../../support/engine-calls.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
-// Required first, the package would load its own native code, which aborts on Node 22 and newer.
+// If the package were required first, it would load its own native code, which aborts on Node 22 and newer.
 await loadRocksdb();
 type Binding = { prototype: { _chainedBatch(): object } };
 const binding = createRequire(import.meta.url)('rocksdb') as Binding;
 
-/** How many batches the binding has made, whose memory it frees when they are collected. */
+/** The number of native batches created. The binding frees their memory only on garbage collection. */
 let made = 0;
 const make = binding.prototype._chainedBatch;
 binding.prototype._chainedBatch = function (this: object): object {
@@ -40,7 +43,7 @@ const withEngine = (body: (engine: Engine) => Promise<void>): Promise<void> =>
     }
   });
 
-test.serial('batches are written in the memory of those before', (t) =>
+test.serial('batches reuse the memory of earlier ones', (t) =>
   withEngine(async (engine) => {
     const before = made;
     for (let count = 0; count < 100; count++) await write(filled(engine, `k${count}`));
@@ -48,12 +51,12 @@ test.serial('batches are written in the memory of those before', (t) =>
     for (let count = 0; count < 20; count++) {
       await Promise.all(['a', 'b', 'c'].map((name) => write(filled(engine, `${name}${count}`))));
     }
-    // Two are kept.
+    // The pool keeps two batches.
     t.is(made - before, 1 + 2 + 19);
   }),
 );
 
-test.serial('one that has grown large is left to the collector', (t) =>
+test.serial('a batch that has grown large is left to the garbage collector', (t) =>
   withEngine(async (engine) => {
     const before = made;
     await write(filled(engine, 'large', 3 * 1024 * 1024));
@@ -62,7 +65,7 @@ test.serial('one that has grown large is left to the collector', (t) =>
   }),
 );
 
-test.serial('a batch has nothing of the one whose memory it has', (t) =>
+test.serial('a reused batch keeps nothing of its previous use', (t) =>
   withEngine(async (engine) => {
     await write(filled(engine, 'k', 1));
     const [first, deletion] = [filled(engine, 'x', 1), engine.batch()];
@@ -74,13 +77,13 @@ test.serial('a batch has nothing of the one whose memory it has', (t) =>
       again.map(({ size }) => size),
       [1, 1],
     );
-    // One of these was the first, which put what the deletion took.
+    // One of these reuses the first batch, which put the key that was then deleted.
     await Promise.all(again.map(write));
     t.deepEqual(await getValues(engine, ['k', 'x', 'y', 'z']), [undefined, 'x', 'y', 'z']);
   }),
 );
 
-test.serial('a batch that was written is not to be used: its memory may be another’s', (t) =>
+test.serial('a written batch cannot be used again, because its memory may belong to another', (t) =>
   withEngine(async (engine) => {
     const batch = filled(engine, 'k');
     const written = write(batch);
@@ -96,7 +99,7 @@ test.serial('a batch that was written is not to be used: its memory may be anoth
   }),
 );
 
-test.serial('memory of a database that was closed is not used for another', (t) =>
+test.serial('batch memory of a closed database is not reused for another database', (t) =>
   inDirectory('engine', async (directory) => {
     const engine = openEngine('rocksdb', directory);
     const before = made;

@@ -1,6 +1,6 @@
 /**
- * Goal: what is wrong with an engine's files is found, and nothing is found where nothing is. Method: both engines write real
- * files, which are then harmed.
+ * Goal: damage in an engine's files is found, without false positives. Method: both engines write real files, which the
+ * test then damages.
  */
 import { createHash } from 'node:crypto';
 import { cpSync, statSync } from 'node:fs';
@@ -17,11 +17,11 @@ import { type Change, engineIn, writeChanges } from '../../../support/engine-cal
 import { bend, exchangeTables, removeTable, tablesIn, truncateTable } from '../../../support/table-damage.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
-/** Does not compress; of a length of its own, or of the same as the others. */
+/** Incompressible text of the given length. */
 const noise = (seed: string, bytes: number): string =>
   createHash('shake256', { outputLength: bytes }).update(seed).digest().toString('latin1');
 
-/** A file for each letter: what was written in one life is written to one when the next begins. */
+/** Creates one table file per letter: on reopening, the engine flushes the previous session's writes to one file. */
 async function fill(type: EngineType, path: string, letters: string, bytesOf: (at: number) => number): Promise<void> {
   for (const letter of letters) {
     const changes = Array.from({ length: 200 }, (_, at): Change => {
@@ -33,7 +33,7 @@ async function fill(type: EngineType, path: string, letters: string, bytesOf: (a
   await engineIn(type, path, async () => {});
 }
 
-/** Where two of the sizes are the same, so that size does not tell the files apart. */
+/** The positions of two equal sizes, for files that size alone cannot tell apart. */
 function sameTwice(sizes: readonly number[]): readonly [number, number] {
   const one = sizes.findIndex((size, at) => sizes.indexOf(size, at + 1) > at);
   if (one < 0) throw new Error(`no two files of one size: ${sizes.join(', ')}`);
@@ -53,11 +53,11 @@ for (const type of engineTypes) {
         t.is(engine.tables().length, 3);
         t.deepEqual(await wrongTables(engine), []);
         t.deepEqual(await unreadableRanges(engine, () => {}), []);
-        // A block that compresses, though its beginning does not.
+        // A compressible block with an incompressible beginning.
         await writeChanges(engine, [['A', `${noise('A', 20_000)}${'x'.repeat(20_000)}`]]);
         await engine.compactRange(Buffer.from('A'), Buffer.from('z'));
         t.deepEqual(await wrongTables(engine), []);
-        // Overwritten, deleted and compacted; keys and values that compress, as well.
+        // Overwrites, deletes and compacts, also with compressible keys and values.
         for (let round = 0; round < 3; round++) {
           const changes = Array.from({ length: 1000 }, (_, at): Change => {
             const key = `d${'k'.repeat(at % 50)}${(at * 7919 + round) % 1200}`;
@@ -93,7 +93,7 @@ for (const type of engineTypes) {
         cpSync(whole, path, { recursive: true });
         harm(tablesIn(path));
         const found = await engineIn(type, path, wrongTables).catch((error: { code?: string }) => error.code);
-        // LevelDB looks whether its files are there, and does not open.
+        // LevelDB checks that its files exist, and refuses to open.
         if (type === 'classic-level' && name === 'missing') t.is(found, 'CORRUPT');
         else t.regex((found as readonly string[]).join('\n'), expected, name);
       }

@@ -1,4 +1,7 @@
-/** Goal: the keys of several sorted arrays come out in order, each once, either way round. Method: compared with a sorted set. */
+/**
+ * Goal: the keys of several sorted arrays are merged in order without duplicates, in both directions. Method:
+ * comparison with a sorted set.
+ */
 import test from '#ava';
 import type { BucketId } from '../../../../src/base/index.js';
 import { AddedCursor, AddedKeys } from '../../../../src/storage/state-machine/values/added-keys.js';
@@ -9,7 +12,7 @@ const bucket = 7 as BucketId;
 const key = fc.uint8Array({ minLength: 1, maxLength: 2 }).map((bytes) => Buffer.from(bytes).toString('latin1'));
 const lists = fc.array(fc.array(key, { maxLength: 12 }), { maxLength: 3 });
 
-test('a cursor gives each key of the interval once, in the order of bytes or the reverse', (t) => {
+test('a cursor returns each key of the range once, in byte order or in reverse', (t) => {
   fc.assert(
     fc.property(lists, key, fc.option(key, { nil: undefined }), fc.boolean(), (keys, first, end, reverse) => {
       const sources = keys.map((some) => {
@@ -34,7 +37,7 @@ test('a cursor gives each key of the interval once, in the order of bytes or the
   );
 });
 
-test('keys that are added after they were asked for sorted are sorted in the next time', (t) => {
+test('keys added after a sorted read are included in the next one', (t) => {
   const added = new AddedKeys();
   for (const one of ['b', 'c']) added.add(bucket, one);
   t.deepEqual(added.sorted(bucket), ['b', 'c']);

@@ -1,4 +1,4 @@
-/** What commands do: put, delete, conditions, expiry, sessions; and that it depends on the log alone. */
+/** Goal: commands (put, delete, conditions, expiry, sessions) have the right effect, which depends only on the log. */
 import test from '#ava';
 import { CommandKind, codeNumber } from '../../../../src/protocol/wire/index.js';
 import { fc } from '../../../support/fast-check.js';
@@ -7,7 +7,7 @@ import { type CommandSpec, type EntrySpec, entryAt, StoreFixture } from '../../.
 const conflict = codeNumber('CONFLICT');
 const expired = codeNumber('SESSION_EXPIRED');
 
-test('a put gives a fresh revision and is read at once, a delete takes it away', async (t) => {
+test('a put gets a new revision and is readable at once, and a delete removes it', async (t) => {
   const store = await StoreFixture.start();
   t.deepEqual(await store.apply({ commands: [{ key: 'a', value: '1' }] }), [{ code: 0, revision: 1, found: true }]);
   t.is(await store.text('a'), '1');
@@ -23,7 +23,7 @@ test('a put gives a fresh revision and is read at once, a delete takes it away',
   t.deepEqual((await store.scan()).pairs, []);
 });
 
-test('conditions compare with what is there, earlier commands of the same entry included', async (t) => {
+test('conditions see the current state, including earlier commands of the same entry', async (t) => {
   const store = await StoreFixture.start();
   const outcomes = await store.apply({
     commands: [
@@ -52,7 +52,7 @@ test('conditions compare with what is there, earlier commands of the same entry 
   t.is(await store.text('a'), '4');
 });
 
-test('an expired value is not there for reads, conditions and scans, by log time', async (t) => {
+test('a value that has expired by log time is absent for reads, conditions and scans', async (t) => {
   const store = await StoreFixture.start();
   await store.apply({ timeMs: 100, commands: [{ key: 'a', value: '1', expiresAtMs: 200 }] });
   t.is(await store.text('a', 199), '1');
@@ -70,7 +70,7 @@ test('an expired value is not there for reads, conditions and scans, by log time
   ]);
 });
 
-test('a repeated command gets its first answer and changes nothing, also after a restart', async (t) => {
+test('a repeated command gets its first result and changes nothing, also after a restart', async (t) => {
   const store = await StoreFixture.start();
   const client = 'client-1';
   const put: EntrySpec = { client, commands: [{ key: 'a', value: '1', sequence: 1, absent: true }] };
@@ -87,7 +87,7 @@ test('a repeated command gets its first answer and changes nothing, also after a
   t.is(await store.text('a'), 'other');
 });
 
-test('a command below ackedBelow is a stale copy: refused, never applied', async (t) => {
+test('a command below ackedBelow is a stale duplicate: refused, never applied', async (t) => {
   const store = await StoreFixture.start();
   const client = 'client-1';
   await store.apply({ client, commands: [{ key: 'a', value: '1', sequence: 1 }] });
@@ -165,11 +165,11 @@ test('two stores agree on outcomes and on every byte, however the log is split, 
   await fc.assert(property, { numRuns: 80 });
 });
 
-test('a value that leaves memory between look-up and apply still decides its condition', async (t) => {
+test('a value evicted between lookup and apply still decides its condition', async (t) => {
   const store = await StoreFixture.start({ cacheBytes: 0 });
   await store.apply({ commands: [{ key: 'old', value: 'x' }] });
   await store.sync();
-  // "new" is only in the overlay; it leaves while "old" is being looked up.
+  // "new" is only in the overlay, and leaves it while "old" is being looked up.
   await store.apply({ commands: [{ key: 'new', value: '1' }] });
   const outcomes = await store.apply({
     commands: [
@@ -205,7 +205,7 @@ const increment = (key: string, by: string, rest: Partial<CommandSpec> = {}): Co
   ...rest,
 });
 
-test('an increment counts from 0, within what can be counted exactly, and refuses what is no number', async (t) => {
+test('an increment starts from 0, stays within the safe integers, and refuses non-numeric values', async (t) => {
   const store = await StoreFixture.start();
   const most = String(Number.MAX_SAFE_INTEGER);
   const outcomes = await store.apply({
@@ -244,7 +244,7 @@ test('an increment counts from 0, within what can be counted exactly, and refuse
   t.is(await store.text('b'), 'pear');
 });
 
-test('an append adds to the end, up to the limit its leader had', async (t) => {
+test('an append adds to the end, up to the size limit that its leader had', async (t) => {
   const store = await StoreFixture.start();
   const append = (value: string): CommandSpec => ({ key: 'a', value, kind: CommandKind.Append, maxValueBytes: 5 });
   t.deepEqual(await store.apply({ commands: [append('abc'), append('de'), append('f')] }), [
@@ -255,7 +255,7 @@ test('an append adds to the end, up to the limit its leader had', async (t) => {
   t.is(await store.text('a'), 'abcde');
 });
 
-test('a touch gives another time to live and keeps the value; increments and appends keep the time', async (t) => {
+test('a touch changes the TTL and keeps the value; increments and appends keep the expiry', async (t) => {
   const store = await StoreFixture.start();
   const touch = (expiresAtMs: number): CommandSpec => ({ key: 'a', value: '', kind: CommandKind.Touch, expiresAtMs });
   t.deepEqual(await store.apply({ timeMs: 100, commands: [touch(500)] }), [{ code: 0, revision: 0, found: false }]);
@@ -278,7 +278,7 @@ test('a touch gives another time to live and keeps the value; increments and app
   );
 });
 
-test('an expired key is reclaimed with its place in the index; one that lives again is not', async (t) => {
+test('an expired key is reclaimed with its index entry; a rewritten one is not', async (t) => {
   const store = await StoreFixture.start();
   const reclaim: CommandSpec = { key: 'a', value: '', kind: CommandKind.Reclaim };
   await store.apply({ timeMs: 100, commands: [{ key: 'a', value: '1', expiresAtMs: 200 }] });
@@ -292,7 +292,7 @@ test('an expired key is reclaimed with its place in the index; one that lives ag
   t.deepEqual(await store.apply({ commands: [{ key: 'b', value: '' }] }), [{ code: 0, revision: 3, found: true }]);
 });
 
-test('a repeated increment is answered as the first time, also by a store that was started again', async (t) => {
+test('a repeated increment gets its first result, also after a restart', async (t) => {
   const store = await StoreFixture.start();
   const once = { client: 'client-1', commands: [increment('a', '5', { sequence: 1 })] };
   const first = await store.apply(once);

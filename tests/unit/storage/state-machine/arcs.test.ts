@@ -1,4 +1,4 @@
-/** Goal: a shard lies where the cluster map of now says, also when that changed since it was opened. */
+/** Goal: a shard's arc follows the current cluster map, even if it has changed since the shard was opened. */
 import test from '#ava';
 import { ringHash, ringSize } from '../../../../src/protocol/ring/index.js';
 import { StoreFixture, theShard } from '../../../support/store-fixture.js';
@@ -9,7 +9,7 @@ const lower = { start: 0, end: middle };
 const upper = { start: middle, end: ringSize };
 const isUpper = (key: string): boolean => ringHash(Buffer.from(key)) >= middle;
 
-test('a snapshot has the keys of the arc of now, and so has what is removed', async (t) => {
+test('a snapshot and a removal both cover the current arc', async (t) => {
   const from = await StoreFixture.start();
   await from.apply({ commands: keys.map((key) => ({ key, value: 'x' })) });
   await from.sync();

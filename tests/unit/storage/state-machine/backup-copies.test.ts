@@ -1,6 +1,6 @@
 /**
- * Goal: a copy for a backup is of the state after its barrier, whatever comes later and wherever it is read on, and what is restored from it is
- * what was there. Method: stores over the engine in memory.
+ * Goal: a backup copy holds the state at its barrier, despite later writes and wherever reading resumes, and a restore
+ * reproduces that state. Method: stores over the in-memory engine.
  */
 import test, { type ExecutionContext } from '#ava';
 import { levelFor, replicaId } from '../../../../src/base/index.js';
@@ -52,7 +52,7 @@ async function linesOf(
   }
 }
 
-test('a copy has what was there at its barrier, in pieces of any size', async (t) => {
+test('a copy holds the state at its barrier, in chunks of any size', async (t) => {
   const keys = Array.from({ length: 200 }, (_, at) => `key-${at}`);
   const fixture = await started(t, { commands: keys.map((key) => ({ key, value: `of ${key}` })) });
   await takeCopy(fixture);
@@ -72,7 +72,7 @@ test('a copy has what was there at its barrier, in pieces of any size', async (t
   t.is(await fixture.store.copies.read(cut, theShard, { part: 'keys', after: undefined, decided: [] }, 1), undefined);
 });
 
-test('a long record is a piece by itself', async (t) => {
+test('a long record gets a chunk of its own', async (t) => {
   const values = ['short', 'x'.repeat(2000), 'short'];
   const fixture = await started(t, { commands: values.map((value, at) => ({ key: `{a}${at}`, value })) });
   await takeCopy(fixture);
@@ -91,7 +91,7 @@ test('a barrier for another replica leaves no copy', async (t) => {
   t.deepEqual(await fixture.store.copies.of(cut), []);
 });
 
-test('times to live, versions, bytes that are no text, and leases are in it', async (t) => {
+test('a copy includes TTLs, versions, binary data and leases', async (t) => {
   const commands = [
     { key: 'soon', value: 'v', expiresAtMs: 5000 },
     { key: '\xff\x00', value: '\xfe' },
@@ -119,7 +119,7 @@ test('times to live, versions, bytes that are no text, and leases are in it', as
   ]);
 });
 
-test('a restored key has its revision and versions, and the next one is above all', async (t) => {
+test('a restored key keeps its revision and versions, and the next revision is above all of them', async (t) => {
   const fixture = await started(t);
   const versions = [
     { revision: 40, writtenAtMs: 7, kind: KeyChange.Put, value: Buffer.from('new') },
@@ -143,7 +143,7 @@ test('a restored key has its revision and versions, and the next one is above al
   t.is((await fixture.scan()).pairs.length, 2);
 });
 
-test('a shard where nothing has happened since it keeps records of removals says what changed since a backup', async (t) => {
+test('a shard that was idle since it began to keep removal records supports an incremental backup', async (t) => {
   const fixture = await started(t, { featureLevel: 5, commands: [{ key: 'a', value: '1' }] });
   const takeAt = async (name: string, base?: string) => {
     const value = encodeBarrier({ cut: name, replicaId: 2 }).toString('latin1');
@@ -160,7 +160,7 @@ test('a shard where nothing has happened since it keeps records of removals says
   t.is(await takeAt('third', 'of another history'), undefined);
 });
 
-test('where versions went that were forgotten at the revision of a backup, it is not known what has changed', (t) => {
+test('changes since a backup are unknown once a record of versions forgotten at its revision is dropped', (t) => {
   t.true(isKnownSince(encodeRemovalsFrom(7), 7));
   t.false(isKnownSince(encodeRemovalsFrom(7, true), 7));
   t.true(isKnownSince(encodeRemovalsFrom(7, true), 8));
@@ -168,10 +168,10 @@ test('where versions went that were forgotten at the revision of a backup, it is
   t.is(decodeRemovalsFrom(encodeRemovalsFrom(7, true)), 7);
 });
 
-test('a read that fails leaves nothing out when it is asked for again', async (t) => {
+test('a failed read omits nothing when it is retried', async (t) => {
   const nameOf = (at: number): string => `key-${1000 + at}`;
   const keys = Array.from({ length: 200 }, (_, at) => nameOf(at));
-  // Then all revisions have as many digits, and all lines are as long.
+  // These writes give all later revisions the same number of digits, so that all lines are equally long.
   const before = Array.from({ length: 1000 }, () => ({ key: nameOf(0), value: 'v' }));
   const fixture = await started(t, { commands: [...before, ...keys.map((key) => ({ key, value: 'v' }))] });
   const { engine, store } = fixture;
@@ -199,7 +199,7 @@ test('a read that fails leaves nothing out when it is asked for again', async (t
   t.is(rest?.records, keys.length - 64);
 });
 
-test('a copy tells nothing of a bucket that the shard holds and the backup does not have', async (t) => {
+test('a copy omits a bucket that the shard holds but the backup does not include', async (t) => {
   const fixture = await started(t, { commands: [{ key: 'of a removed bucket', value: 'x' }] });
   await takeCopy(fixture);
   const recordsOf = async (buckets: readonly number[]) =>
@@ -209,7 +209,7 @@ test('a copy tells nothing of a bucket that the shard holds and the backup does 
   t.is(await recordsOf([2]), 0);
 });
 
-test('a piece that is read slowly ends before whoever asked gives up, and the next one goes on there', async (t) => {
+test('a slowly read chunk ends before the requester times out, and the next one continues there', async (t) => {
   const commands = Array.from({ length: 400 }, (_, at) => ({ key: `key-${at}`, value: 'x'.repeat(1000) }));
   const fixture = await started(t, { commands });
   await takeCopy(fixture);

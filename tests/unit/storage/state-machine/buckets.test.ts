@@ -1,6 +1,6 @@
 /**
- * Goal: what a removed bucket held goes from the disk, whenever the node dies meanwhile, and nothing that a replica answers
- * or counts depends on how far it has come with that. And the parts of the cache never serve what was replaced.
+ * Goal: the data of a removed bucket are deleted from disk, whenever the node crashes meanwhile, and no response or
+ * count of a replica depends on the progress of that deletion. Cache partitions never serve a replaced value.
  */
 import test from '#ava';
 import { type BucketId, bucketId, systemClock } from '../../../../src/base/index.js';
@@ -35,7 +35,7 @@ async function filled(count: number, engine = memoryEngine()): Promise<StoreFixt
   return store;
 }
 
-test('a dropped bucket goes from the disk with its index, and the others stay', async (t) => {
+test('a dropped bucket is deleted from disk with its index, and other buckets stay', async (t) => {
   const store = await filled(500);
   t.is(held(store.engine, two), 1000);
   t.deepEqual(await store.apply({ commands: [{ key: '', bucketId: two, drop: true }] }), [
@@ -48,7 +48,7 @@ test('a dropped bucket goes from the disk with its index, and the others stay', 
   t.is(await store.text('k7'), '1-7');
 });
 
-test('what was applied just before, and is not in the engine yet, goes as well', async (t) => {
+test('writes applied just before the drop, and not yet in the engine, are deleted too', async (t) => {
   const store = await StoreFixture.start();
   await store.apply({ commands: [...some(300, two), { key: '', bucketId: two, drop: true }] });
   t.is(held(store.engine, two), 0, 'not there yet');
@@ -58,7 +58,7 @@ test('what was applied just before, and is not in the engine yet, goes as well',
   t.is(held(store.engine, two), 0, 'there no more');
 });
 
-test('commands on a dropped bucket do nothing and take no revision, however far the removal has come', async (t) => {
+test('commands on a dropped bucket do nothing and take no revision, at any stage of the removal', async (t) => {
   const late: CommandSpec[] = [
     { bucketId: two, key: 'k1', value: 'late' },
     { bucketId: two, key: 'k2', value: 'late', absent: true },
@@ -79,7 +79,7 @@ test('commands on a dropped bucket do nothing and take no revision, however far 
   t.deepEqual(early.dump(), tardy.dump());
 });
 
-/** The process dies with its n-th write from now on: that one and all later ones never happen. */
+/** Simulates a crash at the nth write from now: that write and all later ones never happen. */
 function dyingAfter(engine: MemoryEngine, writes: number): MemoryEngine {
   let left = writes;
   return {
@@ -97,7 +97,7 @@ function dyingAfter(engine: MemoryEngine, writes: number): MemoryEngine {
   } as MemoryEngine;
 }
 
-test('a removal that was broken off anywhere is gone on with by the next start, and done again it changes nothing', async (t) => {
+test('an interrupted removal resumes at the next start, and is idempotent', async (t) => {
   for (let writes = 0; writes < 8; writes++) {
     const engine = memoryEngine();
     await filled(400, engine);
@@ -118,7 +118,7 @@ test('a removal that was broken off anywhere is gone on with by the next start, 
   }
 });
 
-test('a snapshot has no dropped bucket, tells of it, and takes what the receiver held of it', async (t) => {
+test("a snapshot omits a dropped bucket, records the drop, and deletes the receiver's data of it", async (t) => {
   const [from, to] = [await filled(50), await filled(60)];
   await from.apply({ commands: [{ key: '', bucketId: two, drop: true }] });
   await from.sync();
@@ -132,7 +132,7 @@ test('a snapshot has no dropped bucket, tells of it, and takes what the receiver
   t.deepEqual(await to.apply({ commands: [{ bucketId: two, key: 'k1', value: 'x' }] }), [notFound]);
 });
 
-test('20,000 removed buckets take a shard no more room than one, in memory, on the disk and in snapshots', async (t) => {
+test('20,000 removed buckets take no more space than one, in memory, on disk and in snapshots', async (t) => {
   const [from, to] = [await filled(50), await filled(60)];
   const recordOf = ({ engine }: StoreFixture): Buffer =>
     engine.dump().find(([key]) => key.equals(systemKey(theShard, SystemKind.DroppedBuckets)))?.[1] ?? Buffer.alloc(0);
@@ -160,7 +160,7 @@ test('20,000 removed buckets take a shard no more room than one, in memory, on t
   }
 });
 
-test('a node that was never told of a bucket sends and replaces it all the same', async (t) => {
+test('a node sends and replaces the data of a bucket that it does not know', async (t) => {
   const [from, to] = [await StoreFixture.start(), await filled(30)];
   await from.apply({ commands: some(10, 3) });
   await from.sync();
@@ -172,7 +172,7 @@ test('a node that was never told of a bucket sends and replaces it all the same'
   );
 });
 
-test('closing the store ends a removal; the next start has the rest', async (t) => {
+test('closing the store stops a removal, and the next start finishes it', async (t) => {
   const engine = memoryEngine();
   const store = await filled(2000, engine);
   await store.apply({ commands: [{ key: '', bucketId: two, drop: true }] });
@@ -187,12 +187,12 @@ test('closing the store ends a removal; the next start has the rest', async (t) 
 
 const share = (id: BucketId, cacheShare: number) => ({ id, cacheShare, isRemoved: false });
 
-/** A head of 16, the data key of a key of 2, an encoded value of 4, in whole words. */
+/** In bytes: a header of 16, the data key for a key of 2, and an encoded value of 4, rounded up to whole words. */
 const minRecordBytes = 36;
 
 const bytesOf = (store: StoreFixture): number => store.store.statistics.cachedBytes;
 
-test('a bucket with a share keeps its values however much the others read, and has no more than its share', async (t) => {
+test('a bucket with a cache share keeps its values however much others read, and stays within its share', async (t) => {
   const store = await StoreFixture.start({ cacheBytes: 20_000 });
   store.store.useBuckets([share(one, 0), share(two, 0.25)]);
   await store.apply({ commands: some(10, two) });
@@ -207,7 +207,7 @@ test('a bucket with a share keeps its values however much the others read, and h
   t.true(inMemory.length > most / 2 && inMemory.length <= most, `${inMemory.length} values in a share of 5000 bytes`);
 });
 
-test('shares of more than there is leave the others a tenth', async (t) => {
+test('cache shares that exceed the whole leave other buckets a tenth', async (t) => {
   const store = await StoreFixture.start({ cacheBytes: 50_000 });
   store.store.useBuckets([share(one, 0), share(two, 1), share(bucketId(3), 1)]);
   for (const id of [one, two, 3]) await store.apply({ commands: some(1500, id) });
@@ -221,13 +221,13 @@ test('shares of more than there is leave the others a tenth', async (t) => {
   t.is(inMemory(two), inMemory(3));
 });
 
-test('a bucket that gave its share up and has it back finds nothing old in the common cache', async (t) => {
+test('a bucket whose share is removed and restored finds no stale value in the common cache', async (t) => {
   const store = await StoreFixture.start({ cacheBytes: 10_000 });
   const write = async (value: string): Promise<void> => {
     await store.apply({ commands: [{ key: 'a', value }] });
     await store.sync();
   };
-  // As many bytes are common all along.
+  // The common part of the cache keeps the same size throughout.
   store.store.useBuckets([share(one, 0), share(two, 0.3)]);
   await write('old');
   store.store.useBuckets([share(one, 0.3), share(two, 0)]);
@@ -236,7 +236,7 @@ test('a bucket that gave its share up and has it back finds nothing old in the c
   t.is(await store.text('a'), 'new');
 });
 
-test('whatever the shares become, a read finds the newest value', async (t) => {
+test('a read finds the newest value however the shares change', async (t) => {
   const step = fc.oneof(
     fc.record({
       kind: fc.constant('put' as const),

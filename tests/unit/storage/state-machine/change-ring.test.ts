@@ -1,4 +1,7 @@
-/** Goal: whoever asks the ring for changes gets all of them, in order, or is told that some are forgotten. Method: a plain list beside it. */
+/**
+ * Goal: a reader of the change ring gets all changes in order, or learns that some are lost. Method: comparison with a
+ * plain list.
+ */
 import test from '#ava';
 import { bucketId } from '../../../../src/base/index.js';
 import { KeyChange } from '../../../../src/protocol/wire/index.js';
@@ -15,7 +18,7 @@ const step = fc.record({
 
 const [even, odd] = [bucketId(7), bucketId(8)];
 
-test('all changes after a revision, in order, or none where some are forgotten', (t) => {
+test('the ring returns all changes after a revision in order, or none if some are lost', (t) => {
   let known = 0;
   let forgotten = 0;
   const property = fc.property(fc.array(step, { minLength: 40, maxLength: 200, size: 'max' }), (steps) => {
@@ -61,7 +64,7 @@ test('all changes after a revision, in order, or none where some are forgotten',
   t.true(known > 1000 && forgotten > 100, `${known} answers, ${forgotten} times forgotten`);
 });
 
-test('what came before the first change that a ring was told of is not known', (t) => {
+test('changes before the first one that the ring received are unknown', (t) => {
   const ring = new ChangeRing(1000);
   const head = { lastChange: 0, revision: 6 };
   ring.note(head, KeyChange.Put, bucketId(1), Buffer.from('a'), Buffer.from('1'), 0);
@@ -71,7 +74,7 @@ test('what came before the first change that a ring was told of is not known', (
   t.deepEqual(listOf(ring.since(head, 9)), [], 'who is ahead has nothing to hear');
 });
 
-test('thousands of changes come whole and in order, until they are written over or a snapshot skips some', (t) => {
+test('thousands of changes come complete and in order, until they are overwritten or a snapshot skips some', (t) => {
   const ring = new ChangeRing(10_000 * 28);
   const [head, other] = [0, 0].map((revision) => ({ lastChange: 0, revision })) as [ChangeHead, ChangeHead];
   const writeUpTo = (revision: number): void => {

@@ -1,4 +1,4 @@
-/** Values carry a checksum from the write to the answer, and what does not match it is never given to anybody. */
+/** Goal: values carry a checksum from the write to the response, and a value that fails it is never served. */
 import { crc32 } from 'node:zlib';
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
@@ -14,7 +14,7 @@ import { bucket, entryAt, StoreFixture, theShard } from '../../../support/store-
 const keyOf = (key: string): Buffer => dataKey(bucket, ringHash(Buffer.from(key)), Buffer.from(key));
 const storedIn = ({ engine }: StoreFixture, key: string): Buffer =>
   engine.dump().find(([name]) => name.equals(keyOf(key)))?.[1] as Buffer;
-/** A store whose memory knows nothing: everything is read from the engine. */
+/** A store with an empty cache, so that every read goes to the engine. */
 async function forgetful(spec: Parameters<StoreFixture['apply']>[0]): Promise<StoreFixture> {
   const fixture = await StoreFixture.start();
   await fixture.apply(spec);
@@ -41,7 +41,7 @@ test('from the second feature level on a value ends with the CRC-32 of its key a
   for (const key of ['old', 'new', 'ending']) t.is(await fixture.text(key), 'x');
 });
 
-test('an older entry that is applied after a newer one does not take the checksums back', async (t) => {
+test('an entry of an older level, applied after a newer one, does not turn checksums off', async (t) => {
   const fixture = await StoreFixture.start();
   await fixture.apply({ featureLevel: 2, commands: [{ key: 'a', value: 'x' }] });
   await fixture.apply({ commands: [{ key: 'b', value: 'x' }] });
@@ -55,7 +55,7 @@ test('each bit of key and value is covered', async (t) => {
   t.true(isIntact(key, value));
   for (const bytes of [key, value]) {
     for (let bit = 0; bit < 8 * bytes.length; bit++) {
-      // Without its flag it looks like a value from before there were checksums.
+      // Without its flag the value looks like one that predates checksums.
       if (bytes === value && bit === 1) continue;
       const at = bit >>> 3;
       bytes[at] = (bytes[at] as number) ^ (1 << (bit & 7));
@@ -67,7 +67,7 @@ test('each bit of key and value is covered', async (t) => {
   t.is(valueIn(decodeValue(value)).toString(), 'v');
 });
 
-test('one value that does not read leaves the others, and names its shard', async (t) => {
+test('a corrupt value does not affect other values, and the error names its shard', async (t) => {
   const keys = Array.from({ length: 9 }, (_, at) => `k${at}`);
   const fixture = await forgetful({ featureLevel: 2, commands: keys.map((key) => ({ key, value: `of ${key}` })) });
   t.true(fixture.engine.flipBit(keyOf('k3'), 60));
@@ -86,7 +86,7 @@ test('one value that does not read leaves the others, and names its shard', asyn
   t.is(fixture.store.damage.reasonOf(theShard), 'Corruption: block checksum mismatch');
 });
 
-test('a value that the engine takes for good and that is another one is not given', async (t) => {
+test('a changed value that the engine does not detect is not served', async (t) => {
   const fixture = await forgetful({ featureLevel: 2, commands: [{ key: 'k', value: 'v' }] });
   const changed = Buffer.from(storedIn(fixture, 'k'));
   changed[7] = 0x77;
@@ -96,7 +96,7 @@ test('a value that the engine takes for good and that is another one is not give
   await t.throwsAsync(() => fixture.read('k'), { message: /does not match its checksum/ });
 });
 
-test('an entry that needs a value which does not read is not applied, nor is what follows it, and the node goes on', async (t) => {
+test('an entry that needs a corrupt value is not applied, nor are later ones, and the node keeps running', async (t) => {
   const fixture = await forgetful({ featureLevel: 2, commands: [{ key: 'count', value: '7' }] });
   fixture.engine.flipBit(keyOf('count'), 60);
   let applied = 0;
@@ -110,11 +110,11 @@ test('an entry that needs a value which does not read is not applied, nor is wha
   t.true(fixture.store.isStuck(theShard));
   t.deepEqual(fixture.failures, []);
   t.is(await fixture.text('other'), undefined);
-  // What was there before it can be read still.
+  // The state before that entry is still readable.
   await t.throwsAsync(() => fixture.read('count'), { code: 'CORRUPT' });
 });
 
-test('a value that memory has changed is forgotten where the engine has it, and stops the node where nobody has', async (t) => {
+test('a value corrupted in memory is evicted if the engine has it, and otherwise stops the node', async (t) => {
   await initHash();
   const table = new ValueTable(100_000, ringHash);
   const key = Buffer.from('k');

@@ -1,4 +1,7 @@
-/** Which ranges are compacted, and when; what a compaction does is the engines' affair (conformance/deleted-keys.test.ts). */
+/**
+ * Goal: the right ranges are compacted at the right time. conformance/deleted-keys.test.ts tests the effect of a
+ * compaction on the engines.
+ */
 import test from '#ava';
 import { Deletions, type Engine, memoryEngine } from '../../../../src/storage/engine/index.js';
 import { Compactor } from '../../../../src/storage/state-machine/maintenance/compactor.js';
@@ -34,7 +37,7 @@ function fixture() {
         engine,
         keys.map((key) => [key, 'value']),
       ),
-    /** As a real engine does. */
+    /** Deletes keys as a real engine does. */
     async delete(keys: readonly string[]): Promise<void> {
       await writeChanges(
         engine,
@@ -42,7 +45,7 @@ function fixture() {
       );
       deletions.add(keys.flatMap((key) => deletions.sample(Buffer.from(key)) ?? []));
     },
-    /** In another process than before. */
+    /** Starts as a new process would. */
     async start(): Promise<void> {
       await compactor?.stop();
       deletions = new Deletions();
@@ -50,7 +53,7 @@ function fixture() {
       await compactor.start();
     },
     stop: () => compactor?.stop(),
-    /** The engine answers in real time. */
+    /** Advances time. The engine responds in real time. */
     async wait(ms: number): Promise<void> {
       for (let at = 0; at < ms; at += 250) {
         await clock.advance(250);
@@ -97,7 +100,7 @@ test('a range of deleted keys is compacted, the keys around it are not', async (
   await f.stop();
 });
 
-test('few deleted keys wait for half a minute, and fewer for good', async (t) => {
+test('a small number of deleted keys waits half a minute, and a smaller one is never compacted', async (t) => {
   const f = fixture();
   await f.start();
   await f.delete(namesOf('few', 400));
@@ -109,7 +112,7 @@ test('few deleted keys wait for half a minute, and fewer for good', async (t) =>
   await f.stop();
 });
 
-test('keys that were deleted among others that stay are left to the engine', async (t) => {
+test('deleted keys scattered among live ones are left to the engine', async (t) => {
   const f = fixture();
   await f.start();
   const keys = namesOf('k', 8000);
@@ -120,7 +123,7 @@ test('keys that were deleted among others that stay are left to the engine', asy
   await f.stop();
 });
 
-test('a few keys that come and go are no range of deleted ones', async (t) => {
+test('a few keys that are repeatedly written and deleted are not a deleted range', async (t) => {
   const f = fixture();
   await f.start();
   for (let i = 0; i < 400; i++) await f.delete(namesOf('lock', 20));
@@ -129,7 +132,7 @@ test('a few keys that come and go are no range of deleted ones', async (t) => {
   await f.stop();
 });
 
-test('nothing is compacted while the disk has no room for it, and then it is', async (t) => {
+test('compaction waits until the disk has free space for it', async (t) => {
   const f = fixture();
   await f.start();
   f.room.freeBytes = 1_000_000;
@@ -142,7 +145,7 @@ test('nothing is compacted while the disk has no room for it, and then it is', a
   await f.stop();
 });
 
-test('slow compactions are seldom where little is deleted, and more often where much is', async (t) => {
+test('slow compactions are rare with few deletions, and more frequent with many', async (t) => {
   const compactionsOf = async (deletedASecond: number): Promise<number> => {
     const f = fixture();
     f.room.tookMs = 1000;
@@ -162,7 +165,7 @@ test('slow compactions are seldom where little is deleted, and more often where 
   t.true(many >= 4 && many <= 7, `${many} with 4000 a second`);
 });
 
-test('what a process has not come to yet the next one does', async (t) => {
+test('pending compactions survive a restart', async (t) => {
   const f = fixture();
   await f.start();
   await f.delete(namesOf('k', 3000));

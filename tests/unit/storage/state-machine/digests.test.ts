@@ -1,6 +1,6 @@
 /**
- * Goal: digests of equal data are equal, whichever way they came about and whichever version wrote them, and what is silently another one in
- * the engine shows. Method: stores over the engine in memory, which is changed behind the store's back.
+ * Goal: equal data have equal digests, whatever their history and whichever version wrote them, and silent corruption
+ * in the engine is detected. Method: stores over the in-memory engine, which the test changes directly.
  */
 import test from '#ava';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
@@ -32,7 +32,7 @@ async function storeWith(...entries: readonly EntrySpec[]): Promise<StoreFixture
   return store;
 }
 
-test('values with and without a checksum, of a running store and of a started one, have one digest', async (t) => {
+test('the digest is the same with and without checksums, and before and after a restart', async (t) => {
   const store = await storeWith({ commands: puts(...many) });
   const { tree, buckets } = await digestOf(store);
   await store.sync();
@@ -46,7 +46,7 @@ test('values with and without a checksum, of a running store and of a started on
   t.is(other.tree.differences(tree).length, 1, 'the same value with another revision');
 });
 
-test('a key that is gone from the engine, or came there, shows where it lies, and in its bucket', async (t) => {
+test('a missing or extra key in the engine changes the digest of its position and of its bucket', async (t) => {
   const store = await storeWith({ commands: [...puts(...many), { key: 'other', value: '1', bucketId: 2 }] });
   const before = await digestOf(store);
   const key = storedKey('key-9');
@@ -63,7 +63,7 @@ test('a key that is gone from the engine, or came there, shows where it lies, an
   );
 });
 
-test('a bucket that was dropped counts no more, whether its data are gone or not', async (t) => {
+test('a dropped bucket is excluded, whether or not its data are deleted yet', async (t) => {
   const some = { commands: [...puts(...many), { key: 'other', value: '1', bucketId: 2 }] };
   const dropped = await storeWith(some, { commands: [{ key: '', bucketId: 2, drop: true }] });
   const { tree, buckets } = await digestOf(dropped);
@@ -72,7 +72,7 @@ test('a bucket that was dropped counts no more, whether its data are gone or not
   t.is((await digestOf(await storeWith({ commands: puts(...many) }))).tree.root, tree.root);
 });
 
-test('what does not read as it was written is damage, and has no digest', async (t) => {
+test('corrupt data are reported as damage, without a digest', async (t) => {
   const store = await storeWith({ featureLevel: 2, commands: puts(...many) });
   await store.sync();
   t.true(store.engine.flipBit(storedKey('key-9'), 80));
@@ -82,7 +82,7 @@ test('what does not read as it was written is damage, and has no digest', async 
   t.deepEqual(store.failures, []);
 });
 
-test('a store closes while digests are made', async (t) => {
+test('a store can close while digests are being computed', async (t) => {
   const store = await storeWith({ commands: puts(...many) });
   await store.apply({ commands: [{ key: '', kind: CommandKind.Digest }] });
   await store.store.close();

@@ -1,11 +1,14 @@
-/** Goal: a leaderless copy, whose log names no feature level, stores nothing of a level that the cluster may not have reached. */
+/**
+ * Goal: a leaderless replica, whose log names no feature level, stores nothing of a level that the cluster may not have
+ * reached.
+ */
 import test from '#ava';
 import { SystemKind, systemKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { readAllSoundly } from '../../../../src/storage/state-machine/records/sound-reads.js';
 import { decodePosition } from '../../../../src/storage/state-machine/shards/shard-records.js';
 import { bucket, StoreFixture, theShard } from '../../../support/store-fixture.js';
 
-test('a leaderless copy stores the level that release 0.2 stores', async (t) => {
+test('a leaderless replica stores the level that release 0.2 stores', async (t) => {
   const fixture = await StoreFixture.start();
   const direct = fixture.store.direct(theShard);
   direct.put({ bucketId: bucket, key: Buffer.from('a') }, Buffer.from('1'), 0, null);

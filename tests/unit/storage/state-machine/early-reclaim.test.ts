@@ -1,6 +1,6 @@
 /**
- * Goal: every key whose time is over goes in the end, whatever clocks say meanwhile. Found by simulation: a leader whose clock was ahead for a
- * moment had found a key that was not over yet, its hint went, and the key stayed for ever.
+ * Goal: every expired key is eventually reclaimed, whatever the clocks do. A leader whose clock is briefly ahead may
+ * find a key that has not expired yet; if the expiry hint were deleted then, the key would stay forever.
  */
 import test from '#ava';
 import { CommandKind } from '../../../../src/protocol/wire/index.js';
@@ -22,7 +22,7 @@ test('a key that was found expired too early is found again', async (t) => {
   t.deepEqual(await hints(), []);
 });
 
-test('the hint of a value that was replaced goes', async (t) => {
+test('the expiry hint of a replaced value is deleted', async (t) => {
   const fixture = await StoreFixture.start();
   await fixture.apply({ timeMs: 1000, commands: [{ key: 'k', value: 'v', expiresAtMs: 2000 }] });
   await fixture.apply({ timeMs: 1200, commands: [{ key: 'k', value: 'w', expiresAtMs: 9000 }] });

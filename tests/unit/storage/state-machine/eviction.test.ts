@@ -1,4 +1,7 @@
-/** Goal: the policies choose as they are named, in a bucket and in memory, within their memory. Method: small stories, and seeded loads. */
+/**
+ * Goal: each eviction policy picks the victims that its name implies, in a bucket and in the cache, within its memory
+ * limit. Method: short scenarios and seeded workloads.
+ */
 import test from '#ava';
 import { bucketId, randomBetween, seededRandom } from '../../../../src/base/index.js';
 import { type EvictionPolicy, evictionPolicies, usualPolicy } from '../../../../src/protocol/wire/index.js';
@@ -22,20 +25,20 @@ function orderAfter(policy: EvictionPolicy, written: string, read: string): KeyO
   return order;
 }
 
-test('lru goes by the last use, fifo by the last write, lfu by how often', (t) => {
+test('lru orders by last use, fifo by last write, lfu by frequency', (t) => {
   t.is(victimsOf(orderAfter('lru', 'abcda', 'bbbc')), 'dabc');
   t.is(victimsOf(orderAfter('fifo', 'abcda', 'bbbc')), 'bcda');
   t.is(victimsOf(orderAfter('lfu', 'abcda', 'bbbc')), 'dacb');
 });
 
-test('s3fifo lets go first what was not used again, and remembers it', (t) => {
+test('s3fifo first evicts keys that were not reused, and remembers them', (t) => {
   const order = orderAfter('s3fifo', 'abcd', 'a');
   t.is(String(order.takeVictim()?.key), 'b');
   for (const key of 'be') order.noteWritten(sized(key));
   t.is(victimsOf(order), 'cdeab');
 });
 
-test('cold keys go first, by their revisions, unless they are used; leased ones never', (t) => {
+test('cold keys are evicted first, in revision order, unless they are used; leased keys never', (t) => {
   const order = new KeyOrder('lru', 1e6, () => 5);
   order.noteWritten(sized('n', 9));
   t.true(order.lacksColdKeys);
@@ -99,7 +102,7 @@ for (const policy of evictionPolicies) {
   });
 }
 
-test('where keys are scanned, the default and tinylfu hit more than lru, and that more than fifo', (t) => {
+test('under scans, the default policy and tinylfu hit more than lru, and lru more than fifo', (t) => {
   const requests = cacheLoads.scanning({ keys: 5000, requests: 30_000, seed: 1 });
   for (const rateOf of [hitRateOfBucket, hitRateOfMemory]) {
     const rate = (policy: EvictionPolicy): number => rateOf(policy, requests, 150);

@@ -1,9 +1,9 @@
-/** What has expired is found in the order of time, and its room is given back; nothing that lives is lost by it. */
+/** Goal: expired keys are found in time order and their space is reclaimed, without losing a live key. */
 import test from '#ava';
 import { CommandKind } from '../../../../src/protocol/wire/index.js';
 import { StoreFixture, theShard } from '../../../support/store-fixture.js';
 
-test('expired keys are found in the order of time, page by page, and no key that lives', async (t) => {
+test('expired keys are found in time order, page by page, without any live key', async (t) => {
   const store = await StoreFixture.start();
   await store.apply({
     timeMs: 100,
@@ -34,7 +34,7 @@ test('expired keys are found in the order of time, page by page, and no key that
   );
 });
 
-test('a reclaim leaves nothing of the key, and takes away a hint that has outlived its time', async (t) => {
+test('a reclaim leaves nothing of the key, and deletes a stale hint', async (t) => {
   const store = await StoreFixture.start();
   const reclaim = (key: string, expiresAtMs: number) => ({ key, value: '', kind: CommandKind.Reclaim, expiresAtMs });
   await store.apply({
@@ -47,7 +47,7 @@ test('a reclaim leaves nothing of the key, and takes away a hint that has outliv
   await store.sync();
   t.is(store.expiryHints, 2);
   await store.restart();
-  // Nobody remembers the old value: its hint stays behind.
+  // The old value is not in memory, so its hint stays behind.
   await store.apply({ timeMs: 110, commands: [{ key: 'b', value: '3' }] });
   await store.sync();
   t.is(store.expiryHints, 2);
@@ -63,7 +63,7 @@ test('a reclaim leaves nothing of the key, and takes away a hint that has outliv
   );
 });
 
-test('an installed snapshot brings the hints of what will expire', async (t) => {
+test('an installed snapshot brings the expiry hints', async (t) => {
   const source = await StoreFixture.start();
   await source.apply({
     timeMs: 100,

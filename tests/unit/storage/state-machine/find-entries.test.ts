@@ -1,5 +1,6 @@
 /**
- * Goal: a query for many entries finds exactly their places, page by page, on every engine, with the changes that the engine lacks.
+ * Goal: a query for many index entries finds exactly their matches, page by page, on every engine, including unflushed
+ * changes.
  * Method: random indexes and queries, compared with a filter over a sorted list.
  */
 import test from '#ava';
@@ -21,9 +22,9 @@ type Page = Parameters<Parameters<typeof findEntries>[3]>[1];
 
 const index = indexOn(1, '$.n');
 const record = Buffer.from([1]);
-/** Negative whole numbers end in bytes 0xff. */
+/** Negative integers end in 0xff bytes. */
 const entries = Array.from({ length: 300 }, (_, at) => entryOf(at % 2 === 0 ? at - 150 : `text${at}`));
-/** So many keys have it that an iterator stops before their end. */
+/** So many keys have this entry that an iterator stops before their end. */
 const popular = entries[40] as Buffer;
 
 async function allPlaces(engine: Engine, changes: IndexChanges, query: Omit<EntryQuery, 'gte'>): Promise<string[]> {

@@ -1,4 +1,4 @@
-/** Goal: what is read before an entry is applied saves the entry a look-up, and never decides by anything but the newest state. */
+/** Goal: prefetching saves an entry its lookup, and never makes it act on stale state. */
 import test from '#ava';
 import { fc } from '../../../support/fast-check.js';
 import { command, entryAt, StoreFixture, theShard } from '../../../support/store-fixture.js';
@@ -60,7 +60,7 @@ for (const cacheBytes of [0, 100_000]) {
   });
 }
 
-test('an entry that was foreseen is applied without a look-up, also where its key is new', async (t) => {
+test('a prefetched entry is applied without a lookup, also for a new key', async (t) => {
   const fixture = await StoreFixture.start();
   await fixture.apply({ commands: [{ key: 'old', value: '1' }] });
   await fixture.sync();

@@ -1,4 +1,4 @@
-/** Goal: the halves of a split keep out of each other's way in one store. Method: the engine in memory. */
+/** Goal: the halves of a split do not interfere with each other in one store. Method: the in-memory engine. */
 import test from '#ava';
 import { bucketId, levelFor, newestFeatureLevel, type ShardId, shardId } from '../../../../src/base/index.js';
 import { ringHash } from '../../../../src/protocol/ring/index.js';
@@ -27,7 +27,7 @@ const split = (fixture: StoreFixture) => {
   return fixture.apply({ featureLevel, commands: [{ kind: CommandKind.Split, bucketId: 0, key: '', value }] });
 };
 
-test('a shard that is cleared takes only its own arc along, whatever an empty one would claim', async (t) => {
+test('clearing a shard deletes only its own arc, whatever arc an empty shard would claim', async (t) => {
   const fixture = await filled();
   await split(fixture);
   await fixture.store.clearShard(theShard);
@@ -38,7 +38,7 @@ test('a shard that is cleared takes only its own arc along, whatever an empty on
   );
 });
 
-test('an index that is made while a half opens does not count as built there', async (t) => {
+test('an index created while a half opens does not count as built there', async (t) => {
   const fixture = await filled();
   const { store } = fixture;
   const index = indexOn(1, '$');
@@ -57,7 +57,7 @@ test('an index that is made while a half opens does not count as built there', a
   t.is(store.indexes.builtPartOf(half, index), 1);
 });
 
-test('a store closes while a split waits for an engine that writes nothing', async (t) => {
+test('a store closes while a split waits for a stalled engine', async (t) => {
   const fixture = await filled();
   const { pipeline } = fixture.store as unknown as { pipeline: { whenWritten: () => void } };
   await new Promise<void>((waits) => {
@@ -95,7 +95,7 @@ test('the outcome of a request id keeps the kind of its write in a snapshot and 
   t.deepEqual([await fixture.text(kept), await fixture.text(given)], ['1', '1']);
 });
 
-test('a split gives away leased keys, legacy records and orphans as they are', async (t) => {
+test('a split hands over leased keys, legacy records and orphans unchanged', async (t) => {
   const fixture = await StoreFixture.start();
   const tag = `{${keys.find(isInHalf)}}`;
   const grant = { kind: CommandKind.GrantLease, key: `${tag}/lease`, expiresAtMs: 6000 };

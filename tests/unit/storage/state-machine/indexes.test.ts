@@ -1,6 +1,7 @@
 /**
- * Goal: indexes and data agree after every applied entry, whatever was written, while an index is built, after crashes and snapshots.
- * Method: random entries; what an index finds is compared with what the data say, looked through in the plainest way.
+ * Goal: indexes and data agree after every applied entry, for any writes, during an index build, and after crashes and
+ * snapshots.
+ * Method: random entries; index results are compared with a full scan of the data.
  */
 import test from '#ava';
 import {
@@ -18,10 +19,10 @@ import { until } from '../../../support/until.js';
 
 const indexes = [indexOn(1, '$.n'), indexOn(2, '$.tags'), indexOn(3, 'key:2'), indexOn(4, '$')];
 const fieldTag = 0x66;
-/** So little that shards are written often, and never all that is applied. */
+/** Limits so small that shards are flushed often, and never with everything that is applied. */
 const pending = { bytesOfShard: 600, bytes: 2000, added: 20, ageMs: 5, recordsATurn: 3 };
 
-/** Each life has a clock of its own: whoever has died does nothing more. */
+/** Each incarnation has its own clock, so that a crashed one does nothing more. */
 function livesOf() {
   let life = 0;
   return {
@@ -87,7 +88,7 @@ const built = (fixture: StoreFixture) =>
     indexes.every((index) => fixture.store.indexes.builtPartOf(theShard, index) === 1),
   );
 
-test('what indexes find is what the data say after every entry', async (t) => {
+test('index results match the data after every entry', async (t) => {
   t.log(`seed ${seed}`);
   const next = commandsFrom(seededRandom(seed));
   const random = seededRandom(seed + 1);
@@ -104,7 +105,7 @@ test('what indexes find is what the data say after every entry', async (t) => {
   t.deepEqual(fixture.failures, []);
 });
 
-test('an index is built beside writes, and goes on where it was after a crash', async (t) => {
+test('an index is built alongside writes, and the build resumes after a crash', async (t) => {
   t.log(`seed ${seed}`);
   const next = commandsFrom(seededRandom(seed));
   const random = seededRandom(seed + 2);
@@ -137,7 +138,7 @@ test('an index is built beside writes, and goes on where it was after a crash', 
       await pause(randomBetween(random, 0, 2));
     }
     await fixture.store.indexes.stop();
-    // What was under way ends: this life must not write after the next one has begun.
+    // Let work in flight end: this incarnation must not write after the next one has started.
     await pause(10);
     if (life === 0) await fixture.sync();
     fixture.engine.crash(randomBetween(random, 0, 3));
@@ -150,7 +151,7 @@ test('an index is built beside writes, and goes on where it was after a crash', 
   await checkAgreement(t, fixture, 'at the end');
 });
 
-test('whoever installs a snapshot derives the entries, and leaves none of what was there', async (t) => {
+test('installing a snapshot derives the index entries, and leaves no old ones', async (t) => {
   const next = commandsFrom(seededRandom(seed));
   const [one, other] = [await StoreFixture.start({ pending }), await StoreFixture.start({ pending })];
   for (const fixture of [one, other]) {
@@ -171,7 +172,7 @@ test('whoever installs a snapshot derives the entries, and leaves none of what w
   t.is(entriesOf(other).length, indexes.length, 'what the indexes are over stays');
 });
 
-test('an index that is made while the state of a snapshot is loaded has the keys of that snapshot', async (t) => {
+test('an index created while a snapshot is loaded has the keys of that snapshot', async (t) => {
   const [one, other] = [await StoreFixture.start({ pending }), await StoreFixture.start({ pending })];
   await one.apply({ featureLevel: newestFeatureLevel, commands: [{ key: 'old', value: '{"n":1}' }] });
   const { path, metadata } = await one.stageSnapshot(other.files);
@@ -186,7 +187,7 @@ test('an index that is made while the state of a snapshot is loaded has the keys
   await checkAgreement(t, other, 'after the snapshot');
 });
 
-test('a dropped index is gone at once, and its space in time', async (t) => {
+test('a dropped index is gone at once, and its space is freed eventually', async (t) => {
   const next = commandsFrom(seededRandom(seed));
   const fixture = await StoreFixture.start({ pending });
   fixture.store.indexes.use(indexes, 10);

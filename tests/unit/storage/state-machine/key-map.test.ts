@@ -1,4 +1,4 @@
-/** Goal: a map of keys does what a map of their names does, also where hashes meet. Method: random steps on both. */
+/** Goal: a key map behaves like a Map of the keys' names, also on hash collisions. Method: random steps on both. */
 import test from '#ava';
 import type { BucketId } from '../../../../src/base/index.js';
 import { KeyMap } from '../../../../src/storage/state-machine/records/key-map.js';

@@ -54,7 +54,7 @@ test('the name of a data key is its bytes, however long the key', (t) => {
   );
 });
 
-test('48 bits are written as writeUIntBE writes them, and no other number is', (t) => {
+test('48-bit numbers are written as writeUIntBE writes them, and other numbers are refused', (t) => {
   fc.assert(
     fc.property(u48, (number) => {
       const [found, expected] = [Buffer.alloc(8), Buffer.alloc(8)];
@@ -105,14 +105,14 @@ test('an index range holds exactly its keys', (t) => {
   );
 });
 
-/** A value as it stands in the engine. */
+/** A value as it is stored in the engine. */
 function encoded(revision: number, expiresAtMs: number, value: Buffer, at = 0): Buffer {
   const whole = Buffer.alloc(at + encodedValueBytes(expiresAtMs, value));
   writeValue(whole, at, revision, expiresAtMs, value);
   return whole.subarray(at);
 }
 
-test('values read back with revision and expiry, empty ones too, wherever they are', (t) => {
+test('values read back with revision and expiry, empty ones too, at any buffer offset', (t) => {
   fc.assert(
     fc.property(u48, fc.oneof(fc.constant(0), u48), bytes, fc.nat(9), (revision, expiresAtMs, value, at) => {
       const stored = decodeValue(encoded(revision, expiresAtMs, value, at));
@@ -128,7 +128,7 @@ test('values read back with revision and expiry, empty ones too, wherever they a
   );
 });
 
-test('a data key that is somewhere is told from those of other keys and buckets', (t) => {
+test('a data key inside a buffer is distinguished from those of other keys and buckets', (t) => {
   const long = fc.uint8Array({ minLength: 45, maxLength: 60 }).map((array) => Buffer.from(array));
   const key = fc.oneof(bytes, long);
   fc.assert(

@@ -1,6 +1,7 @@
 /**
- * Goal: no size of the cache, number of buckets or size of values overflows the value table, stalls it, or makes it hold much more than
- * its size. Method: the counts that a large cache reaches are reached with tiny parts; a huge cache allocates only what it is given.
+ * Goal: no cache size, number of buckets or value size overflows the value table, stalls it, or makes it hold much more
+ * than its size. Method: tiny cache partitions reach the counts of a large cache; a huge cache allocates only what it
+ * stores.
  */
 import test from '#ava';
 import { type BucketId, bucketId } from '../../../../src/base/index.js';
@@ -18,7 +19,7 @@ const keyOf = (at: number): Buffer => Buffer.of(at >>> 16, at >>> 8, at);
 const sum = (numbers: readonly number[]): number => numbers.reduce((total, each) => total + each, 0);
 const heldBytes = ({ bytes, overhead }: ValueTable): number => bytes + overhead.spareBytes + sum(overhead.tableBytes);
 
-/** As reads of the engine do. */
+/** Fills the cache as reads from the engine do. */
 function fill(table: ValueTable, id: BucketId, from: number, count: number, valueBytes: number): void {
   const encoded = Buffer.alloc(7 + valueBytes);
   for (let at = from; at < from + count; at++) table.fill(dataKey(id, 0, keyOf(at)), encoded);
@@ -60,7 +61,7 @@ test('more segments than 32 bits of a reference can name are found, moved and fo
   t.deepEqual([written, table.size, table.bytes], [80_000, 0, 0]);
 });
 
-test('any size of the cache, shares, policies and values leave what was written readable, and the cache within its size', (t) => {
+test('with any cache size, shares, policies and values, written data stay readable and the cache within its size', (t) => {
   const cacheBytes = fc.oneof(fc.nat(5000), fc.nat(8 * mebibyte), fc.constantFrom(2 ** 31, 2 ** 35, 2 ** 53 - 1));
   const valueBytes = fc.oneof(fc.nat(100), fc.nat(40_000), fc.nat(900_000));
   const policy = fc.option(fc.constantFrom(...evictionPolicies), { nil: undefined });
@@ -91,7 +92,7 @@ test('a cache of 32 GiB puts small values into shared segments, and their keys i
   t.true(Math.max(...table.overhead.tableBytes) <= 4096);
 });
 
-test('tiny values do not outgrow the cache by their slots, and the slots go with them', (t) => {
+test('the slots of tiny values do not outgrow the cache, and are freed with the values', (t) => {
   const table = newTable(2 * mebibyte);
   fill(table, one, 0, 70_000, 0);
   t.true(table.size > 30_000 && heldBytes(table) <= 1.4 * 2 * mebibyte, `${table.size} in ${heldBytes(table)} bytes`);
@@ -113,7 +114,7 @@ test('tiny values that are read often stay in a cache that their slots fill', (t
   }
 });
 
-test('in tiny parts the heap of each value counts against the cache', (t) => {
+test('in tiny cache partitions the heap overhead of each value counts against the cache', (t) => {
   for (const hasPolicy of [false, true]) {
     const table = newTable(mebibyte);
     const ids = share(table, 50);
@@ -133,7 +134,7 @@ test('the memory of small values is released when large ones take their place', 
   t.true(heldBytes(table) <= cacheBytes + 2 * mebibyte, `${heldBytes(table)} bytes`);
 });
 
-test('a full cache that gives most of its room to a bucket shrinks in steps, as fast as reads fill that room', (t) => {
+test('a full cache that gives most of its capacity to a bucket shrinks in steps, as fast as reads fill that share', (t) => {
   const cacheBytes = 16 * mebibyte;
   const table = newTable(cacheBytes);
   fill(table, one, 0, 200_000, 20);
@@ -159,7 +160,7 @@ test('the policies of all buckets together keep no more items than their share o
   }
 });
 
-test('a large policy that ends, or loses most of its part, is dropped in one step, and its values are evicted like others', (t) => {
+test('a large policy that ends, or loses most of its share, is dropped in one step, and its values are evicted normally', (t) => {
   const changes: ((table: ValueTable) => void)[] = [
     (table) => table.usePolicies(new Map()),
     (table) => table.usePolicies(new Map([[one, 'fifo']])),

@@ -1,6 +1,6 @@
 /**
- * Goal: entries about many large values are applied within a budget of bytes, with the results that they have without one. Method: a
- * store whose cache holds none of the values, over an engine that counts the bytes of its reads.
+ * Goal: entries that touch many large values are applied within a byte budget, with the same results as without one.
+ * Method: a store whose cache holds none of the values, over an engine that counts the bytes read.
  */
 import { setImmediate } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
@@ -94,7 +94,7 @@ test('one large entry leaves the same outcomes and bytes as its commands one by 
   t.true(dataOf(whole).equals(dataOf(single)));
 });
 
-test('entries that are committed together are applied apart and in order, at the pace of the engine', async (t) => {
+test('entries that are committed together are applied separately and in order, at the pace of the engine', async (t) => {
   const { fixture, reads } = await filled();
   const entries = keys.map((key, at) => entryAt(2 + at, { commands: [{ key, kind: CommandKind.Touch }] }));
   const revisions: (number | undefined)[] = [];
@@ -114,7 +114,7 @@ test('entries that are committed together are applied apart and in order, at the
   t.true(maxPendingBytes <= 8 * mebibyte, `${maxPendingBytes} bytes waited for the engine`);
 });
 
-test('a leader reads ahead only the small ones of many values', async (t) => {
+test('a leader prefetches only the small ones among many values', async (t) => {
   const { fixture, reads } = await filled();
   const commands = [...keys, 'absent'].map((key) => command({ key }));
   fixture.store.foresee(theShard, { timeStampMs: 0, featureLevel: 0, sessions: [], commands });
@@ -153,7 +153,7 @@ test('a leader divides commands among entries by the old values that they keep',
   t.deepEqual(sizes(OperationKind.Increment), [40], 'memory knows that they are small');
 });
 
-test('a store that closes reads no further portion, and applies nothing of the entry', async (t) => {
+test('a closing store reads no further portion, and applies nothing of the entry', async (t) => {
   const { fixture, reads } = await filled();
   fixture.store.apply(theShard, [entryAt(2, { commands: keys.map((key) => ({ key })) })], () => t.fail('applied'));
   while (reads.bytes < mebibyte) await setImmediate();

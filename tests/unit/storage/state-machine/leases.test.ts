@@ -1,4 +1,4 @@
-/** Goal: a key stays for as long as the lease it hangs on, on every replica alike, over restarts and snapshots. */
+/** Goal: a key lives as long as its lease, identically on every replica, across restarts and snapshots. */
 import test from '#ava';
 import { newestFeatureLevel } from '../../../../src/base/index.js';
 import { CommandKind, codeNumber, KeyChange } from '../../../../src/protocol/wire/index.js';
@@ -32,7 +32,7 @@ async function started() {
   return { fixture, apply, leases };
 }
 
-test('what hangs on a lease goes once that is over, as an event with a revision', async (t) => {
+test('the keys of a lease are deleted when it ends, as events with revisions', async (t) => {
   const { fixture, apply, leases } = await started();
   t.deepEqual(await apply(grant(), put('{jobs}/a', 1), put('{jobs}/b', 0), { key: '{jobs}/c', value: 'stays' }), [
     [0, 1, true],
@@ -62,7 +62,7 @@ test('what hangs on a lease goes once that is over, as an event with a revision'
   );
 });
 
-test('nothing hangs on a lease that is over, nor on a later one of its name', async (t) => {
+test('no key attaches to an ended lease, or to a later one of the same name', async (t) => {
   const { apply, leases } = await started();
   await apply(grant(), put('{jobs}/a', 1), end(1));
   t.deepEqual(await apply(put('{jobs}/b', 1), put('{jobs}/b', 0)), [
@@ -79,7 +79,7 @@ test('nothing hangs on a lease that is over, nor on a later one of its name', as
   t.is(leases().length, 2);
 });
 
-test('any other write lets go of a key', async (t) => {
+test('any other write detaches a key from its lease', async (t) => {
   const { fixture, apply, leases } = await started();
   await apply(
     grant(),
@@ -106,7 +106,7 @@ test('any other write lets go of a key', async (t) => {
   t.is(await fixture.text('{jobs}/number'), '2');
 });
 
-test('a key that hangs on a lease keeps its versions where the bucket does', async (t) => {
+test('a leased key keeps its versions if the bucket keeps versions', async (t) => {
   const { fixture, apply, leases } = await started();
   await apply(
     grant(),
@@ -121,7 +121,7 @@ test('a key that hangs on a lease keeps its versions where the bucket does', asy
   t.is(await fixture.text('{jobs}/a'), undefined);
 });
 
-test('leases are there after a restart, and in a snapshot', async (t) => {
+test('leases survive a restart and a snapshot', async (t) => {
   const { fixture, apply, leases } = await started();
   await apply(grant(), put('{jobs}/a', 1), put('{jobs}/b', 1), grant('{jobs}/w2'), grant('{jobs}/w3'));
   await apply({ key: '{jobs}/b', value: 'free' }, end(4, '{jobs}/w2'), end(1));
@@ -141,7 +141,7 @@ test('leases are there after a restart, and in a snapshot', async (t) => {
   ]);
 });
 
-test('the leases of a removed bucket go with it', async (t) => {
+test('the leases of a removed bucket are removed with it', async (t) => {
   const { fixture, apply, leases } = await started();
   await apply(grant(), put('{jobs}/a', 1), { ...grant(), bucketId: 2 });
   await apply({ drop: true, key: '' });

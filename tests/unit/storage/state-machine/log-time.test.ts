@@ -1,4 +1,4 @@
-/** Goal: what a shard takes for the time stays usable whatever the clocks of its leaders say. */
+/** Goal: a shard's log time stays usable whatever the clocks of its leaders show. */
 import test from '#ava';
 import { newestFeatureLevel, replicaId, shardId } from '../../../../src/base/index.js';
 import { ShardState } from '../../../../src/storage/state-machine/shards/shard-state.js';
@@ -9,7 +9,7 @@ const hourMs = 3_600_000;
 const limits = { maxSessions: 10, maxOutcomes: 10, idleMs: hourMs };
 const newShard = (): ShardState => new ShardState(shardId(1), () => wholeRing, limits);
 
-test('log time stands still where a stamp is a little behind, and goes back where it is far behind', (t) => {
+test('log time holds still for a timestamp slightly behind, and goes back for one far behind', (t) => {
   const shard = newShard();
   shard.advanceTime(100_000);
   shard.advanceTime(50_000);
@@ -52,7 +52,7 @@ test('sessions of a shard that is written to every second are forgotten after an
   t.is(shard.sessions.size, 1);
 });
 
-test('a repeated write gets its first answer after a leader jumped a day ahead, also from a store started again', async (t) => {
+test("a repeated write gets its first result after a leader's clock jumped a day ahead, also after a restart", async (t) => {
   const store = await StoreFixture.start();
   const write: CommandSpec = { key: 'a', value: '1', sequence: 1 };
   const [first] = await store.apply({ timeMs: 1000, client: 'client-1', commands: [write] });
@@ -66,7 +66,7 @@ test('a repeated write gets its first answer after a leader jumped a day ahead, 
   t.is(await store.text('a', ahead), '2');
 });
 
-test('a position written before session time was kept is read: sessions then aged by log time', (t) => {
+test('a position that predates session time is readable, and its sessions aged by log time', (t) => {
   const shard = newShard();
   shard.advanceTime(7000);
   shard.appliedIndex = 12;
@@ -89,7 +89,7 @@ test('a position written before session time was kept is read: sessions then age
   t.throws(() => same.decodePosition(ofVersion(5)), { code: 'CORRUPT' });
 });
 
-test('a position names the feature level from the second on; below, nodes of the first release read it', (t) => {
+test('a position names the feature level from level 2 on; below that, nodes of the first release can read it', (t) => {
   const shard = newShard();
   shard.advanceTime(7000);
   const first = shard.encodePosition();

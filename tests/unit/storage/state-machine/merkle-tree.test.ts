@@ -1,6 +1,6 @@
 /**
- * Goal: trees of the same records are equal, however they were made; a record that is missing, additional or another one changes its leaf
- * and what is above it, and nothing else. Method: fast-check draws records and what becomes of one of them.
+ * Goal: Merkle trees of the same records are equal, however they were built. A missing, extra or changed record changes
+ * its leaf and that leaf's ancestors, and nothing else. Method: fast-check draws records and a change to one of them.
  */
 import test from '#ava';
 import { hash64, initHash, ringSize } from '../../../../src/protocol/ring/index.js';
@@ -30,7 +30,7 @@ function treeOf(some: readonly Item[], leaves = 64): MerkleTree {
 /** The hashes of the leaves. */
 const leavesOf = (tree: MerkleTree): readonly string[] => tree.encode().toString('hex').match(/.{16}/g) ?? [];
 
-test('trees of the same records are equal, in whatever order they came, and whatever came and went', (t) => {
+test('trees of the same records are equal, whatever the order of insertions and removals', (t) => {
   fc.assert(
     fc.property(items, fc.infiniteStream(fc.nat()), items, (some, order, passing) => {
       const keys = new Map(some.map((item) => [item, order.next().value as number]));
@@ -43,7 +43,7 @@ test('trees of the same records are equal, in whatever order they came, and what
   t.pass();
 });
 
-test('one record that is missing, additional or another one changes exactly its leaf, and the root', (t) => {
+test('one missing, extra or changed record changes exactly its leaf and the root', (t) => {
   fc.assert(
     fc.property(items, fc.nat(), fc.constantFrom('missing', 'another', 'additional'), (some, place, what) => {
       const changed = some[place % some.length] as Item;
@@ -63,7 +63,7 @@ test('one record that is missing, additional or another one changes exactly its 
   );
 });
 
-test('stretches that differ side by side are one; every position belongs to one leaf', (t) => {
+test('adjacent differing ranges are merged; every position belongs to one leaf', (t) => {
   const tree = new MerkleTree({ start: 100, end: 200 }, 8);
   const other = new MerkleTree({ start: 100, end: 200 }, 8);
   for (const at of [100, 113, 199]) other.toggle(at, 7n);
@@ -80,7 +80,7 @@ test('stretches that differ side by side are one; every position belongs to one 
   t.throws(() => tree.toggle(200, 1n), { message: /not on the arc/ });
 });
 
-test('a tree goes over as its leaves', (t) => {
+test('a tree is serialized as its leaves', (t) => {
   const whole = new MerkleTree({ start: 0, end: ringSize }, 16);
   for (let at = 0; at < 1000; at++) whole.toggle(Math.imul(at, 0x9e37_79b1) >>> 0, BigInt(at) ** 6n);
   const copy = MerkleTree.decode(whole.arc, whole.encode());

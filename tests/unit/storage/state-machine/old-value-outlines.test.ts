@@ -1,6 +1,8 @@
 /**
- * Goal: a replica whose budget of old values is used up applies an entry as one that has room, and gives budget and turn back.
- * Method: two stores that hold the same values only in their engines. The budget of one is reserved, so that it keeps outlines.
+ * Goal: a replica that has exhausted its budget of old values applies an entry like one that has not, and releases the
+ * budget and its turn.
+ * Method: two stores hold the same values only in their engines. The budget of one is reserved, so that it keeps
+ * outlines instead of whole values.
  */
 import test from '#ava';
 import { emptyBytes, newestFeatureLevel as featureLevel } from '../../../../src/base/index.js';
@@ -109,7 +111,7 @@ test('the next turn waits for the engine, and the removal of a shard for its tur
   const order: string[] = [];
   void fixture.apply({ featureLevel, commands: [{ key: 'b' }] }).then(() => order.push('applied'));
   void store.removeShard(theShard).then(() => order.push('removed'));
-  // Each look-up of the engine in memory takes one pass of the event loop.
+  // Each lookup in the in-memory engine takes one pass of the event loop.
   for (let pass = 0; pass < 20; pass++) await new Promise(setImmediate);
   t.deepEqual(order, []);
   await until('the shard is removed', () => {

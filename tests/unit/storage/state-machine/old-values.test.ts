@@ -1,4 +1,4 @@
-/** Goal: a write that tells the old value tells it to whoever asks again, too, and to nobody else. */
+/** Goal: a write that returns the old value also returns it to retries, and to no other request. */
 import test from '#ava';
 import { CommandKind, codeNumber } from '../../../../src/protocol/wire/index.js';
 import { type CommandSpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
@@ -16,7 +16,7 @@ async function withValue(value: string) {
   return { fixture, ask };
 }
 
-test('a deletion tells what it removed, again and again, over restarts and snapshots', async (t) => {
+test('a delete returns the removed value on every retry, across restarts and snapshots', async (t) => {
   const value = 'x'.repeat(5000);
   const { fixture, ask } = await withValue(value);
   const first = await ask('getdel_1', remove);
@@ -30,18 +30,18 @@ test('a deletion tells what it removed, again and again, over restarts and snaps
   const { path, metadata } = await fixture.stageSnapshot();
   await fixture.store.installSnapshot(theShard, path, metadata);
   t.deepEqual(await ask('getdel_1', remove), first, 'after a snapshot');
-  // Asked for in the next slot of time it counts from then on.
+  // A retry in the next time slot restarts the retention period.
   for (const timeMs of [idleMs, 1.9 * idleMs, 2.7 * idleMs]) t.deepEqual(await ask('getdel_1', remove, timeMs), first);
 });
 
-test('an empty value is another answer than none', async (t) => {
+test('an empty old value differs from a missing one', async (t) => {
   const { ask } = await withValue('');
   const first = await ask('getdel_1', remove);
   t.deepEqual(first?.oldValue, Buffer.alloc(0));
   t.deepEqual(await ask('getdel_1', remove), first);
 });
 
-test('every kind of write can tell it; without a key, or where nothing happens, there is nothing to tell', async (t) => {
+test('every kind of write can return the old value; a missing key or a write without effect returns none', async (t) => {
   const { fixture, ask } = await withValue('7');
   const told = async (client: string, command: Partial<CommandSpec>) =>
     (await ask(client, { ...remove, ...command }))?.oldValue?.toString();
@@ -54,7 +54,7 @@ test('every kind of write can tell it; without a key, or where nothing happens, 
   t.is(await fixture.text('k'), '10');
 });
 
-test('a value that is longer than may be told stays as it is', async (t) => {
+test('a value too long to be returned stays unchanged', async (t) => {
   const { fixture, ask } = await withValue('12345');
   const refused = await ask('getdel_1', { ...remove, maxOldValueBytes: 4 });
   t.deepEqual(refused, { code: codeNumber('TOO_LARGE'), revision: 1, found: true });
@@ -62,7 +62,7 @@ test('a value that is longer than may be told stays as it is', async (t) => {
   t.is((await ask('getdel_2', { ...remove, maxOldValueBytes: 5 }))?.oldValue?.toString(), '12345');
 });
 
-test('a key whose time is over has no old value', async (t) => {
+test('an expired key has no old value', async (t) => {
   const { fixture, ask } = await withValue('v');
   await fixture.apply({ featureLevel, commands: [{ key: 'k', value: 'short', expiresAtMs: 2000 }] });
   t.deepEqual(await ask('getdel_1', remove, 3000), { code: 0, revision: 0, found: false });

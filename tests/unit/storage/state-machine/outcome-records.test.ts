@@ -1,7 +1,7 @@
 /**
- * Goal: whatever records of outcomes are in the engine, a repeated write is answered as the first time after a restart, and
- * records go when the session table covers them. Method: the engine in memory, crashes between batches; records of one
- * entry are what versions before wrote, with a position of their version.
+ * Goal: whatever outcome records are in the engine, a repeated write gets its first result after a restart, and records
+ * are deleted once the session table covers them. Method: the in-memory engine, with crashes between batches. Older
+ * versions wrote one record per entry, and a position in their own format.
  */
 import test, { type ExecutionContext } from '#ava';
 import { randomBetween, seededRandom } from '../../../../src/base/index.js';
@@ -11,7 +11,7 @@ import { SystemKind, systemKey } from '../../../../src/storage/state-machine/rec
 import { testSeed as seed } from '../../../support/seed.js';
 import { type EntrySpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
 
-/** The session table is written every so many entries. */
+/** The number of entries between two writes of the session table. */
 const tableEvery = 512;
 
 const write = (sequence: number): EntrySpec => ({
@@ -19,7 +19,7 @@ const write = (sequence: number): EntrySpec => ({
   commands: [{ key: `k${sequence % 5}`, value: `${sequence}`, sequence }],
 });
 
-/** Every write of these is known, and changes nothing. */
+/** Asserts that each of these writes is recognized as a duplicate and changes nothing. */
 async function checkKnown(t: ExecutionContext, store: StoreFixture, first: number, last: number): Promise<void> {
   for (let sequence = first; sequence <= last; sequence++) {
     const again = await store.apply(write(sequence));
@@ -35,7 +35,7 @@ async function applyWrites(store: StoreFixture, first: number, last: number, syn
   await store.sync();
 }
 
-/** As a version before would have left it: its records have one entry each. */
+/** Rewrites the position as an older version would have left it, whose records have one entry each. */
 async function makePositionOld(store: StoreFixture): Promise<void> {
   const key = systemKey(theShard, SystemKind.Position);
   const [, value] = store.engine.dump().find(([found]) => found.equals(key)) as readonly [Buffer, Buffer];
@@ -48,7 +48,7 @@ async function makePositionOld(store: StoreFixture): Promise<void> {
 
 const indexes = (store: StoreFixture): readonly number[] => store.outcomeRecords.map(({ index }) => index);
 
-test('the entries of one batch are one record, which is known after a crash', async (t) => {
+test('the entries of one batch form one record, which survives a crash', async (t) => {
   const store = await StoreFixture.start();
   await applyWrites(store, 1, 7);
   await applyWrites(store, 8, 9);
@@ -58,7 +58,7 @@ test('the entries of one batch are one record, which is known after a crash', as
   await checkKnown(t, store, 1, 9);
 });
 
-test('an entry without sessions leaves no record, and a repeated write no second answer', async (t) => {
+test('an entry without sessions leaves no record, and a repeated write no second outcome', async (t) => {
   const store = await StoreFixture.start();
   await store.apply({ commands: [{ key: 'a', value: '1' }] });
   await store.sync();
@@ -71,7 +71,7 @@ test('an entry without sessions leaves no record, and a repeated write no second
   t.is((first?.bytes.length ?? 0) - (again?.bytes.length ?? 0), 22, 'a client id and an outcome');
 });
 
-test('records of versions before are known, and those of many entries beside them', async (t) => {
+test('records of older versions are read alongside multi-entry records', async (t) => {
   const store = await StoreFixture.start();
   await applyWrites(store, 1, 5, true);
   t.deepEqual(indexes(store), [1, 2, 3, 4, 5]);
@@ -85,7 +85,7 @@ test('records of versions before are known, and those of many entries beside the
   await checkKnown(t, store, 1, 12);
 });
 
-test('the session table takes over what records of either kind hold, and no other records go', async (t) => {
+test('the session table absorbs records of both kinds, and no other records are deleted', async (t) => {
   const store = await StoreFixture.start();
   await applyWrites(store, 1, 3, true);
   await makePositionOld(store);
@@ -94,7 +94,7 @@ test('the session table takes over what records of either kind hold, and no othe
   await applyWrites(store, 4, 300);
   await applyWrites(store, 301, tableEvery - 1);
   t.deepEqual(indexes(store), [1, 2, 3, 300, tableEvery - 1]);
-  // The table is made in the middle of a batch.
+  // The table is written in the middle of a batch.
   await applyWrites(store, tableEvery, tableEvery + 2);
   t.deepEqual(indexes(store), [tableEvery + 2]);
   store.engine.crash();
@@ -102,7 +102,7 @@ test('the session table takes over what records of either kind hold, and no othe
   await checkKnown(t, store, 1, tableEvery + 2);
 });
 
-/** Tells of each key that is deleted whether it was there. */
+/** Calls `onDelete` for each key that a batch deletes. */
 function watchDeletes(engine: Engine, onDelete: (key: Buffer) => void): void {
   const make = engine.batch.bind(engine);
   engine.batch = () => {

@@ -1,6 +1,6 @@
 /**
  * Goal: a page of a scan or find does bounded work whatever it finds, and reads that need no value read no large one.
- * Method: a store over an engine that counts the entries and bytes that it gives.
+ * Method: a store over an engine that counts the entries and bytes that it returns.
  */
 import test from '#ava';
 import { emptyBytes, keyBehind, levelFor, newestFeatureLevel } from '../../../../src/base/index.js';
@@ -25,7 +25,7 @@ const commandsOf = (count: number, bytes = 0): CommandSpec[] =>
   Array.from({ length: count }, (_, n) => ({ key: keyOf(n), value: jsonOf(n, bytes) }));
 const keysIn = ({ pairs }: ScanPageResult): string[] => pairs.map(({ key }) => key.toString());
 
-/** The cache is empty, and has room for all values. */
+/** A store whose cache is empty and large enough for all values. */
 async function coldStore(commands: readonly CommandSpec[], featureLevel = newestFeatureLevel) {
   const engine = memoryEngine();
   const read = { entries: 0, valueBytes: 0, maxAtOnceBytes: 0 };
@@ -143,7 +143,7 @@ test('a key that is deleted while its page is read is left out, though the itera
   t.deepEqual(keysIn(await fixture.scan({ keysOnly: true })), [0, 2].map(keyOf));
 });
 
-test('a page of large values reads little more than it gives, and caches none', async (t) => {
+test('a page of large values reads little more than it returns, and caches none', async (t) => {
   const { fixture, read, find } = await coldStore(commandsOf(40, largeBytes));
   const { cachedBytes } = fixture.store.statistics;
   t.like(await fixture.scan({ maxBytes: 50_000 }), { more: true, resumeAfter: Buffer.from(keyOf(1)) });
@@ -203,7 +203,7 @@ for (const reverse of [false, true]) {
   });
 }
 
-test('a page whose time is over ends after one slice, which is short while other pages wait', async (t) => {
+test('a page past its deadline ends after one slice, which is short while other pages wait', async (t) => {
   const { fixture } = await coldStore(commandsOf(1000));
   for (const isShared of [false, true]) {
     const page = await fixture.scan({ budget: new PageBudget(undefined, { isSpent: true, isShared }) });
@@ -212,7 +212,7 @@ test('a page whose time is over ends after one slice, which is short while other
   }
 });
 
-test('index entries that the engine does not show yet count against the budget of a find', async (t) => {
+test('unflushed index entries count against the budget of a find', async (t) => {
   const { write, read, find } = await coldStore(commandsOf(100));
   await write(commandsOf(600).slice(100));
   for (const counts of [false, true]) {

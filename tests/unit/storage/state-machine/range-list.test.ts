@@ -1,4 +1,4 @@
-/** One iterator gives what several would, one after another. */
+/** Goal: one iterator over a list of ranges returns what one iterator per range would. */
 import test from '#ava';
 import type { EnginePair } from '../../../../src/storage/engine/index.js';
 import { memoryEngine } from '../../../../src/storage/engine/index.js';
@@ -14,7 +14,7 @@ async function keysIn(ranges: readonly ReturnType<typeof range>[], perPage: numb
   return found.map(([key]) => key.toString()).join(' ');
 }
 
-test('ranges that lie apart, that are empty, and that touch', async (t) => {
+test('disjoint, empty and adjacent ranges are iterated in order', async (t) => {
   const batch = engine.batch();
   for (const key of ['a1', 'a5', 'b1', 'b2', 'b3', 'd4', 'd5', 'd6', 'f1', 'z'])
     batch.put(Buffer.from(key), Buffer.from(key));

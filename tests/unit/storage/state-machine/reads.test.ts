@@ -1,4 +1,4 @@
-/** Reads and scans show every applied mutation and nothing older, wherever it is on its way into the engine. */
+/** Goal: reads and scans show every applied mutation and nothing older, at every stage of its flush to the engine. */
 import test from '#ava';
 import { memoryEngine } from '../../../../src/storage/engine/index.js';
 import { fc } from '../../../support/fast-check.js';
@@ -105,7 +105,7 @@ test('a value read from the engine never replaces a newer one in the cache', asy
   }
 });
 
-test('a value that was read before its key was deleted does not come back when the read ends after the deletion is written', async (t) => {
+test('a slow read from before a delete does not resurrect the value after the delete is flushed', async (t) => {
   const engine = memoryEngine();
   const slow: (() => void)[] = [];
   let isSlow = false;
@@ -129,7 +129,7 @@ test('a value that was read before its key was deleted does not come back when t
   t.is(await store.text('a'), undefined);
 });
 
-test('pages of a long scan, taken one after another, hold every key once, either way round', async (t) => {
+test('consecutive pages of a long scan hold every key once, in both directions', async (t) => {
   const store = await StoreFixture.start();
   const names = Array.from({ length: 700 }, (_, at) => `key-${String(at).padStart(5, '0')}`);
   await store.apply({ commands: names.slice(0, 600).map((name) => ({ key: name, value: name })) });

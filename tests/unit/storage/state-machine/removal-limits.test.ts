@@ -1,6 +1,6 @@
 /**
- * Goal: what removed keys leave behind is bounded at all times, and a split does not wait for it. Method: the engine in memory, with small
- * limits; records are counted in the engine.
+ * Goal: the records that removed keys leave are bounded at all times, and a split does not wait for them. Method: the
+ * in-memory engine with small limits; records are counted in the engine.
  */
 import test from '#ava';
 import { newestFeatureLevel, type ShardId, shardId } from '../../../../src/base/index.js';
@@ -75,7 +75,7 @@ test('removal records stay within their bytes', async (t) => {
   t.deepEqual(await told(fixture.store, theShard, 2 * 168), keys.slice(168));
 });
 
-test('a backup keeps ten times as many, and no more than usual once they are of no use to it', async (t) => {
+test('a backup keeps ten times as many removal records, until they are of no use to it', async (t) => {
   const fixture = await StoreFixture.start(limits(16));
   await churn(fixture, ['first']);
   const value = encodeBarrier({ cut: 'weekly', replicaId: 9 }).toString('latin1');
@@ -86,7 +86,7 @@ test('a backup keeps ten times as many, and no more than usual once they are of 
   t.is(held(fixture).records, 16);
 });
 
-test('a trim that is under way leaves an installed snapshot alone', async (t) => {
+test('a running trim leaves an installed snapshot alone', async (t) => {
   const source = await StoreFixture.start();
   await churn(source, names(40, 'theirs'));
   const fixture = await StoreFixture.start(limits(16));
@@ -152,7 +152,7 @@ test('a split reads no removal record, and its halves, their halves and their sn
   t.deepEqual(await told(fixture.store, quarter, 0), last);
 });
 
-test('a half whose copy was interrupted says that it does not know the removals from before the split', async (t) => {
+test('a half whose copy was interrupted reports removals from before the split as unknown', async (t) => {
   const fixture = await StoreFixture.start();
   await churn(fixture, names(100));
   const release = holdRemovalReads(fixture);
@@ -166,7 +166,7 @@ test('a half whose copy was interrupted says that it does not know the removals 
   t.deepEqual(await told(fixture.store, half, 200), []);
 });
 
-test('a read of removals fails where the shard has left this node meanwhile', async (t) => {
+test('a read of removals fails if the shard has left this node meanwhile', async (t) => {
   const fixture = await StoreFixture.start();
   const { store } = fixture;
   await churn(fixture, names(100));
@@ -184,7 +184,7 @@ test('a read of removals fails where the shard has left this node meanwhile', as
   await t.throwsAsync(asked, { code: 'WRONG_SHARD' });
 });
 
-test('records that were trimmed under a reader cost its check one look', async (t) => {
+test('records trimmed under a reader cost its check one lookup', async (t) => {
   const fixture = await StoreFixture.start();
   await churn(fixture, names(100));
   const { engine } = fixture;
@@ -202,7 +202,7 @@ test('records that were trimmed under a reader cost its check one look', async (
   t.is(looks, 1);
 });
 
-test('a key that is deleted, purged or evicted takes its expiry hint along', async (t) => {
+test('deleting, purging or evicting a key also deletes its expiry hint', async (t) => {
   const fixture = await StoreFixture.start();
   await apply(
     fixture,
@@ -220,7 +220,7 @@ test('a key that is deleted, purged or evicted takes its expiry hint along', asy
   );
 });
 
-test('the hints of values that were overwritten unseen do not pile up, and every key keeps its own', async (t) => {
+test('the hints of blindly overwritten values do not pile up, and every key keeps its own', async (t) => {
   const fixture = await StoreFixture.start({ minHintsPerPass: 50, cacheBytes: 0 });
   const keys = names(100);
   let most = 0;
@@ -232,7 +232,7 @@ test('the hints of values that were overwritten unseen do not pile up, and every
     await fixture.sync();
     most = Math.max(most, fixture.expiryHints);
     await fixture.store.hints.untilIdle();
-    // Memory forgets the keys.
+    // The restart empties the cache.
     await fixture.restart();
   }
   t.is(most, 200);
@@ -262,7 +262,7 @@ test('a check of many hints reads a few large values at a time', async (t) => {
   t.deepEqual(reads, [16, 15, 15, 15, 3]);
 });
 
-test('the hints of a removed bucket go before they are due', async (t) => {
+test('the hints of a removed bucket are deleted before they are due', async (t) => {
   const fixture = await StoreFixture.start({ minHintsPerPass: 50 });
   await apply(
     fixture,
@@ -291,7 +291,7 @@ test('a key that was deleted many times keeps one hint for its versions', async 
   );
 });
 
-test('a hint that was found stale stays if a later write needs it, also where a digest hurries that write', async (t) => {
+test('a hint found stale stays if a later write needs it, also when a digest flushes that write early', async (t) => {
   const fixture = await StoreFixture.start();
   const { hints } = fixture.store;
   const put = { key: 'a', value: 'x', expiresAtMs: dayMs };
@@ -337,7 +337,7 @@ test('a key that is missing while a snapshot is installed keeps its hint', async
   t.deepEqual(dropped, [0]);
 });
 
-test('a removed key keeps its only hint, whatever time that has', async (t) => {
+test("a removed key keeps its only hint, whatever that hint's time is", async (t) => {
   const fixture = await StoreFixture.start();
   const { hints } = fixture.store;
   hints.useBuckets([{ id: bucket, ttlMs: dayMs }]);

@@ -1,4 +1,4 @@
-/** Keys that go are events as those that come: each has a revision, and a record for whoever was away. */
+/** Goal: removals are events like writes: each has a revision, and a record for watchers that catch up later. */
 import test from '#ava';
 import { newestFeatureLevel } from '../../../../src/base/index.js';
 import { CommandKind, KeyChange } from '../../../../src/protocol/wire/index.js';
@@ -20,7 +20,7 @@ async function started(options = {}) {
   return { fixture, apply, removals };
 }
 
-test('deletions and the end of times to live have revisions, each once, and leave records', async (t) => {
+test('each delete and each expiry gets one revision and leaves a record', async (t) => {
   const { fixture, apply, removals } = await started();
   await apply(100, [
     { key: 'a', value: '1', expiresAtMs: 150 },
@@ -47,7 +47,7 @@ test('deletions and the end of times to live have revisions, each once, and leav
   );
 });
 
-test('under the rules of an earlier level an end has no revision, and what went then is not known', async (t) => {
+test('at an earlier feature level an expiry has no revision, and removals of that time are unknown', async (t) => {
   const { fixture, apply, removals } = await started();
   await apply(
     100,
@@ -65,7 +65,7 @@ test('under the rules of an earlier level an end has no revision, and what went 
   t.deepEqual(await removals(3), ['5 del c']);
 });
 
-test('a restart and a snapshot keep the records; memory of the changes begins anew with a snapshot', async (t) => {
+test('a restart and a snapshot keep the records; a snapshot resets the in-memory changes', async (t) => {
   const { fixture, apply, removals } = await started();
   await apply(100, [{ key: 'a', value: '1' }, { key: 'a' }]);
   await fixture.sync();
@@ -86,12 +86,12 @@ test('a restart and a snapshot keep the records; memory of the changes begins an
   t.deepEqual(listOf(other.fixture.store.changesSince(theShard, 4)), []);
 });
 
-test('records of more than an hour ago go, and nobody takes what is left for all', async (t) => {
+test('records older than an hour are deleted, and the rest is not taken for complete', async (t) => {
   const { apply, removals } = await started({
     sessions: { maxSessions: 10, maxOutcomes: 10, idleMs: hourMs },
   });
   await apply(100, [{ key: 'a', value: '1' }, { key: 'a' }]);
-  // An entry takes session time 10 s further.
+  // Each entry advances session time by 10 s.
   for (let at = 1; at < 400; at++) await apply(100 + at * 10_000, [{ key: 'b', value: '1' }, { key: 'b' }]);
   const isTrimmed = async (): Promise<boolean> => (await removals(0)) === undefined;
   await until('the records are trimmed', isTrimmed);

@@ -1,6 +1,6 @@
 /**
- * From the second feature level on a shard forgets by time alone what its writes came to. The limits here are so small that memory has
- * room for nearly nothing.
+ * Goal: from feature level 2 on, a shard forgets the outcomes of writes only by age. Method: the limits are so small
+ * that almost nothing fits in memory.
  */
 import test from '#ava';
 import { CommandKind, codeNumber } from '../../../../src/protocol/wire/index.js';
@@ -16,10 +16,10 @@ const add = (key: string, sequence: number, value = '100'): CommandSpec => ({
   value,
   sequence,
 });
-/** Eight characters. */
+/** A name of eight characters. */
 const nameOf = (number: number): string => `r${String(number).padStart(7, '0')}`;
 
-/** Asked for by a request id, as nobody acknowledges anything. */
+/** An entry with a request id, for which the client acknowledges nothing. */
 const request = (client: string, commands: readonly CommandSpec[], timeMs = 1000): EntrySpec => ({
   featureLevel,
   timeMs,
@@ -27,7 +27,7 @@ const request = (client: string, commands: readonly CommandSpec[], timeMs = 1000
   commands,
 });
 
-test('a request is booked once, however many others come in between', async (t) => {
+test('a request is applied once, however many others come between its retries', async (t) => {
   const fixture = await StoreFixture.start({ sessions });
   const [first] = await fixture.apply(request('payment1', [add('balance', 7)]));
   t.is(first?.number, 100);
@@ -40,7 +40,7 @@ test('a request is booked once, however many others come in between', async (t) 
   t.is(await fixture.text('balance'), '100');
 });
 
-test('by the rules of the first level it is forgotten when others need the room', async (t) => {
+test('at level 1 a request is forgotten when others need the space', async (t) => {
   const fixture = await StoreFixture.start({ sessions });
   const old = (client: string, commands: readonly CommandSpec[]): EntrySpec => ({ client, commands });
   await fixture.apply(old('payment1', [add('balance', 7)]));
@@ -49,7 +49,7 @@ test('by the rules of the first level it is forgotten when others need the room'
   t.is(await fixture.text('balance'), '200');
 });
 
-test('what was asked for before the level rose is known after it', async (t) => {
+test('a request from before the level rose is remembered after it', async (t) => {
   const fixture = await StoreFixture.start({ sessions });
   const [first] = await fixture.apply({ client: 'payment1', commands: [add('balance', 7)] });
   t.deepEqual(await fixture.apply(request('payment1', [add('balance', 7)])), [first]);
@@ -60,14 +60,14 @@ test('what was asked for before the level rose is known after it', async (t) => 
   t.is(await fixture.text('balance'), '100');
 });
 
-test('an entry of a leader that has not heard of the new level does not bring the old rules back', async (t) => {
+test('an entry of a leader that does not know the new level does not restore the old rules', async (t) => {
   const fixture = await StoreFixture.start({ sessions });
   const [first] = await fixture.apply(request('payment1', [add('balance', 7)]));
   t.deepEqual(await fixture.apply({ client: 'payment1', commands: [add('balance', 7)] }), [first]);
   t.is(await fixture.text('balance'), '100');
 });
 
-test('one id for several keys names as many writes', async (t) => {
+test('one request id on several keys names one write per key', async (t) => {
   const fixture = await StoreFixture.start({ sessions });
   const both = request('order--1', [add('{a}stock', 7), add('{a}sold', 7)]);
   const first = await fixture.apply(both);
@@ -75,7 +75,7 @@ test('one id for several keys names as many writes', async (t) => {
   t.deepEqual([await fixture.text('{a}stock'), await fixture.text('{a}sold')], ['100', '100']);
 });
 
-test('a client whose session had to leave memory gets its first answers, and its old writes are refused', async (t) => {
+test('a client whose session was evicted from memory gets its first results, and its stale writes are refused', async (t) => {
   const fixture = await StoreFixture.start({ sessions });
   const client = (name: string, sequence: number, ackedBelow: number): EntrySpec => ({
     ...request(name, [add('counter', sequence, '1')]),
@@ -94,7 +94,7 @@ test('a client whose session had to leave memory gets its first answers, and its
   t.is(await fixture.text('counter'), '5');
 });
 
-/** Session time runs by 10 s an entry at most. */
+/** Advances session time, which grows by at most 10 s per entry. */
 async function pass(fixture: StoreFixture, fromMs: number, ms: number): Promise<number> {
   let timeMs = fromMs;
   for (const endMs = fromMs + ms; timeMs < endMs; ) {
@@ -104,7 +104,7 @@ async function pass(fixture: StoreFixture, fromMs: number, ms: number): Promise<
   return timeMs;
 }
 
-test('what nobody asked for again in two slots of time takes no room any more', async (t) => {
+test('an outcome that is not requested again for two time slots is deleted', async (t) => {
   const fixture = await StoreFixture.start({ sessions });
   const remembered = (): number => fixture.engine.dump().filter(([key]) => key[0] === 0x71).length;
   await fixture.apply(request('payment1', [add('balance', 7)], 1000));
@@ -114,7 +114,7 @@ test('what nobody asked for again in two slots of time takes no room any more', 
   await fixture.sync();
   t.is(remembered(), 2, 'and counted from when it was last asked for');
   nowMs = await pass(fixture, nowMs, 3 * idleMs);
-  // In the background.
+  // The deletion runs in the background.
   while (remembered() > 0) await new Promise((resolve) => setTimeout(resolve, 5));
   await fixture.apply(request('payment1', [add('balance', 7)], nowMs));
   t.is(await fixture.text('balance', nowMs), '200');
@@ -129,7 +129,7 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.constant('snapshot' as const) },
 );
 
-test('whoever asks again within a slot gets the first answer, over restarts and snapshots', async (t) => {
+test('a retry within one slot gets the first result, across restarts and snapshots', async (t) => {
   const property = fc.asyncProperty(fc.array(step, { minLength: 20, maxLength: 120 }), async (steps) => {
     const fixture = await StoreFixture.start({ sessions });
     const first = new Map<string, { readonly outcome: unknown; askedMs: number }>();
@@ -148,7 +148,7 @@ test('whoever asks again within a slot gets the first answer, over restarts and 
       } else {
         const { ask, again, aheadMs } = what;
         nowMs += aheadMs;
-        // Half of them number their writes, and are asked for the last one again.
+        // Half of the senders number their writes, and retry the last one.
         const isClient = ask < 6;
         const sequence = again && last.has(ask) ? (last.get(ask) as number) : next++;
         last.set(ask, sequence);

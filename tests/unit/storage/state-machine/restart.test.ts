@@ -1,6 +1,7 @@
 /**
- * Goal: after a crash at any step the shard's position and its data belong together, and going on from there gives what
- * an undisturbed replica has. Method: the engine in memory loses unsynced batches; the log is applied again from there.
+ * Goal: after a crash at any step the shard's position matches its data, and replay from there gives the state of a
+ * replica that never crashed. Method: the in-memory engine loses unsynced batches; the log is replayed from the
+ * position.
  */
 import test from '#ava';
 import { randomBetween, seededRandom } from '../../../../src/base/index.js';
@@ -8,7 +9,7 @@ import type { Entry } from '../../../../src/raft/index.js';
 import { testSeed as seed } from '../../../support/seed.js';
 import { type CommandSpec, entryAt, StoreFixture } from '../../../support/store-fixture.js';
 
-/** A log whose every entry matters: counters by compare-and-set, deletes, expiry, repeated commands, clocks that jump. */
+/** A log in which every entry matters: compare-and-set counters, deletes, expiry, repeated commands and clock jumps. */
 function randomLog(length: number, logSeed: number): Entry[] {
   const random = seededRandom(logSeed);
   const pick = (max: number): number => randomBetween(random, 0, max);
@@ -66,7 +67,7 @@ test('pitfall 33: after a crash at every step position and data belong together'
   }
 });
 
-test('the sync marker tells positions that a crash keeps', async (t) => {
+test('the sync marker reports only positions that survive a crash', async (t) => {
   const store = await StoreFixture.start();
   for (const entry of randomLog(10, seed)) await store.applyEntries([entry]);
   const durable = await new Promise<number | undefined>((resolve, reject) => {

@@ -5,7 +5,7 @@ import { expiredOutcome, SessionTable } from '../../../../src/storage/state-mach
 import { fc } from '../../../support/fast-check.js';
 
 const limits = { maxSessions: 3, maxOutcomes: 4, idleMs: 100 };
-/** Every other one carries a number. */
+/** Every second outcome carries a number. */
 const outcome = (revision: number): Outcome => ({
   code: 0,
   revision,
@@ -13,7 +13,7 @@ const outcome = (revision: number): Outcome => ({
   ...(revision % 2 === 0 ? { number: -revision } : {}),
 });
 
-/** As an entry does. */
+/** Updates a session as applying an entry does. */
 function touch(table: SessionTable, client: string, ackedBelow: number, nowMs: number): void {
   table.touch(client, ackedBelow, nowMs);
   table.makeRoom(nowMs);
@@ -27,7 +27,7 @@ function remember(table: SessionTable, client: string, sequence: number, what: O
   if (session !== undefined) table.remember(session, sequence, what);
 }
 
-test('answers are recalled until acknowledged, and refused from then on', (t) => {
+test('outcomes are recalled until acknowledged, and duplicates are refused from then on', (t) => {
   const table = new SessionTable(limits);
   touch(table, 'client-1', 0, 1);
   t.is(recall(table, 'client-1', 1), undefined);
@@ -49,7 +49,7 @@ test('too many answers: the lowest goes and its repetition is refused', (t) => {
   for (const sequence of [4, 5, 6, 7]) t.deepEqual(recall(table, 'client-1', sequence), outcome(sequence));
 });
 
-test('the least recently used session goes first, and idle ones go by log time', (t) => {
+test('the least recently used session is evicted first, and idle ones expire by log time', (t) => {
   const table = new SessionTable(limits);
   for (const [at, client] of ['client-1', 'client-2', 'client-3'].entries()) {
     touch(table, client, 0, at);
@@ -71,7 +71,7 @@ const step = fc.record({
   sequences: fc.uniqueArray(fc.integer({ min: 1, max: 9 }), { maxLength: 5 }),
 });
 
-test('a table decoded, or replayed from records of any number of entries, goes on exactly as the first', (t) => {
+test('a table that is decoded, or replayed from records of any size, behaves exactly like the original', (t) => {
   const property = fc.property(
     fc.array(step, { maxLength: 30 }),
     fc.nat(30),
@@ -113,7 +113,7 @@ test('a table decoded, or replayed from records of any number of entries, goes o
   fc.assert(property, { numRuns: 150 });
 });
 
-/** What the state machine did before: a map from sequences, in the order they came. */
+/** The reference model: a map keyed by sequence, in arrival order. */
 class PlainSession {
   ackedBelow = 0;
   readonly outcomes = new Map<number, Outcome>();
@@ -137,7 +137,7 @@ class PlainSession {
   }
 }
 
-test('whatever the order of sequences, a session answers as a map of all of them would', (t) => {
+test('a session behaves like a map of all its sequences, whatever their order', (t) => {
   const write = fc.record({ sequence: fc.integer({ min: 1, max: 14 }), ackedBelow: fc.nat(12) });
   const property = fc.property(fc.array(write, { maxLength: 40 }), (writes) => {
     const table = new SessionTable(limits);

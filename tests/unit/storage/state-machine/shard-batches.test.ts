@@ -1,8 +1,9 @@
 /**
- * Goal: what shards apply goes to the engine shard by shard, each as it was after one entry of its log, however their batches mix
- * with what is applied meanwhile; in time, in batches of bounded size, and a key that is written over and over goes there once.
- * Method: an engine whose writes end when the test says so, a clock that moves when it says so. After a crash every shard must be,
- * byte for byte, what a state machine has that applied as much of its log and nothing else.
+ * Goal: applied state is flushed to the engine shard by shard, each as of one entry of its log, however flushes
+ * interleave with later entries. Flushes are timely and bounded in size, and a key that is overwritten repeatedly is
+ * flushed once.
+ * Method: the test controls when engine writes complete, and the clock. After a crash every shard must equal, byte for
+ * byte, a state machine that applied the same prefix of its log.
  */
 import test, { type ExecutionContext } from '#ava';
 import { type ShardId, shardId } from '../../../../src/base/index.js';
@@ -27,9 +28,9 @@ import {
 } from '../../../support/store-fixture.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
-/** A shard is enough for a batch as soon as it has anything: no other goes with it, unless it is asked for. */
+/** Any pending data of a shard fill a batch, so no other shard joins it unless a flush is requested. */
 const oneShard = { bytesOfShard: 1, bytes: 1e6, added: 1e6, ageMs: 3000, recordsATurn: 256 };
-/** Little, so that anything may be what makes something go. */
+/** Limits so small that any of them may trigger a flush. */
 const limits = { bytesOfShard: 600, bytes: 1200, added: 8, ageMs: 3000, recordsATurn: 2 };
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 const shards = [1, 2, 3].map(shardId);
@@ -71,19 +72,19 @@ class Shards {
     this.applied.set(id, (this.applied.get(id) ?? 0) + entries.length);
   }
 
-  /** Puts of the shard's own keys, one entry. */
+  /** Applies one entry that puts keys of this shard. */
   async put(id: ShardId, keys: readonly string[], value: string): Promise<void> {
     const commands = keys.map((key) => ({ key: `${id}-${key}`, value }));
     await this.apply(id, [entryAt((this.applied.get(id) ?? 0) + 1, { commands })]);
   }
 
-  /** Ends the write under way. */
+  /** Completes the write in flight. */
   async finish(): Promise<void> {
     this.held.writes.shift()?.finish();
     await turn();
   }
 
-  /** Ends writes until none is under way. */
+  /** Completes writes until none is in flight. */
   async settle(): Promise<void> {
     await this.clock.advance(0);
     while (this.held.writes.length > 0) {
@@ -96,7 +97,7 @@ class Shards {
     return StoreFixture.prototype.dump.call({ engine: this.held.engine });
   }
 
-  /** Keys that scans are given beside the index, or none. */
+  /** Whether any new keys are held in memory for scans to merge with the index. */
   get knowsAdded(): boolean {
     const { pipeline } = this.store as unknown as { readonly pipeline: WritePipeline };
     return pipeline.addedKeys.some((keys) => !keys.isEmpty);
@@ -107,7 +108,7 @@ class Shards {
   }
 }
 
-/** Such a key that lies on the shard's arc. */
+/** A variant of the key that lies on the shard's arc. */
 function keyOn(id: ShardId, key: string): string {
   const { start, end } = arcOf(id);
   for (let tries = 0; ; tries++) {
@@ -117,7 +118,7 @@ function keyOn(id: ShardId, key: string): string {
   }
 }
 
-/** Counters, conditions, deletes, repeated commands: of keys that are the shard's own. */
+/** A log of counters, conditions, deletes and repeated commands, on keys of this shard. */
 const logOf = (
   id: ShardId,
   specs: readonly (readonly CommandSpec[])[],
@@ -221,7 +222,7 @@ for (const cacheBytes of [100_000, 0]) {
   });
 }
 
-/** What a digest says of the state, once there is one of this entry. */
+/** Waits for the digest of this entry and returns its content. */
 async function digestOf(some: Shards, id: ShardId, index: number): Promise<unknown> {
   for (let tries = 0; some.store.digests.of(id).newest?.index !== index; tries++) {
     if (tries === 100) throw new Error(`there is no digest of shard ${id} after ${index}`);
@@ -232,7 +233,7 @@ async function digestOf(some: Shards, id: ShardId, index: number): Promise<unkno
   return { root: tree.root, leaves: tree.encode().toString('hex'), buckets: [...buckets] };
 }
 
-test('a digest is of a shard after exactly the entry that wants it, whatever is applied and written meanwhile', async (t) => {
+test('a digest covers the state at exactly the entry that requests it, despite concurrent applies and flushes', async (t) => {
   const logs = fc.tuple(
     ...shards.map(() => fc.array(fc.array(keySpec, { maxLength: 4 }), { minLength: 8, maxLength: 30 })),
   );
@@ -269,7 +270,7 @@ test('a digest is of a shard after exactly the entry that wants it, whatever is 
   );
 });
 
-test('a key that is written over and over goes to the engine once', async (t) => {
+test('a repeatedly overwritten key is flushed once', async (t) => {
   const some = await Shards.open();
   for (let round = 0; round < 200; round++) await some.put(shards[0] as ShardId, ['a', 'b'], `value ${round}`);
   t.is(some.batches, 0);
@@ -280,7 +281,7 @@ test('a key that is written over and over goes to the engine once', async (t) =>
   t.is(some.store.statistics.engineMutations, 5);
 });
 
-test('what waits is written when it is three seconds old, the rest of the oldest shards with it', async (t) => {
+test('pending data are flushed after three seconds, together with the next oldest shards', async (t) => {
   const some = await Shards.open();
   await some.put(shards[0] as ShardId, ['a'], '1');
   await some.clock.advance(2000);
@@ -296,7 +297,7 @@ test('what waits is written when it is three seconds old, the rest of the oldest
   t.is(some.clock.armed, 0);
 });
 
-test('a shard with a batch of its own is written at once, and no other', async (t) => {
+test('a shard that fills a batch is flushed at once, and alone', async (t) => {
   const some = await Shards.open(undefined, { cacheBytes: 30_000_000 });
   const [one, two] = shards as [ShardId, ShardId];
   const value = 'x'.repeat(100_000);
@@ -310,7 +311,7 @@ test('a shard with a batch of its own is written at once, and no other', async (
   t.is(some.store.pendingWriteBytes > 0, true);
 });
 
-test('when all shards together have too much the oldest is written, and no more than it takes', async (t) => {
+test('when the total of all shards is too large the oldest is flushed, and no more than necessary', async (t) => {
   const some = await Shards.open(undefined, { pending: { ...oneShard, bytesOfShard: 1000, bytes: 1200 } });
   const [one, two] = shards as [ShardId, ShardId];
   const { store } = some;
@@ -332,7 +333,7 @@ test('when all shards together have too much the oldest is written, and no more 
   t.is(store.pendingWriteBytes, 0);
 });
 
-test('all that is applied becomes durable on demand, in as many batches as it takes', async (t) => {
+test('all applied state becomes durable on demand, in as many batches as it takes', async (t) => {
   const some = await Shards.open(undefined, { pending: { ...oneShard, bytesOfShard: 1000 } });
   for (const id of shards) await some.put(id, ['a'], 'x'.repeat(900));
   let durable: readonly number[] = [];
@@ -346,11 +347,11 @@ test('all that is applied becomes durable on demand, in as many batches as it ta
   t.is(some.batches, 2);
 });
 
-test('when too many keys are new to the index the oldest shards are written', async (t) => {
+test('when too many keys are new to the index the oldest shards are flushed', async (t) => {
   const some = await Shards.open(undefined, { cacheBytes: 30_000_000 });
   const [one, two] = shards as [ShardId, ShardId];
   await some.put(one, ['first'], '1');
-  // New to the index: 8,192 keys are enough, however small.
+  // 8,192 keys that are new to the index trigger a flush, however small they are.
   for (let each = 0; each < 8191; each++) await some.put(two, [`k${each}`], '');
   await some.clock.advance(0);
   t.is(some.held.writes.length, 1);
@@ -359,7 +360,7 @@ test('when too many keys are new to the index the oldest shards are written', as
   t.is(some.store.statistics.unwrittenEntries, 0);
 });
 
-test('what is written is made durable without what is not, and on demand all of it', async (t) => {
+test('flushed state is synced without the unflushed state, and on demand all of it', async (t) => {
   const some = await Shards.open();
   const [one, two] = shards as [ShardId, ShardId];
   await some.put(one, ['a'], '1');
@@ -376,7 +377,7 @@ test('what is written is made durable without what is not, and on demand all of 
   some.store.syncWritten(note);
   t.deepEqual(positions, []);
   await some.settle();
-  // The batch that is synced takes the oldest with it: it is a write anyway.
+  // The synced batch also flushes the oldest shard, since it is a write anyway.
   t.deepEqual(positions, [
     [
       [one, 2],
@@ -396,10 +397,10 @@ test('what is written is made durable without what is not, and on demand all of 
   t.deepEqual([after.applied.get(one), after.applied.get(two)], [2, 2]);
 });
 
-test('a scan finds a new key until the index shows it, whichever shards are written before', async (t) => {
+test('a scan finds a new key that the index does not show yet, whichever shards are flushed first', async (t) => {
   const some = await Shards.open(undefined, { pending: { ...oneShard, bytesOfShard: 1000 } });
   const [one, two, three] = shards as [ShardId, ShardId, ShardId];
-  // A batch of one shard alone: it has enough of its own.
+  // This shard fills a batch by itself.
   const filler = 'x'.repeat(1100);
   const keys = async (): Promise<readonly string[]> => {
     const query = { gte: Buffer.alloc(0), lt: undefined, reverse: false, keysOnly: true, limit: 100, maxBytes: 1e6 };
@@ -441,7 +442,7 @@ test('a scan finds a new key until the index shows it, whichever shards are writ
   t.false(some.knowsAdded, 'the index shows all');
 });
 
-test('thousands of records go into a batch in many turns, and what is mutated meanwhile is in it as it was', async (t) => {
+test('thousands of records fill a batch over many turns, and concurrent mutations do not change it', async (t) => {
   const some = await Shards.open(undefined, {
     cacheBytes: 30_000_000,
     pending: { ...limits, bytes: 1e9, bytesOfShard: 1e9, added: 1e9 },

@@ -1,4 +1,7 @@
-/** An engine may give fewer pairs than asked before the range ends (contract of its iterators); nothing may be missed. */
+/**
+ * Goal: nothing is missed when an engine returns fewer pairs than requested before the range ends, as the iterator
+ * contract allows.
+ */
 import test from '#ava';
 import { memoryEngine } from '../../../../src/storage/engine/memory-engine.js';
 import { StoreFixture, theShard } from '../../../support/store-fixture.js';
@@ -13,7 +16,7 @@ function stingyEngine(most: number) {
   return engine;
 }
 
-test('scans and snapshots are whole over an engine that gives short pages', async (t) => {
+test('scans and snapshots are complete over an engine that returns short pages', async (t) => {
   const store = await StoreFixture.start({}, stingyEngine(7));
   const names = Array.from({ length: 100 }, (_, at) => `k${String(at).padStart(3, '0')}`);
   await store.apply({ client: 'client-1', commands: names.map((key) => ({ key, value: key })) });

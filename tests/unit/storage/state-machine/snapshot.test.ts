@@ -1,4 +1,7 @@
-/** Taking a snapshot, installing it, and stopping in the middle of either (docs/pitfalls.md 30, 31, 32). */
+/**
+ * Goal: snapshots are taken and installed correctly, also when either step is interrupted (docs/pitfalls.md 30, 31,
+ * 32).
+ */
 import { join } from 'node:path';
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
@@ -27,7 +30,7 @@ async function filled(count: number, tag: string): Promise<StoreFixture> {
 
 const isCorrupt = (error: unknown): boolean => error instanceof RingraftError && error.code === 'CORRUPT';
 
-/** The shard's pairs without the intent to install. */
+/** The shard's key-value pairs, without the installation intent record. */
 const stateOf = (store: StoreFixture): readonly string[] => store.dump().filter((pair) => !pair.startsWith('73000104'));
 
 test('an installed snapshot is the same state, byte for byte, and repeated commands stay known', async (t) => {
@@ -48,7 +51,7 @@ test('an installed snapshot is the same state, byte for byte, and repeated comma
   t.not(await target.text('k59'), 'again');
 });
 
-test('memory that grew by 10 MB a minute: no empty value goes to the engine, whose binding keeps a copy of each', async (t) => {
+test('no empty value goes to the engine, whose binding leaks a copy of each', async (t) => {
   const source = await StoreFixture.start();
   await source.apply({
     commands: [
@@ -95,11 +98,11 @@ test('the cache forgets what an installed snapshot replaced', async (t) => {
   t.is(await target.text('k0'), 'new0');
 });
 
-test('what is read while a snapshot is installed, and comes late, does not stay in the cache', async (t) => {
+test('a late read that overlaps a snapshot installation does not stay in the cache', async (t) => {
   const source = await filled(10, 'new');
   const target = await filled(400, 'old');
   await target.sync();
-  // Over an empty cache: every read goes to the engine.
+  // The restart empties the cache, so that every read goes to the engine.
   await target.restart();
   const { path, metadata } = await source.stageSnapshot(target.files);
   const { engine } = target;
@@ -159,7 +162,7 @@ test('pitfall 31: a snapshot that is not the announced one, or not whole, leaves
   t.deepEqual(target.dump(), before);
 });
 
-/** Stops at the nth batch of the engine written from now on, in the middle of what is under way. */
+/** Simulates a crash at the nth engine batch from now on. */
 function stopAtBatch(store: StoreFixture, number: number, keep: number): { readonly stopped: Promise<void> } {
   const { engine } = store;
   const original = engine.batch.bind(engine);
@@ -182,7 +185,7 @@ function stopAtBatch(store: StoreFixture, number: number, keep: number): { reado
           batch.write(sync, callback);
           return;
         }
-        // The process is gone: this batch is never written and nothing hears of it.
+        // The process has crashed: this batch is never written, and never completes.
         engine.batch = original;
         engine.crash(keep);
         stop();
@@ -251,7 +254,7 @@ test('a shard that applied nothing has no snapshot', async (t) => {
   t.is(error.code, 'NOT_FOUND');
 });
 
-test('a snapshot holds, and the removal of a shard takes, every bucket that has data, whoever told the node of it', async (t) => {
+test('a snapshot and a shard removal cover every bucket with data, whether or not the node knows it', async (t) => {
   const joined = await StoreFixture.start();
   await joined.apply({ commands: [{ key: 'k', value: 'v' }] });
   await joined.sync();

@@ -1,11 +1,14 @@
-/** The engine reads in order without comparing checksums: a key of the index that was bent must not hide the true one from a scan. */
+/**
+ * Goal: a corrupt index key does not hide the true key from a scan, although the engine iterates without verifying
+ * checksums.
+ */
 import test from '#ava';
 import type { EnginePair } from '../../../../src/storage/engine/index.js';
 import { StoreFixture } from '../../../support/store-fixture.js';
 
 const indexTag = 0x69;
 
-test('a scan that comes upon a bent key of the index fails, and says what is damaged', async (t) => {
+test('a scan that meets a corrupt index key fails, and names the damage', async (t) => {
   const fixture = await StoreFixture.start();
   await fixture.apply({ commands: ['a', 'b', 'c'].map((key) => ({ key, value: key })) });
   await fixture.sync();
@@ -29,7 +32,7 @@ test('a scan that comes upon a bent key of the index fails, and says what is dam
   t.regex(fixture.store.damage.index ?? '', /not there under its name/);
 });
 
-test('keys that were deleted while a scan is under way are no damage', async (t) => {
+test('keys deleted during a scan are not taken for damage', async (t) => {
   const fixture = await StoreFixture.start({ cacheBytes: 0 });
   const keys = Array.from({ length: 600 }, (_, at) => `key${at}`);
   await fixture.apply({ commands: keys.map((key) => ({ key, value: 'v' })) });

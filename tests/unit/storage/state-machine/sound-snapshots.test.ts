@@ -1,4 +1,6 @@
-/** What is damaged on the disk of one node goes to no other: whoever sends a snapshot checks all of it, and whoever gets it as well. */
+/**
+ * Goal: corruption on one node's disk never spreads: both the sender and the receiver of a snapshot verify all of it.
+ */
 import { crc32 } from 'node:zlib';
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
@@ -37,7 +39,7 @@ for (const featureLevel of [1, 2]) {
   });
 }
 
-test('a key that the engine shows in order and does not find by its name is damage', async (t) => {
+test('a key that iteration returns but a lookup misses is damage', async (t) => {
   const fixture = await filled(1);
   const { engine } = fixture;
   const shown = engine.dump().map(([key, value]): EnginePair => {
@@ -56,7 +58,7 @@ test('a key that the engine shows in order and does not find by its name is dama
   await t.throwsAsync(() => fixture.stageSnapshot(), { message: /not there under its name/ });
 });
 
-test('what is written over while its snapshot is read is no damage', async (t) => {
+test('data overwritten while a snapshot is read are not taken for damage', async (t) => {
   for (const featureLevel of [1, 2]) {
     const fixture = await filled(featureLevel);
     const source = await fixture.store.createSnapshot(theShard);
@@ -77,7 +79,7 @@ test('what is written over while its snapshot is read is no damage', async (t) =
   }
 });
 
-test('a snapshot that began before the simulated disk was mended reads the mended values', async (t) => {
+test('a snapshot that began before the simulated disk was repaired reads the repaired values', async (t) => {
   const fixture = await filled(2);
   const [key, value] = fixture.engine.dump().find(([name]) => name[0] === 0x64) as EnginePair;
   t.true(fixture.engine.flipBit(key, 8 * value.length - 1));
@@ -89,7 +91,7 @@ test('a snapshot that began before the simulated disk was mended reads the mende
   t.is(fixture.store.damage.reasonOf(theShard), undefined);
 });
 
-test('a snapshot whose own checksum is right and that holds a value which is not as it was written is refused', async (t) => {
+test('a snapshot with a valid checksum that holds a corrupt value is refused', async (t) => {
   const fixture = await filled(2);
   const { path } = await fixture.stageSnapshot();
   const bytes = Buffer.from(fixture.files.staged.get(path) as Buffer);
@@ -105,7 +107,7 @@ test('a snapshot whose own checksum is right and that holds a value which is not
   t.throws(read, { message: /not as it was written/ });
 });
 
-test('a shard whose own records do not read starts as one without a state; the other shards are not concerned', async (t) => {
+test('a shard with unreadable records starts without state, and other shards are unaffected', async (t) => {
   const kinds = [SystemKind.Position, SystemKind.SessionTable, SystemKind.Outcomes, SystemKind.DroppedBuckets];
   for (const kind of kinds) {
     const fixture = await filled(2);

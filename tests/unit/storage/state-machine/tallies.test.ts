@@ -1,4 +1,6 @@
-/** Goal: a shard knows exactly what it holds of a bucket, and evicts only what was chosen. Method: entries applied to a store. */
+/**
+ * Goal: a shard knows its exact usage per bucket, and evicts only the chosen keys. Method: entries applied to a store.
+ */
 import { setImmediate } from 'node:timers/promises';
 import test from '#ava';
 import { levelFor, type ShardId, shardId } from '../../../../src/base/index.js';
@@ -24,14 +26,14 @@ async function counted({ store }: StoreFixture): Promise<BucketTally> {
 
 const keys = Array.from({ length: 500 }, (_, at) => `key-${1000 + at}`);
 
-/** Each key counts for 10 bytes, and memory has few of them. */
+/** Each key counts for 10 bytes, and few of them are cached. */
 async function filled(): Promise<StoreFixture> {
   const fixture = await StoreFixture.start({ cacheBytes: 2000 });
   await apply(fixture, ...keys.map((key) => ({ key, value: 'ab' })));
   return fixture;
 }
 
-test('what is applied while a shard is counted counts once, also what waited for the engine when that began', async (t) => {
+test('writes during a recount count once, including those that were unflushed when it began', async (t) => {
   const fixture = await filled();
   await fixture.sync();
   const waiting = apply(fixture, { key: 'key-1000' }, { key: 'key-1001', value: 'abc' }, { key: 'other' });
@@ -46,7 +48,7 @@ test('what is applied while a shard is counted counts once, also what waited for
   t.like(await counted(fixture), expected);
 });
 
-test('a shard is counted anew when its arc is another one, and after a snapshot', async (t) => {
+test('a shard is recounted when its arc changes, and after a snapshot', async (t) => {
   const fixture = await filled();
   const whole = await counted(fixture);
   const other = await StoreFixture.start();
@@ -62,7 +64,7 @@ test('a shard is counted anew when its arc is another one, and after a snapshot'
   t.is(whole.state, 'over');
 });
 
-test('the halves of a split in the middle know at once what they hold, and others are counted', async (t) => {
+test('the halves of a midpoint split know their usage at once, and other halves are recounted', async (t) => {
   const fixture = await filled();
   const { tallies } = fixture.store;
   await counted(fixture);
@@ -93,7 +95,7 @@ test('the halves of a split in the middle know at once what they hold, and other
   t.like(await counted(fixture), expected(0, ringSize / 16));
 });
 
-test('an eviction spares a key that was written since it was chosen, and one on a lease', async (t) => {
+test('an eviction spares a key that was written since it was chosen, and a leased key', async (t) => {
   const fixture = await StoreFixture.start();
   const evict = async (key: string, revision = 0): Promise<boolean | undefined> =>
     (await apply(fixture, { kind: CommandKind.Evict, key, revision }))[0]?.found;

@@ -1,4 +1,4 @@
-/** Goal: the engine has the locks and decisions that there are when a shard's state goes to it, and no others. */
+/** Goal: after a flush the engine holds exactly the shard's current locks and decisions. */
 import test from '#ava';
 import { mapKey } from '../../../../src/base/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
@@ -26,7 +26,7 @@ class Shard {
     this.table.decide({ attempt, branch: Branch.Then, atMs: 5, keys: [name('a')], home });
   }
 
-  /** Gives how many mutations that took. */
+  /** Flushes the table and returns the number of mutations. */
   write(): number {
     let mutations = 0;
     const note = (change: () => void): void => {
@@ -40,7 +40,7 @@ class Shard {
     return mutations;
   }
 
-  /** Another table, of what the engine has. */
+  /** A new table, loaded from the engine. */
   loaded(): TransactionTable {
     const table = new TransactionTable();
     for (const [key, record] of this.records) {
@@ -52,7 +52,7 @@ class Shard {
   }
 }
 
-test('what has come and gone by then is not written', (t) => {
+test('a record that ends before the flush is not written', (t) => {
   const shard = new Shard();
   shard.lock('a');
   shard.decide();
@@ -61,7 +61,7 @@ test('what has come and gone by then is not written', (t) => {
   t.is(shard.write(), 0);
 });
 
-test('what is there is written once, and deleted when it is over', (t) => {
+test('a live record is written once, and deleted when it ends', (t) => {
   const shard = new Shard();
   shard.lock('a');
   shard.decide();

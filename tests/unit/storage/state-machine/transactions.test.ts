@@ -1,6 +1,6 @@
 /**
- * Goal: what a shard does at each step of a transaction, alone and among others: all or nothing, once, and nothing under a lock. Method:
- * entries for one state machine, which is also started anew.
+ * Goal: at each step of a single-shard transaction or a two-phase commit, a shard acts atomically, once, and never on a
+ * key that another transaction has locked. Method: entries are applied to one state machine, with restarts.
  */
 import test from '#ava';
 import { emptyBytes } from '../../../../src/base/index.js';
@@ -33,7 +33,7 @@ const revisionIs = (key: string, revision: number) => ({
   ...{ part: ComparedPart.Revision, operator: ComparisonOperator.Equal, revision, value: emptyBytes },
 });
 
-/** Attempts and requests have eight characters. */
+/** Attempt ids and request ids have eight characters. */
 const attempt = (id: string): Buffer => Buffer.from(id.padEnd(8, '-'));
 
 class Shard {
@@ -85,7 +85,7 @@ class Shard {
   }
 }
 
-test('one step compares, then does either all of one branch or all of the other', async (t) => {
+test('one step compares, then executes all of one branch or all of the other', async (t) => {
   const shard = await Shard.start();
   const { fixture } = shard;
   const step = {
@@ -105,7 +105,7 @@ test('one step compares, then does either all of one branch or all of the other'
   t.deepEqual([await fixture.text('a'), await fixture.text('b')], ['7', undefined]);
 });
 
-test('where one operation cannot be done none is, and the answer names it', async (t) => {
+test('if one operation is impossible none is executed, and the response names it', async (t) => {
   const shard = await Shard.start();
   const thenDo = [operation(OperationKind.Put, 'a', 'x'), operation(OperationKind.Increment, 'b', '1', 1)];
   const answer = await shard.answer('request', 'a', { kind: StepKind.Transact, thenDo });
@@ -114,7 +114,7 @@ test('where one operation cannot be done none is, and the answer names it', asyn
   t.is(await shard.fixture.text('a'), '5');
 });
 
-test('a locked key changes by what is decided alone, also after a restart, and a late copy locks nothing', async (t) => {
+test('only the decision changes a locked key, also after a restart, and a late duplicate locks nothing', async (t) => {
   const shard = await Shard.start();
   const { fixture } = shard;
   t.like(await shard.prepare('one', 'a', 'decided'), { status: TransactionStatus.Prepared, holds: true });
@@ -140,7 +140,7 @@ test('a locked key changes by what is decided alone, also after a restart, and a
   t.true(fixture.store.transactionsIn(theShard).isEmpty);
 });
 
-test('home decides once for an attempt, and once for a request', async (t) => {
+test('the primary shard decides once per attempt, and once per request', async (t) => {
   const shard = await Shard.start();
   const { fixture } = shard;
   const decide = (id: string, request: string) =>
@@ -167,7 +167,7 @@ test('home decides once for an attempt, and once for a request', async (t) => {
   t.true(table.isEmpty);
 });
 
-test('home decides nothing once a key that was looked at elsewhere may be over', async (t) => {
+test('the primary shard makes no decision once a key read on another shard may have expired', async (t) => {
   const shard = await Shard.start();
   const step = { kind: StepKind.Decide, attempt: attempt('late'), requestClient: attempt('r'), requestSequence: 1 };
   const thenDo = [operation(OperationKind.Put, 'a', 'late')];

@@ -1,4 +1,7 @@
-/** Goal: from the entry on that says what may exist once, a shard refuses writes that bring such a value in unlooked for; also when it is started anew. */
+/**
+ * Goal: from the entry that declares a field unique, a shard refuses writes that add a value of that field without a
+ * uniqueness check, also after a restart.
+ */
 import test from '#ava';
 import { levelFor } from '../../../../src/base/index.js';
 import {
@@ -26,7 +29,7 @@ async function start() {
   return { fixture, codes };
 }
 
-test('what a key has it may keep, and what is new is refused', async (t) => {
+test('a key may keep its unique value, and an unchecked new one is refused', async (t) => {
   const { fixture, codes } = await start();
   t.deepEqual(await codes({ key: 'anna', value: email('a@x') }, rule(5, '$.email')), [0, 0]);
   const asked = [
@@ -48,7 +51,7 @@ test('what a key has it may keep, and what is new is refused', async (t) => {
   t.deepEqual(await codes({ key: 'bob', value: email('a@x') }), [notUnique]);
 });
 
-test('a write finds what its key held also where the same batch says first that it matters', async (t) => {
+test("a write sees its key's old value even if the same batch first declares the field unique", async (t) => {
   const { fixture, codes } = await start();
   await codes({ key: 'anna', value: email('a@x') });
   await fixture.sync();
@@ -56,7 +59,7 @@ test('a write finds what its key held also where the same batch says first that 
   t.deepEqual(await codes(rule(5, '$.email'), { key: 'anna', value: email('a@x', ',"age":31') }), [0, 0]);
 });
 
-test('the newest map counts, whoever tells it later', async (t) => {
+test('the rule of the newest map applies, even if an older one arrives later', async (t) => {
   const { codes } = await start();
   await codes(rule(7), rule(5, '$.email'));
   t.deepEqual(await codes({ key: 'bob', value: email('a@x') }), [0]);
@@ -66,7 +69,7 @@ test('the newest map counts, whoever tells it later', async (t) => {
   t.deepEqual(await codes({ key: 'bob', value: email('b@x') }), [codeNumber('NOT_FOUND')]);
 });
 
-test('a transaction says for each write whether somebody has looked', async (t) => {
+test('a transaction states for each write whether uniqueness was checked', async (t) => {
   const { fixture, codes } = await start();
   await codes(rule(5, '$.email'));
   const put = (isUnique: boolean) => ({

@@ -1,4 +1,7 @@
-/** A key that does not read may be of any bucket there can be. The node must not go on as if it held them all. */
+/**
+ * Goal: an unreadable key may belong to any possible bucket, but the node does not go on assuming that it holds them
+ * all.
+ */
 import test from '#ava';
 import { systemBucketId } from '../../../../src/base/index.js';
 import { gatesBucketId } from '../../../../src/protocol/wire/index.js';
@@ -11,7 +14,7 @@ import { StoreFixture, theShard } from '../../../support/store-fixture.js';
 
 const dataTag = 0x64;
 
-test('once a state that did not read is replaced, the node looks at the buckets it has, not at all there can be', async (t) => {
+test('once an unreadable state is replaced, the node checks only the buckets it has, not all possible ones', async (t) => {
   const fixture = await StoreFixture.start();
   await fixture.apply({ commands: [{ key: 'k', value: 'v' }] });
   await fixture.sync();
@@ -46,7 +49,7 @@ test('once a state that did not read is replaced, the node looks at the buckets 
   t.deepEqual(dataKeys(), []);
 });
 
-test('while a key does not read, each bucket may have data, also that of unique values', async (t) => {
+test('while a key is unreadable, any bucket may have data, including that of unique values', async (t) => {
   const engine = memoryEngine();
   const batch = engine.batch();
   const key = dataKey(gatesBucketId, 7, Buffer.from('k'));

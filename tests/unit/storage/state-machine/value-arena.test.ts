@@ -1,7 +1,7 @@
 /**
- * Goal: no two segments in use are the same memory; memory of the cache is used again, and what is needed beyond it is given back.
- * Method: records are added until the cache has been filled several times, some of them held as if the engine had not got them; the
- * segments in use are looked at.
+ * Goal: no two live segments share memory, cache memory is reused, and memory beyond the cache size is released.
+ * Method: records are added until the cache has been filled several times, some of them pinned as if unflushed; then
+ * the live segments are inspected.
  */
 import test from '#ava';
 import { bucketId } from '../../../../src/base/index.js';
@@ -47,7 +47,7 @@ function fixture(cacheBytes: number) {
   return { arena, add, letGo, inUse, forgotten };
 }
 
-/** Memory in use, whole: slabs and what stands alone. */
+/** The buffers in use: slabs and standalone allocations. */
 const memoriesOf = (segments: readonly Segment[]): ReadonlySet<ArrayBufferLike> =>
   new Set(segments.map(({ bytes }) => bytes.buffer));
 
@@ -62,7 +62,7 @@ function overlaps(segments: readonly Segment[]): boolean {
   return false;
 }
 
-test('a cache that is filled again and again has the memory it had the first time', (t) => {
+test('a cache that is filled repeatedly reuses its first memory', (t) => {
   const { arena, add, inUse, forgotten } = fixture(20 * MiB);
   const fill = (): void => {
     for (let bytes = 0; bytes < 25 * MiB; bytes += 1000) add(1000 - keyBytes - 16, false);
@@ -78,7 +78,7 @@ test('a cache that is filled again and again has the memory it had the first tim
   t.true(arena.bytes <= 20 * MiB);
 });
 
-test('what the engine has not got stays beyond the cache, in memory that is given back; no memory is given twice', (t) => {
+test('unflushed records stay beyond the cache size in memory that is later released; no memory is allocated twice', (t) => {
   const { arena, add, letGo, inUse } = fixture(8 * MiB);
   for (let round = 0; round < 5; round++) {
     for (let bytes = 0; bytes < 40 * MiB; bytes += 2000) add(2000 - keyBytes - 16, bytes % 6000 !== 0);
@@ -89,14 +89,14 @@ test('what the engine has not got stays beyond the cache, in memory that is give
     t.true(inUse().every(({ isLarge, bytes }) => isLarge || bytes.length === MiB / 4));
     letGo();
     t.true(arena.bytes <= 8 * MiB);
-    // They have memory of their own, of their own length, which is nobody else's later.
+    // Each large value has a buffer of its own length, which is never reused.
     for (let large = 0; large < 200; large++) add(100_000, false);
     t.false(overlaps(inUse()));
     t.true(arena.spareBytes <= 9 * MiB, 'one slab and four segments');
   }
 });
 
-test('small values that follow large ones get no slabs, which would not fit into the memory that those leave', (t) => {
+test('small values that follow large ones get no slabs, which would not fit into the freed memory', (t) => {
   const { add, inUse } = fixture(8 * MiB);
   for (let large = 0; large < 50; large++) add(200_000, false);
   for (let small = 0; small < 400; small++) add(30_000, false);

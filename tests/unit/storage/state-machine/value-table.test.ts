@@ -1,9 +1,9 @@
 /**
- * Goal: memory has of every key the newest mutation, or what the engine has, or does not know it; it forgets nothing that the engine
- * does not show yet, and what is written has exactly what was mutated, and the entries of the ordered index that belong to it.
- * Method: fast-check makes calls at random, with values of few and of very different lengths, in caches from none to one that is
- * never full, for two shards that are written apart or together, piece by piece between the calls; maps of the mutations, and of what
- * the engine was given, say what is right. Ring positions are few, so that keys meet in the hash table.
+ * Goal: for every key the table holds the newest mutation, the engine's value, or nothing. It forgets no unflushed
+ * mutation, and a flush writes exactly the mutations and their entries in the ordered index.
+ * Method: fast-check makes random calls with short and long values, in caches from size zero to one that never fills.
+ * Two shards are flushed separately or together, piece by piece between the calls. Maps of the mutations and of the
+ * engine's content are the model. There are few ring positions, so that keys collide in the hash table.
  */
 import test, { type ExecutionContext } from '#ava';
 import { type BucketId, bucketId, emptyBytes } from '../../../../src/base/index.js';
@@ -21,12 +21,12 @@ import { fc } from '../../../support/fast-check.js';
 const one = bucketId(1);
 const ringOf = (key: string): number => [0, 1, 0x7fff_ffff, 0x8000_0000, 0xffff_ffff][Number(key) % 5] as number;
 const ringOfNumber = (each: number): number => Math.imul(each, 0x9e37_79b1) >>> 0;
-/** Of `key-<number>`. */
+/** The ring position of `key-<number>`. */
 const spreadOut = (key: Buffer): number => ringOfNumber(Number(key.toString().slice(4)));
 const shardOf = (key: string): number => Number(key) % 2;
 const shards = [0, 1] as const;
 
-/** A batch that keeps what it is given. */
+/** A batch that records its mutations. */
 class KeptBatch implements EngineBatch {
   readonly data: (readonly [name: string, value: string | null])[] = [];
   readonly index: (readonly [name: string, isThere: boolean])[] = [];
@@ -56,13 +56,13 @@ class KeptBatch implements EngineBatch {
 }
 
 class Model {
-  /** Of what the engine does not show, by shard: by name, newest last; null: deleted. */
+  /** The unflushed mutations of each shard, by key name, newest last. null means deleted. */
   readonly gathering = [new Map<string, string | null>(), new Map<string, string | null>()] as const;
   private readonly gathered: (GatheredValues | undefined)[] = [undefined, undefined];
   private underWay: ReadonlyMap<string, string | null> | undefined;
   private underWayBatch = new KeptBatch();
   private underWayGathered: readonly GatheredValues[] = [];
-  /** Of the gatherings under way, those that are not all in the batch. */
+  /** The mutation sets of the flush in flight that are not yet completely in its batch. */
   private unfilled: GatheredValues[] = [];
   readonly engine = new Map<string, string>();
   private readonly index = new Set<string>();
@@ -92,7 +92,7 @@ class Model {
     this.gathering[shard]?.set(`${id} ${key}`, value);
   }
 
-  /** What is right for a key: whether it must be known, and what then. */
+  /** The expected state of a key: whether the table must know it, and its value. */
   expected(name: string): { readonly must: boolean; readonly value: string | null } {
     for (const mutations of [...this.gathering, this.underWay]) {
       const value = mutations?.get(name);
@@ -134,7 +134,7 @@ class Model {
     this.unfilled = [...written];
   }
 
-  /** Brings so many records of what is under way into its batch. */
+  /** Moves `count` records of the flush in flight into its batch. */
   write(count: number): void {
     const [gathered] = this.unfilled;
     if (gathered === undefined) return;
@@ -172,7 +172,7 @@ class Model {
     this.t.is(this.table.unwritten, unwritten);
   }
 
-  /** A read of the engine that began and ended with nothing in between. */
+  /** Fills the cache from an engine read that no mutation overlapped. */
   fill(id: BucketId, key: string): void {
     const value = this.engine.get(`${id} ${key}`);
     if (value === undefined) return;
@@ -181,7 +181,7 @@ class Model {
     this.table.fill(dataKey(id, ringOf(key), Buffer.from(key)), encoded);
   }
 
-  /** A replacement took the key out of the engine; a mutation that is not written yet stays all the same. */
+  /** A state replacement removed the key from the engine. An unflushed mutation still stays. */
   forget(id: BucketId, key: string): void {
     const name = `${id} ${key}`;
     this.table.forget(dataKey(id, ringOf(key), Buffer.from(key)));
@@ -243,7 +243,7 @@ function writeAll(table: ValueTable, gathered: GatheredValues, batch: EngineBatc
   while (table.write(gathered, 1000) === 0);
 }
 
-/** Puts keys one after another, each written at once. */
+/** Puts keys one after another, and flushes each at once. */
 function write(table: ValueTable, keys: readonly number[], bytes = 100): void {
   for (const each of keys) {
     const into = table.gathering();
@@ -259,7 +259,7 @@ const reference = (table: ValueTable, each: number): number => table.find(one, B
 const known = (table: ValueTable, keys: readonly number[]): number =>
   keys.filter((each) => reference(table, each) !== 0).length;
 
-test('many keys stay in order while the oldest make room: as many are known as there is room for, the newest', (t) => {
+test('eviction keeps the newest keys that fit', (t) => {
   const table = new ValueTable(1_000_000, spreadOut);
   write(table, range(0, 20_000));
   t.true(table.bytes <= 1_000_000);
@@ -271,7 +271,7 @@ test('many keys stay in order while the oldest make room: as many are known as t
   }
 });
 
-test('what is read or written over stays when the oldest make room, what was once goes in the end', (t) => {
+test('keys that are read or overwritten survive eviction, and keys used once are eventually evicted', (t) => {
   const table = new ValueTable(1_000_000, spreadOut);
   write(table, range(0, 200));
   for (const each of range(100, 200)) table.use(reference(table, each));
@@ -284,7 +284,7 @@ test('what is read or written over stays when the oldest make room, what was onc
   t.is(known(table, range(100, 1000)), 0);
 });
 
-test('there is room for what is new although all that is there was read', (t) => {
+test('new values fit although every cached value was read', (t) => {
   const table = new ValueTable(1_000_000, spreadOut);
   const encoded = Buffer.alloc(107);
   for (const each of range(0, 30_000)) {
@@ -295,7 +295,7 @@ test('there is room for what is new although all that is there was read', (t) =>
   t.true(table.size > 3000, `${table.size}`);
 });
 
-test('however much is unwritten is kept, and what is more than the cache goes once it is written', (t) => {
+test('all unflushed values are kept, and the excess over the cache size is evicted after the flush', (t) => {
   const table = new ValueTable(10_000, spreadOut);
   const into = table.gathering();
   for (const each of range(0, 1000)) {
@@ -312,7 +312,7 @@ test('however much is unwritten is kept, and what is more than the cache goes on
   t.is(table.unwritten, 0);
 });
 
-test('however much gathers while the engine is slow is one batch', (t) => {
+test('all mutations that accumulate while the engine is slow form one batch', (t) => {
   const table = new ValueTable(200_000_000, (key) => ringOfNumber(key.readUInt32BE(0)));
   const into = table.gathering();
   const most = 2 ** 21 + 1000;
@@ -338,7 +338,7 @@ test('however much gathers while the engine is slow is one batch', (t) => {
   t.deepEqual([table.unwritten, table.size], [0, most]);
 });
 
-test('with hardly any cache there is room for as much as may wait for the engine', (t) => {
+test('a tiny cache still holds the maximum of unflushed data', (t) => {
   const table = new ValueTable(0, spreadOut);
   const into = table.gathering();
   const value = Buffer.alloc(30_000);
@@ -351,7 +351,7 @@ test('with hardly any cache there is room for as much as may wait for the engine
   t.is(table.bytes, 0);
 });
 
-test('keys of one place on the ring are found as quickly as others', (t) => {
+test('keys at one ring position are found as quickly as others', (t) => {
   const spread = new ValueTable(10_000_000, spreadOut);
   const together = new ValueTable(10_000_000, () => 7);
   const first = spread.gathering();
@@ -366,7 +366,7 @@ test('keys of one place on the ring are found as quickly as others', (t) => {
   t.true(together.longestProbe < 200, `${together.longestProbe}`);
 });
 
-test('large values have memory of their own and are written over in place', (t) => {
+test('large values have their own memory and are overwritten in place', (t) => {
   const table = new ValueTable(1_000_000, spreadOut);
   write(table, range(0, 40), 100_000);
   t.true(table.bytes <= 1_000_000);

@@ -1,6 +1,6 @@
 /**
- * Goal: a key has the versions that a plain list would have, whatever is done to it, and they go wherever it goes.
- * Method: random commands on few keys, with a list of versions beside them; then restarts, snapshots and digests.
+ * Goal: under any commands a key has the versions that a plain list would have, and they move with it.
+ * Method: random commands on a few keys are compared with a list of versions; then restarts, snapshots and digests.
  */
 import test from '#ava';
 import { bucketId, newestFeatureLevel as featureLevel } from '../../../../src/base/index.js';
@@ -24,7 +24,7 @@ function read(fixture: StoreFixture, key: string, versions: AskedVersions = all,
   });
 }
 
-/** The newest first; undefined: nothing is left of the key. */
+/** The versions of a key, newest first, or undefined if nothing is left of it. */
 async function historyOf(fixture: StoreFixture, key: string, nowMs = 1000): Promise<readonly string[] | undefined> {
   const bytes = await read(fixture, key, all, nowMs);
   if (bytes === undefined) return undefined;
@@ -49,7 +49,7 @@ const step = fc.record({
   value: fc.constantFrom('1', '22', '333'),
 });
 
-/** What a key comes to, as a list says it: the newest first. */
+/** The reference model: a list of versions per key, newest first. */
 class Oracle {
   revision = 0;
   timeMs = 1000;
@@ -67,7 +67,7 @@ class Oracle {
     return (this.endsMs.get(key) ?? Number.POSITIVE_INFINITY) <= this.timeMs;
   }
 
-  /** A value whose time is over ends before another one takes its place. */
+  /** Records the expiry of an expired value, which precedes the write that replaces it. */
   end(key: string): void {
     if (!this.isOver(key)) return;
     this.endsMs.delete(key);
@@ -111,14 +111,14 @@ test('any commands leave the versions that a list would have', async (t) => {
             break;
           case 'append': {
             const longer = `${before() ?? ''}${value}`;
-            // Whoever adds to it wants a number.
+            // An append needs a size limit.
             const maxValueBytes = 9;
             if (longer.length <= maxValueBytes) oracle.add(key, KeyChange.Put, longer);
             await apply(key, { kind: CommandKind.Append, value, maxValueBytes });
             break;
           }
           case 'touch': {
-            // It does nothing to a value whose time is over.
+            // A touch does nothing to an expired value.
             const old = oracle.isOver(key) ? undefined : oracle.value(key);
             if (old !== undefined) {
               oracle.add(key, KeyChange.Put, old);
@@ -172,7 +172,7 @@ test('any commands leave the versions that a list would have', async (t) => {
 const versioned = (fixture: StoreFixture, key: string, value?: string, maxVersions = 3, timeMs = 1000) =>
   fixture.apply({ featureLevel, timeMs, commands: [{ key, value, maxVersions }] });
 
-test('versions go with the value: into the engine, a snapshot and a digest', async (t) => {
+test('versions follow the value into the engine, a snapshot and a digest', async (t) => {
   const fixture = await StoreFixture.start();
   for (const value of ['one', 'two', 'three', 'four']) await versioned(fixture, 'k', value);
   await versioned(fixture, 'gone', 'x');
@@ -192,7 +192,7 @@ test('versions go with the value: into the engine, a snapshot and a digest', asy
   t.is(await fixture.text('gone'), undefined);
 });
 
-test('a value of one revision is read where it is kept, and a deletion is none', async (t) => {
+test('a kept value can be read by revision, and a deletion has no value', async (t) => {
   const fixture = await StoreFixture.start();
   for (const value of ['one', 'two', 'three', 'four', undefined]) await versioned(fixture, 'k', value);
   const at = async (revision: number) => (await read(fixture, 'k', { revision }))?.toString();
@@ -208,7 +208,7 @@ test('a value of one revision is read where it is kept, and a deletion is none',
   t.deepEqual([some.versions.map(({ revision }) => revision), some.more], [[4], true]);
 });
 
-test('the oldest versions go that do not fit beside the newest', async (t) => {
+test('the oldest versions are dropped if they do not fit beside the newest', async (t) => {
   const fixture = await StoreFixture.start({ cacheBytes: 10_000_000 });
   const large = 'x'.repeat(400_000);
   for (const value of [large, 'small', large, large]) await versioned(fixture, 'k', value, 64);
@@ -220,7 +220,7 @@ test('the oldest versions go that do not fit beside the newest', async (t) => {
   t.is((await historyOf(fixture, 'k'))?.length, 1);
 });
 
-test('a bucket that keeps one version forgets the others with the next write, and what is left of deleted keys', async (t) => {
+test('a bucket that keeps one version drops the others at the next write, also those of deleted keys', async (t) => {
   const fixture = await StoreFixture.start();
   for (const key of ['a', 'b', 'c']) for (const value of ['1', '2', undefined]) await versioned(fixture, key, value);
   await versioned(fixture, 'a', '3', 0);
@@ -234,10 +234,10 @@ test('a bucket that keeps one version forgets the others with the next write, an
   t.deepEqual(await purge(), [{ code: 0, revision: 0, found: false }]);
 });
 
-test('versions of a removed key go when the time of the bucket is over once more, also where a snapshot brought them', async (t) => {
+test('versions of a removed key expire after another TTL of the bucket, also if a snapshot brought them', async (t) => {
   const fixture = await StoreFixture.start();
   const ttlMs = 1000;
-  /** As the leader does it. */
+  /** Sweeps expired keys as the leader does. */
   const sweep = async (nowMs: number): Promise<number> => {
     await fixture.sync();
     const found = await fixture.store.hints.due(nowMs, undefined, 100);

@@ -1,17 +1,17 @@
 /**
- * Goal: whatever is on its way into the engine, in one batch or in two, a reader sees the newest mutation of each key.
- * Method: an engine whose writes end when the test says so; no cache, so that what memory knows is the overlay alone.
+ * Goal: a reader sees the newest mutation of each key while one or two batches are on their way to the engine.
+ * Method: the test controls when engine writes complete. There is no cache, so memory holds only the overlay.
  */
 import test, { type ExecutionContext } from '#ava';
 import { systemClock } from '../../../../src/base/index.js';
 import { heldEngine } from '../../../support/held-engine.js';
 import { bucket, type CommandSpec, StoreFixture } from '../../../support/store-fixture.js';
 
-/** A batch is written when the test asks for it, however slow the machine is. */
+/** No timer fires, so a batch is written only when the test requests it, however slow the machine is. */
 const clock = { ...systemClock, after: () => ({ cancel: () => {} }) };
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-/** What is read of a key: from memory alone, and in whatever way there is. */
+/** Reads a key twice: from memory only, and by the full read path. */
 async function reads(store: StoreFixture, key: string): Promise<readonly [now: string | undefined, text: unknown]> {
   const now = store.store.getNow(bucket, Buffer.from(key), 1000);
   const fromMemory = typeof now === 'object' ? now.value?.value.toString() : 'unknown';
@@ -27,7 +27,7 @@ async function scanned(t: ExecutionContext, store: StoreFixture): Promise<readon
   return text(pairs);
 }
 
-test('a mutation made while the batch before is written is what is read, before and after that write ends', async (t) => {
+test("a mutation made during the previous batch's write is visible before and after that write ends", async (t) => {
   const { engine, writes } = heldEngine();
   const store = await StoreFixture.start({ cacheBytes: 0, clock }, engine);
   await store.apply({
@@ -60,7 +60,7 @@ test('a mutation made while the batch before is written is what is read, before 
   await check(() => false);
 });
 
-test('a key deleted in one batch and put in the next is there, and the other way round it is not', async (t) => {
+test('a key deleted in one batch and put in the next exists, and in the reverse order it does not', async (t) => {
   const { engine, writes } = heldEngine();
   const store = await StoreFixture.start({ cacheBytes: 0, clock }, engine);
   const write = async (): Promise<void> => {
@@ -89,7 +89,7 @@ test('a key deleted in one batch and put in the next is there, and the other way
   t.is(await store.text('gone'), undefined);
 });
 
-test('after a failed write both generations are still what is read, and nothing is written any more', async (t) => {
+test('after a failed write both generations stay readable, and nothing more is written', async (t) => {
   const { engine, writes } = heldEngine();
   const store = await StoreFixture.start({ cacheBytes: 0, clock }, engine);
   await store.apply({ commands: [{ key: 'a', value: '1' }] });
@@ -106,7 +106,7 @@ test('after a failed write both generations are still what is read, and nothing 
   t.deepEqual(await scanned(t, store), ['a=1', 'b=2']);
 });
 
-test('a key that is there already gets no second entry in the ordered index', async (t) => {
+test('an existing key gets no second entry in the ordered index', async (t) => {
   for (const cacheBytes of [100_000, 0]) {
     const store = await StoreFixture.start({ cacheBytes });
     const mutations = async (...commands: CommandSpec[]): Promise<number> => {

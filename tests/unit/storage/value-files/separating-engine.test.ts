@@ -1,4 +1,7 @@
-/** Goal: which values lie in files, what they take there, and what is made of files that are not as they were written. Method: real files. */
+/**
+ * Goal: key-value separation puts the right values into value files, bounds their space, and detects corrupt files.
+ * Method: real files.
+ */
 import { createHash } from 'node:crypto';
 import { readdirSync, rmSync, statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
@@ -13,7 +16,7 @@ import { inDirectory } from '../../../support/temporary-directory.js';
 import { valueEngine } from '../../../support/value-engine.js';
 
 let drawn = 0;
-/** From the seed, since a look at the bytes decides where a value is stored. */
+/** Seeded bytes, because the content of a value decides where it is stored. */
 const randomBytes = (outputLength: number): Buffer =>
   createHash('shake128', { outputLength }).update(`${testSeed} ${drawn++}`).digest();
 const noise = (bytes: number): string => randomBytes(bytes).toString('latin1');
@@ -41,7 +44,7 @@ async function until(isSo: () => boolean): Promise<void> {
   while (!isSo()) await sleep(10);
 }
 
-/** What the files take for this one value, which reads as it was written. */
+/** The bytes that this one value takes in the value files. Also checks that it reads back. */
 const apartBytes = (value: string, parts = {}): Promise<number> =>
   inDirectory('values', (directory) =>
     opened(valueEngine(directory, parts), async (engine) => {
@@ -52,7 +55,7 @@ const apartBytes = (value: string, parts = {}): Promise<number> =>
     }),
   );
 
-test('noise lies apart from 512 bytes on, and text from 4 KiB on, compressed', async (t) => {
+test('incompressible values are separated from 512 bytes on, and text from 4 KiB on, compressed', async (t) => {
   const headBytes = 25;
   t.is(await apartBytes(noise(511)), 0);
   t.is(await apartBytes(noise(512)), 512 + headBytes);
@@ -62,13 +65,13 @@ test('noise lies apart from 512 bytes on, and text from 4 KiB on, compressed', a
   t.is(await apartBytes(randomBytes(6000).toString('base64')), 8000 + headBytes);
 });
 
-test('values stay in the tree below the feature level, without a checksum, and where nothing can compress them', async (t) => {
+test('values stay in the LSM tree below the feature level, without a checksum, and without a compressor', async (t) => {
   t.is(await apartBytes(noise(5000), { maySeparate: () => false }), 0);
   t.is(await apartBytes(noise(5000), { rules: { ranges: [], isInRanges: () => true, hasChecksum: () => false } }), 0);
   t.is(await apartBytes(json(5000), { compression: readingAlone }), 0);
 });
 
-test('what was compressed reads on a machine without the library', (t) =>
+test('compressed values are readable on a machine without the library', (t) =>
   inDirectory('values', async (directory) => {
     await opened(valueEngine(directory), (engine) => writeChanges(engine, [['d', json(100_000)]]));
     const read = await opened(valueEngine(directory, { compression: readingAlone }), (one) => getValues(one, ['d']));
@@ -87,7 +90,7 @@ test('values that an earlier version left in the tree are read, and move when th
     });
   }));
 
-test('a page of an iterator holds about 256 KiB of values, however many are asked for', (t) =>
+test('a page of an iterator holds about 256 KiB of values, however many are requested', (t) =>
   inDirectory('values', (directory) =>
     opened(valueEngine(directory), async (engine) => {
       const changes = keys(40).map((key): Change => [key, noise(100_000)]);
@@ -98,7 +101,7 @@ test('a page of an iterator holds about 256 KiB of values, however many are aske
     }),
   ));
 
-test('space is taken back down to 1.5 times what is live, and ranges tell about what they hold', (t) =>
+test('space is reclaimed down to 1.5 times the live data, and ranges report their approximate size', (t) =>
   inDirectory('values', (directory) =>
     opened(valueEngine(directory, { limits: small }), async (engine) => {
       const all = keys(2000).map((key): Change => [key, noise(2000)]);
@@ -118,7 +121,7 @@ test('space is taken back down to 1.5 times what is live, and ranges tell about 
     }),
   ));
 
-test('on a disk that is nearly full a fifth of garbage goes, and a file without anything live needs no room', (t) =>
+test('on a nearly full disk a fifth of garbage is reclaimed, and a file without live data needs no free space', (t) =>
   inDirectory('values', async (directory) => {
     let hasRoom = true;
     const tight = { limits: small, isShortOfRoom: () => true, hasRoomFor: () => hasRoom };
@@ -139,7 +142,7 @@ test('on a disk that is nearly full a fifth of garbage goes, and a file without 
     });
   }));
 
-test('on a full disk a twentieth of garbage goes, and every write of the reclaimer has its space lent', (t) =>
+test('on a full disk a twentieth of garbage is reclaimed, and every write of the reclaimer borrows its space', (t) =>
   inDirectory('values', async (directory) => {
     let [lentBytes, freedBytes] = [0, 0];
     const lend = <T>(bytes: number, write: () => Promise<T>, freed = 0): Promise<T> => {

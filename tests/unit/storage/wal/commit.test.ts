@@ -1,4 +1,4 @@
-/** Group commit, failed writes and a full disk. */
+/** Goal: the log handles group commit, failed writes and a full disk. */
 import test from '#ava';
 import { replicaId } from '../../../../src/base/index.js';
 import { MemoryDisk } from '../../../support/memory-disk.js';
@@ -41,7 +41,7 @@ test('pitfall 9: commits that come while a write is under way share one more syn
   t.is(wal.writingSinceMs, undefined);
 });
 
-test('a commit with nothing new waits for what is under way, and costs no sync', async (t) => {
+test('a commit with nothing new waits for the write in flight, and costs no sync', async (t) => {
   const { disk, wal } = await startedLog();
   const before = wal.statistics.syncs;
   disk.hold();
@@ -131,7 +131,7 @@ test('pitfall 34: a full disk is waited for at a segment boundary, and the log g
   t.is(group?.damage, undefined);
 });
 
-test('closing writes what was appended, and the next opening reads it', async (t) => {
+test('closing writes what was appended, and reopening reads it', async (t) => {
   const { disk, wal } = await startedLog();
   wal.appendEntries(one, entriesOf(1, ['a', 'b']));
   await wal.close();

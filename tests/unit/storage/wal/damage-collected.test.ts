@@ -1,7 +1,7 @@
 /**
- * Goal: what came after damage stays readable while the damaged segment is set aside, one file after another, and a
- * crash comes in between. Method: a log with a flipped bit in the middle whose groups were begun anew; then every state
- * of the directory that letting go of old segments, from the front, passes through.
+ * Goal: records after damage stay readable when a crash interrupts the file-by-file removal of the damaged segments.
+ * Method: a log with a flipped bit in the middle, whose groups were then recreated. Every state of the directory is
+ * checked while old segments are removed from the front.
  */
 import test from '#ava';
 import { replicaId } from '../../../../src/base/index.js';
@@ -10,17 +10,17 @@ import { committed, entriesOf, openLog, settled, shard, snapshotAt, textsOf } fr
 
 const one = shard(1);
 const two = shard(2);
-/** Never released: it keeps every segment. */
+/** This group is never released, so it pins every segment. */
 const keeper = shard(3);
 const segmentBytes = 700;
 const first = replicaId(1);
 const second = replicaId(70_000);
 
-/** That hold batches. */
+/** The segments that hold batches. */
 const segmentsOf = (disk: MemoryDisk): string[] =>
   [...disk.image()].flatMap(([path, bytes]) => (bytes.includes('BTCH') ? [path] : [])).sort();
 
-/** `before` batches, a bit flipped in the segment in their middle, then both groups begun anew and `after` batches. */
+/** Writes `before` batches, flips a bit in the middle segment, recreates both groups and writes `after` batches. */
 async function rebuiltLog(before: number, after: number) {
   const disk = new MemoryDisk();
   const wal = await openLog(disk, { segmentBytes });
@@ -28,7 +28,7 @@ async function rebuiltLog(before: number, after: number) {
   wal.appendGroup(two, first, snapshotAt(0, 0));
   wal.appendGroup(keeper, first, snapshotAt(0, 0));
   for (let index = 1; index <= before; index++) {
-    // Bases in the middle: the log reads as the old replicas' from any segment on that has one.
+    // Releases write base records, so the old replicas are readable from any segment that has one.
     if (index % 3 === 0) for (const group of [one, two]) wal.release(group, snapshotAt(index - 1, 1));
     for (const group of [one, two]) wal.appendEntries(group, entriesOf(index, [`old ${index}`]));
     await committed(wal);
@@ -38,7 +38,7 @@ async function rebuiltLog(before: number, after: number) {
   const segments = segmentsOf(disk);
   const damaged = segments[Math.floor(segments.length / 2)] as string;
   disk.flipBit(damaged, 8 * 100);
-  // All of them stay for now.
+  // Keep all segments for now.
   disk.failRemove = (path) => segments.includes(path);
   const again = await openLog(disk, { segmentBytes });
   for (const group of [one, two, keeper]) again.appendGroup(group, second, snapshotAt(0, 0));
@@ -52,7 +52,7 @@ async function rebuiltLog(before: number, after: number) {
   return { disk, damaged, old: segments };
 }
 
-test('a crash while damaged segments are let go one after another never brings back the replicas they held', async (t) => {
+test('a crash while damaged segments are removed one by one never resurrects the replicas they held', async (t) => {
   for (const after of [1, 3, 12]) {
     const { disk, damaged, old } = await rebuiltLog(20, after);
     t.true(old.indexOf(damaged) < old.length - 2, 'whole segments follow the damaged one');
@@ -62,7 +62,7 @@ test('a crash while damaged segments are let go one after another never brings b
         if (path === damaged) image.set(`${path}.damaged`, image.get(path) as Buffer);
         image.delete(path);
       }
-      // Twice: what the first start does to the files must not matter to the second.
+      // Start twice: what the first start does to the files must not affect the second.
       const left = MemoryDisk.of(image);
       for (const start of ['first', 'second']) {
         const { recovered } = await openLog(left, { segmentBytes });

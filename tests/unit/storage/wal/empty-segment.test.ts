@@ -1,7 +1,7 @@
 /**
- * A bug `npm run crash` found: a node that was killed after its first write since a start had been too large for the
- * fresh segment refused to start ("segments of the log are missing"). The fresh segment stayed empty, the write went
- * to the next one, and the start after that deleted the empty one as if it had been made ahead of its use.
+ * Goal: an empty segment is not taken for a gap. If the first write after a start is too large for the fresh segment,
+ * that segment stays empty and the write goes to the next one. A later start must not delete the empty one as if it
+ * were preallocated, or the node refuses to start ("segments of the log are missing").
  */
 import test from '#ava';
 import { replicaId } from '../../../../src/base/index.js';
@@ -49,7 +49,7 @@ test('a segment with data that goes missing between two others is still reported
   const [first, ...rest] = [...disk.image()].sort(([a], [b]) => (a < b ? -1 : 1));
   const emptied = new Map([first as [string, Buffer], ...rest]);
   const [path, bytes] = rest[0] as [string, Buffer];
-  // Its header alone is left, as in a segment that was never used: the numbers of the batches tell.
+  // Only the header is left, as in an unused segment. The batch numbers reveal the gap.
   emptied.set(path, Buffer.from(bytes).fill(0, 24));
   const { recovered } = await openLog(MemoryDisk.of(emptied), { segmentBytes });
   t.not(recovered.get(one)?.damage, undefined);

@@ -1,8 +1,8 @@
 /**
- * Goal: wherever the machine stops, and whichever bit rots, the log never silently lacks what was acknowledged and never
- * makes anything up. Method: a log written on a real disk with every kind of record, over restarts; it is cut at every
- * byte of its last batches and at every batch boundary of its history, and bits are flipped. `npm run crash:log` does the
- * same with more.
+ * Goal: wherever the machine crashes and whichever bit flips, the log never silently loses acknowledged data and never
+ * invents any. Method: a log with every kind of record is written on a real disk, across restarts. It is truncated at
+ * every byte of its last batches and at every batch boundary of its history, and bits are flipped. `npm run crash:log`
+ * does the same on a larger scale.
  */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -52,7 +52,7 @@ test('a log cut at any batch boundary of its history reads back as acknowledged,
       for (const [name, bytes] of files) writeFileSync(join(directory, name), bytes);
       const isWhole = isSame(files, milestone.image, lastBatch(milestone.image).name, end);
       const state = (isWhole ? milestone : history[at - 1])?.state ?? new Map();
-      // Twice: what the first start repaired must read alike.
+      // Start twice: the log must read the same after the first start's repairs.
       for (let start = 0; start < 2; start++) {
         const wal = await openWal(nodeDisk(), { directory, segmentBytes, clock: systemClock });
         await wal.close();

@@ -1,4 +1,4 @@
-/** Goal: what was reported durable is there again, what was not may be cut, and nothing else is ever cut. */
+/** Goal: data reported as durable are recovered, other data may be truncated, and nothing else ever is. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from '#ava';
 import { noReplica, replicaId, type ShardId, shardId, systemClock } from '../../../../src/base/index.js';
@@ -26,7 +26,7 @@ const shape = (entries: readonly Entry[]): string =>
 const texts = (wal: Wal, id: ShardId = shard): string[] =>
   (wal.recovered.get(id)?.entries ?? []).map(({ data }) => data.toString());
 
-test('what was committed is there again: group, hard state, entries', async (t) => {
+test('committed groups, hard states and entries are recovered', async (t) => {
   const disk = new SimpleDisk();
   const wal = await open(disk);
   wal.appendGroup(shard, replicaId(2), snapshotAt(0, 0));
@@ -38,7 +38,7 @@ test('what was committed is there again: group, hard state, entries', async (t) 
   t.deepEqual(group?.entries, [entry(1, 1), entry(2, 3)]);
 });
 
-test('while free space is low the log goes on in small segments, and each has its space lent', async (t) => {
+test('while free space is low the log uses small segments, and borrows the space for each', async (t) => {
   const disk = new SimpleDisk();
   const lent: number[] = [];
   const lend = <T>(bytes: number, create: () => Promise<T>): Promise<T> => {
@@ -80,7 +80,7 @@ test('a later append replaces the suffix it overlaps', async (t) => {
   t.deepEqual(texts(await open(disk)), ['e1.1', 'e2.2']);
 });
 
-test('commits that come while a write is under way share the next one', async (t) => {
+test('commits that arrive during a write share the next one', async (t) => {
   const disk = new SimpleDisk();
   const wal = await open(disk);
   wal.appendGroup(shard, replicaId(1), snapshotAt(0, 0));
@@ -156,7 +156,7 @@ test('a full disk makes commits wait, loses nothing, and heals', async (t) => {
   t.is(texts(await open(disk, 4096)).length, 4);
 });
 
-test('released entries let old segments go; a quiet group does not pin them once it is released', async (t) => {
+test('releasing entries frees old segments; an idle group does not pin them once it is released', async (t) => {
   const disk = new SimpleDisk();
   const wal = await open(disk, 4096);
   wal.appendGroup(shard, replicaId(1), snapshotAt(0, 0));
@@ -241,7 +241,7 @@ test('pitfall 35: no flipped bit loses an acknowledged entry silently', async (t
   }
 });
 
-test('any sequence of appends, truncations, releases, crashes gives what a plain model says', async (t) => {
+test('any sequence of appends, truncations, releases and crashes matches a plain model', async (t) => {
   const step = fc.oneof(
     {
       weight: 5,

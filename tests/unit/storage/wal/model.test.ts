@@ -1,6 +1,6 @@
 /**
- * Goal: whatever is appended, and wherever the machine stops, the log reads back what was acknowledged and nothing that
- * was never appended. Method: random steps on the simulated disk against a model of the groups.
+ * Goal: for any appends and any crash, the log reads back everything acknowledged and nothing that was never appended.
+ * Method: random steps on the simulated disk, against a model of the groups.
  */
 import test from '#ava';
 import { randomBetween, replicaId, type ShardId, seededRandom } from '../../../../src/base/index.js';
@@ -37,7 +37,7 @@ type Step = typeof step extends fc.Arbitrary<infer T> ? T : never;
 
 const lastOf = ({ base, entries }: Model): number => base.index + entries.length;
 
-/** Does the step to the log and to the model. */
+/** Applies the step to the log and to the model. */
 function append(wal: Wal, models: Map<ShardId, Model>, one: Step): void {
   if (one.kind === 'commit' || one.kind === 'crash') return;
   const id = shards[one.group] as ShardId;

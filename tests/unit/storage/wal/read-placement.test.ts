@@ -1,15 +1,15 @@
-/** Goal: reads stay on the thread of the event loop only while they are quick. */
+/** Goal: reads stay on the event loop thread only while they are fast. */
 import test from '#ava';
 import { ReadPlacement } from '../../../../src/storage/wal/read-placement.js';
 
-test('quick reads stay here, also with a slow one now and then; large ones never are', (t) => {
+test('fast reads stay on the event loop despite an occasional slow one; large reads never do', (t) => {
   const placement = new ReadPlacement();
   for (let at = 0; at < 1000; at++) placement.note(at, at + (at % 20 === 0 ? 0.9 : 0.01));
   t.true(placement.isHere(1000, 1000));
   t.false(placement.isHere(200_000, 1000));
 });
 
-test('five slow reads, or one that stalls, send them to the pool for a time that doubles', (t) => {
+test('five slow reads, or one stall, move reads to the thread pool with exponential backoff', (t) => {
   const placement = new ReadPlacement();
   for (let at = 0; at < 5; at++) placement.note(at, at + 1);
   t.deepEqual([placement.isHere(1, 254), placement.isHere(1, 255)], [false, true]);

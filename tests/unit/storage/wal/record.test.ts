@@ -80,7 +80,8 @@ test('hard states and entries of any size read back as they were written', (t) =
 
 test('an entry with empty data, followed by nothing or by more, reads back', (t) => {
   for (const texts of [[''], ['a', ''], ['', 'a'], ['', '', '']]) {
-    // zlib's crc32 of a view of no memory is 0, whatever it should go on from; of other empty buffers it is right.
+    // For a view of a zero-length ArrayBuffer, zlib's crc32 returns 0 whatever the initial value. Other empty buffers
+    // work.
     const noMemory = Buffer.from(new ArrayBuffer(0));
     for (const empty of [Buffer.alloc(0), noMemory]) {
       const entries = entriesOf(1, texts).map((entry) => (entry.data.length > 0 ? entry : { ...entry, data: empty }));
@@ -90,7 +91,7 @@ test('an entry with empty data, followed by nothing or by more, reads back', (t)
   }
 });
 
-test('a record with any one bit flipped, or cut short, does not read', (t) => {
+test('a truncated record, or one with any bit flipped, does not decode', (t) => {
   const encoded = written((batch) => writeEntries(batch, shardId(1), entriesOf(5, ['ab', '', 'cdef']), 4));
   for (let bit = 0; bit < encoded.length * 8; bit++) {
     const flipped = Buffer.from(encoded);
@@ -100,7 +101,7 @@ test('a record with any one bit flipped, or cut short, does not read', (t) => {
   for (let end = 0; end < encoded.length; end++) t.is(decodeRecord(encoded, 0, end, seed), undefined, `cut at ${end}`);
 });
 
-test('a record of another batch does not read, however much it is where it should be', (t) => {
+test('a record of another batch does not decode, even at the expected position', (t) => {
   const encoded = written((batch) => writeEntries(batch, shardId(1), entriesOf(5, ['ab', '', 'cdef']), 4));
   for (let other = 0; other < 5000; other++) {
     t.is(decodeRecord(encoded, 0, encoded.length, recordSeed(other)) !== undefined, other === number);

@@ -39,13 +39,13 @@ test('pitfall 3: groups come back with vote, base and entries after each of seve
   }
 });
 
-test('a commit index comes back that went with entries alone, and a later hard state or release keeps it', async (t) => {
+test('a commit index written only with entries is recovered, and a later hard state or release keeps it', async (t) => {
   const disk = new MemoryDisk();
   let wal = await openLog(disk);
   wal.appendGroup(one, replicaId(1), snapshotAt(0, 0));
   wal.appendHardState(one, { currentTerm: 2, votedFor: replicaId(3), commitIndex: 0 });
   wal.appendEntries(one, entriesOf(1, ['a', 'b', 'c', 'd']), 2);
-  // Nothing new, and a hard state of before: the index never falls.
+  // No new commit index, and a stale hard state: the index never falls.
   wal.appendEntries(one, entriesOf(5, ['e']));
   wal.appendHardState(one, { currentTerm: 4, votedFor: replicaId(1), commitIndex: 1 });
   await committed(wal);
@@ -78,7 +78,7 @@ test('rewriting a suffix truncates what was after it, also across a restart', as
   t.deepEqual(textsOf((await openLog(disk)).recovered.get(one)), ['1:A']);
 });
 
-test('a snapshot forgets the whole log, whether or not it held its entry', async (t) => {
+test('a snapshot discards the whole log, whether or not the log held its entry', async (t) => {
   const disk = new MemoryDisk();
   const wal = await openLog(disk);
   for (const id of [one, two]) {
@@ -96,7 +96,7 @@ test('a snapshot forgets the whole log, whether or not it held its entry', async
   t.deepEqual(recovered.get(two)?.snapshot, snapshotAt(2, 7));
 });
 
-test('a tombstone removes a group, and its shard may begin anew', async (t) => {
+test('a tombstone removes a group, and its shard may be recreated', async (t) => {
   const disk = new MemoryDisk();
   const wal = await openLog(disk);
   wal.appendGroup(one, replicaId(1), snapshotAt(0, 0));
@@ -132,7 +132,7 @@ test('a full segment rolls; a batch larger than a segment gets one of its own', 
   t.is(group?.damage, undefined);
 });
 
-test('a batch that grows while room is made for it is written, though more comes all the time', async (t) => {
+test('a batch that grows while its segment is allocated is written, although appends keep coming', async (t) => {
   const disk = new MemoryDisk();
   const wal = await openLog(disk, { segmentBytes: 1000 });
   wal.appendGroup(one, replicaId(1), snapshotAt(0, 0));
@@ -150,7 +150,7 @@ test('a batch that grows while room is made for it is written, though more comes
   t.true(index < 10, `${index} times something came meanwhile`);
 });
 
-test('released segments go, from the front, and what is needed stays', async (t) => {
+test('released segments are removed from the front, and needed ones stay', async (t) => {
   const disk = new MemoryDisk();
   const wal = await openLog(disk, { segmentBytes: 1000 });
   wal.appendGroup(one, replicaId(1), snapshotAt(0, 0));
@@ -195,11 +195,11 @@ test('pitfall 3: a segment goes only after what replaces its records is durable'
   wal.appendEntries(one, entriesOf(1, ['x'.repeat(300)]));
   await committed(wal);
   await settled();
-  // Replaces all the first segment holds, and does not fit into it.
+  // This replaces everything in the first segment, and does not fit into it.
   wal.appendEntries(one, entriesOf(2, ['y'.repeat(220)]));
   wal.release(one, snapshotAt(1));
   await committed(wal);
-  // More than half full, the next segment is made ahead; then the log rolls into it at once.
+  // Once a segment is more than half full, the next one is preallocated; the log then rolls into it at once.
   wal.appendHardState(one, { currentTerm: 7, votedFor: replicaId(2), commitIndex: 1 });
   await committed(wal);
   await settled();
@@ -209,7 +209,7 @@ test('pitfall 3: a segment goes only after what replaces its records is durable'
   wal.appendHardState(one, { currentTerm: 8, votedFor: replicaId(1), commitIndex: 2 });
   wal.appendEntries(one, large);
   await settled();
-  // The removal of a segment may be durable long before a write that was asked for at the same time.
+  // The removal of a segment may be durable long before a write that was issued at the same time.
   disk.hold('writes');
   wal.commit(() => t.fail('not durable before the crash'));
   await settled(50);
@@ -261,7 +261,7 @@ test('a removal that fails leaves no gap between segments', async (t) => {
   t.is(group?.snapshot.index, 29);
 });
 
-test('a first write of a segment that was torn leaves no gap, however often it happens', async (t) => {
+test('a torn first write of a segment leaves no gap, however often it happens', async (t) => {
   const disk = new MemoryDisk();
   let wal = await openLog(disk);
   wal.appendGroup(one, replicaId(1), snapshotAt(0, 0));

@@ -11,7 +11,7 @@ import { entriesOf, shard, snapshotAt } from '../../../support/wal-calls.js';
 const one = shard(1);
 const holdsBatches = (segment: Buffer): boolean => segment.includes('BTCH');
 
-/** The segment that was prepared ahead of its use, if it is a reused file with the batches of its earlier use. */
+/** The preallocated segment, if it is a reused file with the batches of its earlier use. */
 function reusedAhead(image: Image): string | undefined {
   const current = lastBatch(image).name;
   return [...image].find(([name, bytes]) => name > current && holdsBatches(bytes))?.[0];

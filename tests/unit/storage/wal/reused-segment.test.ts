@@ -1,7 +1,7 @@
 /**
- * Goal: a file that was a segment before is as good as a new one: nothing of its earlier use is ever read, wherever a write was torn or
- * a bit flipped, and neither is it taken for damage. Method: a log on the simulated disk whose batches are all of one size, so that
- * what stood in the file before stands exactly where records are expected; its last write is torn in every way a disk may tear it.
+ * Goal: a reused segment file is as good as a new one. Its old content is never read or taken for damage, wherever a
+ * write is torn or a bit flips. Method: a log on the simulated disk has batches of one size, so that old records lie
+ * exactly where new ones are expected. Its last write is torn in every way that a disk can tear it.
  */
 import test, { type ExecutionContext } from '#ava';
 import { replicaId } from '../../../../src/base/index.js';
@@ -43,7 +43,7 @@ async function begun(disk = new MemoryDisk()): Promise<{ readonly disk: MemoryDi
   return { disk, wal };
 }
 
-/** Appends, and lets go of what is older than a few entries now and then. */
+/** Appends, and periodically releases all but the last few entries. */
 async function appendMany(wal: Wal, from: number, to: number, releaseEvery = 10): Promise<void> {
   for (let index = from; index <= to; index++) {
     if (index % releaseEvery === 0) for (const group of groups) wal.release(group, snapshotAt(index - 4));
@@ -58,7 +58,10 @@ const sparesIn = (image: Image): string[] => [...image.keys()].filter((path) => 
 const isReused = (bytes: Buffer | undefined): boolean =>
   bytes !== undefined && (decodeSegmentHeader(bytes)?.from ?? 0) > 0;
 
-/** The last batch of a log whose last segment was one before, where one with records of the same lengths stood. */
+/**
+ * The last batch of a log whose last segment is a reused file, written over an old batch with records of the same
+ * lengths.
+ */
 async function lastWrite() {
   const { disk, wal } = await begun();
   let index = 60;
@@ -111,13 +114,13 @@ async function check(t: ExecutionContext, image: Image, lasts: readonly number[]
   return last;
 }
 
-test('a torn write over an earlier use of the file is there as a whole or not at all, however it was torn', async (t) => {
+test('a torn write into a reused file is recovered entirely or not at all, however it was torn', async (t) => {
   const { before, after, path, start, end, bounds, index } = await lastWrite();
   const [old, now] = [before.get(path) as Buffer, after.get(path) as Buffer];
   t.is(await check(t, before, [index - 1], 'not written'), index - 1);
   t.is(await check(t, after, [index], 'written'), index);
   const torn = async (from: number, to: number, what: string): Promise<void> => {
-    // What is between the two did not reach the disk.
+    // The bytes between the two offsets did not reach the disk.
     const bytes = Buffer.from(now);
     old.copy(bytes, from, from, to);
     await check(t, new Map(before).set(path, bytes), bytes.equals(now) ? [index] : [index - 1], what);
@@ -140,7 +143,7 @@ test('a torn write over an earlier use of the file is there as a whole or not at
   t.regex(notes.join(), /cut an unfinished write/);
 });
 
-test('after a flipped bit in a file that was used before all that was acknowledged is there, or damage is reported', async (t) => {
+test('after a flipped bit in a reused file all acknowledged data are recovered, or damage is reported', async (t) => {
   const { after, path, start, index } = await lastWrite();
   const bytes = after.get(path) as Buffer;
   const seen = { exact: 0, reported: 0, lastCut: 0 };
@@ -165,7 +168,7 @@ test('after a flipped bit in a file that was used before all that was acknowledg
   t.true(Object.values(seen).every((count) => count > 0));
 });
 
-test('files of segments that nobody needs become the next ones: none is made any more, and few wait', async (t) => {
+test('files of released segments are reused: no new file is created, and few are spare', async (t) => {
   const { disk, wal } = await begun();
   await appendMany(wal, 1, 60, 3);
   const { creates } = disk.counts;
@@ -177,7 +180,7 @@ test('files of segments that nobody needs become the next ones: none is made any
   t.is(await check(t, disk.image(), [400], 'after many uses'), 400);
 });
 
-test('files that wait to be used again are removed by the next start', async (t) => {
+test('spare files are removed by the next start', async (t) => {
   const { disk, wal } = await begun();
   let index = 0;
   while (sparesIn(disk.image()).length === 0) await appendMany(wal, ++index, index);
@@ -187,7 +190,7 @@ test('files that wait to be used again are removed by the next start', async (t)
   t.deepEqual(sparesIn(disk.image()), []);
 });
 
-test('however many segments go at once, few of their files wait', async (t) => {
+test('however many segments are released at once, few files are kept as spares', async (t) => {
   const { disk, wal } = await begun();
   await appendMany(wal, 1, 90, 90);
   const { removes } = disk.counts;
@@ -206,7 +209,7 @@ test('a batch that is larger than a segment gets a file of its own', async (t) =
   t.deepEqual(sparesIn(disk.image()), spares);
 });
 
-test('a segment made ahead of its use holds nothing, even where all others are gone', async (t) => {
+test('a preallocated segment holds nothing, even if all others are gone', async (t) => {
   const { disk, wal } = await begun();
   let index = 60;
   await appendMany(wal, 1, index);
@@ -224,7 +227,7 @@ test('a segment made ahead of its use holds nothing, even where all others are g
   t.deepEqual([damage, notes, recovered.size], [undefined, [], 0]);
 });
 
-test('a file that cannot be used again is let go of, and a new one is made', async (t) => {
+test('a file that cannot be reused is dropped, and a new one is created', async (t) => {
   for (const fault of ['gone', 'not written'] as const) {
     const { disk, wal } = await begun();
     let index = 0;
@@ -248,7 +251,7 @@ test('a file that cannot be used again is let go of, and a new one is made', asy
   }
 });
 
-test('wherever the machine stops while files change hands, the log reads back as acknowledged', async (t) => {
+test('wherever the machine crashes while files are recycled, the log reads back as acknowledged', async (t) => {
   let images = 0;
   const { disk, wal } = await begun();
   await appendMany(wal, 1, 60);
@@ -269,7 +272,7 @@ test('wherever the machine stops while files change hands, the log reads back as
   t.true(images > 400);
 });
 
-test('a log of before files were used again reads as it did', async (t) => {
+test('a log that predates file reuse still reads the same', async (t) => {
   const written =
     'UlJXQUwAAAEAAAAAAAAAAfKVBCYAAAAAQlRDSGNcK1UAAAAAAAAAAQAAAHYAAAACAAAAK6NeOs8AAAABAQAAAAEAAAAAAAAAAAAAAAAAAAAAAgADAAAAAQAAAAIAAAADAAAA' +
     'AAAAAAAAAAAxAah8sAAAAAECAAAAAAAAAAEAAAACAAAAAAAAAAAAAAAAAAAAAQAAAAABYQAAAAAAAAABAAAAAAJiY0JUQ0hJ61XxAAAAAAAAAAIAAAAhAAAAAQAAABQDn5p9' +

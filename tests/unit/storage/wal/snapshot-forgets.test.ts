@@ -1,8 +1,8 @@
 /**
- * A bug `npm run crash:log` found: a snapshot record kept the entries after it when the log held its entry, and whether
- * it did was decided again at every start, from what could still be read. With the record that held the entry deleted or
- * damaged, acknowledged entries were gone: silently after damage, since a snapshot that replaces a log also heals it.
- * Now a snapshot forgets everything, as the Raft core does; to keep what follows there is `release`.
+ * Goal: a snapshot record discards the whole log, as the Raft core does; `release` is the way to keep later entries. If
+ * a snapshot kept the entries after its own, every start would have to decide that again from the readable records.
+ * With the record of that entry deleted or damaged, acknowledged entries would be lost, and silently after damage,
+ * because a snapshot that replaces a log also heals it.
  */
 import test from '#ava';
 import { replicaId } from '../../../../src/base/index.js';
@@ -12,7 +12,7 @@ import { committed, entriesOf, openLog, settled, shard, snapshotAt, textsOf } fr
 const [one, two] = [shard(1), shard(2)];
 const segmentBytes = 700;
 
-/** A log of `one` whose first entries were rewritten in the second segment, then its start forgotten. */
+/** A log of `one` whose first entries were rewritten in the second segment, and whose start was then discarded. */
 async function rewrittenLog(forget: 'release' | 'appendSnapshot') {
   const disk = new MemoryDisk();
   const wal = await openLog(disk, { segmentBytes });
@@ -54,7 +54,7 @@ for (const [forget, kept] of [
   });
 }
 
-test('damage in what a snapshot forgets loses nothing after it', async (t) => {
+test('damage in entries that a snapshot discards loses nothing after it', async (t) => {
   const disk = new MemoryDisk();
   const wal = await openLog(disk);
   wal.appendGroup(one, replicaId(1), snapshotAt(0, 0));
@@ -72,7 +72,7 @@ test('damage in what a snapshot forgets loses nothing after it', async (t) => {
   t.true(damaged?.damage !== undefined || textsOf(damaged).join() === textsOf(undamaged).join());
 });
 
-test('a snapshot forgets how far a log of the same shard was committed that ended unseen, in damage', async (t) => {
+test('a snapshot discards the commit index of an earlier log of the same shard whose end was lost to damage', async (t) => {
   const disk = new MemoryDisk();
   let wal = await openLog(disk);
   wal.appendGroup(one, replicaId(1), snapshotAt(0, 0));
@@ -83,7 +83,7 @@ test('a snapshot forgets how far a log of the same shard was committed that ende
   wal.appendEntries(one, entriesOf(1, ['damaged']));
   await committed(wal);
   disk.crash();
-  // In a segment of its own: nothing of one is read behind what is damaged in it.
+  // Reopening starts a new segment. Nothing after the damage is read within the same segment.
   wal = await openLog(disk);
   wal.appendSnapshot(one, snapshotAt(2, 1));
   wal.appendEntries(one, entriesOf(3, ['kept']), 2);

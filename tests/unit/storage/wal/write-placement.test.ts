@@ -1,7 +1,9 @@
 import test from '#ava';
 import { WritePlacement } from '../../../../src/storage/wal/write-placement.js';
 
-/** Makes `writes` writes, 1 ms apart, of which the nth takes `tookMs(n)`; how many were made here. */
+/**
+ * Makes `writes` writes, 1 ms apart, of which the nth takes `tookMs(n)`. Returns how many ran on the event loop thread.
+ */
 function run(placement: WritePlacement, fromMs: number, writes: number, tookMs: (nth: number) => number): number {
   let here = 0;
   for (let nth = 0; nth < writes; nth++) {
@@ -13,14 +15,14 @@ function run(placement: WritePlacement, fromMs: number, writes: number, tookMs: 
   return here;
 }
 
-test('all writes of a fast disk are made here, even where most wait for a core', (t) => {
+test('all writes to a fast disk run on the event loop, even if most wait for a CPU core', (t) => {
   t.is(
     run(new WritePlacement(), 0, 5000, (nth) => (nth % 4 === 0 ? 0.06 : 8)),
     5000,
   );
 });
 
-test('a slow disk gets a few tries in a while that doubles up to a minute', (t) => {
+test('a slow disk is probed with a few writes, with a backoff that doubles up to a minute', (t) => {
   const placement = new WritePlacement();
   t.is(
     run(placement, 0, 1000, () => 3),
@@ -38,7 +40,7 @@ test('a slow disk gets a few tries in a while that doubles up to a minute', (t) 
   t.true(later >= 4 * 10 && later <= 4 * 16, `${later} in ten minutes`);
 });
 
-test('a disk that is fast again is found out, and the pauses begin short again', (t) => {
+test('a disk that is fast again is detected, and the backoff resets', (t) => {
   const placement = new WritePlacement();
   run(placement, 0, 20_000, () => 3);
   const fast = run(placement, 100_000, 1000, () => 0.1);
@@ -51,7 +53,7 @@ test('a disk that is fast again is found out, and the pauses begin short again',
   );
 });
 
-test('one write that stalls is enough to leave the disk to the pool', (t) => {
+test('one stalled write moves writes to the thread pool', (t) => {
   const placement = new WritePlacement();
   t.is(
     run(placement, 0, 40, () => 0.05),
@@ -63,7 +65,7 @@ test('one write that stalls is enough to leave the disk to the pool', (t) => {
   t.true(placement.isHere(500, 1401));
 });
 
-test('what takes its time on any disk is never written here', (t) => {
+test('a write large enough to be slow on any disk never runs on the event loop', (t) => {
   t.true(new WritePlacement().isHere(64 * 1024, 0));
   t.false(new WritePlacement().isHere(64 * 1024 + 1, 0));
 });

@@ -1,4 +1,4 @@
-# Three nodes of a Ringraft cluster, for a NATS that is there as nats:4222. What to change, and how to update: docs/deployment.md
+# Three nodes of a Ringraft cluster, for an existing NATS service at nats:4222. docs/deployment.md says what to change.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -12,7 +12,7 @@ data:
       "nats": { "servers": ["nats://nats:4222"] }
     }
 ---
-# Nodes of Kubernetes are drained one after the other, each once all pods are ready again.
+# Evict one pod at a time, and only when all pods are ready.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -28,10 +28,10 @@ kind: StatefulSet
 metadata:
   name: kvd
 spec:
-  # There is no such service: nodes have no port, everybody speaks to them by way of NATS.
+  # This service does not exist: nodes open no port, and clients reach them over NATS.
   serviceName: kvd
   replicas: 3
-  # All at once, since a cluster is founded when all its nodes are there. Updates go pod by pod all the same.
+  # Start all pods at once, because bootstrap needs all founding nodes. Rollouts still go pod by pod.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -41,7 +41,7 @@ spec:
       labels:
         app.kubernetes.io/name: kvd
     spec:
-      # Others lead within three seconds; then the files are closed.
+      # A stopping node transfers its leaderships within three seconds, then closes its files.
       terminationGracePeriodSeconds: 30
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -53,7 +53,7 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
-      # A machine that dies takes one node with it, and a zone no more than it must.
+      # Spread the pods, so that a failed machine stops one node, and a failed zone as few as possible.
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
@@ -70,7 +70,7 @@ spec:
       containers:
         - name: kvd
           image: ringraft
-          # Pods beyond the three of the configuration join the cluster.
+          # Pods other than the three in the configuration join the cluster.
           command: [sh, -c]
           args: ['case "$KVD_NODE" in kvd-[012]) exec kvd ;; *) exec kvd --join --cluster demo ;; esac']
           env:
@@ -78,8 +78,8 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
-          # The node answers, votes, and has caught up in all its shards. No liveness probe: a node that waits for NATS or for room on
-          # its disk goes on by itself, and one that cannot go on ends.
+          # Ready means that the node responds, votes, and has caught up in all its shards. There is no liveness probe: a node that waits
+          # for NATS or for disk space recovers without a restart, and a node that cannot continue exits.
           readinessProbe:
             exec:
               command: [sh, -c, 'kvctl node ready "$KVD_NODE"']
@@ -107,7 +107,7 @@ spec:
             sources:
               - configMap:
                   name: ringraft
-              # ca.pem and node.nk of `kvctl init --secure`, where NATS asks who comes.
+              # ca.pem and node.nk from `kvctl init --secure`, if NATS requires authentication.
               - secret:
                   name: ringraft
                   optional: true

@@ -1,4 +1,4 @@
-# For Prometheus (`rule_files`), with the figures of `kvctl exporter`. docs/metrics.md says what to do about each.
+# Prometheus alert rules (`rule_files`) for the metrics of `kvctl exporter`. docs/metrics.md says what to do about each alert.
 groups:
   - name: ringraft
     rules:

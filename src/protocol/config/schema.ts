@@ -5,7 +5,7 @@ import { describeQuantities } from './quantities.js';
 const token = z
   .string()
   .regex(/^[a-z0-9][a-z0-9_-]{0,62}$/, 'lower-case letters, digits, - and _, beginning with a letter or digit')
-  .describe('A name that can stand in a NATS subject');
+  .describe('A name that is valid in a NATS subject');
 const positive = z.int().min(1);
 const milliseconds = z.int().min(1).max(600_000);
 const count = z.int().min(0);
@@ -16,7 +16,7 @@ const processesWanted = `a whole number from 1 to ${maxProcesses}, or "cores"`;
 
 const nats = z
   .strictObject({
-    servers: z.array(z.string().min(1)).min(1).default(['nats://127.0.0.1:4222']).describe('NATS servers, any of them'),
+    servers: z.array(z.string().min(1)).min(1).default(['nats://127.0.0.1:4222']).describe('URLs of the NATS servers'),
     user: z.string().optional(),
     password: z.string().optional(),
     token: z.string().optional(),
@@ -26,7 +26,7 @@ const nats = z
       .string()
       .regex(/^[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*$/, 'tokens of letters, digits, - and _, with dots between them')
       .optional()
-      .describe('First tokens of the subjects on which answers are awaited'),
+      .describe('Prefix of reply subjects'),
     tls: z
       .strictObject({
         caFile: z.string().optional(),
@@ -41,56 +41,59 @@ const nats = z
 const node = z.strictObject({
   id: token,
   zone: token.default('default').describe('Replicas of a shard are spread over zones'),
-  host: token.exactOptional().describe('The machine that it shares with other nodes; left out: it has one of its own'),
-  region: token.exactOptional().describe('The data centre that its zone is in; left out: the cluster has one only'),
-  weight: z.number().positive().max(1000).default(1).describe('Share of replicas in proportion to others'),
+  host: token.exactOptional().describe('The machine that the node shares with other nodes; unset if it has its own'),
+  region: token.exactOptional().describe('The data centre that the zone is in; unset in a single-region cluster'),
+  weight: z.number().positive().max(1000).default(1).describe('Share of replicas, relative to the other nodes'),
 });
 
 const policy = z.enum(['lru', 'lfu', 'fifo', 's3fifo', 'tinylfu', 'auto', 'none']);
 
 const bucket = z.strictObject({
   name: token,
-  id: z.int().min(1).max(65_535).describe('Stands in every stored key: never change it'),
+  id: z.int().min(1).max(65_535).describe('Part of every stored key: never change it'),
   mode: z
     .enum(['consistent', 'available', 'leaderless'])
     .default('consistent')
-    .describe('What goes before when they cannot go together; leaderless: always writable, and values merge'),
+    .describe('Whether consistency or availability comes first; leaderless: always writable, and values merge'),
   defaultLevel: z
     .enum(['linearizable', 'lease', 'quorum', 'one'])
     .exactOptional()
     .meta({ default: 'linearizable' })
-    .describe('Of reads that ask for no level; not of a leaderless bucket'),
-  ttlMs: count.max(316_224_000_000).default(0).describe('Of values written without a time to live; 0: they stay'),
-  maxValueBytes: count.max(900_000).default(0).describe('Most bytes of a value; 0: the limit of the node'),
+    .describe('Consistency level of reads that specify none; not for leaderless buckets'),
+  ttlMs: count.max(316_224_000_000).default(0).describe('TTL of values written without one; 0 means no expiry'),
+  maxValueBytes: count.max(900_000).default(0).describe('Maximum size of a value; 0 means the limit of the node'),
   cacheShare: z
     .number()
     .min(0)
     .max(1)
     .default(0)
-    .describe('Fraction of the cache of values that is its own; 0: it shares the common one'),
-  cacheEvict: policy.exactOptional().describe('By which values leave the part of the cache that cacheShare gives it'),
+    .describe('Fraction of the value cache reserved for the bucket; with 0 it uses the common cache'),
+  cacheEvict: policy.exactOptional().describe('Eviction policy of the cache share that cacheShare reserves'),
   maxBytes: count
     .exactOptional()
-    .describe('What its keys, values and versions may take together; 0: no bound; not of a leaderless bucket'),
-  evict: policy.exactOptional().describe('By which keys go beyond maxBytes; left out: writes that add are refused'),
+    .describe('Quota for the total size of keys, values and versions; 0 means none; not for leaderless buckets'),
+  evict: policy.exactOptional().describe('Eviction policy above maxBytes; if unset, writes that add data are refused'),
   history: positive
     .max(64)
     .exactOptional()
     .meta({ default: 1 })
-    .describe('How many versions of a value are kept, the newest included; not of a leaderless bucket'),
+    .describe('Number of versions kept for each key, including the newest; not for leaderless buckets'),
   announce: z
     .boolean()
     .default(false)
-    .describe('Whether each change is published on <subjectPrefix>-changed.<bucket>.<key>; not of a leaderless bucket'),
+    .describe('Whether each change is published on <subjectPrefix>-changed.<bucket>.<key>; not for leaderless buckets'),
   merge: z
     .enum(['siblings', 'newest', 'counter', 'set', 'flag', 'map'])
     .exactOptional()
-    .describe('Of a leaderless bucket: what becomes of values that were written without knowing of one another'),
+    .describe('How a leaderless bucket merges concurrent writes'),
   writeQuorum: positive
     .exactOptional()
-    .describe('Of a leaderless bucket: nodes that have a write before it is answered'),
-  readQuorum: positive.exactOptional().describe('Of a leaderless bucket: nodes that answer a read'),
-  strict: z.boolean().exactOptional().describe('Of a leaderless bucket: with fewer of the replicas there is an error'),
+    .describe('Number of nodes that must store a leaderless write before it is acknowledged'),
+  readQuorum: positive.exactOptional().describe('Number of nodes that must respond to a leaderless read'),
+  strict: z
+    .boolean()
+    .exactOptional()
+    .describe('Whether a leaderless operation fails without a quorum of its own replicas'),
 });
 
 const raft = z
@@ -104,10 +107,10 @@ const raft = z
     maxUncommittedBytes: positive.default(16_777_216),
     quiesceAfterMs: milliseconds
       .default(1000)
-      .describe('A group that was asked nothing for so long stops its heartbeats and timers'),
+      .describe('Idle time after which a Raft group stops its heartbeats and timers'),
   })
   .prefault({})
-  .describe('Consensus; the defaults suit one data centre');
+  .describe('Raft settings; the defaults suit one data centre');
 
 const management = z
   .strictObject({
@@ -116,18 +119,18 @@ const management = z
       .min(1000)
       .max(86_400_000)
       .default(60_000)
-      .describe('A node that is gone for so long is replaced'),
-    maxMoves: positive.max(256).default(2).describe('Replicas that are moved at the same time'),
+      .describe('Time after which the replicas of an unreachable node are rebuilt on other nodes'),
+    maxMoves: positive.max(256).default(2).describe('Maximum number of concurrent replica moves'),
     snapshotBytesPerSecond: z
       .int()
       .min(65_536)
       .default(33_554_432)
-      .describe('What one node sends of snapshots, at most'),
-    leaderZones: z.array(token).default([]).describe('Zones that leaders should be in, the most wanted first'),
-    rebalance: z.boolean().default(true).describe('Whether replicas are moved for the sake of balance'),
+      .describe('Maximum rate at which one node sends snapshots'),
+    leaderZones: z.array(token).default([]).describe('Preferred zones for leaders, in order of preference'),
+    rebalance: z.boolean().default(true).describe('Whether replicas are moved to improve balance'),
   })
   .prefault({})
-  .describe('How the cluster manages itself: what it begins with; `kvctl cluster set` changes it');
+  .describe('Initial settings of the manager; `kvctl cluster set` changes them');
 
 const limits = z
   .strictObject({
@@ -136,7 +139,7 @@ const limits = z
     maxInflightOperations: positive.default(16_384),
   })
   .prefault({})
-  .describe('What a node refuses beyond');
+  .describe('Limits on the requests that a node accepts');
 
 const shape = z.strictObject({
   $schema: z.string().optional(),
@@ -145,17 +148,12 @@ const shape = z.strictObject({
   remotes: z
     .record(token, nats)
     .default({})
-    .describe('Other clusters, by the names that `kvctl mirror create --from` takes: how to reach their NATS'),
+    .describe('NATS settings of other clusters, under the names that `kvctl mirror create --from` accepts'),
   subjectPrefix: token.default('kv').describe('First token of the public subjects'),
   jetstreamDomain: token
     .exactOptional()
     .describe('JetStream domain under which clients of JetStream key-value buckets reach this cluster'),
-  shards: z
-    .int()
-    .min(1)
-    .max(4096)
-    .default(16)
-    .describe('Number of shards that the cluster is founded with; splits add more'),
+  shards: z.int().min(1).max(4096).default(16).describe('Number of shards at bootstrap; splits add more'),
   replication: z.literal([1, 3, 5]).default(3).describe('Replicas of every shard'),
   nodes: z.array(node).min(1),
   buckets: z
@@ -163,27 +161,27 @@ const shape = z.strictObject({
     .min(1)
     .max(1000)
     .prefault([{ name: 'default', id: 1 }])
-    .describe('The buckets the cluster begins with; `kvctl bucket` creates, changes and removes them'),
+    .describe('The initial buckets; `kvctl bucket` creates, changes and removes them'),
   dataDirectory: z.string().min(1).default('.ringraft/data').describe('Each node uses <dataDirectory>/<node id>'),
   processes: z
     .union([z.int().min(1, processesWanted).max(maxProcesses, processesWanted), z.literal('cores')], processesWanted)
     .default(1)
-    .describe('Nodes that one kvd runs on its machine, each in a process of its own; "cores": one a core'),
+    .describe('Number of nodes that one kvd runs, each in its own process; "cores" means one per core'),
   memory: z
     .int('a size such as "512MiB"')
     .min(1)
     .exactOptional()
-    .describe('Bound on the memory of one kvd with all its processes: bytes, or text such as "512MiB"'),
+    .describe('Limit on the memory of one kvd with all its processes: bytes, or text such as "512MiB"'),
   engine: z
     .strictObject({
       type: z
         .enum(['rocksdb', 'classic-level'])
         .optional()
-        .describe('Left out: rocksdb, or classic-level (LevelDB) where RocksDB has no build'),
+        .describe('If unset: rocksdb, or classic-level (LevelDB) where RocksDB has no build'),
       cacheBytes: count
         .exactOptional()
         .meta({ default: usualCacheBytes })
-        .describe('Keys and values kept in memory, those that wait for the engine among them'),
+        .describe('Size of the cache of keys and values, including writes not yet flushed to the engine'),
     })
     .prefault({}),
   wal: z.strictObject({ segmentBytes: z.int().min(65_536).default(16_777_216) }).prefault({}),
@@ -192,7 +190,7 @@ const shape = z.strictObject({
       reserveBytes: count
         .optional()
         .describe(
-          'With less free on the disk writes are refused; left out: by the size of the file system, 0: only the space kept for deletes',
+          'Free space below which writes are refused; if unset, depends on the file system size; 0 reserves space only for deletes',
         ),
     })
     .prefault({}),

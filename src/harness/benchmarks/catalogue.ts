@@ -1,6 +1,7 @@
 /**
- * All workloads by name. Names are `put@256`, `put@256/4KiB`, `stale-get@16`, `ycsb-a@256`, `batch-put@16`,
- * `watchers-1000/watch@1`, `shards-64/get@256`, `keys/load`; a family (`put`, `sizes`, `ycsb`, `ycsb-a`, `shards-64`...) means all of its own.
+ * The catalogue of benchmark workloads. Names look like `put@256`, `put@256/4KiB`, `stale-get@16`, `ycsb-a@256`,
+ * `batch-put@16`, `watchers-1000/watch@1`, `shards-64/get@256` and `keys/load`. A family name (`put`, `sizes`, `ycsb`,
+ * `ycsb-a`, `shards-64`...) selects all workloads of that family.
  */
 import { RingraftError } from '../../base/index.js';
 import { formatSize, parseSize } from '../../base/text/index.js';
@@ -17,7 +18,7 @@ const maxInFlight = 4096;
 const maxWatchers = 10_000;
 const largestValue = 512 * 1024;
 
-/** Large values have fewer keys, so that a dataset is at most so large. */
+/** The maximum size of a dataset. Datasets with large values get fewer keys. */
 const datasetBytes = 64 * 1024 * 1024;
 const usualRecords = 100_000;
 const ycsbRecords = 100_000;
@@ -25,9 +26,9 @@ const ycsbRecords = 100_000;
 const ycsbBytes = 1000;
 
 export type CatalogueOptions = {
-  /** Keys of the family `keys`. */
+  /** The number of keys in the `keys` family. */
   readonly manyKeys: number;
-  /** Keys of all other datasets, at most. */
+  /** The maximum number of keys in every other dataset. */
   readonly records: number;
 };
 
@@ -144,7 +145,7 @@ function transactionOf(name: keyof typeof transactions, inFlight: number, option
   return { name: `${name}@${inFlight}`, family: 'txn', describe, mix: [[kind, 1]], ...rest };
 }
 
-/** Some keys: what there is comes first, to some watchers. */
+/** The watched dataset is small, because some watchers receive all existing keys first. */
 const watchedRecords = 1000;
 
 function watchOf(inFlight: number, watchers: number): Workload {
@@ -188,7 +189,7 @@ function keysOf({ manyKeys }: CatalogueOptions): readonly Workload[] {
   ];
 }
 
-/** Everything, in the order in which it is measured. */
+/** All workloads, in the order in which they are measured. */
 export function catalogue(options: CatalogueOptions = usualOptions): readonly Workload[] {
   const operations = Object.keys(singles);
   const byInFlight = operations.flatMap((name) => inFlights.map((count) => singleOf(name, count, usualBytes, options)));
@@ -211,7 +212,9 @@ export function catalogue(options: CatalogueOptions = usualOptions): readonly Wo
   ];
 }
 
-/** Every size with every number in flight; where one of them is the usual one it is in the catalogue already. */
+/**
+ * Every value size with every concurrency. Combinations with the default size or concurrency are also in the catalogue.
+ */
 const matrix = (options: CatalogueOptions): readonly Workload[] =>
   Object.keys(singles).flatMap((name) =>
     sizes.flatMap((bytes) => inFlights.map((count) => singleOf(name, count, bytes, options))),
@@ -219,14 +222,17 @@ const matrix = (options: CatalogueOptions): readonly Workload[] =>
 
 const quickNames = ['put@1', 'put@256', 'get@256', 'batch-put@16', 'ycsb-a@256', 'ycsb-b@256'] as const;
 
-/** What docs/benchmarks.md shows. */
+/** The workloads that docs/benchmarks.md shows. */
 const pageNames = [
   ...['put@1', 'put@16', 'put@256', 'put@1024', 'put@256/4KiB', 'put@64/64KiB'],
   ...['get@1', 'get@256', 'stale-get@256', 'batch-put@16', 'batch-get@16'],
   ...['ycsb-a@256', 'ycsb-b@256', 'ycsb-e@64', 'shards-16/put@256', 'shards-512/put@256'],
 ];
 
-/** Those meant by the names and families of `--only`, each once, in the order of the catalogue where they are in it. */
+/**
+ * The workloads that `--only` selects by name or family, without duplicates. Those in the catalogue come first, in its
+ * order.
+ */
 export function chosenWorkloads(
   only: readonly string[] | undefined,
   isQuick: boolean,
@@ -251,11 +257,14 @@ function meantBy(name: string, known: readonly Workload[], options: CatalogueOpt
   return family.length > 0 ? family : [namedWorkload(name, options)];
 }
 
-/** By its family, or by what stands before the first `@` or `/`; sizes other than the usual are not among `put`. */
+/**
+ * Matches the family or the part of the name before the first `@` or `/`. `put` and the other single-key families
+ * include only the default value size.
+ */
 const isOfFamily = ({ name, family }: Workload, wanted: string): boolean =>
   wanted in singles ? family === wanted && !name.includes('/') : family === wanted || name.split(/[@/]/)[0] === wanted;
 
-/** One that is not in the catalogue: `put@64/4KiB`, `ycsb-a@16`, `shards-8/get@64`. */
+/** Builds a workload that is not in the catalogue, such as `put@64/4KiB`, `ycsb-a@16` or `shards-8/get@64`. */
 function namedWorkload(name: string, options: CatalogueOptions): Workload {
   const sharded = /^shards-(\d+)\/(.+)$/.exec(name);
   if (sharded !== null) {

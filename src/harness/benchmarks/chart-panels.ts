@@ -1,4 +1,7 @@
-/** Which figures stand together in a picture, and where: two panels beside each other, those of a part under its title. */
+/**
+ * The layout of a chart: which workloads share a panel, and where the panels go (two per row, under the title of their
+ * part).
+ */
 import { partsOf } from './promises.js';
 import type { WorkloadResult } from './results.js';
 

@@ -1,4 +1,4 @@
-/** The figures as pictures: a panel for each kind of workload, a bar for each system, logarithmic. */
+/** Draws the results as charts: one panel per kind of workload and one bar per system, on a logarithmic scale. */
 import { lowest } from '../../base/index.js';
 import { layoutOf, type PlacedPanel, panelHeight, pictureWidth } from './chart-panels.js';
 import type { PeerName } from './peer.js';
@@ -26,7 +26,7 @@ const short = (value: number): string => {
 const readerOf = (figure: Figure): ((result: SystemResult) => number) =>
   figure === 'throughput' ? ({ perSecond }) => perSecond : ({ p99Ms }) => p99Ms;
 
-/** Power of ten below the least value: where the axis begins. */
+/** The start of the axis: a power of ten below the smallest value. */
 function floorOf(values: readonly number[]): number {
   const least = lowest(values.filter((value) => value > 0));
   return Number.isFinite(least) ? 10 ** Math.floor(Math.log10(least) - 0.15) : 1;
@@ -35,7 +35,7 @@ function floorOf(values: readonly number[]): number {
 const valuesOf = ({ workloads }: PlacedPanel, valueIn: (result: SystemResult) => number): readonly number[] =>
   workloads.flatMap(({ results }) => Object.values(results).map(valueIn));
 
-/** Bars of the systems that have a figure in this panel: others would leave gaps. */
+/** One bar series per system that has a result in this panel. A series without results would leave gaps. */
 const barsOf = (
   { workloads }: PlacedPanel,
   at: number,
@@ -59,7 +59,7 @@ const barsOf = (
       }),
     }));
 
-/** An SVG document; undefined: there is nothing to draw. */
+/** Returns an SVG document, or undefined if there is nothing to draw. */
 export async function drawChart({ meta, workloads }: Comparison, figure: Figure): Promise<string | undefined> {
   const { panels, heads, height } = layoutOf(workloads);
   if (panels.length === 0) return undefined;
@@ -100,7 +100,7 @@ export async function drawChart({ meta, workloads }: Comparison, figure: Figure)
       type: 'log',
       gridIndex: at,
       min: floor,
-      // Where bars begin: otherwise at 1, and less than that hangs down from there.
+      // Bars start here. By default they start at 1, and smaller values hang downwards.
       startValue: floor,
       axisLabel: { fontSize: 11, formatter: short },
     })),

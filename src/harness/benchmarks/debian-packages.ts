@@ -1,6 +1,6 @@
 /**
- * Programs of a newer Debian than this machine's, unpacked into a cache of this checkout: nothing is installed, and apt's own
- * lists stay as they are. apt checks signatures and sums as it does for any package.
+ * Downloads programs from a newer Debian release than this machine's and unpacks them into a cache in this checkout.
+ * Nothing is installed, and the machine's apt lists are unchanged. apt verifies signatures and checksums as usual.
  */
 import { spawnSync } from 'node:child_process';
 import {
@@ -40,7 +40,10 @@ function sources(): string {
   return sourcesOfRelease(files, own, release);
 }
 
-/** Read after the machine's own settings, such as its proxy. What those run after an update concerns the machine's lists. */
+/**
+ * apt reads these after the machine's own settings, such as its proxy. The machine's update hooks are cleared because
+ * they act on the machine's lists.
+ */
 const settingsFor = (directory: string): string => `#clear APT::Update::Pre-Invoke;
 #clear APT::Update::Post-Invoke;
 #clear APT::Update::Post-Invoke-Success;
@@ -65,7 +68,7 @@ Dir::Etc::PreferencesParts "/dev/null";
 function run(command: string, args: readonly string[], directory: string): void {
   const { status, stderr, error } = spawnSync(command, args, { cwd: directory, encoding: 'utf8', stdio: 'pipe' });
   if (status === 0) return;
-  // apt warns of much that does not matter; the first error is the cause.
+  // apt prints many irrelevant warnings. The first error is the cause.
   const cause = error?.message ?? stderr.split('\n').find((line) => line.startsWith('E: ')) ?? stderr;
   throw new RingraftError('UNREACHABLE', `${command} failed: ${cause.trim()}`);
 }
@@ -92,7 +95,7 @@ function download(names: readonly string[], listed: string): void {
   }
 }
 
-/** The directory each package is unpacked in. Those that are there already are not asked for again. */
+/** Returns the directory in which each package is unpacked. Cached packages are not downloaded again. */
 export function unpackedPackages(names: readonly string[], say: (text: string) => void): readonly string[] {
   const missing = names.filter((name) => !existsSync(join(cache, name)));
   if (missing.length > 0) {

@@ -1,19 +1,19 @@
-/** Where this machine takes Debian's packages from, written down for another release of Debian. */
+/** Rewrites this machine's apt sources for another Debian release. */
 
-/** A source in apt's newer format: names of fields in small letters. */
+/** An apt source in deb822 format, with lower-case field names. */
 type Source = ReadonlyMap<string, string>;
 
-/** What a release has beside itself: corrections, and those for its security. */
+/** The suffixes of a release's suites: the release itself, its updates and its security updates. */
 const parts = ['', '-updates', '-security'] as const;
-/** Of a source's fields these are kept: `Trusted` would turn the check of signatures off. */
+/** The only fields that are copied from a source. `Trusted`, for example, would turn off signature verification. */
 const keptFields = ['uris', 'suites', 'components', 'signed-by'] as const;
 
-/** Of files that end in `.sources`. */
+/** Parses a `.sources` file. */
 function sourcesIn(text: string): readonly Source[] {
   const lines = text.split('\n').filter((line) => !line.startsWith('#'));
   const stanzas = lines.join('\n').split(/\n[ \t]*\n/);
   return stanzas.map((stanza) => {
-    // A line that begins with a blank goes on with the field before.
+    // A line that begins with white space continues the previous field.
     const fields = stanza.split(/\n(?=\S)/).map((field) => /^\s*([\w-]+):[ \t]*(.*)$/s.exec(field));
     return new Map(
       fields.flatMap((found) => (found === null ? [] : [[found[1]?.toLowerCase() ?? '', found[2] ?? '']])),
@@ -21,7 +21,7 @@ function sourcesIn(text: string): readonly Source[] {
   });
 }
 
-/** Of `sources.list`, and of files that end in `.list`: a source a line. */
+/** Parses `sources.list` or another `.list` file, which has one source per line. */
 function sourcesInLines(text: string): readonly Source[] {
   return text.split('\n').flatMap((line) => {
     const found = /^\s*deb\s+(?:\[([^\]]*)\]\s*)?(\S+)\s+(\S+)\s+([^#]+)/.exec(line);
@@ -33,7 +33,7 @@ function sourcesInLines(text: string): readonly Source[] {
   });
 }
 
-/** In apt's newer format; empty: this machine has no source of its own release. */
+/** Returns the sources in deb822 format, or an empty string if this machine has no source for its own release. */
 export function sourcesOfRelease(
   files: readonly { readonly name: string; readonly text: string }[],
   ownRelease: string,

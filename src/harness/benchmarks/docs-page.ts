@@ -1,4 +1,6 @@
-/** docs/benchmarks.md and the README: what stands between two marks is written here, the rest by hand. */
+/**
+ * Generates the benchmark results in docs/benchmarks.md and the README. Only the text between two markers is generated.
+ */
 import { highest, RingraftError } from '../../base/index.js';
 import { formatCount } from '../../base/text/index.js';
 import type { Figure } from './charts.js';
@@ -10,7 +12,7 @@ import type { Comparison, Meta, SystemResult, WorkloadResult } from './results.j
 export const beginMark = '<!-- figures: written by bench:compare -- --docs -->';
 export const endMark = '<!-- end of figures -->';
 
-/** The page with its figures replaced. */
+/** Returns the page with the text between the markers replaced. */
 export function withFigures(page: string, figures: string): string {
   const [from, to] = [page.indexOf(beginMark), page.indexOf(endMark)];
   if (from < 0 || to < from) throw new RingraftError('BAD_REQUEST', `the page has no place for figures (${beginMark})`);
@@ -42,7 +44,7 @@ export function figuresOf({ meta, workloads }: Comparison, pictures: readonly Fi
     .join('\n\n');
 }
 
-/** Those that are not last, then those that are. */
+/** Moves the items that match `isLast` to the end, and keeps the order otherwise. */
 const inOrder = <Item>(items: readonly Item[], isLast: (item: Item) => boolean): readonly Item[] => [
   ...items.filter((item) => !isLast(item)),
   ...items.filter(isLast),
@@ -64,7 +66,7 @@ ${rows.join('\n')}`;
 
 type CellWriter = (workload: WorkloadResult, result: SystemResult) => string;
 
-/** A row for each workload, a column for each system that has a result. */
+/** A table with one row per workload and one column per system that has a result. */
 function tableOf(systems: Meta['systems'], workloads: readonly WorkloadResult[], cellOf: CellWriter): string {
   const shown = systems.filter(({ name }) => workloads.some(({ results }) => results[name] !== undefined));
   const heads = shown.map(({ name, title }) => (isWeaker(name) ? `${title} (weaker)` : title));
@@ -94,7 +96,7 @@ const throughputIn: CellWriter = (workload, result) => {
 const costIn: CellWriter = (_, { p50Ms, p99Ms, p999Ms, serverMicrosPerOperation }) =>
   `${shownMs(p50Ms)} / ${shownMs(p99Ms)} / ${p999Ms === undefined ? '-' : shownMs(p999Ms)}; ${serverMicrosPerOperation.toFixed(0)}`;
 
-/** Operations a second, in bold where no other system that promises the same does as many. */
+/** Operations per second, in bold for the fastest of the systems with equal guarantees. */
 function emphasized(workload: WorkloadResult, { perSecond }: SystemResult): string {
   const rivals = Object.entries(workload.results)
     .filter(([name]) => readsAnywhere(workload) || !isWeaker(name))
@@ -103,7 +105,7 @@ function emphasized(workload: WorkloadResult, { perSecond }: SystemResult): stri
   return isFastest ? `**${formatCount(perSecond)}**` : formatCount(perSecond);
 }
 
-/** Of every process, once the keys are loaded. */
+/** The resident memory of each server process after the keys are loaded. */
 function memoryOf({ results }: WorkloadResult, systems: Meta['systems']): string {
   const lines = systems.flatMap(({ name, title }) => {
     const last = results[name]?.repeats.at(-1);
@@ -114,7 +116,7 @@ function memoryOf({ results }: WorkloadResult, systems: Meta['systems']): string
   return `Resident memory after loading: ${lines.join('; ')}.`;
 }
 
-/** Each stands for a kind of work, in words for who has not seen the page. */
+/** The representative workloads for the README, with labels that make sense without docs/benchmarks.md. */
 const headlines: Readonly<Record<string, string>> = {
   'put@1': 'put, one at a time',
   'put@256': 'put, 256 in flight',
@@ -126,7 +128,7 @@ const headlines: Readonly<Record<string, string>> = {
   'put@64/64KiB': 'put of 64 KiB',
 };
 
-/** For the README: operations a second of those that promise the same. */
+/** The README's table: operations per second of the systems with equal guarantees. */
 export function headlinesOf({ meta, workloads }: Comparison): string {
   const systems = meta.systems.filter(
     ({ name }) => !isWeaker(name) && workloads.some(({ results }) => results[name] !== undefined),

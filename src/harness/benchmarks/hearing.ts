@@ -1,11 +1,11 @@
-/** Changes that are done once every watcher has heard of them. */
+/** The operation of the watch workloads: a put that completes once every watcher has received its event. */
 import type { PeerClient } from './peer.js';
 import type { Dataset } from './workload.js';
 
 type Open = { left: number; readonly resolve: () => void };
 
 export class Hearing {
-  /** By key: of none are two changes under way. */
+  /** The changes in flight, by key. A key never has two at once. */
   private readonly open = new Map<string, Open>();
   private stop: () => Promise<void> = async () => {};
 
@@ -14,7 +14,7 @@ export class Hearing {
     private readonly watchers: number,
   ) {}
 
-  /** Resolves when all of them hear. */
+  /** Resolves once all watches are established. */
   static async begin(client: PeerClient, dataset: Dataset, watchers: number): Promise<Hearing> {
     const hearing = new Hearing(client, watchers);
     hearing.stop = await client.watch(dataset, watchers, (key) => hearing.hear(key));

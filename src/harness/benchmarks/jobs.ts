@@ -1,4 +1,4 @@
-/** What a load process does for its parent: run a workload, or store a dataset; against any system alike. */
+/** The jobs of a load process: running a workload and loading a dataset. They are the same for every system. */
 import { isRingraftError, pause, seededRandom, systemClock } from '../../base/index.js';
 import {
   ClientMeter,
@@ -25,7 +25,10 @@ const firstPauseMs = 10;
 
 const failureOf: FailureOf = (error) => (error instanceof PeerError ? error : operatingFailure(error));
 
-/** So many operations in flight, each answer followed by the next operation. `onEdge` is called when counting begins and when it ends. */
+/**
+ * Runs a closed loop with `inFlight` concurrent operations. `onEdge` is called when the measurement window begins and
+ * ends.
+ */
 export async function runWorkload(
   client: PeerClient,
   job: RunJob,
@@ -61,7 +64,9 @@ function countsOf(measurements: Measurements): Pick<LoadCounts, 'operations' | '
   return { operations, seconds, latencies: measurements.latencyCounts(), errors };
 }
 
-/** Stores every key of a dataset once, in batches. Errors are not counted but thrown: what is read must be there. */
+/**
+ * Stores every key of a dataset once, in batches. Errors are thrown, not counted, because later reads need the keys.
+ */
 export async function loadDataset(
   client: PeerClient,
   dataset: Dataset,
@@ -83,7 +88,7 @@ export async function loadDataset(
   return { ...countsOf(measurements), ...meter.end(), missed: 0, inserted: 0 };
 }
 
-/** Puts are the same when they are repeated. */
+/** Retries with backoff, which is safe because these puts are idempotent. */
 async function putStubbornly(client: PeerClient, keys: readonly string[], value: Buffer): Promise<void> {
   for (let attempt = 1; ; attempt++) {
     try {

@@ -1,6 +1,6 @@
 /**
- * A load process: does what its parent says, one order after the other, so that what the client costs is told apart from
- * what the servers cost. Ends when its parent does.
+ * A load process executes its parent's commands one at a time. It is a separate process so that the client's CPU time
+ * can be measured apart from the servers'. It exits when its parent does.
  */
 import { messageOf, RingraftError } from '../../base/index.js';
 import { connect, connectForChanges } from '../../client/connection/index.js';
@@ -61,7 +61,7 @@ async function obey(order: Order): Promise<void> {
   tell({ type: 'counted', counts });
 }
 
-// The terminal's Ctrl-C is for the parent, which ends this process when it is time.
+// The parent handles Ctrl-C, and ends this process when it is ready.
 for (const name of ['SIGINT', 'SIGHUP'] as const) process.on(name, () => {});
 process.on('disconnect', () => process.exit(0));
 process.on('message', (order: Order) => {

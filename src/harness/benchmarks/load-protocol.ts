@@ -1,4 +1,4 @@
-/** What the comparison and its load processes say to each other, over Node's channel between parent and child. */
+/** The messages between the benchmark and its load processes, sent over Node's IPC channel. */
 import type { HistogramCounts } from '../../tools/load-generator/index.js';
 import type { Target } from './peer.js';
 import type { Dataset, Workload } from './workload.js';
@@ -6,12 +6,12 @@ import type { Dataset, Workload } from './workload.js';
 export type RunJob = {
   readonly workload: Workload;
   readonly route: string;
-  /** Of this process alone. */
+  /** The operations in flight in this process alone. */
   readonly inFlight: number;
   readonly warmupSeconds: number;
   readonly seconds: number;
   readonly seed: number;
-  /** New records are `insertFrom`, `insertFrom + insertStep`...: no two processes insert the same. */
+  /** New records are numbered `insertFrom`, `insertFrom + insertStep`..., so no two processes insert the same one. */
   readonly insertFrom: number;
   readonly insertStep: number;
 };
@@ -21,19 +21,19 @@ export type Order =
   | { readonly type: 'load'; readonly dataset: Dataset; readonly route: string }
   | { readonly type: 'run'; readonly job: RunJob };
 
-/** What one process did in its window. */
+/** The counts of one load process for its measurement window. */
 export type LoadCounts = {
-  /** Operations, or keys where an operation has many. */
+  /** The number of operations. A batch counts once per key. */
   readonly operations: number;
   readonly seconds: number;
   readonly latencies: HistogramCounts;
-  /** Answers that were no success, by their code. */
+  /** The number of failed operations, by error code. */
   readonly errors: Readonly<Record<string, number>>;
-  /** Reads of any replica that did not find what had been written. */
+  /** The number of reads that did not find a key that had been written. */
   readonly missed: number;
   readonly inserted: number;
   readonly cpuSeconds: number;
-  /** Part of the time in which the event loop had something to do. */
+  /** Event loop utilization, from 0 to 1. */
   readonly busy: number;
 };
 

@@ -1,4 +1,4 @@
-/** The load processes of one cluster, as their parent sees them: what all of them did together, and what it cost. */
+/** The parent's handle on the load processes of one cluster. It combines their results and their CPU cost. */
 import { type ChildProcess, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { highest, RingraftError } from '../../base/index.js';
@@ -10,26 +10,26 @@ import type { Dataset, Workload } from './workload.js';
 
 const programPath = fileURLToPath(new URL('./load-process.js', import.meta.url));
 
-/** How a workload is driven; both matter to what is measured, and the better one is looked for. */
+/** How a workload is driven. Both fields affect the result, so `bestSetting` searches for the best values. */
 export type Setting = { readonly route: string; readonly processes: number };
 
 export type Measured = {
-  /** Operations, or keys where an operation has many. */
+  /** Operations per second. A batch counts once per key. */
   readonly perSecond: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
   readonly p999Ms: number;
   readonly errors: Readonly<Record<string, number>>;
   readonly missed: number;
-  /** Cores the clients used, and of the busiest process how much of the time it had something to do. */
+  /** The cores that the load processes used, and the event loop utilization of the busiest one. */
   readonly clientCores: number;
   readonly clientBusy: number;
-  /** Cores all servers used together. */
+  /** The cores that all servers used together. */
   readonly serverCores: number;
   readonly setting: Setting;
 };
 
-/** One process: an order at a time. */
+/** One load process. It executes one command at a time. */
 class LoadProcess {
   private readonly child: ChildProcess;
   private settle: { resolve(report: Report): void; reject(error: Error): void } | undefined;
@@ -45,7 +45,7 @@ class LoadProcess {
     this.child.on('error', (error) => this.fail(`a load process failed: ${error.message}`));
   }
 
-  /** Resolves with the report that ends it. */
+  /** Sends a command and resolves with its final report. */
   obey(order: Order): Promise<Report> {
     return new Promise((resolve, reject) => {
       this.settle = { resolve, reject };
@@ -126,7 +126,7 @@ export class Loaders {
     const processes = await this.grow(setting.processes);
     const edges = new Map<string, number>();
     const orders = processes.map((process, at) => {
-      // The window of the first process stands for all: they begin within milliseconds.
+      // The first process's window is used for all, because they start within milliseconds of each other.
       process.onReport = (report) => {
         if (at === 0 && report.type === 'window') edges.set(report.edge, processorSecondsOf(this.servers()));
       };
@@ -159,7 +159,7 @@ export class Loaders {
     };
   }
 
-  /** What is under way is rejected. */
+  /** Kills the load processes. Commands in flight are rejected. */
   end(): void {
     for (const process of this.processes) process.end();
   }

@@ -1,4 +1,4 @@
-/** What is measured on. */
+/** Describes the machine that the benchmark runs on. */
 import { execFileSync } from 'node:child_process';
 import { cpus, loadavg, release, totalmem, type } from 'node:os';
 
@@ -7,12 +7,12 @@ export type Machine = {
   readonly cores: number;
   readonly memoryGb: number;
   readonly system: string;
-  /** Where the data of all systems are. */
+  /** The disk that holds the data of all systems. */
   readonly disk: string;
   readonly node: string;
 };
 
-/** Kind of file system and device; `unknown` where it cannot be told. */
+/** The file system type and device, or `unknown`. */
 function diskOf(directory: string): string {
   try {
     const text = execFileSync('df', ['--output=source,fstype', directory], { encoding: 'utf8', stdio: 'pipe' });
@@ -32,23 +32,23 @@ export const machineOf = (directory: string): Machine => ({
   node: process.version,
 });
 
-/** Processes that ran or waited for the disk within the last minute: other people's, before anything was started. */
+/** The one-minute load average. Read before the benchmark starts anything, it measures unrelated work. */
 export const loadNow = (): number => Number((loadavg()[0] ?? 0).toFixed(1));
 
-/** From this part of all cores on, somebody else's work is part of what is measured. */
+/** The load per core above which unrelated work distorts the results. */
 const quietPart = 0.5;
 
-/** undefined: the machine was quiet, or it is not known. */
+/** A warning that the machine was busy. Undefined if it was quiet or the load is unknown. */
 export const busyWords = ({ cores }: Machine, load: number | undefined): string | undefined =>
   load === undefined || load <= cores * quietPart
     ? undefined
     : `the machine had other work (a load of ${load} before the start): these figures say little`;
 
-/** What others have written is not to be on its way to the disk while the next one is measured. */
+/** Flushes dirty pages, so that earlier writes do not disturb the next measurement. */
 export function writeBack(): void {
   try {
     execFileSync('sync', { stdio: 'ignore' });
   } catch {
-    // Then it is measured a little less quietly.
+    // Without `sync` the measurement is only a little noisier.
   }
 }

@@ -1,4 +1,6 @@
-/** `npm run bench:compare`: Ringraft beside others on this machine. Everything it starts it stops. */
+/**
+ * `npm run bench:compare` compares Ringraft with other systems on this machine. It stops every process that it starts.
+ */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -27,7 +29,7 @@ const docsDirectory = join(packageRoot(), 'docs');
 const readmePath = join(packageRoot(), 'README.md');
 const figures: readonly Figure[] = ['throughput', 'latency'];
 
-/** Somebody asked for the end. */
+/** A signal interrupted the run. */
 class Stopped extends Error {}
 
 const startedMs = systemClock.nowMs();
@@ -61,7 +63,10 @@ function newPeer(name: PeerName, { brokers }: CompareFlags, programs: ServerProg
   }
 }
 
-/** Current versions, unless only what is installed is wanted; with `--install` those that are missing even then. */
+/**
+ * Finds current versions of the servers, or with `--installed` only the installed ones. `--install` then installs any
+ * that are still missing.
+ */
 function programsFor({ peers, install, installed }: CompareFlags): ServerPrograms {
   const names = peers.includes('etcd') ? (['nats-server', 'etcd'] as const) : (['nats-server'] as const);
   const found = serverPrograms(names, !installed, say);
@@ -71,7 +76,7 @@ function programsFor({ peers, install, installed }: CompareFlags): ServerProgram
   return { ...found, ...serverPrograms(missing, false, say) };
 }
 
-/** Those that can run here, and why the others cannot. */
+/** The systems that can run here, and the reason for each that cannot. */
 function available(flags: CompareFlags): { readonly peers: readonly Peer[]; readonly skipped: readonly string[] } {
   const before = otherBuildOf(flags);
   const programs = programsFor(flags);
@@ -167,14 +172,14 @@ async function main(): Promise<number> {
   return isComplete(comparison) ? exitCodes.ok : exitCodes.error;
 }
 
-/** Every workload has a result of at least Ringraft, and the other build has a result if it took part. */
+/** Whether Ringraft has a result for every workload, and the other build, if it took part, has at least one. */
 const isComplete = ({ meta, workloads }: Comparison): boolean =>
   workloads.length > 0 &&
   workloads.every(({ results }) => results.ringraft !== undefined) &&
   (meta.systems.every(({ name }) => name !== 'before') ||
     workloads.some(({ results }) => results.before !== undefined));
 
-/** Standard output may be a pipe that is still being read. */
+/** Exits after standard output is flushed, because it may be a pipe that is still being read. */
 function end(code: number): void {
   process.exitCode = code;
   process.stdout.write('', () => process.exit(code));

@@ -1,4 +1,4 @@
-/** The operations of a workload, drawn from its mix, and whether their answers are right. */
+/** Draws operations from a workload's mix, runs them and checks their results. */
 import { type Random, randomBetween } from '../../base/index.js';
 import { type KeyChooser, unitInterval } from '../../tools/load-generator/index.js';
 import type { Hearing } from './hearing.js';
@@ -12,19 +12,19 @@ export type OperationParts = {
   readonly chooser: KeyChooser;
   readonly random: Random;
   readonly value: Buffer;
-  /** undefined: nobody watches. */
+  /** Undefined if the workload has no watchers. */
   readonly hearing: Hearing | undefined;
 };
 
 export class Operations {
-  /** Reads of any replica that did not find what there is. */
+  /** The number of reads that did not find an existing key. */
   missed = 0;
   inserted = 0;
   private changed = 0;
 
   constructor(private readonly parts: OperationParts) {}
 
-  /** One operation; how many it counts as. */
+  /** Runs one operation and returns how many it counts as. */
   next(): Promise<number> {
     const { job, random } = this.parts;
     const { mix } = job.workload;
@@ -82,13 +82,16 @@ export class Operations {
       case 'puts-apart':
         return this.putsApart();
       case 'change':
-        // One after the other: the same key has no two changes under way.
+        // Keys are used in rotation, so that no key has two changes in flight.
         await this.parts.hearing?.change(keyOf(dataset, this.changed++ % dataset.records), value);
         return 1;
     }
   }
 
-  /** What a transaction over two shards takes at least: prepared there, decided here, done there. */
+  /**
+   * The minimum cost of a two-phase commit over two shards: prepare on one, decide on the other, then finish on the
+   * first in the background.
+   */
   private async putsApart(): Promise<number> {
     const { client, chooser, job, value } = this.parts;
     const [there, here] = chooser.many(2).map((number) => keyOf(job.workload.dataset, number)) as [string, string];
@@ -122,7 +125,7 @@ export class Operations {
     const limit = randomBetween(random, 1, longestScan);
     const first = chooser.next();
     const items = await client.scan(dataset, keyOf(dataset, first), limit);
-    // Records that were inserted stand behind those that were loaded.
+    // Inserted records sort after the loaded ones.
     if (items < Math.min(limit, dataset.records - first)) {
       throw new PeerError('WRONG', `a scan of ${limit} items found ${items}`);
     }

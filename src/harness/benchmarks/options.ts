@@ -1,4 +1,4 @@
-/** The command line of a comparison. */
+/** Parses the command line of `bench:compare`. */
 import { resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { messageOf, RingraftError } from '../../base/index.js';
@@ -7,27 +7,27 @@ import { chosenWorkloads, usualOptions } from './catalogue.js';
 import { type PeerName, peerNames, yardstickNames } from './peer.js';
 import type { SessionOptions } from './session.js';
 
-/** What goes through to the session as it is. */
+/** The options that are passed to the session unchanged. */
 type SessionFlags = Omit<SessionOptions, 'peers' | 'directory' | 'say'>;
 
 export type CompareFlags = SessionFlags & {
-  /** Ringraft first, always. */
+  /** Ringraft is always first. */
   readonly peers: readonly PeerName[];
-  /** The kvd of another build. */
+  /** The path of another build's kvd. */
   readonly before: string | undefined;
   /** `--only` has picked the workloads, so the other build must be able to run each of them. */
   readonly isSelection: boolean;
   readonly quick: boolean;
-  /** nats-servers that Ringraft's nodes share. */
+  /** The number of nats-servers that Ringraft's nodes share. */
   readonly brokers: number;
-  /** Where data go; undefined: a temporary directory. */
+  /** The data directory. If undefined, a temporary one is used. */
   readonly directory: string | undefined;
   readonly install: boolean;
-  /** Nothing newer than what is installed is fetched. */
+  /** Use the installed versions and download nothing. */
   readonly installed: boolean;
-  /** Writes tables and pictures into docs. */
+  /** Write tables and charts into the docs. */
   readonly docs: boolean;
-  /** Shows what an earlier run printed with `-o json`; nothing is measured. */
+  /** A file with the `-o json` output of an earlier run, to show instead of measuring. */
   readonly from: string | undefined;
   readonly list: boolean;
   readonly json: boolean;
@@ -65,7 +65,7 @@ A system that is not installed is left out with a note. Ctrl-C stops, and shows 
 Exit codes: 0 measured; 1 something failed; 2 usage; 130 interrupted.
 `;
 
-/** BAD_REQUEST with a line a person can use; undefined: only asked how it is used. */
+/** Returns undefined for `--help`. Throws BAD_REQUEST with a one-line explanation for invalid arguments. */
 export function parseCompareFlags(args: readonly string[]): CompareFlags | undefined {
   const values = parse(args);
   if (values.help === true) return undefined;

@@ -1,79 +1,80 @@
 /**
- * The port to a system under comparison. A `Peer` starts a cluster of three on this machine and knows its processes; a
- * `PeerClient`, in a process of its own, asks it. Adapters mirror each other: peer.ts and client.ts in a folder each.
+ * The interface to a system under comparison. A `Peer` starts a three-member cluster on this machine and tracks its
+ * processes. A `PeerClient` runs in a load process and sends it requests. Each adapter is a folder with a peer.ts and a
+ * client.ts.
  */
 import type { ServerProcess } from './server-processes.js';
 import type { Dataset, ReadLevel, Workload } from './workload.js';
 
-/** Those that promise the same first. */
+/** The systems with equal guarantees come first. */
 export const peerNames = ['ringraft', 'etcd', 'jetstream-sync', 'jetstream'] as const;
-/** Only where they are asked for: another build of Ringraft, and the floor. */
+/** Measured only on request: another build of Ringraft, and the bare baseline. */
 export const yardstickNames = ['before', 'bare'] as const;
 export type PeerName = (typeof peerNames | typeof yardstickNames)[number];
 
 /** What a load process needs to reach a cluster. */
 export type Target = {
   readonly peer: PeerName;
-  /** `host:port` or URL of each server. */
+  /** The `host:port` or URL of each server. */
   readonly servers: readonly string[];
 };
 
 export type StartRequest = {
-  /** Its own, empty, for data and logs. */
+  /** An empty directory for this cluster's data and logs. */
   readonly directory: string;
-  /** Heeded by those that have shards. */
+  /** Ignored by systems without shards. */
   readonly shards: number;
 };
 
 export type Peer = {
   readonly name: PeerName;
   readonly title: string;
-  /** How it is run here, and what a write that was answered has survived. */
+  /** Describes how the system is deployed, and the durability of an acknowledged write. */
   readonly deployment: string;
-  /** What its load processes speak. */
+  /** Describes the client that the load processes use. */
   readonly client: string;
-  /** Why it cannot run here; undefined: it can. */
+  /** Why the system cannot run on this machine, or undefined if it can. */
   missing(): string | undefined;
   version(): string;
-  /** Why it cannot do this; undefined: it can. */
+  /** Why the system cannot run this workload, or undefined if it can. */
   lacks(workload: Workload): string | undefined;
-  /** What is different in what it does for this; undefined: nothing. */
+  /** A note on how the system's behaviour differs for this workload, if it does. */
   remark(workload: Workload): string | undefined;
-  /** Resolves once it serves. */
+  /** Resolves once the cluster serves requests. */
   start(request: StartRequest): Promise<Target>;
-  /** Of the cluster that runs. */
+  /** The processes of the running cluster. */
   servers(): readonly ServerProcess[];
-  /** Ends whatever was started, also when `start` has not returned or has failed. */
+  /** Stops everything that was started, even if `start` is still running or has failed. */
   stop(): Promise<void>;
 };
 
 export type PeerClient = {
-  /** Ways to the servers that a user could choose from; the better one is measured. Never empty. */
+  /** The routing strategies that a user could choose from. The fastest is measured. Never empty. */
   readonly routes: readonly string[];
-  /** From here on requests go this way. */
+  /** Uses this route for all later requests. */
   takeRoute(route: string): Promise<void>;
   put(key: string, value: Buffer): Promise<void>;
-  /** undefined: there is no such key. */
+  /** Returns undefined if the key does not exist. */
   get(key: string, level: ReadLevel): Promise<Uint8Array | undefined>;
-  /** In whatever way the system does many at once; rejects when one of them fails. */
+  /** Uses the system's own way of batching. Rejects if any put fails. */
   putMany(keys: readonly string[], value: Buffer): Promise<void>;
-  /** How many of them there are. */
+  /** Returns how many of the keys exist. */
   getMany(keys: readonly string[]): Promise<number>;
-  /** Puts all of `keys` in one step if those of `present` are there; rejects when they are not. */
+  /** Atomically puts all of `keys` if all of `present` exist, and rejects otherwise. */
   transact(present: readonly string[], keys: readonly string[], value: Buffer): Promise<void>;
-  /** How many items there were, of at most `limit`, from a key on, in the order of keys, within the dataset. */
+  /** Scans up to `limit` items of the dataset in key order, starting at `from`. Returns how many it found. */
   scan(dataset: Dataset, from: string, limit: number): Promise<number>;
   /**
-   * So many watches of the dataset's keys, each of which hears of every put from when this resolves. `onPut` is called once for each watch; what
-   * it resolves with ends them.
+   * Opens `watchers` watches on the dataset. Once this resolves, each watch receives every put and calls `onPut` for
+   * it. Resolves with a function that closes the watches.
    */
   watch(dataset: Dataset, watchers: number, onPut: (key: string) => void): Promise<() => Promise<void>>;
   close(): Promise<void>;
 };
 
-/** Something a system answered; its name is what errors are counted by. */
+/** An error from a system under comparison. Errors are counted by `code`. */
 export class PeerError extends Error {
-  /** Nobody asks the other systems whether they have done it after all. */
+  /** The benchmark never checks whether a failed operation took effect in another system. */
   readonly happened = 'unknown';
 
   constructor(

@@ -1,4 +1,4 @@
-/** Systems are compared by what they promise: first all that promise the same, then what promises less, named as such. */
+/** Groups the results by guarantee: first the systems with equal guarantees, then the weaker ones, labelled as such. */
 import type { PeerName } from './peer.js';
 import type { WorkloadResult } from './results.js';
 
@@ -8,7 +8,7 @@ export type Part = {
   readonly workloads: readonly WorkloadResult[];
 };
 
-/** Answers a write before it is synced. */
+/** Whether the system acknowledges a write before it is synced. */
 export const isWeaker = (name: string): boolean => name === 'jetstream';
 export const readsAnywhere = ({ family }: WorkloadResult): boolean => family === 'stale-get';
 
@@ -17,7 +17,10 @@ const withOnly = (workload: WorkloadResult, isKept: (name: string) => boolean): 
   results: Object.fromEntries(Object.entries(workload.results).filter(([name]) => isKept(name))),
 });
 
-/** Parts without a result are left out. Systems of `again` are in the second part as well, for a picture beside the others. */
+/**
+ * Omits parts without results. The systems in `again` also appear in the weaker part, so that a chart can show them
+ * side by side.
+ */
 export function partsOf(workloads: readonly WorkloadResult[], again: readonly PeerName[] = []): readonly Part[] {
   const equal = workloads.filter((one) => !readsAnywhere(one)).map((one) => withOnly(one, (name) => !isWeaker(name)));
   const isShownAgain = (name: string): boolean => (again as readonly string[]).includes(name);

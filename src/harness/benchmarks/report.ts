@@ -1,4 +1,4 @@
-/** A comparison as tables for a terminal. */
+/** Formats a comparison as tables for a terminal. */
 
 import { formatCount } from '../../base/text/index.js';
 import { type Colors, table } from '../../tools/terminal/index.js';
@@ -91,11 +91,14 @@ const withoutRepeatedNames = (rows: readonly (readonly string[])[]): readonly (r
 const clientBoundWords =
   'its load processes always had something to do, and used much of the CPU: they may be part of what was measured';
 
-/** Where servers take nearly all of the CPU, clients always have something to do because they have to wait for it. */
+/**
+ * High utilization alone proves nothing: when the servers take nearly all the CPU, clients look busy because they wait
+ * for it.
+ */
 const isClientBound = ({ clientBusy, clientCores, serverCores }: SystemResult): boolean =>
   clientBusy > busyLimit && clientCores > serverCores / 2;
 
-/** The same thing of several workloads is said once. */
+/** A note that applies to several workloads is listed once. */
 export function notesOf(workloads: readonly WorkloadResult[]): readonly string[] {
   const byText = new Map<string, string[]>();
   const add = (text: string, workload: string): void => {

@@ -1,4 +1,6 @@
-/** What a comparison found: repeats as they come in, and what is made of them. The shape of `-o json`. */
+/**
+ * The results of a comparison: the individual repeats and their summaries. These types define the output of `-o json`.
+ */
 import { ratioOf, rounded, type Spread, spreadOf } from './figures.js';
 import type { Measured } from './loaders.js';
 import type { Machine } from './machine.js';
@@ -20,33 +22,33 @@ export type Meta = {
   readonly systems: readonly SystemFacts[];
   readonly repeats: number;
   readonly seconds: number;
-  /** Of Ringraft, where the workload does not say otherwise. */
+  /** Ringraft's shard count, unless a workload sets its own. */
   readonly shards: number;
   /** Systems that were left out, and why. */
   readonly skipped: readonly string[];
-  /** Cores that other work used just before (the load average of a minute). */
+  /** The one-minute load average just before the run. */
   readonly otherLoad?: number;
 };
 
 export type Repeat = Measured & {
-  /** Resident memory of each server process when it was done, in megabytes. */
+  /** The resident memory of each server process at the end of the repeat, in megabytes. */
   readonly residentMb: Readonly<Record<string, number>>;
 };
 
-/** Medians of the repeats; `range` of throughput, p50 and p99 is what they lie between. */
+/** The medians over the repeats. `range` has the minimum and maximum of throughput, p50 and p99. */
 export type SystemResult = {
   readonly perSecond: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
-  /** Absent: a result of an earlier version. */
+  /** Absent in results from an earlier version. */
   readonly p999Ms?: number;
   readonly range: Readonly<Record<'perSecond' | 'p50Ms' | 'p99Ms', readonly [min: number, max: number]>>;
-  /** Cores in use: by the load processes, by all servers. */
+  /** The cores used by the load processes, and by all servers. */
   readonly clientCores: number;
   readonly serverCores: number;
-  /** CPU time of all servers for one operation. */
+  /** The CPU time of all servers per operation. */
   readonly serverMicrosPerOperation: number;
-  /** Of the busiest load process: the part of the time in which it had something to do. Near 1: it may be what is measured. */
+  /** The event loop utilization of the busiest load process. Near 1, the client may be the bottleneck. */
   readonly clientBusy: number;
   readonly residentMb: number;
   readonly errors: number;
@@ -55,7 +57,7 @@ export type SystemResult = {
   readonly repeats: readonly Repeat[];
 };
 
-/** Ringraft's figure divided by the other system's. */
+/** Ringraft's result divided by the other system's. */
 export type Ratio = { readonly throughput?: number; readonly p50?: number; readonly p99?: number };
 
 export type WorkloadResult = {
@@ -64,16 +66,16 @@ export type WorkloadResult = {
   readonly describe: string;
   readonly results: Readonly<Partial<Record<PeerName, SystemResult>>>;
   readonly ratios: Readonly<Partial<Record<PeerName, Ratio>>>;
-  /** Of systems without a result, or with something to be said about it. */
+  /** Notes on systems that have no result, or whose result needs a caveat. */
   readonly notes: readonly string[];
 };
 
 export type Comparison = { readonly meta: Meta; readonly workloads: readonly WorkloadResult[] };
 
-/** What was printed with `-o json`, also when `npm run` put its own lines before it. */
+/** Parses the output of `-o json`, skipping any lines that `npm run` printed before it. */
 export const comparisonIn = (text: string): Comparison => JSON.parse(text.slice(Math.max(0, text.indexOf('{'))));
 
-/** Everything measured so far; complete at any moment, so that a run that is stopped has its results. */
+/** Collects the measurements. It can be summarized at any time, so an interrupted run still has results. */
 export class ResultBook {
   private readonly repeats = new Map<string, Repeat[]>();
   private readonly remarks = new Map<string, string>();

@@ -1,4 +1,4 @@
-/** The processes of a cluster: started, watched, and ended by their ids. Their CPU time and memory are of /proc (Linux). */
+/** Starts, monitors and stops a cluster's processes by pid. CPU time and memory are read from /proc (Linux). */
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -12,7 +12,7 @@ import {
   untilStopped,
 } from '../../tools/local-cluster/index.js';
 
-/** Their data are not needed any more: nobody waits for a slow farewell. */
+/** The data is discarded, so there is no need to wait for a slow shutdown. */
 const stopTimeoutMs = 2000;
 
 export type ServerProcess = LocalProcess & { readonly name: string };
@@ -21,10 +21,10 @@ export const hasProcessorTime = (): boolean => existsSync('/proc/self/stat');
 
 let ticksPerSecond: number | undefined;
 
-/** User and system time of all threads since its start; 0 once it has ended. */
+/** The user and system time of all threads since the process started, or 0 once it has exited. */
 export function processorSeconds({ pid }: ServerProcess): number {
   ticksPerSecond ??= Number(execFileSync('getconf', ['CLK_TCK'], { encoding: 'utf8' }));
-  // utime and stime are fields 14 and 15, and these begin with the third.
+  // utime and stime are fields 14 and 15, and `statOf` starts at field 3.
   const fields = statOf(pid);
   return (Number(fields[11] ?? 0) + Number(fields[12] ?? 0)) / ticksPerSecond;
 }
@@ -49,8 +49,8 @@ function textOf(path: string): string {
 export const isRunning = (server: ServerProcess): boolean => systemPorts.processes.isRunning(server);
 
 /**
- * Settings of Go's run time and of etcd, which both read their environment: a single `GOMAXPROCS=1` would leave a server one core.
- * The last one lets etcd 3.4 start at all where the processor is none of its own.
+ * Matches the environment variables of the Go runtime and etcd. A stray `GOMAXPROCS=1` would limit a server to one
+ * core. `ETCD_UNSUPPORTED_ARCH` is kept, because etcd 3.4 needs it to start on unsupported architectures.
  */
 const isServerSetting = (name: string): boolean =>
   /^(GO[A-Z]+|ETCD_.*)$/.test(name) && name !== 'ETCD_UNSUPPORTED_ARCH';
@@ -58,7 +58,9 @@ const isServerSetting = (name: string): boolean =>
 export const environmentAsShipped = (env: NodeJS.ProcessEnv): NodeJS.ProcessEnv =>
   Object.fromEntries(Object.entries(env).filter(([name]) => !isServerSetting(name)));
 
-/** Servers that are nothing but a program and its arguments, run as shipped: with none of the settings `kvctl up` gives its own. */
+/**
+ * Servers that are just a program and its arguments. They run as shipped, without the settings that `kvctl up` applies.
+ */
 export class ServerProcesses {
   private readonly started: ServerProcess[] = [];
   private isClosed = false;
@@ -77,7 +79,10 @@ export class ServerProcesses {
     this.started.push({ name, ...started });
   }
 
-  /** Throws with the end of its log when one has ended by itself, or when they have been stopped. */
+  /**
+   * Throws if the servers were stopped, or if one exited by itself. In that case the error includes the tail of its
+   * log.
+   */
   check(): void {
     this.checkOpen();
     const dead = this.started.find((server) => !isRunning(server));
@@ -85,7 +90,7 @@ export class ServerProcesses {
     throw new RingraftError('UNREACHABLE', `${dead.name} has ended by itself:\n${logTail(this.logPathOf(dead.name))}`);
   }
 
-  /** For good: none is started afterwards. */
+  /** Stops all servers. None can be started afterwards. */
   async stop(): Promise<void> {
     this.isClosed = true;
     for (const signal of ['SIGTERM', 'SIGKILL'] as const) {

@@ -1,6 +1,6 @@
 /**
- * The programs that are compared: what is installed, unless Debian has a current one. An old version of somebody else's
- * program would flatter Ringraft.
+ * Finds the server programs to compare: the installed ones, or Debian's current ones if those are outdated. An old
+ * version of a competitor would flatter Ringraft.
  */
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
@@ -11,11 +11,11 @@ import { unpackedPackages } from './debian-packages.js';
 export type ServerProgram = { readonly path: string; readonly version: string };
 
 type Known = {
-  /** The variable of the environment that names another one. */
+  /** The environment variable that overrides the program's path. */
   readonly variable?: string;
   readonly debianPackage: string;
   readonly place: string;
-  /** An installed one of this version or newer is current enough. */
+  /** The oldest installed version that counts as current. */
   readonly currentSince: string;
 };
 
@@ -36,21 +36,21 @@ export const debianPackageOf = (name: ServerName): string => known[name].debianP
 
 const numbersOf = (version: string): readonly number[] => version.split(/[.-]/).slice(0, 3).map(Number);
 
-/** By their first three numbers. */
+/** Whether `version` is at least `since`, comparing the first three numbers. */
 export function isSince(version: string, since: string): boolean {
   const [own, other] = [numbersOf(version), numbersOf(since)];
   const at = own.findIndex((number, place) => number !== other[place]);
   return at < 0 || (own[at] ?? 0) > (other[at] ?? 0);
 }
 
-/** undefined: it does not run here. */
+/** Returns undefined if the program does not run on this machine. */
 function programAt(path: string): ServerProgram | undefined {
   const { stdout, status } = spawnSync(path, ['--version'], { encoding: 'utf8', stdio: 'pipe' });
   const version = /v?(\d+\.\d+\.\d+\S*)/.exec(stdout ?? '')?.[1];
   return status === 0 && version !== undefined ? { path, version } : undefined;
 }
 
-/** Named by the environment, or where programs usually are. */
+/** Finds the program through its environment variable, or else in the usual directories. */
 function installed(name: ServerName): { readonly program: ServerProgram | undefined; readonly isChosen: boolean } {
   const { variable }: Known = known[name];
   const chosen = variable === undefined ? undefined : process.env[variable];
@@ -58,7 +58,7 @@ function installed(name: ServerName): { readonly program: ServerProgram | undefi
   return { program: path === undefined ? undefined : programAt(path), isChosen: chosen !== undefined };
 }
 
-/** Without `download` nothing is fetched. Where nothing can be, what is installed is compared, and its version is named. */
+/** Downloads only if `download` is set. If a download fails, the installed version is used, and the results name it. */
 export function serverPrograms(
   names: readonly ServerName[],
   download: boolean,

@@ -1,6 +1,6 @@
 /**
- * Interleaved repeats: each system in turn is started, loaded, asked everything and stopped; then all of them again, in
- * another order. So what changes on the machine meanwhile, changes for all of them.
+ * Runs interleaved repeats. Each system in turn is started, loaded, measured on all workloads and stopped, and the next
+ * repeat uses another order. Drift of the machine thus affects all systems alike.
  */
 import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -19,11 +19,11 @@ export type SessionOptions = {
   readonly repeats: number;
   readonly seconds: number;
   readonly warmupSeconds: number;
-  /** Once for each cluster, before its first measurement: what compiles its code as it runs has done so then. */
+  /** The warm-up of each cluster before its first measurement, which gives JIT compilers time to finish. */
   readonly settleSeconds: number;
   readonly trialSeconds: number;
   readonly maxProcesses: number;
-  /** Where a workload does not say how many. */
+  /** The shard count for workloads that do not set one. */
   readonly shards: number;
   readonly directory: string;
   readonly keep: boolean;
@@ -32,7 +32,7 @@ export type SessionOptions = {
 
 type Stage = { readonly shards: number; readonly workloads: readonly Workload[] };
 
-/** Workloads that can share a cluster, in their order. */
+/** Groups the workloads that can share a cluster, and keeps their order. */
 export function stagesOf(workloads: readonly Workload[], usualShards: number): readonly Stage[] {
   const all = workloads.map((workload) => workload.shards ?? usualShards);
   return [...new Set(all)].map((shards) => ({
@@ -41,7 +41,7 @@ export function stagesOf(workloads: readonly Workload[], usualShards: number): r
   }));
 }
 
-/** Each begins once before any begins twice. */
+/** Rotates the list, so that each value comes first once before any comes first twice. */
 export const rotated = <T>(values: readonly T[], by: number): readonly T[] => {
   const from = values.length === 0 ? 0 : by % values.length;
   return [...values.slice(from), ...values.slice(0, from)];
@@ -49,7 +49,7 @@ export const rotated = <T>(values: readonly T[], by: number): readonly T[] => {
 
 export class Session {
   private current: { readonly peer: Peer; loaders: Loaders | undefined } | undefined;
-  /** Found in the first repeat, kept for the others. */
+  /** The best setting for each system and workload, found in the first repeat and reused in the others. */
   private readonly settings = new Map<string, Setting>();
   private isStopped = false;
 
@@ -67,7 +67,7 @@ export class Session {
     }
   }
 
-  /** Ends what runs now, and nothing else begins. `run` may come to its end later. */
+  /** Stops the current system and prevents the next from starting. `run` may resolve later. */
   async stop(): Promise<void> {
     this.isStopped = true;
     await this.endCurrent();
@@ -80,7 +80,7 @@ export class Session {
     await current?.peer.stop();
   }
 
-  /** The workloads that this system has at all. */
+  /** The workloads that this system supports. */
   private possible(peer: Peer, { workloads }: Stage): readonly Workload[] {
     return workloads.filter((workload) => {
       const isOnlyOurs = workload.shards !== undefined && peer.name !== 'ringraft' && peer.name !== 'before';
@@ -113,7 +113,7 @@ export class Session {
     }
   }
 
-  /** A cluster may fail to come up where it would have the next time: nats-server now and then finds no place for a stream for ever. */
+  /** Retries a failed start once, because nats-server occasionally never finds a placement for a stream. */
   private async begin(peer: Peer, directory: string, shards: number): Promise<Target> {
     try {
       return await peer.start({ directory, shards });
@@ -173,15 +173,15 @@ function shown(measured: Measured): string {
   return `${rate}/s, p50 ${p50Ms.toFixed(2)} ms, p99 ${p99Ms.toFixed(2)} ms, p99.9 ${p999Ms.toFixed(2)} ms (${how} ${busy}${failuresIn(measured)}${unseen})`;
 }
 
-/** In flight while a cluster settles, at least. */
+/** The minimum number of operations in flight during a cluster's warm-up. */
 const settlingInFlight = 64;
-/** Of the time that the first mix of operations takes to settle, for each that follows. */
+/** Each later operation mix warms up for this fraction of the first mix's time. */
 const laterPart = 1 / 3;
 
-/** Workloads against one cluster that runs. */
+/** Measures workloads against one running cluster. */
 class Measuring {
   private loaders: Loaders | undefined;
-  /** Mixes of operations that the system has done for a while: Node compiles what is used often, and only then. */
+  /** The operation mixes that have been warmed up. Node optimizes code only after it has run often. */
   private readonly settled = new Set<string>();
 
   constructor(
@@ -191,7 +191,7 @@ class Measuring {
     private readonly onLoaders: (loaders: Loaders) => void,
   ) {}
 
-  /** After something went wrong: what is asked next is asked by others. */
+  /** Discards the load processes after a failure, so that the next workload gets new ones. */
   async reset(): Promise<void> {
     this.loaders?.end();
     this.loaders = undefined;

@@ -1,12 +1,12 @@
 /**
- * How a workload is driven so that the system, not its client, is what is measured: short trials over each route to the
- * servers; and with a second load process where one has hardly a moment to itself. They warm the system up, too.
+ * Chooses how to drive a workload so that the system, not its client, is the bottleneck. It runs a short trial on each
+ * route, then adds load processes while they are saturated. The trials also warm the system up.
  */
 import type { Measured, Setting } from './loaders.js';
 
-/** Part of the time a load process has something to do, from which on another one is tried. */
+/** The event loop utilization above which another load process is tried. */
 export const busyLimit = 0.8;
-/** A second process takes CPU from the servers: it has to be worth it. */
+/** Another load process takes CPU from the servers, so it must raise throughput by at least this factor. */
 const minGain = 1.03;
 
 export type Trial = (setting: Setting) => Promise<Measured>;

@@ -1,4 +1,4 @@
-/** What is asked of every system alike: kinds of operations, how many in flight, over which keys. */
+/** A workload, which is the same for every system: the operation mix, the concurrency and the keys. */
 import { type KeyChoice, numberedKey } from '../../tools/load-generator/index.js';
 
 export const operationKinds = [
@@ -16,36 +16,36 @@ export const operationKinds = [
 ] as const;
 export type OperationKind = (typeof operationKinds)[number];
 
-/** Linearizable, or from whatever replica is nearest. */
+/** `stale` reads from the nearest replica. */
 export type ReadLevel = 'linearizable' | 'stale';
 
 /** Keys `prefix/0` to `prefix/<records - 1>`, each with a value of the same length. */
 export type Dataset = { readonly prefix: string; readonly records: number; readonly valueBytes: number };
 
 export type Workload = {
-  /** What `--only` takes. */
+  /** The name that `--only` accepts. */
   readonly name: string;
   readonly family: string;
   readonly describe: string;
-  /** Shares of kinds of operations; they add up to 1. Empty: the dataset is loaded, and that is what is measured. */
+  /** The share of each operation kind, adding up to 1. If empty, the workload measures the loading of the dataset. */
   readonly mix: readonly (readonly [kind: OperationKind, share: number])[];
   readonly level: ReadLevel;
   readonly keys: KeyChoice;
   readonly inFlight: number;
   readonly dataset: Dataset;
-  /** Undefined: as many as the run was asked for. */
+  /** If undefined, the run's shard count is used. */
   readonly shards?: number;
-  /** Of `change`: how many have to hear of each. */
+  /** For `change`: the number of watchers that must receive each put. */
   readonly watchers?: number;
 };
 
-/** Of `batch-put` and `batch-get`; keys of a batch are distinct. */
+/** The number of distinct keys in a `batch-put` or `batch-get`. */
 export const batchKeys = 100;
 
-/** A scan reads 1 to so many items (YCSB E). */
+/** The maximum number of items in a scan (YCSB E). */
 export const longestScan = 100;
 
-/** Beside a key, where keys are placed by what stands in braces. */
+/** A key on the same shard as `key`, in systems that place keys by the hash tag in braces. */
 export const besideOf = (key: string): string => `{${key}}/2`;
 
 export const keyOf = ({ prefix }: Dataset, number: number): string => numberedKey(prefix, number);

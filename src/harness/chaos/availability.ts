@@ -1,27 +1,30 @@
 /**
- * What was served while faults were in force, and how soon afterwards: for each fault, from operations in the order of their
- * ends. Nothing of an operation is kept.
+ * Measures availability during each fault and the recovery time after it. Operations are consumed in order of
+ * completion and are not stored.
  *
- * - A *window* is the time from the beginning to the end of one fault. Several may overlap; each counts what falls into it.
- * - Shares are of probes called while the fault was seen to be in force, by the side that their client's host was on.
- * - Service to a shard is a write to it that was acknowledged, whoever asked. All times are as fine as writes are frequent.
+ * - A *window* is the time from the start to the end of one fault. Windows may overlap, and each counts the operations
+ *   within it.
+ * - Shares count the probes that were called while the fault was observed to be active, by the side of the client's
+ *   host.
+ * - A shard counts as available when it acknowledges a write from any client. The write rate therefore limits the
+ *   resolution of all times.
  */
 import { highest } from '../../base/index.js';
 import { isAcknowledged, type Operation } from './operation.js';
 
 export const sides = ['majority', 'minority', 'none'] as const;
-/** `none`: the fault takes no side, or the host is on none of them (its node is down). */
+/** `none` means that the fault has no sides, or that the host is on neither (its node is down). */
 export type Side = (typeof sides)[number];
 
 export type FaultFacts = {
   readonly kind: string;
-  /** For people. */
+  /** A human-readable description. */
   readonly description: string;
-  /** By host; hosts that are not named are on side `none`. */
+  /** The side of each host. Hosts that are not listed are on side `none`. */
   readonly sides: Readonly<Record<string, Side>>;
 };
 
-/** `toMs` is `Infinity` while it lasts. */
+/** `toMs` is `Infinity` while the fault is active. */
 export type Fault = FaultFacts & { readonly fromMs: number; readonly toMs: number };
 
 export type Share = { readonly ok: number; readonly all: number };
@@ -29,32 +32,40 @@ export type Share = { readonly ok: number; readonly all: number };
 export const probeKinds = ['linearizable', 'lease', 'quorum', 'one', 'write'] as const;
 export type ProbeKind = (typeof probeKinds)[number];
 
-/** By kind of probe and side; what was never asked is left out. */
+/** Success counts by probe kind and side. Combinations without a probe are omitted. */
 export type Shares = Partial<Record<ProbeKind, Partial<Record<Side, Share>>>>;
 
 export type WindowFigures = {
   readonly fault: Fault;
-  /** Operations called within the window that were answered. */
+  /** The number of operations called within the window that got a definite response. */
   readonly okOperations: number;
   readonly shares: Shares;
-  /** From the beginning until every shard had taken a write that was called after it; null: not before the end. */
+  /**
+   * The time from the start of the fault until every shard had acknowledged a write called after it. Null if the fault
+   * ended first.
+   */
   readonly failOverMs: number | null;
-  /** From the end until every shard had taken a write; null: never. */
+  /** The time from the end of the fault until every shard had acknowledged a write. Null if that never happened. */
   readonly recoveryMs: number | null;
-  /** From the end until the client of every host had had a write taken; null: never. */
+  /**
+   * The time from the end of the fault until every host's client had a write acknowledged. Null if that never happened.
+   */
   readonly hostsRecoveryMs: number | null;
-  /** The longest time without a write to some shard, from the beginning on, up to the first one after the end. */
+  /**
+   * The longest gap between acknowledged writes on any one shard, from the start of the fault to the first write after
+   * its end.
+   */
   readonly longestShardMs: number;
-  /** The same of all shards together. */
+  /** The longest gap without an acknowledged write on any shard at all, over the same period. */
   readonly longestMs: number;
 };
 
-/** Answers to what was called within a window may come so long after its end. */
+/** How long after the end of a window a response to one of its calls may still arrive. */
 const lateMs = 10_000;
 
 class Stretch {
   firstMs: number | undefined;
-  /** The first after the end of the window. */
+  /** The time of the first acknowledged write after the end of the window. */
   resumedMs: number | undefined;
   longestMs = 0;
   private lastMs: number;
@@ -71,13 +82,13 @@ class Stretch {
     if (atMs >= toMs) this.resumedMs = atMs;
   }
 
-  /** With the time that has gone by since the last one, where none came after the end. */
+  /** The longest gap. If writes have not resumed, the gap that is still open counts too. */
   longestUntil(nowMs: number): number {
     return this.resumedMs === undefined ? Math.max(this.longestMs, nowMs - this.lastMs) : this.longestMs;
   }
 }
 
-/** One window; the accounting of all of them is below. */
+/** The statistics of one window. */
 class Window {
   toMs = Number.POSITIVE_INFINITY;
   okOperations = 0;
@@ -99,7 +110,7 @@ class Window {
     this.seenMs = fromMs;
   }
 
-  /** What was asked before does not show what the fault does. */
+  /** Resets the shares, because earlier probes do not show the effect of the fault. */
   seen(atMs: number): void {
     this.seenMs = atMs;
     this.shares = {};
@@ -123,7 +134,7 @@ class Window {
   private countCall({ workload, call, outcome, host, startMs, endMs }: Operation): void {
     const isOk = outcome.kind === 'ok' || outcome.kind === 'refused';
     if (isOk) this.okOperations++;
-    // What was answered after the end was served by what came after it.
+    // A probe that completed after the fault ended may have been served by the healed cluster.
     if (workload !== 'probe' || startMs < this.seenMs || endMs > this.toMs) return;
     const kind = call.op === 'get' ? call.level : 'write';
     const side = this.facts.sides[host] ?? 'none';
@@ -135,7 +146,7 @@ class Window {
     if (isOk) share.ok++;
   }
 
-  /** Nothing that comes changes it any more. */
+  /** Whether no later operation can change the statistics. */
   isDone(nowMs: number): boolean {
     if (nowMs < this.toMs + lateMs) return false;
     return [...this.shards.values(), ...this.hosts.values()].every(({ resumedMs }) => resumedMs !== undefined);
@@ -168,13 +179,13 @@ class Window {
 }
 
 export type OpenWindow = {
-  /** The fault is known to be in force from here on; from its beginning on where nobody says. */
+  /** Records when the fault was observed to be active. The default is the start of the window. */
   seen(atMs: number): void;
-  /** How many operations that were called within it have been answered so far. */
+  /** The number of operations called within the window that have had a definite response so far. */
   okOperations(): number;
-  /** Tells what it was. */
+  /** Closes the window and returns its fault. */
   end(toMs: number): Fault;
-  /** It never was. */
+  /** Discards the window, as if the fault had never begun. */
   drop(): void;
 };
 
@@ -206,7 +217,7 @@ export class Availability {
     };
   }
 
-  /** In the order of their ends. */
+  /** Operations must be added in order of completion. */
   add(operation: Operation): void {
     this.latestMs = Math.max(this.latestMs, operation.endMs);
     if (this.active.length === 0) return;
@@ -225,7 +236,7 @@ export class Availability {
   }
 }
 
-/** The same of a history that lies there whole. */
+/** Computes the same statistics from a complete history. */
 export function availabilityOf(
   faults: readonly Fault[],
   operations: readonly Operation[],

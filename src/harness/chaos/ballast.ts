@@ -1,4 +1,4 @@
-/** Large writes beside the workloads: what fills the buffers of a subscriber that does not read. */
+/** Large writes that run alongside the workloads, to fill the buffers of a slow consumer. */
 import { type Clock, isRingraftError, pause } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 
@@ -7,7 +7,7 @@ const pauseMs = 10;
 const timeoutMs = 2000;
 const atOnce = 8;
 
-/** Writes to these keys until `signal`; what becomes of a write does not matter. */
+/** Writes to these keys until `signal` is aborted. Failed writes are ignored. */
 export async function writeBallast(
   client: RingraftClient,
   bucket: string,

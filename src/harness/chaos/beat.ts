@@ -1,7 +1,10 @@
-/** Calls at a steady pace that do not wait for each other: whoever gets no answer asks as often as whoever gets one. */
+/**
+ * An open-loop schedule: calls start at a fixed rate and do not wait for each other, so a client that gets no responses
+ * sends as many requests as one that does.
+ */
 import { type Clock, type Random, randomBetween } from '../../base/index.js';
 
-/** The first comes at any moment of the interval: not all at once. */
+/** The first call comes at a random offset within the interval, so that callers do not all fire at once. */
 export function beat(
   clock: Clock,
   random: Random,

@@ -1,6 +1,4 @@
-/**
- * One client of the cluster under a name, whose calls never throw: each ends as one recorded operation.
- */
+/** A named client of the cluster. Its calls never throw: each one is recorded as an operation with an outcome. */
 import { type Clock, isRingraftError, messageOf } from '../../base/index.js';
 import type { LookUpResult, RingraftClient, WriteOptions } from '../../client/direct/index.js';
 import { judgeAnswer } from './judges/index.js';
@@ -10,14 +8,14 @@ import { callInWords, keyName } from './words.js';
 export type CallerParts = {
   readonly clock: Clock;
   readonly bucket: string;
-  /** By the clock, when the run began. */
+  /** The reading of `clock` at the start of the run. */
   readonly startedMs: number;
   readonly shardOf: (key: string) => number;
   readonly record: (operation: Operation) => void;
   readonly report: (violation: Violation) => void;
 };
 
-/** Whole microseconds of the run: they stay so in the file. */
+/** Milliseconds since the start of the run, rounded to microseconds so that the history file stores them exactly. */
 export const stampOf = (clock: Clock, startedMs: number): number =>
   Math.round((clock.nowMs() - startedMs) * 1000) / 1000;
 
@@ -29,7 +27,7 @@ export class Caller {
     private readonly parts: CallerParts,
   ) {}
 
-  /** The same client, for another bucket. */
+  /** Returns a caller that uses the same client for another bucket. */
   on(bucket: string): Caller {
     return new Caller(this.name, this.host, this.client, { ...this.parts, bucket });
   }
@@ -38,7 +36,7 @@ export class Caller {
     return this.record(workload, key, call, () => this.perform(key, call, timeoutMs));
   }
 
-  /** What is no call on one key. `key`: one of those that it is about. */
+  /** Runs and records a multi-key call. `key` is one of its keys. */
   do(workload: WorkloadName, key: string, call: Joint, act: () => Promise<Answer>): Promise<Operation> {
     return this.record(workload, key, call, act);
   }

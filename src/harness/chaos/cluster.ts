@@ -1,4 +1,4 @@
-/** The cluster of a run: real processes, a nats-server for each node, everything in one directory. */
+/** The cluster of a chaos run: real processes, one nats-server per node, and all files in one directory. */
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { nodeId, RingraftError } from '../../base/index.js';
@@ -29,20 +29,20 @@ export type ChaosClusterOptions = {
   readonly replication: number;
   readonly shards: number;
   readonly backend: Backend;
-  /** Leaderless buckets that there are, too. */
+  /** The leaderless buckets to create in addition. */
   readonly merging: readonly MergingName[];
-  /** Each node has its data on a small file system of its own, where that can be mounted: it can really be full. */
+  /** Gives each node a small file system of its own, where one can be mounted, so that its disk can really fill up. */
   readonly hasRealDisks: boolean;
-  /** The buckets of locks and watches have a TTL, history and a quota. */
+  /** Gives the lock and watch buckets a TTL, history and a quota. */
   readonly hasBucketLimits: boolean;
 };
 
-/** So small that a full disk is met within seconds. */
+/** WAL segments are small, so that a node notices a full disk within seconds. */
 const segmentBytes = 262_144;
-/** Nothing is to be moved because somebody was away for a while: moves are measured elsewhere. */
+/** Long enough that a node's absence never makes replicas move. Moves are measured elsewhere. */
 const downAfterMs = 600_000;
 
-/** In memory. The reserve is a quarter of it. */
+/** The size of a node's in-memory file system. A quarter of it is the reserve. */
 const diskBytes = 128 * 1024 * 1024;
 
 function mountDisks(stateDirectory: string, nodes: readonly { readonly id: string }[]): Map<string, SmallDisk> {
@@ -55,7 +55,7 @@ function mountDisks(stateDirectory: string, nodes: readonly { readonly id: strin
 }
 
 export const chaosBucket = 'chaos';
-/** Nobody but the writers of the watchers writes there. */
+/** Only the writers of the watch workload write to this bucket. */
 export const watchedBucket = 'watched';
 
 const lockBucket = 'locks';
@@ -63,7 +63,10 @@ const lockBucket = 'locks';
 /** Longer than the TTLs that the writers of the watched bucket give, and short enough that most keys expire during the run. */
 export const watchedBucketTtlMs = 6000;
 
-/** Each shard's part of the watched quota is reached now and then. That of the locks is not, or no client could enter a line. */
+/**
+ * Each shard's share of the watched bucket's quota is reached now and then. The lock bucket's quota is never reached,
+ * or no client could join a lock's queue.
+ */
 const bucketLimitsOf = (shards: number) => ({
   watched: { ttlMs: watchedBucketTtlMs, history: 4, maxBytes: shards * 3072 },
   locks: { ttlMs: lockBucketTtlMs, history: 4, maxBytes: shards * 1024 * 1024 },
@@ -118,18 +121,21 @@ export class ChaosCluster {
     }
   }
 
-  /** A client beside a node: of its broker and no other. undefined: of any. `only`: of leaderless buckets it asks this node alone. */
+  /**
+   * Connects a client to the broker of `node` only, or to any broker if `node` is undefined. With `only`, the client
+   * sends leaderless requests to that node alone.
+   */
   connect(node: string | undefined, timeoutMs: number, only?: string): Promise<RingraftClient> {
     const asked = only === undefined ? {} : { node: nodeId(only) };
     return connect({ ...this.requestOf(node, timeoutMs), ...asked });
   }
 
-  /** The same for those who watch. */
+  /** Connects a watcher to the broker of `node`. */
   connectForChanges(node: string, timeoutMs: number): Promise<ChangesConnection> {
     return connectForChanges(this.requestOf(node, timeoutMs));
   }
 
-  /** The same for those who want locks. */
+  /** Returns a function that starts a lock contender on the broker of a given host. */
   contend(timeoutMs: number): Contend {
     return (host, work, ports) => {
       const { servers, cluster } = this.requestOf(host, timeoutMs);
@@ -143,7 +149,7 @@ export class ChaosCluster {
     return { config: undefined, servers: wanted.map(({ url }) => url), cluster: this.state.cluster, timeoutMs };
   }
 
-  /** Nodes and brokers that ended though nobody ended them. */
+  /** The nodes and brokers that exited although the harness did not stop them. */
   ended(): readonly string[] {
     const { processes } = this.ground;
     const endpoints = this.ground.nodes.flatMap((node) => [node, brokerOf(node)]);
@@ -152,7 +158,7 @@ export class ChaosCluster {
 
   async stop(): Promise<void> {
     await stopLocalCluster(this.stateDirectory, systemPorts);
-    // What the nodes have is evidence, should something be found.
+    // The nodes' data is kept as evidence in case of a violation.
     for (const disk of this.disks.values()) disk.unmountAndKeep();
   }
 }

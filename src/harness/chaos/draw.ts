@@ -1,4 +1,4 @@
-/** What the nemesis does next: drawn from one seed, every kind as often as any other. */
+/** Draws the nemesis's next fault from a seed. All kinds are equally frequent. */
 import { append, assertNever, type Random, randomBetween } from '../../base/index.js';
 import type { FaultKind, FaultSpec } from '../../tools/faults/index.js';
 
@@ -9,7 +9,7 @@ export function shuffled<T>(random: Random, items: readonly T[]): T[] {
   return order;
 }
 
-/** Kinds in an order in which none comes again before all others have been. */
+/** Deals fault kinds in random order. No kind repeats before all kinds have been dealt. */
 export class Deck {
   private left: FaultKind[] = [];
 
@@ -24,7 +24,7 @@ export class Deck {
   }
 }
 
-/** A fault of that kind, of nodes drawn at random. */
+/** Draws a fault of the given kind on random nodes. */
 export function drawFault(random: Random, kind: FaultKind, nodes: readonly string[]): FaultSpec {
   const order = shuffled(random, nodes);
   const [node = '', other = ''] = order;

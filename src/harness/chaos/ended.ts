@@ -1,6 +1,7 @@
 /**
- * What was certain at a moment: of operations with a rank (a revision, a number, a length), the greatest that had ended
- * strictly before it. Equal stamps overlap, so that a coarse clock never makes a good history look bad.
+ * Finds the lower bound at a given time: among operations with a rank (a revision, a number or a length), the highest
+ * that completed strictly before that time. Equal timestamps count as concurrent, so a coarse clock never makes a
+ * correct history look wrong.
  */
 import type { Operation } from './operation.js';
 

@@ -1,4 +1,4 @@
-/** The record of a run read back: to judge it anew, or to draw other pictures of it. */
+/** Reads a run's history file back, to check it again or to draw other charts. */
 import { createReadStream } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { messageOf, RingraftError } from '../../base/index.js';
@@ -10,9 +10,9 @@ export type RecordedHistory = {
   readonly hosts: readonly string[];
   readonly shards: readonly number[];
   readonly operations: readonly Operation[];
-  /** What watchers were told. */
+  /** The events that watchers received. */
   readonly heard: readonly Hearing[];
-  /** What became of locks, and of what they guard. */
+  /** The lock holds and the accesses to the guarded resources. */
   readonly held: readonly LockOperation[];
   readonly faults: readonly Fault[];
 };
@@ -23,7 +23,7 @@ type FaultLine = Omit<FaultFacts, 'kind'> & {
   readonly to: number | null;
 };
 
-/** Rejects with BAD_REQUEST, naming the line, where it is no JSON object or the first one is missing. */
+/** Rejects with BAD_REQUEST if a line is not a JSON object (naming the line), or if the header line is missing. */
 export async function readHistoryFile(path: string): Promise<RecordedHistory> {
   const operations: Operation[] = [];
   const heard: Hearing[] = [];

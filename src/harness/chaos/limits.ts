@@ -19,20 +19,20 @@ export type Wait = keyof typeof waitNames;
 export type Limits = Readonly<Record<Wait, number>> & {
   /** After the last fault: how long unanswered calls and read-backs are repeated. */
   readonly readBackMs: number;
-  /** One attempt of a request that is repeated until a condition holds. */
+  /** The timeout of one attempt of a request that is retried until a condition holds. */
   readonly attemptMs: number;
-  /** Connecting, and a request that is not repeated. */
+  /** The timeout for connecting, and for a request that is not retried. */
   readonly clientMs: number;
-  /** The same for a client that takes locks. */
+  /** The equivalent of `clientMs` for a client that takes locks. */
   readonly lockClientMs: number;
 };
 
 export const speedTargets: Limits = {
-  // Some faults show only once buffers have filled.
+  // Some faults become visible only after buffers have filled.
   seenMs: 30_000,
   recoveryMs: 30_000,
   watchersMs: 10_000,
-  // The holder may have stood still, and a leader may just have been elected.
+  // The holder may have been paused, and a leader may just have been elected.
   locksMs: 20_000,
   copiesMs: 60_000,
   readBackMs: 60_000,

@@ -1,6 +1,6 @@
 /**
- * `npm run chaos`: a real cluster, clients beside every node, faults drawn from a seed, and a verdict on what the clients
- * saw. Everything it starts it stops.
+ * `npm run chaos` starts a real cluster with clients beside every node, injects faults drawn from a seed, and checks
+ * the history that the clients saw. It stops every process that it starts.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -35,22 +35,22 @@ import { sidesOf } from './sides.js';
 import { failureLine, lastLineOf } from './verdict.js';
 
 const pollMs = 50;
-/** Of operations: what a fault must have met, or it proved nothing. */
+/** The minimum number of operations that must complete during a fault. With fewer, the fault proved nothing. */
 const minOk = 20;
-/** Locks are taken now and then: alone they meet many a fault with no answer at all. */
+/** Locks are acquired so rarely that, as the only workload, they often complete no operation during a fault. */
 const minOkOf = (workloads: readonly WorkloadName[]): number =>
   workloads.every((name) => name === 'lock') ? 0 : minOk;
 
-/** What each client does to each leaderless bucket, a second. */
+/** Operations per second, per client and leaderless bucket. */
 const mergingRate = 8;
-/** What a fault takes beside the time it is held: to be seen, to be healed, to recover from. */
+/** The time that a fault needs besides its hold time: to be observed, to be healed, and for the recovery. */
 const aroundMs = 2500;
 
 const say = (text: string): void => {
   process.stderr.write(`${text}\n`);
 };
 
-/** Every kind gets its turn in the time there is. */
+/** Chooses the durations so that every fault kind gets a turn within the run. */
 function timesOf({ seconds, kinds, speed }: ChaosFlags): NemesisOptions {
   const turnMs = (1000 * seconds) / kinds.length;
   const most = Math.round(Math.min(10_000, Math.max(1500, turnMs - aroundMs)));
@@ -66,17 +66,17 @@ function timesOf({ seconds, kinds, speed }: ChaosFlags): NemesisOptions {
 type Verdict = {
   readonly result: ChaosResult;
   readonly problems: readonly string[];
-  /** Kinds of faults that this machine cannot do. */
+  /** The fault kinds that this machine cannot inject. */
   readonly skipped: readonly FaultKind[];
 };
 
-/** One run from the first process to the verdict. */
+/** One run, from starting the cluster to the verdict. */
 class Session {
   private readonly problems: string[] = [];
   private cluster: ChaosCluster | undefined;
   private merging: MergingRun | undefined;
   private readonly ended = new Set<string>();
-  /** Kinds that this machine cannot do. */
+  /** The fault kinds that this machine cannot inject. */
   private readonly skipped = new Set<FaultKind>();
   private readonly startedMs = systemClock.nowMs();
   private readonly limits: Limits;
@@ -107,7 +107,7 @@ class Session {
     }
   }
 
-  /** Nothing is read back any more. */
+  /** Stops the cluster without the final read-back. */
   async end(): Promise<void> {
     await this.cluster?.stop();
   }
@@ -189,7 +189,7 @@ class Session {
         random,
         signal,
         begins: (spec, description) => this.watch(run, cluster, spec, description),
-        // Buffers run full only when there is much to say.
+        // Buffers and disks fill up only under heavy writes.
         underLoad: async (spec, work) => {
           const done = new AbortController();
           const writing =
@@ -214,7 +214,7 @@ class Session {
       timesOf(this.flags),
     );
     const endMs = systemClock.nowMs() + 1000 * this.flags.seconds;
-    // With `--speed report` a slow machine meets every kind too.
+    // With `--speed report`, even a slow machine runs every fault kind.
     const minSteps = this.flags.speed === 'report' ? this.flags.kinds.length : 0;
     for (let steps = 0; !signal.aborted && (steps < minSteps || systemClock.nowMs() < endMs); steps++) {
       await nemesis.step();
@@ -223,7 +223,7 @@ class Session {
     await ballast.close();
   }
 
-  /** All that was ended by a fault was started again. */
+  /** Reports unexpected exits. Every process that a fault stopped has been restarted by now. */
   private reportEnded(cluster: ChaosCluster): void {
     for (const endpoint of cluster.ended()) {
       if (this.ended.has(endpoint)) continue;
@@ -269,7 +269,10 @@ class Session {
     };
   }
 
-  /** With `--speed report` a fault lasts until it has met enough answers, and every host has been served by the leaderless buckets. */
+  /**
+   * With `--speed report`, a fault lasts until enough operations have completed and the leaderless buckets have served
+   * every host.
+   */
   private async untilExercised(window: FaultWindow, description: string): Promise<void> {
     const { speed, workloads } = this.flags;
     if (speed === 'enforce') return;
@@ -280,7 +283,7 @@ class Session {
     if (unserved !== undefined) this.problem(`${description}: ${unserved}`);
   }
 
-  /** Gives up after the hang guard. The result then says what is missing. */
+  /** Waits for the condition, up to the hang guard. After a timeout, the run's result shows what is missing. */
   private async until(isSo: () => boolean): Promise<void> {
     const deadlineMs = systemClock.nowMs() + hangGuardMs;
     while (!isSo() && !this.signal.aborted && systemClock.nowMs() < deadlineMs) await pause(systemClock, pollMs);
@@ -296,7 +299,10 @@ class Session {
   }
 }
 
-/** A node that was started again has to be there before the next fault meets it. */
+/**
+ * Waits until every node responds, because a restarted node must be up before the next fault. Returns the reason on a
+ * timeout.
+ */
 async function untilAllAnswer(
   nodes: readonly string[],
   client: RingraftClient,
@@ -314,12 +320,12 @@ async function untilAllAnswer(
   return undefined;
 }
 
-/** From here on every kvd that is started is broken so. */
+/** Makes every kvd that starts from now on load the named defect. */
 function breakBuild(name: string): void {
   const loaded = pathToFileURL(join(packageRoot(), 'dist', 'tests', 'chaos', 'broken.js')).href;
   process.env.NODE_OPTIONS = `${process.env.NODE_OPTIONS ?? ''} --import=${loaded}`.trim();
   process.env.KV_BROKEN = name;
-  // The bundled program has the classes that are to be broken within itself.
+  // Runs the unbundled kvd, because the classes inside the bundle cannot be patched.
   process.env.RINGRAFT_KVD = join(packageRoot(), 'dist', 'src', 'node', 'main.js');
 }
 
@@ -334,12 +340,12 @@ async function main(): Promise<number> {
   const session = new Session(flags, directory, stopping.signal);
   for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
     process.on(name, () => {
-      // The first ends the faults, and what was seen is judged; the second ends it all.
+      // The first signal ends the faults, and the history is still checked. The second aborts the run.
       if (stopping.signal.aborted) void session.end().finally(() => process.exit(exitCodes.interrupted));
       stopping.abort();
     });
   }
-  // A workload that throws does so outside `run`. The cluster must not outlive that.
+  // An exception in a workload does not reject `run`. The cluster must still be stopped.
   const crashed = new Promise<never>((_, reject) => process.on('uncaughtException', reject));
   const verdict = await Promise.race([crashed, session.run()]).catch(async (error: unknown) => {
     stopping.abort();

@@ -1,6 +1,6 @@
 /**
- * Draws faults from a seed and puts them in force, one after the other, while clients work. A fault counts only once it
- * was seen to be in force; one that cannot be shown is reported.
+ * The nemesis draws faults from a seed and injects them one at a time while the clients work. A fault counts only once
+ * it has been observed to be active. A fault that cannot be observed is reported.
  */
 import { isRingraftError, messageOf, type Random, randomBetween } from '../../base/index.js';
 import {
@@ -14,28 +14,28 @@ import {
 } from '../../tools/faults/index.js';
 import { Deck, drawFault } from './draw.js';
 
-/** What becomes of one fault, told to whoever keeps the record. */
+/** Callbacks that report the progress of one fault to the run. */
 export type FaultWatch = {
-  /** It was seen, so much later. */
+  /** The fault was observed to be active. */
   seen(injection: Injection): void;
-  /** The fault stays in force until this resolves, and at least for the time that was drawn. */
+  /** The fault stays active until this resolves, and at least for its drawn hold time. */
   untilExercised(): Promise<void>;
   healed(): void;
-  /** This cluster or this machine cannot do it; nothing was done. */
+  /** This cluster or machine does not support the fault. Nothing was changed. */
   skipped(reason: string): void;
-  /** It could not be shown, or not be undone. */
+  /** The fault could not be observed or removed, or the cluster did not recover. */
   failed(reason: string): void;
 };
 
 export type NemesisOptions = {
   readonly kinds: readonly FaultKind[];
-  /** How long a fault stays in force once it was seen. */
+  /** The range of times for which a fault stays active after it was observed. */
   readonly holdMs: readonly [least: number, most: number];
-  /** How long to look for what shows a fault. */
+  /** The timeout for observing a fault. */
   readonly seenMs: number;
-  /** How long to wait for the state that a fault needs, such as links that pass messages before they are cut. */
+  /** How long to wait for a fault's precondition, such as links that carry messages before they are partitioned. */
   readonly readyMs: number;
-  /** Between a fault and the next. */
+  /** The range of pauses between faults. */
   readonly restMs: readonly [least: number, most: number];
 };
 
@@ -44,9 +44,9 @@ export type NemesisPorts = {
   readonly random: Random;
   readonly signal: AbortSignal;
   begins(spec: FaultSpec, description: string): FaultWatch;
-  /** Does the work while there is the load that the fault needs to show. */
+  /** Runs `work` under the load that the fault needs to become observable. */
   underLoad<T>(spec: FaultSpec, work: () => Promise<T>): Promise<T>;
-  /** Resolves when the cluster serves all shards again, or with a reason when it does not in time. */
+  /** Resolves when the cluster serves all shards again, or with a reason after a timeout. */
   untilRecovered(): Promise<string | undefined>;
 };
 
@@ -62,11 +62,11 @@ export class Nemesis {
     this.deck = new Deck(ports.random, options.kinds);
   }
 
-  /** One fault from its draw to the recovery after it. */
+  /** Runs one fault, from drawing it to the cluster's recovery. */
   async step(): Promise<void> {
     const { ground, random, begins } = this.ports;
     const spec = drawFault(random, this.deck.next(), ground.nodes);
-    // Drawn before anything can fail, so that a seed means the same whatever happens.
+    // These are drawn before anything can fail, so that a seed always gives the same sequence.
     const [holdMs, restMs] = [this.options.holdMs, this.options.restMs].map(([least, most]) =>
       randomBetween(random, least, most),
     ) as [number, number];
@@ -106,7 +106,7 @@ export class Nemesis {
     return undefined;
   }
 
-  /** Ends early when the run is to end. */
+  /** Returns early if the run is aborted. */
   private async pause(ms: number): Promise<void> {
     const { ground, signal } = this.ports;
     const deadlineMs = ground.nowMs() + ms;

@@ -1,11 +1,12 @@
 /**
- * What one call of one client was and what came of it: the line of the history that everything else is judged by.
+ * An operation is one call by one client together with its outcome. It is one line of the history, which all checkers
+ * use.
  *
- * 1. `startMs` and `endMs` are stamps of one monotonic clock, counted from the beginning of the run. `endMs` is when the
- *    caller stopped waiting, also where the outcome is unknown.
- * 2. Only `ok` and `refused` are answers of the store. `failed` did not and will not take effect; `unknown` may have, or
- *    may yet.
- * 3. Several calls under one request id are one write: `merged` puts them together.
+ * 1. `startMs` and `endMs` come from one monotonic clock that starts with the run. `endMs` is when the caller stopped
+ *    waiting, even if the outcome is unknown.
+ * 2. Only `ok` and `refused` are definite responses from the store. A `failed` call did not and will not take effect.
+ *    An `unknown` one may have taken effect, or may do so later.
+ * 3. Several calls with the same request id are one write. `merged` combines them.
  */
 import { highest, lowest } from '../../base/index.js';
 import type { Consistency } from '../../client/direct/index.js';
@@ -41,8 +42,9 @@ export type Call =
   | { readonly op: 'append'; readonly value: string; readonly requestId?: string };
 
 /**
- * What a watcher is told stands in the history like a call, from when it was asked for to when it came. `begin`, `goOn`: it watches these keys
- * from now on, knowing nothing or all that it was told. `last`: what it holds now is held against a scan.
+ * A watcher's event, recorded like a call that lasts from the request to the arrival. `begin` starts a watch of these
+ * keys from scratch, and `goOn` resumes it with the earlier events kept. `last` marks the point at which the watcher's
+ * copy is compared with a scan.
  */
 export type Heard = {
   readonly op: 'hear';
@@ -50,43 +52,46 @@ export type Heard = {
   readonly value?: string;
   readonly prefix?: string;
   readonly isExact?: boolean;
-  /** Of `caughtUp`: it has what was committed before `startMs`. */
+  /** For `caughtUp`: the watcher has everything that was committed before `startMs`. */
   readonly isFresh?: boolean;
 };
 
-/** What has to do with several keys at once: a transaction, or a read as of one moment. */
+/** A multi-key call: a transaction or a snapshot read. */
 export type Joint = { readonly op: 'transact'; readonly what: string } | { readonly op: 'together' };
 
 /**
- * What those who want a lock do. `lock` lasts from the question to the answer, whose revision is the fencing number. `hold` lasts for as long as
- * the holder was sure of it: from the first to the last time that he looked and was told that he had it. `guard` is a use of what the lock guards,
- * which alone says whether it was taken.
+ * The actions of a lock contender. `lock` lasts from request to response, and the response's revision is the fencing
+ * token. `hold` lasts while the holder was sure of the lock, from its first to its last successful check. `guard` is an
+ * access to the guarded resource, which alone decides whether to accept it.
  */
 export type Locking =
   | {
       readonly op: 'lock';
       readonly ttlMs: number;
-      /** All faults are over: somebody has to get it. */
+      /** All faults are over, so the client must acquire the lock. */
       readonly isLast?: true;
     }
   | {
       readonly op: 'hold';
       readonly fencing: number;
-      /** `unsaid`: it was his no more, and its signal did not say so. `cutShort`: a node had ended what was renewed in time. */
+      /**
+       * `unsaid`: the holder had lost the lock, but its signal was not aborted. `cutShort`: a node ended a lease that
+       * was renewed in time.
+       */
       readonly end: 'released' | 'over' | 'unsaid' | 'cutShort';
     }
   | { readonly op: 'guard'; readonly fencing: number; readonly what: 'read' | 'write'; readonly number: number };
 
 export type Answer = {
   readonly kind: 'ok';
-  /** Of a get; null: there is no such key. */
+  /** The value that a get returned, or null if the key does not exist. */
   readonly value?: string | null;
-  /** 0: there is no such key. */
+  /** 0 if the key does not exist. */
   readonly revision: number;
-  /** Of an increment: the number after it. Of an append: the bytes after it. */
+  /** The new number after an increment, or the new length in bytes after an append. */
   readonly number?: number;
   readonly found?: boolean;
-  /** Of a get: what it was really served at. */
+  /** The consistency level at which a get was actually served. */
   readonly level?: Consistency;
   readonly maybeStale?: boolean;
   readonly stalenessMs?: number;
@@ -111,20 +116,20 @@ export type Operation = {
   readonly outcome: Outcome;
 };
 
-/** Of the workload `lock`; the key is the name of the lock. */
+/** An operation of the `lock` workload. The key is the lock's name. */
 export type LockOperation = Operation & { readonly call: Locking };
 
-/** `client` is the name of the watcher; the key is empty where it is about none. */
+/** A watcher's event. `client` is the watcher's name. The key is empty for events that concern no key. */
 export type Hearing = Operation & { readonly call: Heard };
 
 export type Violation = {
   readonly workload: WorkloadName;
   readonly key: string;
-  /** One sentence, for people. */
+  /** A one-sentence, human-readable description. */
   readonly what: string;
-  /** The smallest part of the history that shows it, in the order of calls. */
+  /** The smallest part of the history that shows the violation, in call order. */
   readonly operations: readonly Operation[];
-  /** The one of them that should not have been answered so. */
+  /** The operation whose result is wrong. */
   readonly culprit?: Operation;
 };
 
@@ -133,25 +138,25 @@ const writes: readonly Operation['call']['op'][] = ['put', 'delete', 'incr', 'ap
 export const isWrite = ({ call }: Operation): boolean => writes.includes(call.op);
 export const isHearing = (operation: Operation): operation is Hearing => operation.call.op === 'hear';
 export const isLocking = (operation: Operation): operation is LockOperation => operation.workload === 'lock';
-/** Of what has to do with locks this alone is a question to the store. */
+/** `lock` is the only locking operation that is a request to the store. */
 export const isCallOfLock = ({ call }: LockOperation): boolean => call.op === 'lock';
-/** A write that is acknowledged. */
+/** Whether the operation is an acknowledged write. */
 export const isAcknowledged = (operation: Operation): boolean => isWrite(operation) && operation.outcome.kind === 'ok';
-/** When the effect had taken place at the latest; an unknown one may still. */
+/** The latest time at which the operation can have taken effect. An unknown outcome has no such bound. */
 export const settledMs = ({ outcome, endMs }: Operation): number =>
   outcome.kind === 'unknown' ? Number.POSITIVE_INFINITY : endMs;
 
 export const requestIdOf = ({ call }: Operation): string | undefined =>
   'requestId' in call ? call.requestId : undefined;
 
-/** A read that the store itself calls linearizable. */
+/** Whether the operation is a read that the store reports as linearizable. */
 export const isFreshRead = ({ call, outcome }: Operation): boolean =>
   call.op === 'get' && outcome.kind === 'ok' && outcome.maybeStale === false;
 
-/** 0 where the outcome names none. */
+/** Returns 0 if the outcome has no revision. */
 export const revisionOf = ({ outcome }: Operation): number =>
   outcome.kind === 'ok' || outcome.kind === 'refused' ? outcome.revision : 0;
-/** Of a get that was answered. */
+/** The value that a successful get returned. */
 export const seenOf = ({ outcome }: Operation): string | null =>
   outcome.kind === 'ok' ? (outcome.value ?? null) : null;
 export const numberOf = ({ outcome }: Operation): number =>
@@ -159,7 +164,7 @@ export const numberOf = ({ outcome }: Operation): number =>
 
 const byStart = (a: Operation, b: Operation): number => a.startMs - b.startMs || a.endMs - b.endMs;
 
-/** In the order of their calls, each once. */
+/** Sorts operations in call order and removes duplicates. */
 export const inOrder = (operations: Iterable<Operation>): Operation[] => [...new Set(operations)].sort(byStart);
 
 export function byKey(operations: readonly Operation[]): Map<string, Operation[]> {
@@ -173,8 +178,9 @@ export function byKey(operations: readonly Operation[]): Map<string, Operation[]
 }
 
 /**
- * Every call under one request id as one operation: from the first call to the first answer, in the order of calls. Without
- * an answer it is unknown when any call was, else failed.
+ * Merges all calls with the same request id into one operation, which lasts from the first call to the first definite
+ * response. Without such a response its outcome is unknown if any call's was, and otherwise failed. The result is in
+ * call order.
  */
 export function merged(operations: readonly Operation[]): Operation[] {
   const requests = new Map<string, Operation[]>();

@@ -1,4 +1,4 @@
-/** The command line of a chaos run. */
+/** Parses the command line of a chaos run. */
 import { parseArgs } from 'node:util';
 import { messageOf, RingraftError } from '../../base/index.js';
 import { parseCount, parseDuration } from '../../base/text/index.js';
@@ -19,12 +19,12 @@ export type ChaosFlags = {
   readonly replication: number;
   readonly shards: number;
   readonly backend: Backend;
-  /** Probe writes a second, of each client to each shard: times of availability are as fine. */
+  /** Probe writes per second, per client and shard. This sets the resolution of the availability times. */
   readonly probeRate: number;
   /** Locks and watches use buckets with a TTL, history and a quota. */
   readonly hasBucketLimits: boolean;
   readonly speed: SpeedMode;
-  /** undefined: a temporary one, kept when something was found. */
+  /** If undefined, a temporary directory is used, and kept only if the run fails. */
   readonly directory: string | undefined;
   readonly keep: boolean;
   readonly json: boolean;
@@ -70,7 +70,7 @@ function wrapped(words: readonly string[]): string {
     .trimEnd();
 }
 
-/** BAD_REQUEST with a line a person can use; undefined: only asked how it is used. */
+/** Returns undefined for `--help`. Throws BAD_REQUEST with a one-line explanation for invalid arguments. */
 export function parseChaosFlags(args: readonly string[], randomSeed: () => number): ChaosFlags | undefined {
   const values = parse(args);
   if (values.help) return undefined;

@@ -1,6 +1,6 @@
 /**
- * The history as a file, one JSON object a line: a first line about the run, then operations as they end, faults as they
- * end, violations as they are found. What the disk cannot take yet makes the workers wait, not the memory grow.
+ * Writes the history file, one JSON object per line: a header for the run, then operations and faults as they end and
+ * violations as they are found. A slow disk applies backpressure to the workers, so memory stays bounded.
  */
 import { createWriteStream, type WriteStream } from 'node:fs';
 import type { Fault } from './availability.js';
@@ -25,7 +25,7 @@ export class Recorder {
     this.stream.on('drain', () => this.onRoom());
   }
 
-  /** A refused compare-and-swap is an answer: it counts as ok. */
+  /** A refused compare-and-swap is a definite response, so it counts as ok. */
   operation(operation: Operation): void {
     const { kind } = operation.outcome;
     this.totals[kind === 'refused' ? 'ok' : kind]++;
@@ -45,7 +45,7 @@ export class Recorder {
     if (!this.stream.write(`${JSON.stringify(value)}\n`)) this.isFull = this.failure === undefined;
   }
 
-  /** Resolves once more may be written, or nothing can be any more. */
+  /** Resolves once the file can take more lines, or once writing has failed. */
   async ready(): Promise<void> {
     if (!this.isFull) return;
     await new Promise<void>((resolve) => this.waiting.push(resolve));

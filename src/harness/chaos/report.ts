@@ -1,4 +1,4 @@
-/** What a run came to: one object for programs, one page for people. */
+/** The result of a run, as a JSON object and as a text summary. */
 import { type Column, colorsFor, table } from '../../tools/terminal/index.js';
 import { probeKinds, type Share, type Side, sides, type WindowFigures } from './availability.js';
 import { type SpeedMode, speedTargets, type Wait, type Waited, waitNames } from './limits.js';
@@ -14,30 +14,33 @@ import type { LockFigures } from './workloads/index.js';
 
 export type ChaosResult = {
   readonly violations: number;
-  /** How many there were of each kind. */
+  /** The number of faults of each kind. */
   readonly faults: Readonly<Record<string, number>>;
   readonly operations: { readonly ok: number; readonly failed: number; readonly unknown: number };
   readonly unavailability: Readonly<Record<string, KindFigures>>;
   readonly seed: number;
   readonly durationMs: number;
   readonly vacuous: readonly Vacuous[];
-  /** What was not answered in time with all faults healed; it was not verified. */
+  /** Requests that got no response in time even with all faults healed. Their keys were not verified. */
   readonly unanswered: readonly string[];
   readonly workloads: readonly WorkloadReport[];
-  /** Workloads of which nothing was judged. */
+  /** The workloads in which nothing was checked. */
   readonly idle: readonly WorkloadName[];
-  /** The first of them, with the pictures of each. */
+  /** The first violations, each with the path of its timeline page. */
   readonly found: readonly { readonly workload: string; readonly what: string; readonly page?: string }[];
-  /** Of leaderless buckets, where there were any. */
+  /** Present if the run had leaderless buckets. */
   readonly leaderless?: MergingResult;
-  /** Of the workload watch. */
+  /** The metrics of the `watch` workload. */
   readonly watches?: WatchFigures;
-  /** Of the workload lock. */
+  /** The metrics of the `lock` workload. */
   readonly locks?: LockFigures;
   /** Whether a missed speed target fails the run. */
   readonly speed: SpeedMode;
   readonly waitedMs: Waited;
-  /** No violation, and nothing vacuous, unanswered, idle or undecided: what was done was verified. */
+  /**
+   * True if there was no violation and nothing was vacuous, unanswered, idle or undecided, so that all work was
+   * verified.
+   */
   readonly passed: boolean;
 };
 
@@ -49,7 +52,7 @@ export type ResultParts = {
   readonly found: readonly { readonly violation: Violation; readonly page?: string }[];
   readonly windows: readonly WindowFigures[];
   readonly workloads: readonly WorkloadReport[];
-  /** Operations that have to be answered within a window of this kind. */
+  /** The minimum number of operations that must complete during a fault of this kind. */
   readonly minOk: (kind: string) => number;
   readonly leaderless?: MergingResult | undefined;
   readonly watches?: WatchFigures | undefined;
@@ -91,14 +94,14 @@ export function resultOf(parts: ResultParts): ChaosResult {
   return { ...findings, passed: violations === 0 && reasonsOf(findings).others.length === 0 };
 }
 
-/** The four fields that close a run, in one line. */
+/** The four summary fields of a run, as one line of JSON. */
 export const closingLine = ({ violations, faults, operations, unavailability }: ChaosResult): string =>
   JSON.stringify({ violations, faults, operations, unavailability });
 
 const plain = colorsFor({}, {});
 const right = (name: string): Column => ({ name, right: true });
 
-/** For people; no colours unless they are given. */
+/** The text summary. It has no colours unless `colors` is given. */
 export function summaryOf(result: ChaosResult, colors = plain): string {
   const { operations, violations, durationMs, seed } = result;
   const all = operations.ok + operations.failed + operations.unknown;

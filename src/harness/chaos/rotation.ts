@@ -1,11 +1,12 @@
 /**
- * Workers that do rounds on keys of the present generation; each generation has keys of its own.
+ * Runs a workload in generations. Workers run rounds on the keys of the current generation, and each generation has its
+ * own keys.
  *
- * 1. An operation of unknown outcome, which may take effect at any later time, burdens the judging of one generation alone;
- *    and what has been judged need not be remembered.
- * 2. A generation is judged once a newer one has begun and nothing of it is under way. Before that every key of a plan that
- *    `readsBack` is read until the read is answered.
- * 3. A key none of whose writes is open then is *sealed*: it must hold the same at the end of the run.
+ * 1. An operation with an unknown outcome may take effect at any later time, but complicates the check of one
+ *    generation only. A generation that has been checked is discarded.
+ * 2. A generation is checked once a newer one has begun and none of its operations is in flight. If the plan sets
+ *    `readsBack`, each key is first read, with retries until the read succeeds.
+ * 3. A key with no unresolved write at that point is *sealed*: it must have the same value at the end of the run.
  */
 import { BackgroundWork, type Random } from '../../base/index.js';
 import type { Caller } from './caller.js';
@@ -28,30 +29,32 @@ export type Generation = { readonly number: number; readonly operations: Operati
 
 export type Verdict = { readonly violations: readonly Violation[]; readonly isUndecided: boolean };
 
-/** What a workload is, beside what all have in common. */
+/** The parts that are specific to one workload. */
 export type Plan = {
   readonly name: WorkloadName;
   readonly generationMs: number;
-  /** Rounds a second, each worker. */
+  /** Rounds per second, per worker. */
   readonly rate: number;
   readonly workersPerClient: number;
   readonly readsBack: boolean;
   round(worker: Worker, generation: Generation): Promise<void>;
-  /** Of all operations on one key, the read-back among them. `isLast`: there is no later chance to decide it. */
+  /**
+   * Checks all operations on one key, including the read-back. `isLast` means that there is no later chance to decide.
+   */
   judge(operations: readonly Operation[], isLast: boolean): Verdict;
 };
 
-/** What a round has at hand. */
+/** The calls and state available to a round. */
 export type Worker = {
-  /** From 0, over all clients. */
+  /** The worker's index, counted from 0 across all clients. */
   readonly number: number;
   readonly random: Random;
   readonly client: string;
-  /** One call through the worker's own client. */
+  /** Makes one call through the worker's own client. */
   call(key: string, call: Call): Promise<Operation>;
-  /** One call through another client. */
+  /** Makes one call through a client on another host. */
   callElsewhere(key: string, call: Call): Promise<Operation>;
-  /** Repeats the call, which carries a request id, through all clients in turn until it is answered. */
+  /** Retries the call, which must have a request id, through all clients in turn until it gets a definite response. */
   insist(key: string, call: Call): Promise<Operation>;
 };
 
@@ -64,7 +67,7 @@ export class RotatingWorkload implements Workload {
   private readonly judged = { keys: 0, operations: 0, readAgain: 0 };
   private readonly unanswered: string[] = [];
   private readonly sealed: Operation[] = [];
-  /** Not decided in the short time there was during the run. */
+  /** The key histories that could not be decided within the small search budget during the run. */
   private readonly undecided: (readonly Operation[])[] = [];
   private readonly open: Generation[] = [];
   private readonly workers: Promise<void>[] = [];
@@ -218,7 +221,7 @@ export class RotatingWorkload implements Workload {
     return read;
   }
 
-  /** True: undecided. */
+  /** Checks one key's history. Returns true if it is undecided. */
   private conclude(operations: readonly Operation[], isLast: boolean): boolean {
     const { violations, isUndecided } = this.plan.judge(inOrder(operations), isLast);
     if (isUndecided) return true;
@@ -243,7 +246,7 @@ export class RotatingWorkload implements Workload {
   }
 }
 
-/** At most `width` at a time. */
+/** Runs at most `width` calls at a time. */
 async function inParallel<T>(all: readonly T[], width: number, each: (item: T) => Promise<void>): Promise<void> {
   let next = 0;
   const take = async (): Promise<void> => {

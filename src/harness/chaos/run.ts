@@ -1,8 +1,8 @@
 /**
- * One run: clients on every host, the workloads between them, the record of it all, and what it comes to. Whoever injects
- * faults tells when each begins and ends; the run knows nothing else of them.
+ * One chaos run: the clients on every host, their workloads, the history and the result. The fault injector reports
+ * when each fault begins and ends, and the run knows nothing else about faults.
  *
- * Order: `start`, faults, heal, `stop`, `finish`.
+ * Call order: `start`, faults, heal, `stop`, `finish`.
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -38,7 +38,10 @@ import {
   Transfers,
 } from './workloads/index.js';
 
-/** Rounds a second of each worker (one for every client). A round of a bank is two operations, of a retry three to six. */
+/**
+ * Rounds per second, per worker (one worker per client). A `bank` round has two operations, and a `retry` round three
+ * to six.
+ */
 export type Rates = Readonly<Record<Exclude<WorkloadName, 'probe'>, number>> & { readonly probe: ProbeRates };
 
 export const defaultRates: Rates = {
@@ -58,37 +61,42 @@ export const defaultRates: Rates = {
 export type ChaosOptions = {
   readonly clock: Clock;
   readonly random: Random;
-  /** Only told in the result: `random` was made of it. */
+  /** The seed of `random`, for the result. */
   readonly seed: number;
-  /** Made if need be; gets history.ndjson, result.json, summary.txt, and violations/ where there are any. */
+  /**
+   * Created if missing. Receives history.ndjson, result.json, summary.txt and, if there are violations, violations/.
+   */
   readonly directory: string;
   readonly hosts: readonly string[];
-  /** A client whose connection is to the broker of that host alone. The run closes it. */
+  /** Connects a client to that host's broker only. The run closes it. */
   readonly connect: (host: string) => Promise<RingraftClient>;
   readonly clientsPerHost?: number;
   readonly bucket?: string;
-  /** Needed by the workload of that name alone. */
+  /** Required only by the `watch` workload. */
   readonly watched?: WatchedBucket;
-  /** Needed by the workload `lock` alone. */
+  /** Required only by the `lock` workload. */
   readonly contend?: Contend;
   readonly workloads?: readonly WorkloadName[];
   readonly rates?: Partial<Rates>;
-  /** Of an operation. */
+  /** The timeout of one operation. */
   readonly timeoutMs?: number;
   readonly probeTimeoutMs?: number;
   readonly speed?: SpeedMode;
-  /** Answers there have to be within one fault of this kind, or it proved nothing. */
+  /**
+   * The minimum number of operations that must complete during a fault of this kind. With fewer, the fault proved
+   * nothing.
+   */
   readonly minOk?: (kind: string) => number;
   readonly onViolation?: (violation: Violation) => void;
 };
 
-/** A fault in force. */
+/** An active fault. */
 export type FaultWindow = {
   seen(): void;
-  /** How many operations that were called during it have been answered so far. */
+  /** The number of operations called during the fault that have had a definite response so far. */
   okOperations(): number;
   ends(): void;
-  /** There was no fault. */
+  /** Discards the window, because the fault was never injected. */
   drop(): void;
 };
 
@@ -104,7 +112,7 @@ export type Progress = {
 const servedPauseMs = 20;
 const defaults = { bucket: 'default', clientsPerHost: 1, timeoutMs: 1000, probeTimeoutMs: 500 };
 
-/** What there is from `start` on. */
+/** The state that `start` creates. */
 type Running = {
   readonly startedMs: number;
   readonly callers: readonly Caller[];
@@ -139,7 +147,7 @@ export class ChaosRun {
     });
   }
 
-  /** Connects everywhere and sets the workloads going. */
+  /** Connects to every host and starts the workloads. */
   async start(): Promise<void> {
     assert(this.running === undefined, 'a run starts once');
     await initHash();
@@ -239,7 +247,7 @@ export class ChaosRun {
     return this.workloadNames.map((name) => makers[name]());
   }
 
-  /** Call it when the fault begins to be injected; `ends` when it has been removed altogether. */
+  /** Call this when injection starts, and call `ends` once the fault is completely removed. */
   faultBegins(facts: FaultFacts): FaultWindow {
     const { availability } = this.started();
     const open = availability.begin(facts, this.nowMs());
@@ -257,12 +265,12 @@ export class ChaosRun {
     return window;
   }
 
-  /** How many operations of the workload have been answered so far. */
+  /** The number of the workload's operations that have had a definite response so far. */
   answersOf(workload: WorkloadName): number {
     return this.answers.get(workload) ?? 0;
   }
 
-  /** Notes how long a condition took to come true. The result has the longest time of each. */
+  /** Records how long a condition took to become true. The result reports the longest time for each. */
   waited(wait: Wait, tookMs: number): void {
     this.waitedMs[wait] = Math.max(this.waitedMs[wait] ?? 0, Math.round(tookMs));
   }
@@ -278,7 +286,9 @@ export class ChaosRun {
     };
   }
 
-  /** A key in every shard of which the node holds a replica that does not lead: what is written there is sent to it. */
+  /**
+   * Returns one key for every shard in which the node is a follower. Writes to these keys are replicated to the node.
+   */
   async keysFollowedBy(node: string): Promise<readonly string[]> {
     const { callers, shards } = this.started();
     const { map, leaders } = await (callers[0] as Caller).client.map();
@@ -289,8 +299,8 @@ export class ChaosRun {
   }
 
   /**
-   * Resolves when every client has had a write to every shard acknowledged; with what is missing when the time is up. Its
-   * writes are no part of the record.
+   * Waits until every client has had a write acknowledged by every shard. On a timeout it resolves with what is
+   * missing. These writes are not recorded in the history.
    */
   async untilServed(signal?: AbortSignal): Promise<string | undefined> {
     const { callers, shards } = this.started();
@@ -312,18 +322,24 @@ export class ChaosRun {
     return missing.flat().length === 0 || signal?.aborted === true ? undefined : missing.flat().slice(0, 3).join(', ');
   }
 
-  /** Ends the work, once the faults are healed; what has to be answered is asked for until it is, or patience ends. */
+  /**
+   * Stops the workloads, after the faults are healed. Requests that need a response are retried until they get one or
+   * time out.
+   */
   async stop(): Promise<void> {
     await Promise.all(this.started().workloads.map((workload) => workload.stop()));
     this.stoppedMs = this.nowMs();
   }
 
-  /** Reads everything back, judges, writes the files, closes the clients. `leaderless`: what came of those buckets meanwhile. */
+  /**
+   * Reads everything back, runs the checkers, writes the files and closes the clients. `leaderless` is the result of
+   * the leaderless buckets.
+   */
   async finish(leaderless?: MergingResult): Promise<ChaosResult> {
     const { callers, workloads, watches, locks, availability } = this.started();
     assert(this.stoppedMs !== undefined, 'a run is stopped before it is finished');
     const reports = [];
-    // One after the other: reading back is the only load now.
+    // Workloads finish one at a time, so that each read-back is the only load.
     for (const workload of workloads) reports.push(await workload.finish(callers));
     for (const window of [...this.openFaults]) window.ends();
     if (watches !== undefined) this.waited('watchersMs', watches.comparedMs);

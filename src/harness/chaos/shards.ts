@@ -1,4 +1,4 @@
-/** Which shard a key belongs to, and keys for each shard. */
+/** Maps keys to shards, and generates keys for a given shard. */
 import type { Random } from '../../base/index.js';
 import { arcAt, ringHash } from '../../protocol/ring/index.js';
 import type { ClusterMap } from '../../protocol/wire/index.js';
@@ -6,10 +6,10 @@ import type { ClusterMap } from '../../protocol/wire/index.js';
 export class Shards {
   readonly ids: readonly number[];
   private readonly starts: readonly number[];
-  /** By position in `ids`: what, in braces, places a key there. */
+  /** A hash tag for each shard, in the order of `ids`. */
   private readonly tags: readonly string[];
 
-  /** `run` stands in every key, so that no run meets the keys of another. */
+  /** `run` is part of every key, so that runs never share keys. */
   constructor({ shards }: Pick<ClusterMap, 'shards'>, run: string) {
     this.ids = shards.map(({ id }) => id);
     this.starts = shards.map(({ arcStart }) => arcStart);
@@ -20,7 +20,7 @@ export class Shards {
     return this.ids[arcAt(this.starts, ringHash(Buffer.from(key)))] as number;
   }
 
-  /** A key of this name in the shard at a position in `ids`, counted round. */
+  /** A key with this name on the shard at index `at` of `ids`, modulo the shard count. */
   key(name: string, at: number): string {
     return `${name}{${this.tags[at % this.tags.length]}}`;
   }

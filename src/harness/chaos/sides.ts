@@ -1,10 +1,12 @@
-/** Where a client stands while a fault is in force: beside a node that hears a majority, or beside one that does not. */
+/**
+ * Determines which side of a fault a client is on: beside a node that can reach a majority, or beside one that cannot.
+ */
 import { brokerOf, type FaultSpec, linkEffectsOf } from '../../tools/faults/index.js';
 import type { Side } from './availability.js';
 
 /**
- * Of every node, by the nodes whose brokers hear its own and are heard by it: messages go over one link, nobody passes
- * them on. With fewer replicas than nodes a shard's own majority may stand elsewhere.
+ * A node's side depends on how many nodes' brokers have a two-way link with its own, because messages travel over one
+ * link and are never relayed. With fewer replicas than nodes, a shard's own majority may be on the other side.
  */
 export function sidesOf(spec: FaultSpec, nodes: readonly string[]): Readonly<Record<string, Side>> {
   const cut = new Set(cutsOf(spec, nodes));

@@ -1,4 +1,4 @@
-/** Figures of many windows put together, by kind of fault. */
+/** Aggregates the availability metrics of many fault windows by fault kind. */
 import type { ProbeKind, Share, Shares, Side, WindowFigures } from './availability.js';
 
 export type Spread = { readonly median: number; readonly p99: number; readonly max: number; readonly count: number };
@@ -7,13 +7,13 @@ export type KindFigures = {
   readonly windows: number;
   readonly okOperations: number;
   readonly shares: Shares;
-  /** Of the windows within which every shard took writes again. */
+  /** Covers only the windows in which every shard accepted writes again. */
   readonly failOverMs: Spread | null;
-  /** Windows that ended before that. */
+  /** The number of windows that ended before every shard accepted writes again. */
   readonly notFailedOver: number;
   readonly recoveryMs: Spread | null;
   readonly hostsRecoveryMs: Spread | null;
-  /** Windows after which some shard or host never came back. */
+  /** The number of windows after which a shard or host never recovered. */
   readonly notRecovered: number;
   readonly longestShardMs: Spread | null;
   readonly longestMs: Spread | null;
@@ -46,7 +46,7 @@ function figuresOf(windows: readonly WindowFigures[]): KindFigures {
   };
 }
 
-/** In whole milliseconds; null: there are none. */
+/** Percentiles in whole milliseconds, or null if there are no values. */
 export function spread(figures: readonly (number | null)[]): Spread | null {
   const known = figures.filter((figure) => figure !== null).sort((a, b) => a - b);
   if (known.length === 0) return null;
@@ -68,7 +68,7 @@ function sum(all: readonly Shares[]): Shares {
   return whole;
 }
 
-/** A window in which next to nothing was answered proves next to nothing. */
+/** A window in which too few operations completed to prove anything. */
 export type Vacuous = {
   readonly kind: string;
   readonly description: string;

@@ -1,4 +1,7 @@
-/** Why a run failed, in words. A run passes exactly when there is no reason here and no problem with a fault or a process. */
+/**
+ * Describes why a run failed. A run passes if and only if there is no reason here and no problem with a fault or a
+ * process.
+ */
 import { speedTargets, type Wait, waitNames } from './limits.js';
 import { inTimeMs, leastShare, type MergingResult } from './merging/index.js';
 import type { ChaosResult } from './report.js';
@@ -27,7 +30,7 @@ export function missedTargets(findings: Findings): readonly string[] {
 
 export type Reason = { readonly text: string /** The picture of a violation. */; readonly page?: string | undefined };
 
-/** Violations come first. Of those there are only the ones that were kept. */
+/** Lists the violations first, limited to those that were kept, and then the other reasons. */
 export function reasonsOf(findings: Findings): {
   readonly violations: readonly Reason[];
   readonly others: readonly string[];
@@ -54,7 +57,7 @@ export function reasonsOf(findings: Findings): {
 /** The last line of a failed run. */
 export const failureLine = (why: string): string => `Chaos FAILED: ${why.replace(/\s*\n\s*/g, ' ')}`;
 
-/** Names the gravest reason, and counts the others. Undefined when the run passed. */
+/** Names the most serious reason and counts the others. Undefined if the run passed. */
 export function lastLineOf(result: ChaosResult, problems: readonly string[]): string | undefined {
   const { violations, others } = reasonsOf(result);
   const first = violations[0]?.text ?? (problems[0] === undefined ? others[0] : `PROBLEM ${problems[0]}`);

@@ -1,4 +1,4 @@
-/** Violations as they are found: all counted, the first ones drawn. */
+/** Collects violations. It counts all of them, and keeps the first ones to draw. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Fault } from './availability.js';
@@ -19,7 +19,7 @@ export class Violations {
     this.onFound(violation);
   }
 
-  /** An SVG and an HTML page for each one kept; the paths of the pages, in the same order. */
+  /** Writes an SVG and an HTML page for each violation kept. Returns the paths of the pages, in the same order. */
   write(directory: string, faults: readonly Fault[]): readonly string[] {
     if (this.kept.length === 0) return [];
     const folder = join(directory, 'violations');

@@ -1,17 +1,17 @@
-/** Operations in words, for sentences and pictures. */
+/** Describes operations in words, for violation messages and timelines. */
 import { assertNever } from '../../base/index.js';
 import type { Call, Heard, Locking, Operation, Outcome } from './operation.js';
 
 const maxValueLength = 28;
 
-/** Long values keep their beginning and their end. */
+/** Shortens a long value by cutting out its middle. */
 export function short(text: string, most = maxValueLength): string {
   if (text.length <= most) return text;
   const kept = Math.max(2, most - 1);
   return `${text.slice(0, Math.ceil(kept / 2))}…${text.slice(text.length - Math.floor(kept / 2))}`;
 }
 
-/** Without the tag that places it. */
+/** The key without its hash tag. */
 export const keyName = (key: string): string => key.replace(/\{[^}]*\}/, '');
 
 export function callInWords(call: Operation['call']): string {

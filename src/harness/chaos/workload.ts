@@ -1,4 +1,4 @@
-/** What every workload has to work with, and what it is to whoever runs it. */
+/** The interface of a workload, and the environment and helpers that all workloads share. */
 import { type Clock, pause, type Random, randomBetween } from '../../base/index.js';
 import type { Caller } from './caller.js';
 import type { Limits } from './limits.js';
@@ -9,13 +9,13 @@ export type Ground = {
   readonly clock: Clock;
   readonly callers: readonly Caller[];
   readonly shards: Shards;
-  /** Stands in keys and request ids. */
+  /** A name that makes this run's keys and request ids unique. */
   readonly runName: string;
-  /** Time an operation has. */
+  /** The timeout of one operation. */
   readonly timeoutMs: number;
   readonly limits: Limits;
   readonly newRandom: () => Random;
-  /** Resolves when the history can take more. */
+  /** Resolves when the history file can take more lines. */
   readonly ready: () => Promise<void>;
   readonly report: (violation: Violation) => void;
 };
@@ -25,27 +25,27 @@ export type WorkloadReport = {
   readonly ok: number;
   readonly failed: number;
   readonly unknown: number;
-  /** Keys whose whole history was judged. */
+  /** The number of keys whose whole history was checked. */
   readonly keysJudged: number;
   readonly operationsJudged: number;
   /** Keys read again at the end of the run, long after their last write. */
   readonly keysReadAgain: number;
   /** Keys whose history the search could not decide. */
   readonly undecided: number;
-  /** What was not answered in time even after all faults had been healed. */
+  /** Requests that got no response in time even with all faults healed. */
   readonly unanswered: readonly string[];
 };
 
 export interface Workload {
   readonly name: WorkloadName;
   start(): void;
-  /** Ends the work. Resolves once nothing is under way. */
+  /** Stops the workload. Resolves once nothing is in flight. */
   stop(): Promise<void>;
-  /** With all faults healed: reads everything back through these clients and judges what is left. */
+  /** Reads everything back through these clients and runs the remaining checks. All faults must be healed. */
   finish(verify: readonly Caller[]): Promise<WorkloadReport>;
 }
 
-/** A turn comes so often on average, and never sooner for having come late. */
+/** Paces a loop at `perSecond` turns on average. A late turn does not make the next one come sooner. */
 export class Pacer {
   private dueMs: number;
 
@@ -69,17 +69,20 @@ export class Pacer {
 }
 
 export const pick = <T>(random: Random, from: readonly T[]): T => from[random.nextU32() % from.length] as T;
-/** True in so many of a hundred cases. */
+/** Returns true with the given probability in percent. */
 export const chance = (random: Random, percent: number): boolean => randomBetween(random, 1, 100) <= percent;
 
-/** Not answered, and asking again could change that. */
+/** The error codes that a retry cannot fix. */
 const finalCodes = ['SESSION_EXPIRED', 'BAD_REQUEST', 'TOO_LARGE', 'DENIED', 'CLOSED', 'THROWN'];
 export const isWorthRepeating = ({ outcome }: Operation): boolean =>
   (outcome.kind === 'failed' || outcome.kind === 'unknown') && !finalCodes.includes(outcome.code);
 
 const retryPauseMs = 100;
 
-/** Repeats a call, through one client after the other, until it is answered or `isOver`. */
+/**
+ * Retries a call through each client in turn, until it gets a definite response or a final error, or `isOver` returns
+ * true.
+ */
 export async function insist(
   clock: Clock,
   callers: readonly Caller[],

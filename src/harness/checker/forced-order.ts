@@ -1,19 +1,20 @@
 /**
- * What has to come before what in every order that explains a history, beyond what time says. Where one write alone can have left a value that
- * an operation has met, no other write of that key lies between the two: whichever is known to come before the latter comes before the
- * write, and whichever is known to come after the write comes after the latter. So it is with what was there in the beginning.
+ * Derives ordering constraints, beyond real-time order, that every valid linearization must satisfy. If only one write
+ * can have stored a value that an operation observed, no other write of that key lies between the two. A write known to
+ * precede the reader must therefore precede that write, and a write known to follow that write must follow the reader.
+ * The same holds for the initial value.
  */
 import type { Fact, Footprint, Recorded, Value } from './model.js';
 import { Writers } from './writers.js';
 
 export type Edge = readonly [earlier: number, later: number];
 
-/** Each adds little to the one before. */
+/** Later rounds find few new constraints. */
 const maxRounds = 4;
-/** Time and memory grow faster than the history. */
+/** Time and memory grow superlinearly with the length of the history. */
 const maxOperations = 1500;
 
-/** undefined: they contradict each other. */
+/** Returns undefined if the constraints contradict each other. */
 export function forcedOrder<State, Operation extends Recorded>(
   operations: readonly Operation[],
   footprint: Footprint<State, Operation>,
@@ -45,7 +46,10 @@ export function forcedOrder<State, Operation extends Recorded>(
   return edges;
 }
 
-/** A value that was met, and came from one write alone; undefined: from the beginning. `others`: that certainly left another one there. */
+/**
+ * A reads-from pair: `reader` observed a value that only `write` can have stored, or the initial value if `write` is
+ * undefined. `others` lists the operations that definitely stored another value in that key.
+ */
 type Visit = { readonly write: number | undefined; readonly reader: number; readonly others: readonly number[] };
 
 function visitsIn<State, Operation extends Recorded>(
@@ -76,7 +80,7 @@ function visitsIn<State, Operation extends Recorded>(
   );
 }
 
-/** A relation between operations, as a matrix of bits; first what time says. */
+/** The precedence relation between operations, as a bit matrix. It starts as the real-time order. */
 class Precedence {
   private readonly rows: readonly Uint32Array[];
 
@@ -97,7 +101,7 @@ class Precedence {
     row[later >> 5] = (row[later >> 5] as number) | (1 << (later & 31));
   }
 
-  /** Adds what follows; false when something would come before itself. */
+  /** Computes the transitive closure. Returns false if there is a cycle. */
   close(): boolean {
     for (const [between, after] of this.rows.entries()) {
       for (const [earlier, row] of this.rows.entries()) {

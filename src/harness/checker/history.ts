@@ -1,19 +1,19 @@
 /**
- * What clients did to a store and what they got back, as the checker wants it. One record an operation.
+ * The history that the linearizability checker reads: one record per client operation, with its input and output.
  *
- * 1. `invoked` and `completed` are stamps of one clock that all clients share; only their order counts. One operation
- *    precedes another when it completed strictly before the other was invoked; equal stamps are taken as overlapping,
- *    so that a coarse clock never makes a good history look bad.
- * 2. `completed` is `Infinity` exactly when the output is `unknown`: such an operation may take effect at any later
+ * 1. `invoked` and `completed` come from one clock that all clients share, and only their order matters. One operation
+ *    precedes another if it completed strictly before the other was invoked. Equal timestamps count as concurrent, so a
+ *    coarse clock never makes a correct history look wrong.
+ * 2. `completed` is `Infinity` if and only if the output is `unknown`. Such an operation may take effect at any later
  *    time, or never.
- * 3. An operation that certainly did not happen (`happened: no`) is not in a history. A refused compare-and-swap is:
- *    it read the value.
+ * 3. A history omits operations that definitely did not happen (`happened: no`). It includes a refused
+ *    compare-and-swap, because that read the value.
  */
 import { assert, messageOf, RingraftError } from '../../base/index.js';
 import type { TransactionRecord } from './transaction.js';
 import { faultOfTransaction } from './transaction-faults.js';
 
-/** What was asked of one key. `null` stands for an absent value. */
+/** A request on one key. `null` stands for an absent value. */
 export type OperationInput =
   | { readonly op: 'get' }
   | { readonly op: 'put'; readonly value: string }
@@ -21,12 +21,11 @@ export type OperationInput =
   | { readonly op: 'cas'; readonly expected: string | null; readonly value: string };
 
 /**
- * What came back.
- *
- * - `ok`: it took effect. `value` is what a get read; `found` is whether a get or a delete met a value. Either may be
- *   left out when it is not known.
- * - `refused`: a compare-and-swap met another value than the expected one; `value` is that one, when known.
- * - `unknown`: it may have happened, may yet, or never will.
+ * The response.
+ * - `ok`: the operation took effect. `value` is what a get read, and `found` is whether a get or a delete found a
+ *   value. Either may be omitted if it is not known.
+ * - `refused`: a compare-and-swap found an unexpected value. `value` is that value, if known.
+ * - `unknown`: the operation may have happened, may happen later, or may never happen.
  */
 export type OperationOutput =
   | { readonly kind: 'ok'; readonly value?: string | null; readonly found?: boolean }
@@ -42,20 +41,23 @@ export type OperationRecord = {
   readonly output: OperationOutput;
 };
 
-/** Of one key, or of several at once. */
+/** A single-key operation or a transaction. */
 export type HistoryRecord = OperationRecord | TransactionRecord;
 
 export type History<Recorded extends HistoryRecord = OperationRecord> = readonly Recorded[];
 
 export const isTransaction = (record: HistoryRecord): record is TransactionRecord => !('key' in record);
 
-/** States the invariants above; a history that breaks them was recorded wrongly, and no verdict on it means anything. */
+/**
+ * Asserts the invariants above. A history that breaks them was recorded wrongly, and a verdict on it would be
+ * meaningless.
+ */
 export function assertRecord(record: HistoryRecord): void {
   const wrong = faultOf(record);
   assert(wrong === undefined, () => `${wrong}: ${JSON.stringify(record)}`);
 }
 
-/** One JSON object a line. `Infinity`, which JSON has not, is written as null. */
+/** Encodes one JSON object per line. JSON has no `Infinity`, so it is written as null. */
 export const encodeHistory = (history: History<HistoryRecord>): string =>
   history
     .map((record) => {
@@ -66,7 +68,7 @@ export const encodeHistory = (history: History<HistoryRecord>): string =>
     })
     .join('');
 
-/** The records of an encoded history; empty lines are skipped. Throws BAD_REQUEST, naming the line, on anything else. */
+/** Decodes a history, skipping empty lines. Throws BAD_REQUEST with the line number for an invalid line. */
 export function decodeHistory(text: string): HistoryRecord[] {
   const records: HistoryRecord[] = [];
   for (const [at, line] of text.split('\n').entries()) {
@@ -95,7 +97,7 @@ const isObject = (value: unknown): value is Fields =>
 const isValue = (value: unknown): boolean => value === null || typeof value === 'string';
 const isKnown = (value: unknown): boolean => value !== undefined;
 
-/** What is wrong with a record that may have come from anywhere; undefined when nothing is. */
+/** Validates an untrusted record. Returns what is wrong with it, or undefined if it is valid. */
 function faultOf({ client, invoked, completed, key, input, output }: Fields): string | undefined {
   if (!Number.isInteger(client)) return 'client is not a whole number';
   if (!Number.isFinite(invoked)) return 'invoked is not a number';

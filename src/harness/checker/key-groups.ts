@@ -1,4 +1,7 @@
-/** Which keys of a history have to be judged together: those that transactions tie to each other, directly or through others. */
+/**
+ * Partitions a history into groups of keys that must be checked together, because transactions connect them directly or
+ * transitively.
+ */
 import { type History, type HistoryRecord, isTransaction } from './history.js';
 import { keysOf } from './transaction.js';
 
@@ -38,15 +41,15 @@ export function keyGroups<Operation extends HistoryRecord>(
   return [...groups.values()];
 }
 
-/** Not so reads without an answer. */
+/** False for a read without a response, which constrains nothing. */
 function saysSomething({ input, output }: HistoryRecord): boolean {
   if (output.kind !== 'unknown') return true;
   return 'op' in input ? input.op !== 'get' : [...input.thenDo, ...input.elseDo].some(({ op }) => op !== 'get');
 }
 
-/** Sets of keys, each known by one of them, its root. */
+/** A union-find structure over keys. Each set is identified by its root key. */
 class Ties {
-  /** Keys that were never tied are not in it. */
+  /** Each key's parent. Roots, including keys that were never joined, have no entry. */
   private readonly parents = new Map<string, string>();
   private readonly members = new Map<string, string[]>();
 
@@ -60,7 +63,7 @@ class Ties {
     return this.members.get(root) ?? [root];
   }
 
-  /** The smaller set goes into the larger one, so that no way to a root is long. */
+  /** Union by size, which keeps the paths to a root short. */
   tie(one: string, other: string): void {
     const roots = [this.rootOf(one), this.rootOf(other)] as const;
     if (roots[0] === roots[1]) return;

@@ -1,7 +1,7 @@
 /**
- * Whether a history can be explained by every operation taking effect at one instant between its call and its return.
- * Keys are independent, so a history is good when the operations on each key are (Herlihy and Wing 1990, locality).
- * Transactions tie keys together: those are judged as one, and in one order for all.
+ * The linearizability checker. It decides whether a history can be explained by every operation taking effect at one
+ * instant between its call and its return. Keys are independent, so a history is linearizable if each key's operations
+ * are (locality; Herlihy and Wing 1990). Keys that transactions connect are checked together, in one common order.
  */
 import { assertRecord, type History, type HistoryRecord, type OperationRecord } from './history.js';
 import { type KeyGroup, keyGroups } from './key-groups.js';
@@ -14,9 +14,9 @@ import { earliestFailure, shrink } from './shrink.js';
 import { failingWindow } from './windows.js';
 
 export type CheckOptions<State = unknown> = {
-  /** What one key must do; a register when not given. Not for transactions. */
+  /** The sequential specification of one key. The default is a register. It is not used for transactions. */
   readonly model?: Model<State>;
-  /** Configurations to try on one key before giving up on it. Memory grows with it: about 100 bytes each. */
+  /** The maximum number of configurations to try on one key before giving up. Each takes about 100 bytes of memory. */
   readonly maxSteps?: number;
 };
 
@@ -24,25 +24,25 @@ export type CheckResult<Operation = OperationRecord> =
   | { readonly ok: true; readonly operations: number; readonly keys: number }
   | {
       readonly ok: false;
-      /** Of keys that are judged together, all, with commas between them. */
+      /** The failing key or, for keys that are checked together, all of them separated by commas. */
       readonly key: string;
       /**
-       * Operations on that key, as few as were found, that nothing explains; in the order of their calls. Those on several keys may begin
-       * with a read of them all: what came before it does not matter.
+       * The smallest non-linearizable set of operations that was found, in call order. For several keys it may begin
+       * with a read of all of them, which makes earlier operations irrelevant.
        */
       readonly operations: readonly Operation[];
-      /** The most of them that can be explained in one order, in that order. */
+      /** The longest valid order of some of those operations. */
       readonly longestPrefix: readonly Operation[];
     }
   | { readonly ok: 'unknown'; readonly key: string };
 
 const defaultMaxSteps = 1_000_000;
-/** A good history takes about one step an operation; whatever takes many more is probably bad, in a place of its own. */
+/** A linearizable history takes about one step per operation. One that takes many more probably has a local failure. */
 const fewSteps = 50_000;
 
 /**
- * Checks a whole history. A key that fails is reported even when others could not be decided; `unknown` names the first
- * of those.
+ * Checks a whole history. A failing key is reported even if others were undecided. Otherwise `unknown` names the first
+ * undecided key.
  */
 export function checkHistory<State, Operation extends HistoryRecord = OperationRecord>(
   history: History<Operation>,
@@ -118,7 +118,7 @@ function failure<State, Operation extends Recorded>(
   maxSteps: number,
 ): Failure<Operation> {
   const few = [...shrink(operations, model, maxSteps)].sort((a, b) => a.invoked - b.invoked);
-  // Without footprint: with it, the search leaves a hopeless order before it gets stuck, and shows less of it.
+  // Searches without the footprint, because pruning abandons a hopeless order early and would show less of it.
   const { footprint: _, ...plain } = model;
   const { longest } = search(few, plain, Math.min(maxSteps, 100_000));
   return { operations: few, longestPrefix: longest };

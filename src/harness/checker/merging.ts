@@ -1,29 +1,30 @@
 /**
- * What a key of a leaderless bucket must hold once nothing is under way and all copies are equal, told from what its clients did alone.
+ * Checks the final value of a key in a leaderless bucket, using only the clients' history. Nothing may be in flight,
+ * and all replicas must be equal.
  *
- * 1. `invoked` and `completed` are stamps of one clock. `completed` is `Infinity` where the outcome is unknown: such a write may take
- *    effect at any later time, or never. What certainly did not happen is not among the writes.
- * 2. A value is written by one call, so that it names its write.
- * 3. A verdict is only what follows for certain: what could have been otherwise is no fault.
+ * 1. `invoked` and `completed` come from one clock. `completed` is `Infinity` if the outcome is unknown: such a write
+ *    may take effect at any later time, or never. Writes that definitely did not happen are omitted.
+ * 2. Each value is written by one call only, so a value identifies its write.
+ * 3. Only definite violations are reported. A result that some possible execution explains is accepted.
  */
 
 export type MergeWrite = {
   readonly invoked: number;
   readonly completed: number;
-  /** It was sent more than once: it may be carried out again at any time. */
+  /** The write may have been sent more than once, so it may be applied again at any time. */
   readonly mayRepeat: boolean;
-  /** What it leaves there; null: it only takes away. */
+  /** The value that the write stores, or null if it only removes values. */
   readonly value: string | null;
-  /** Values that its writer had seen, as the context said that went with it: these it replaces. */
+  /** The values in the write's causal context. The write replaces them. */
   readonly seen: readonly string[];
-  /** Values that it replaces, too, where the node that took it knew of them. */
+  /** Further values that the write replaces if its coordinator knew of them. */
   readonly mayReplace: 'everything' | readonly string[];
 };
 
 export type MergeFault<Write> = {
   readonly kind: 'lost' | 'back' | 'never written' | 'older' | 'miscounted';
   readonly value: string | null;
-  /** Those that show it. */
+  /** The writes that demonstrate the violation. */
   readonly writes: readonly Write[];
 };
 
@@ -34,7 +35,7 @@ const hadSeen = ({ seen }: MergeWrite, value: string): boolean => seen.includes(
 const mayHaveReplaced = (write: MergeWrite, value: string): boolean =>
   hadSeen(write, value) || write.mayReplace === 'everything' || write.mayReplace.includes(value);
 
-/** Values side by side, or the members of a set. */
+/** Checks siblings, or the members of a set. */
 export function faultsInValues<Write extends MergeWrite>(
   writes: readonly Write[],
   found: readonly string[],
@@ -44,7 +45,7 @@ export function faultsInValues<Write extends MergeWrite>(
     const writers = writes.filter((write) => write.value === value);
     const [only] = writers;
     if (only === undefined) faults.push({ kind: 'never written', value, writes: [] });
-    // Of several it is not known which one was seen.
+    // If several writes stored the value, it is not known which one was seen.
     if (only === undefined || writers.length > 1 || only.mayRepeat) continue;
     const replacer = writes.find((write) => isAnswered(write) && hadSeen(write, value));
     if (replacer !== undefined) faults.push({ kind: 'back', value, writes: [only, replacer] });
@@ -61,8 +62,8 @@ export function faultsInValues<Write extends MergeWrite>(
 }
 
 /**
- * The newest value; null: the key is not there. `skew`: by how much the clocks of nodes may differ. A write that had seen another one is
- * newer, whatever the clocks say.
+ * Checks a last-write-wins key. `found` is null if the key is absent. `skew` is the maximum clock skew between nodes. A
+ * write that has seen another write is newer regardless of the clocks.
  */
 export function faultsInNewest<Write extends MergeWrite>(
   writes: readonly Write[],
@@ -86,7 +87,10 @@ export function faultsInNewest<Write extends MergeWrite>(
 
 export type Increment = { readonly by: number; readonly isAcknowledged: boolean };
 
-/** A counter is the sum of what was acknowledged, and of what is unknown any part. `least` and `most` that it may be. */
+/**
+ * The minimum and maximum value of a counter: the sum of all acknowledged increments plus any subset of the unknown
+ * ones.
+ */
 export function boundsOfCount(increments: readonly Increment[]): { readonly least: number; readonly most: number } {
   let [least, most] = [0, 0];
   for (const { by, isAcknowledged } of increments) {

@@ -1,10 +1,11 @@
 /**
- * What a store must do, as three pure functions, and what may be known about it without running it.
+ * The checker's model of a store: three pure functions, and an optional static description of what each operation reads
+ * and writes.
  */
 import { assertNever } from '../../base/index.js';
 import type { OperationInput, OperationOutput, OperationRecord } from './history.js';
 
-/** What the search has to know of a record. */
+/** The fields of a record that the search needs. */
 export type Recorded = {
   readonly invoked: number;
   readonly completed: number;
@@ -12,46 +13,49 @@ export type Recorded = {
   readonly output: { readonly kind: string };
 };
 
-/** A sequential specification: of one key, unless it says otherwise. States are immutable. */
+/** A sequential specification, of one key unless stated otherwise. States are immutable. */
 export type Model<State, Operation extends Recorded = OperationRecord> = {
   /** The state before the first operation. */
   init(): State;
   /**
-   * The state after the operation, or undefined when this output is impossible in this state. An operation with an
-   * unknown outcome does what it would do if it took effect now; that is always possible.
+   * Returns the state after the operation, or undefined if this output is impossible in this state. An operation with
+   * an unknown outcome is applied as if it took effect now, which is always possible.
    */
   step(state: State, input: Operation['input'], output: Operation['output']): State | undefined;
-  /** The same text for equal states, different texts for different ones. */
+  /** A string that is equal for two states if and only if they are equal. */
   key(state: State): string;
-  /** Without it every verdict is the same, but large histories take longer and failing ones are not shrunk. */
+  /** Without a footprint the verdicts are the same, but large histories take longer and failing ones are not shrunk. */
   readonly footprint?: Footprint<State, Operation>;
 };
 
 export type Value = string | null;
 
-/** What the key of this number holds; undefined: anything. */
+/** States that the key with index `at` holds `value`. Undefined stands for any value. */
 export type Fact = { readonly at: number; readonly value: Value | undefined };
 
-/** As text; the value that stands for anything differs from every other. */
+/** Encodes a fact as a string. The wildcard's string differs from that of every value. */
 export const factText = ({ at, value }: Fact): string =>
   value === undefined ? `${at}` : value === null ? `${at}:` : `${at}=${value}`;
 
-/** What an operation touches. For models whose state is what each key holds. */
+/** The read set and write set of an operation, for models whose state is the value of each key. */
 export type Footprint<State, Operation extends Recorded = OperationRecord> = {
-  /** What each key holds, by number. */
+  /** The value of each key, by index. */
   values(state: State): readonly Value[];
   /**
-   * What it looks at: whether it is possible, what it leaves and what it answers depend on nothing else. With the only
-   * value that makes it possible, where there is one.
+   * The read set. Whether the operation is possible, what it writes and what it returns depend only on these keys. If
+   * only one value makes the operation possible, the fact names it.
    */
   needs(input: Operation['input'], output: Operation['output']): readonly Fact[];
-  /** What it may leave; all of it when it is known to have happened. */
+  /** The write set: the values that the operation may store. It stores all of them if it is known to have happened. */
   leaves(input: Operation['input'], output: Operation['output']): readonly Fact[];
-  /** Whether this value, at a key that it looks at, may be what it met; not so where nothing would have come of it. */
+  /**
+   * Whether the operation can have observed this value at a key in its read set. False for an unknown operation that
+   * would have had no effect with that value.
+   */
   mayMeet(value: Value, at: number, input: Operation['input'], output: Operation['output']): boolean;
 };
 
-/** A key that holds a text, or null when it is absent. */
+/** A register that holds a string, or null if the key is absent. */
 export const registerModel: Model<Value> = {
   init: () => null,
 
@@ -94,7 +98,7 @@ export const registerModel: Model<Value> = {
   },
 };
 
-/** The only value with which it is possible; undefined when there are more. */
+/** The only value with which the operation is possible, or undefined if there are several. */
 function neededBy(input: OperationInput, output: OperationOutput): Value | undefined {
   if (input.op === 'cas' && output.kind === 'ok') return input.expected;
   if (output.kind === 'unknown') return undefined;
@@ -102,7 +106,7 @@ function neededBy(input: OperationInput, output: OperationOutput): Value | undef
   return output.kind === 'ok' && output.found === false ? null : undefined;
 }
 
-/** Whether an operation that met `state` can have reported this. */
+/** Whether an operation that observed `state` can have returned this output. */
 function isSeen(state: string | null, output: OperationOutput): boolean {
   if (output.kind === 'unknown') return true;
   if (output.value !== undefined && output.value !== state) return false;

@@ -1,19 +1,20 @@
 /**
- * Which operations may be taken out of a history such that one that can be linearized still can be. So a failure that
- * is left is a failure of the whole, never one that the removal made.
+ * Determines which operations can be removed from a history such that a linearizable history stays linearizable. A
+ * failure that remains is then a failure of the whole history, never an artefact of the removal.
  *
- * Take an order that explains the whole history, and a write out of it. Whoever met its value there now meets the value
- * before. Blind operations do not care. Any other operation that is possible in the state the write leaves, and that
- * did not return before the write was called, may be one of those, and has to go too; when it writes itself, the same
- * holds for what it leaves. All that is left then meets the state it met before. An unknown compare-and-swap that met
- * another value than it expected changed nothing: it may as well never happen, so it may stay.
+ * Proof: take a linearization of the whole history and remove a write from it. An operation that observed its value now
+ * observes the previous value. Blind operations are unaffected. Any other operation that is possible in the state after
+ * the write, and that did not return before the write was called, may be such an observer and must be removed too. If
+ * that operation writes, the same applies to its own observers. Every remaining operation then observes the same state
+ * as before. An unknown compare-and-swap that found an unexpected value changed nothing. It might as well never happen,
+ * so it may stay.
  */
 import { type Fact, type Footprint, factText, type Model, type Recorded } from './model.js';
 
-/** Operations that are not blind, found by what they need. */
+/** An index of the operations that are not blind, by their read sets. */
 export class Observers<State, Operation extends Recorded> {
   private readonly byNeed = new Map<string, number[]>();
-  /** By key: all that look at it. */
+  /** For each key, all operations that read it. */
   private readonly byKey: number[][] = [];
 
   constructor(
@@ -32,15 +33,15 @@ export class Observers<State, Operation extends Recorded> {
     }
   }
 
-  /** The given operations and all that have to go with them. */
+  /** The given operations and all that must be removed with them. */
   closure(seeds: Iterable<number>): Set<number> {
     const gone = new Set(seeds);
-    // A Set is iterated in the order of insertion, including what is inserted meanwhile.
+    // A Set iterates in insertion order, including elements that are added during the iteration.
     for (const at of gone) for (const observer of this.of(at)) gone.add(observer);
     return gone;
   }
 
-  /** The operations that may have met what this one left. */
+  /** The operations that may have observed this write. */
   *of(write: number): Iterable<number> {
     const { input, output, invoked } = this.operations[write] as Operation;
     for (const left of this.footprint.leaves(input, output)) {
@@ -66,9 +67,9 @@ export class Observers<State, Operation extends Recorded> {
 }
 
 /**
- * The operations without the unknown writes whose effect no other operation can have met. Neither verdict changes:
- * what is left can be linearized if the whole can (above), and an order of what is left is one of the whole, in which
- * those never happened.
+ * Removes the unknown writes whose effect no other operation can have observed. The verdict does not change: the rest
+ * is linearizable if the whole is (see above), and a linearization of the rest is a linearization of the whole in which
+ * those writes never happened.
  */
 export function withoutUnseen<State, Operation extends Recorded>(
   operations: readonly Operation[],
@@ -81,7 +82,8 @@ export function withoutUnseen<State, Operation extends Recorded>(
     const isUnseen = (operation: Operation, at: number): boolean =>
       operation.completed === Number.POSITIVE_INFINITY && observers.of(at)[Symbol.iterator]().next().done === true;
     const seen = left.filter((operation, at) => !isUnseen(operation, at));
-    // An unknown compare-and-swap that went may have been the only one to look for another one's value.
+    // Repeats until nothing changes, because a removed compare-and-swap may have been the only observer of another
+    // unknown write.
     if (seen.length === left.length) return left;
     left = seen;
   }

@@ -1,23 +1,25 @@
 /**
- * The search for one order in which operations can have taken effect, on one key or on several that belong together: Wing and Gong's, with Lowe's
- * memory of configurations already tried ("Testing for linearizability", 2016).
+ * Searches for a linearization of the operations on one key, or on several connected keys. This is Wing and Gong's
+ * algorithm, with Lowe's memoization of tried configurations ("Testing for linearizability", 2016).
  *
- * Calls and returns of completed operations stand in a doubly linked list in the order of their stamps. The operations
- * that may take effect next are those whose call stands before the first return. Linearizing one takes its two events
- * out; when nothing fits, the last one is put back. Operations without a return (unknown outcome) stay outside the
- * list: they may be linearized any time after their call, or never, and are tried last.
- * Of several keys, an operation waits for those that have to come before it in any order (`forced-order.ts`).
+ * The calls and returns of completed operations form a doubly linked list in timestamp order. The candidates for the
+ * next position are the operations whose call precedes the first return. Linearizing one removes its two events. If no
+ * candidate fits, the search backtracks and restores the last one. Operations without a return (unknown outcome) stay
+ * outside the list. They may be linearized at any time after their call, or never, and are tried last.
  *
- * What keeps it from blowing up, none of which changes a verdict:
+ * With several keys, an operation also waits for those that must precede it in every linearization (`forced-order.ts`).
  *
- * 1. A completed operation that never changes anything and is possible now is linearized at once, with no way back: in
- *    any order that completes this one it can be moved here, for all others then still meet the states they met. (Not
- *    so a write that happens to change nothing now: in its later place it may undo another.)
- * 2. An unknown operation that would change nothing is not linearized: leaving it out gives the same order.
- * 3. Nor is one that is followed at once by an operation that would have been possible without it, and would have left
- *    the same: its effect is overwritten unseen, so it may as well never happen.
- * 4. Of unknown operations with equal inputs, the one called first goes first: it may stand wherever a later one may.
- * 5. What a key holds is not changed while operations remain that need it and none that could bring it back.
+ * Pruning rules, none of which changes a verdict:
+ * 1. A completed read-only operation that is possible now is linearized at once, with no backtracking point. In any
+ *    order that completes the current one it can be moved here, and all other operations still observe the same states.
+ *    (This does not hold for a write that happens to change nothing now, because in a later position it may undo
+ *    another write.)
+ * 2. An unknown operation that would change nothing is not linearized, because omitting it gives the same order.
+ * 3. Neither is an unknown operation whose immediate successor would be possible without it and leave the same state.
+ *    Its effect is overwritten unobserved, so it might as well never happen.
+ * 4. Among unknown operations with equal inputs, the one called first goes first, because it fits wherever a later one
+ *    does.
+ * 5. A key's value is not overwritten while some remaining operation needs it and none could restore it.
  */
 import { assert } from '../../base/index.js';
 import { forcedOrder } from './forced-order.js';
@@ -26,7 +28,10 @@ import { Tried } from './tried.js';
 
 export type SearchResult<Operation> = {
   readonly verdict: 'linearizable' | 'impossible' | 'gave up';
-  /** The longest order found; all of it when linearizable, but for unknown operations that did not happen. */
+  /**
+   * The longest order found. For a linearizable history it is complete, except for unknown operations that did not
+   * happen.
+   */
   readonly longest: readonly Operation[];
   readonly steps: number;
 };
@@ -40,7 +45,10 @@ export function search<State, Operation extends Recorded>(
   return new Search(operations, model).run(maxSteps);
 }
 
-/** The state before an unknown operation that was the last, when it was: nothing has met its effect yet (rule 3). */
+/**
+ * Set if the last operation linearized has an unknown outcome: the state before it. Nothing has observed its effect yet
+ * (rule 3).
+ */
 type Unmet<State> = { readonly before: State } | undefined;
 
 type Frame<State> = {
@@ -54,39 +62,42 @@ type Frame<State> = {
 const head = 0;
 const none = -1;
 
-/** Mutable, indexed by small numbers, because every step of the search goes through it. */
+/** The search state is mutable and indexed by small integers, because this is the hot path. */
 class Search<State, Operation extends Recorded> {
-  /** Completed operations, then unknown ones; each part in the order of calls. */
+  /** The completed operations, then the unknown ones, each part in call order. */
   private readonly operations: readonly Operation[];
   private readonly completedCount: number;
-  /** Positions of events, from 1; `end` is past the last. */
+  /** The list positions of each operation's call and return, counted from 1. `end` is one past the last. */
   private readonly callAt: Int32Array;
   private readonly returnAt: Int32Array;
   private readonly end: number;
   private readonly next: Int32Array;
   private readonly previous: Int32Array;
-  /** The operation whose call stands at a position; `none` for a return. */
+  /** The operation whose call is at each position, or `none` for a return. */
   private readonly callOf: Int32Array;
-  /** For an unknown operation, the one before it with the same input. */
+  /** For each unknown operation, the previous one with the same input (rule 4). */
   private readonly twin: Int32Array;
   private readonly isUsed: Uint8Array;
-  /** One bit for each unknown operation used. */
+  /** One bit for each unknown operation, set while it is linearized. */
   private readonly usedBits: Uint16Array;
 
   private readonly isRead: Uint8Array;
-  /** By operation: ids of facts. */
+  /** The fact ids of each operation's write set and read set. */
   private readonly leaves: (readonly number[])[] = [];
   private readonly needs: (readonly number[])[] = [];
-  /** By fact id: how many operations still to be linearized leave it, or need it. */
+  /** For each fact id, the number of remaining operations that store it, and that need it. */
   private readonly leaving: number[] = [];
   private readonly needing: number[] = [];
   private readonly factIds = new Map<string, number>();
-  /** By key: the id of the fact that it holds anything. */
+  /** For each key, the id of its wildcard fact. */
   private readonly anything: number[] = [];
-  /** By state id: the fact that is true of each key; filled when it is asked for. */
+  /** For each state id, the fact that holds for each key. Filled lazily. */
   private readonly factsByState: (readonly number[])[] = [];
 
-  /** By operation: those that have to come later, and how many of those before it remain. Both empty where one key alone is looked at. */
+  /**
+   * For each operation, its forced successors and the number of its remaining forced predecessors. Both are empty for a
+   * single key.
+   */
   private readonly later: number[][] = [];
   private readonly waitsFor: number[] = [];
   private isContradictory = false;
@@ -151,7 +162,7 @@ class Search<State, Operation extends Recorded> {
     return result('linearizable');
   }
 
-  /** Calls before returns where stamps are equal: such operations overlap. */
+  /** At equal timestamps, calls sort before returns, so that such operations are concurrent. */
   private placeEvents(): void {
     const events = this.operations.flatMap((each, operation) => [
       { stamp: each.invoked, operation, isReturn: false },
@@ -236,7 +247,7 @@ class Search<State, Operation extends Recorded> {
     return facts;
   }
 
-  /** Whether some operation needs what nothing ever leaves. */
+  /** Whether some operation needs a value that is neither initial nor stored by any operation. */
   private isBeyondReach(): boolean {
     const { footprint } = this.model;
     if (footprint === undefined) return false;
@@ -249,12 +260,12 @@ class Search<State, Operation extends Recorded> {
     );
   }
 
-  /** Whether an operation that remains may leave this fact at this key. */
+  /** Whether a remaining operation may store this fact at this key. */
   private comesBack(fact: number, at: number): boolean {
     return this.leaving[fact] !== 0 || this.leaving[this.anything[at] as number] !== 0;
   }
 
-  /** Whether what a key held is gone for good, and an operation that remains needs it. */
+  /** Whether the last step overwrote a value that a remaining operation needs and none can restore (rule 5). */
   private isLost(before: State, beforeId: number): boolean {
     if (this.stateId === beforeId || this.model.footprint === undefined) return false;
     const now = this.factsOf(this.state, this.stateId);
@@ -286,7 +297,7 @@ class Search<State, Operation extends Recorded> {
     return position;
   }
 
-  /** Whether the operation is possible now; then `found` is the state it leaves. */
+  /** Whether the operation is possible now. If so, `found` is set to the resulting state. */
   private fits(operation: number): boolean {
     if ((this.waitsFor[operation] ?? 0) > 0) return false;
     const { input, output } = this.operations[operation] as Operation;
@@ -308,7 +319,7 @@ class Search<State, Operation extends Recorded> {
     return none;
   }
 
-  /** The first operation that may be next, of those that stand after `after` in the order of trying. */
+  /** The first candidate that fits, among those that come after `after` in the search order. */
   private findNext(after: number, barrier: number): number {
     const isInList = after < this.completedCount;
     if (isInList) {
@@ -327,7 +338,7 @@ class Search<State, Operation extends Recorded> {
     return none;
   }
 
-  /** Takes the operation that was just found to fit; false when nothing can come of it. */
+  /** Linearizes the operation that `fits` just accepted. Returns false if this is a dead end. */
   private linearize(operation: number, isForced: boolean): boolean {
     const { state, stateId, unmet } = this;
     this.stack.push({ operation, state, stateId, unmet, isForced });
@@ -341,7 +352,10 @@ class Search<State, Operation extends Recorded> {
     return this.tried.add(this.place(), this.usedBits);
   }
 
-  /** Puts back the last operation there was a choice about, and says which; `none` when there is no other choice. */
+  /**
+   * Undoes operations up to and including the last one that was a choice, and returns it. Returns `none` if no choice
+   * is left.
+   */
   private backtrack(): number {
     this.keepLongest();
     for (let frame = this.stack.pop(); frame !== undefined; frame = this.stack.pop()) {
@@ -384,8 +398,9 @@ class Search<State, Operation extends Recorded> {
   }
 
   /**
-   * Lowe's pair of linearized set and state, as text, but for unknown operations. The completed operations that remain
-   * are those called before the first return that remains, and all called after it; so the former alone say which.
+   * Lowe's configuration (the linearized set and the state) as a string, without the unknown operations. Every
+   * completed operation called after the first remaining return is still remaining, so the remaining calls before that
+   * return identify the set.
    */
   private place(): string {
     let text = `${this.stateId}:`;

@@ -1,7 +1,8 @@
 /**
- * A read of all keys says what there was at one moment, so that what came before it no longer matters: a history is good only if what follows
- * such a read can follow from there. What was under way meanwhile may have happened before, and so may happen or not. Short sections between
- * reads fail at once where a search through all that came before would take long, and leave little to read.
+ * Finds a failure in a short section of a multi-key history. A read of all keys is a snapshot, which makes earlier
+ * operations irrelevant: the history is linearizable only if the operations after such a read are possible from that
+ * state. Operations concurrent with the read may have happened before it, so they are treated as unknown. A short
+ * section fails quickly where a search through the whole history would take long, and gives a short report.
  */
 import { lowest } from '../../base/index.js';
 import type { Model, Value } from './model.js';
@@ -12,16 +13,16 @@ import type { Together } from './several-keys.js';
 type State = readonly Value[];
 
 export type Section<Original> = {
-  /** The read that it begins with. */
+  /** The read with which the section begins. */
   readonly start: Together<Original>;
-  /** The keys as they were then. */
+  /** The model, with that read's values as its initial state. */
   readonly model: Model<State, Together<Original>>;
   readonly operations: readonly Together<Original>[];
 };
 
 const maxReads = 12;
 
-/** A section that fails, and ends at this stamp; undefined when none is found. */
+/** Returns a failing section that ends at the timestamp `end`, or undefined if none is found. */
 export function failingSection<Original>(
   operations: readonly Together<Original>[],
   model: Model<State, Together<Original>>,
@@ -42,7 +43,7 @@ export function failingSection<Original>(
   return undefined;
 }
 
-/** The first return that this order, the longest that was found, has no place for. */
+/** The earliest return time among the operations that are missing from the longest order found. */
 export function stuckAt<Original>(
   operations: readonly Together<Original>[],
   longest: readonly Together<Original>[],
@@ -51,7 +52,7 @@ export function stuckAt<Original>(
   return lowest(operations.filter((operation) => !placed.has(operation)).map(({ completed }) => completed));
 }
 
-/** What a read of all keys has seen; undefined: it is none. */
+/** The state that a read of all keys saw, or undefined if the operation is not such a read. */
 function stateIn<Original>({ input, output }: Together<Original>, keyCount: number): State | undefined {
   if (output.kind !== 'ok' || output.branch !== 'then') return undefined;
   const values = new Map<number, Value>();
@@ -64,7 +65,7 @@ function stateIn<Original>({ input, output }: Together<Original>, keyCount: numb
   return Array.from({ length: keyCount }, (_, at) => values.get(at) as Value);
 }
 
-/** What may have happened after this read, as it was known at the stamp `end`. */
+/** The operations that may have happened after this read, as known at the timestamp `end`. */
 function between<Original>(
   operations: readonly Together<Original>[],
   read: Together<Original>,

@@ -1,4 +1,4 @@
-/** What a store of several keys must do when operations may be about more than one of them. A key is known by its number here. */
+/** The sequential specification of a store with multi-key transactions. Keys are identified by index. */
 import { assert, assertNever } from '../../base/index.js';
 import { type HistoryRecord, isTransaction, type OperationRecord } from './history.js';
 import type { Fact, Model, Recorded, Value } from './model.js';
@@ -21,7 +21,7 @@ type Input = {
   readonly elseDo: readonly Operation[];
 };
 
-/** A record with its keys numbered; one of a single key is a transaction, too. */
+/** A record with indexes in place of keys. A single-key operation is represented as a transaction too. */
 export type Together<Original> = Recorded & {
   readonly input: Input;
   readonly output: TransactionOutput;
@@ -54,7 +54,10 @@ export function together<Original extends HistoryRecord>(
   };
 }
 
-/** Two texts of one number would hide what an increment has met. */
+/**
+ * Whether the value is a non-canonical spelling of a number. Two spellings of one number would hide which value an
+ * increment observed.
+ */
 const isOddNumber = (value: string): boolean => {
   const number = numberIn(value);
   return !Number.isNaN(number) && String(number) !== value;
@@ -105,7 +108,7 @@ function holds(comparison: Comparison, value: Value): boolean {
   return 'isAtLeast' in comparison ? number >= comparison.isAtLeast : number <= comparison.isAtMost;
 }
 
-/** What it leaves; undefined: it cannot be done. */
+/** The key's value after the operation, or undefined if the operation is impossible. */
 function leftBy(operation: Operation, value: Value): Value | undefined {
   if (operation.op === 'get') return value;
   if (operation.op === 'put') return operation.value;
@@ -140,15 +143,15 @@ function step(state: State, input: Input, output: TransactionOutput): State | un
 
 const isWrite = ({ op }: Operation): boolean => op !== 'get';
 
-/** The only value that it may have met; undefined: there are more. */
+/** The only value that the operation can have observed, or undefined if there are several. */
 function metBy(operation: Operation, { value, found }: KeyOutcome): Value | undefined {
   if (operation.op !== 'increment') return value ?? (value === null || found === false ? null : undefined);
   const number = numberIn(value ?? null) - operation.by;
-  // What comes to the amount itself has met 0, or nothing.
+  // An increment whose result equals its amount observed either 0 or an absent key.
   return number === 0 || Number.isNaN(number) ? undefined : String(number);
 }
 
-/** Whether what it leaves or answers depends on what is there. */
+/** Whether the operation's effect or result depends on the current value. */
 const looks = (operation: Operation, { value, found }: KeyOutcome): boolean =>
   operation.op === 'increment' || found !== undefined || value !== undefined;
 
@@ -194,7 +197,7 @@ function mayMeet(value: Value, at: number, input: Input, output: TransactionOutp
   });
 }
 
-/** Of so many keys, all of them absent in the beginning. */
+/** The model of `keyCount` keys, all initially absent. */
 export const severalKeysModel = <Original>(keyCount: number): Model<State, Together<Original>> => ({
   init: () => new Array<Value>(keyCount).fill(null),
   step,

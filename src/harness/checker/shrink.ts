@@ -1,12 +1,12 @@
 /**
- * Makes a failing history small enough for a person to read. Every step keeps two things: the rest fails, and it fails
- * because the whole does (see removal.ts).
+ * Shrinks a failing history until it is small enough to read. Every step preserves two properties: the rest still
+ * fails, and it fails because the whole does (see removal.ts).
  */
 import type { Footprint, Model, Recorded } from './model.js';
 import { Observers, withoutUnseen } from './removal.js';
 import { search } from './search.js';
 
-/** A part of the operations that cannot be linearized either. Stops early after about `maxSteps`. */
+/** Returns a subset of the operations that is not linearizable either. Stops early after about `maxSteps`. */
 export function shrink<State, Operation extends Recorded>(
   operations: readonly Operation[],
   model: Model<State, Operation>,
@@ -23,11 +23,14 @@ export function shrink<State, Operation extends Recorded>(
   };
   const { part, originals } = shortestPrefix(operations, footprint, fails);
   const few = removeInChunks(withoutUnseen(part, model), footprint, fails);
-  // As they were recorded: an outcome that the cut made unknown is known again, which only rules out more orders.
+  // Restores the recorded outcomes that the cut made unknown, which can only rule out more orders.
   return few.map((operation) => originals.get(operation) ?? operation);
 }
 
-/** The earliest stamp at which the history as it stood fails, as far as so many steps for each stamp tell; undefined: none. */
+/**
+ * The earliest timestamp at which the history's prefix fails, as far as `maxSteps` per prefix can show. Undefined if
+ * none is found.
+ */
 export function earliestFailure<State, Operation extends Recorded>(
   operations: readonly Operation[],
   model: Model<State, Operation>,
@@ -45,7 +48,7 @@ type Prefix<Operation> = {
   readonly end?: number;
 };
 
-/** The history as it stood at the earliest stamp at which it already failed. A prefix of a good history is good. */
+/** Finds the shortest failing prefix by binary search. A prefix of a linearizable history is linearizable. */
 function shortestPrefix<State, Operation extends Recorded>(
   operations: readonly Operation[],
   footprint: Footprint<State, Operation>,
@@ -67,7 +70,9 @@ function shortestPrefix<State, Operation extends Recorded>(
   return best;
 }
 
-/** What was known at `stamp`: a write that had not returned by then was unknown, and a read had seen nothing. */
+/**
+ * The history as known at `stamp`. A write that had not returned by then becomes unknown, and such a read is dropped.
+ */
 function cut<State, Operation extends Recorded>(
   operations: readonly Operation[],
   stamp: number,
@@ -87,7 +92,10 @@ function cut<State, Operation extends Recorded>(
   return { part, originals };
 }
 
-/** Takes out runs of operations, with what has to go with them; shorter and shorter runs, until no single one can go. */
+/**
+ * Delta debugging: removes chunks of operations together with their observers, halving the chunk size until no single
+ * operation can be removed.
+ */
 function removeInChunks<State, Operation extends Recorded>(
   operations: readonly Operation[],
   footprint: Footprint<State, Operation>,

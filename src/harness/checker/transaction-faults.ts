@@ -1,4 +1,4 @@
-/** What is wrong with the record of a transaction that may have come from anywhere; undefined when nothing is. */
+/** Validates an untrusted transaction record. The result is what is wrong with it, or undefined if it is valid. */
 
 type Fields = Readonly<Record<string, unknown>>;
 

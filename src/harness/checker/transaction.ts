@@ -1,11 +1,13 @@
 /**
- * What clients did to several keys at once, as the checker wants it. A transaction compares, and does one of two lists of operations; a read
- * of several keys is one that compares nothing. Everything in it sees what was there before it, and each list writes a key once at most.
+ * The record of a multi-key operation in a history. A transaction evaluates its comparisons and then runs one of two
+ * lists of operations. A multi-key read is a transaction without comparisons. Everything in a transaction sees the
+ * state before it, and each list writes a key at most once.
  *
- * A comparison of revisions is recorded as one of the value that had this revision. That is the same only where no value returns to a key.
+ * A revision comparison is recorded as a comparison with the value that had that revision. The two are equivalent only
+ * if a key never returns to an earlier value.
  */
 
-/** The key holds this text, or nothing (null), or another one; or a whole number in these bounds. */
+/** Compares a key's value with a string, with absence (null), or with an integer bound. */
 export type KeyComparison =
   | { readonly key: string; readonly is: string | null }
   | { readonly key: string; readonly isNot: string | null }
@@ -16,23 +18,27 @@ export type KeyOperation =
   | { readonly op: 'get'; readonly key: string }
   | { readonly op: 'put'; readonly key: string; readonly value: string }
   | { readonly op: 'delete'; readonly key: string }
-  /** A key that is not there counts from 0. */
+  /** An absent key counts as 0. */
   | { readonly op: 'increment'; readonly key: string; readonly by: number };
 
-/** What is known of one operation: what a get read or an increment came to, and whether a get or a delete met a value. */
+/**
+ * The known result of one operation: the value that a get read or an increment produced, and whether a get or a delete
+ * found a value.
+ */
 export type KeyOutcome = { readonly value?: string | null; readonly found?: boolean };
 
 export type TransactionInput = {
   readonly comparisons: readonly KeyComparison[];
-  /** Where all comparisons hold. */
+  /** Runs if all comparisons hold. */
   readonly thenDo: readonly KeyOperation[];
   readonly elseDo: readonly KeyOperation[];
 };
 
 /**
- * - `ok`: the operations of this branch were done; `outcomes` are theirs, in the same order.
- * - `refused`: one of them cannot be done, as an increment of what is no number. Nothing was changed.
- * - `unknown`: it may have happened, may yet, or never will.
+ * The result of a transaction.
+ * - `ok`: the operations of this branch were applied. `outcomes` has their results, in the same order.
+ * - `refused`: one operation was impossible, such as an increment of a non-numeric value. Nothing was changed.
+ * - `unknown`: the transaction may have happened, may happen later, or may never happen.
  */
 export type TransactionOutput =
   | { readonly kind: 'ok'; readonly branch: 'then' | 'else'; readonly outcomes: readonly KeyOutcome[] }
@@ -47,11 +53,11 @@ export type TransactionRecord = {
   readonly output: TransactionOutput;
 };
 
-/** Every key that it names; some more than once. */
+/** Every key that the transaction names, possibly with duplicates. */
 export const keysOf = ({ comparisons, thenDo, elseDo }: TransactionInput): readonly string[] =>
   [...comparisons, ...thenDo, ...elseDo].map(({ key }) => key);
 
-/** The whole number that a value is the text of; NaN: it is none. */
+/** Parses a value as an integer. Returns NaN if it is not one. */
 export function numberIn(value: string | null): number {
   const number = value !== null && /^-?\d{1,16}$/.test(value) ? Number(value) : Number.NaN;
   return Number.isSafeInteger(number) ? number : Number.NaN;

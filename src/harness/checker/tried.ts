@@ -1,11 +1,12 @@
 /**
- * Configurations that a search has tried: a state with the completed operations that remain, and the unknown operations used so far, as bits.
- * Whatever can follow can also follow where fewer of these were used. So only those with the fewest are kept, and others are not tried.
+ * The configurations that a search has tried. A configuration is a state, the remaining completed operations, and a bit
+ * set of the unknown operations used so far. Every continuation is also possible from a configuration that used only a
+ * subset of those unknown operations. Only the minimal sets are therefore kept, and their supersets are not tried.
  */
 export class Tried {
   private readonly used = new Map<string, Uint16Array[]>();
 
-  /** False when there is no need to try this one. */
+  /** Records a configuration. Returns false if it need not be tried. */
   add(place: string, used: Uint16Array): boolean {
     const known = this.used.get(place);
     if (known === undefined) {

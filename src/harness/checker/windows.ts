@@ -1,7 +1,7 @@
 /**
- * Failures are local as a rule: a few operations close in time contradict each other, whatever came before and after.
- * Looking at short stretches finds them at once where a search through all that came before would have to try every way
- * in which dozens of unknown operations may have gone.
+ * Finds a failure in a short window of the history. Most failures are local: a few operations close in time contradict
+ * each other regardless of the rest. Searching short windows finds them quickly, where a full search would have to try
+ * every outcome of dozens of unknown operations.
  */
 import type { Footprint, Model, Recorded } from './model.js';
 import { search } from './search.js';
@@ -10,7 +10,7 @@ import { Writers } from './writers.js';
 const sizes = [16, 64, 256];
 const maxSteps = 10_000;
 
-/** A stretch of the operations that fails, and only because the whole does; undefined when none is found. */
+/** Returns a window of the operations that fails only because the whole history does, or undefined if none is found. */
 export function failingWindow<State, Operation extends Recorded>(
   operations: readonly Operation[],
   model: Model<State, Operation>,
@@ -34,8 +34,9 @@ export function failingWindow<State, Operation extends Recorded>(
 }
 
 /**
- * The failure that is not local in time: an answer that needs a value all of whose writers returned before a blind write
- * was called, which itself returned before the answer was asked for. Each is given with its writers and that write.
+ * Finds stale reads, the one failure that is not local in time. A read is stale if all writers of its value returned
+ * before a blind write was called, and that write returned before the read was called. Yields each such read with those
+ * writers and that write.
  */
 function* staleReads<State, Operation extends Recorded>(
   byCall: readonly Operation[],
@@ -60,11 +61,11 @@ function* staleReads<State, Operation extends Recorded>(
 
 type BlindWrites<Operation> = {
   readonly writes: readonly Operation[];
-  /** By position in `writes`: of this one and those called after it, the one that returned first. */
+  /** For each index in `writes`, the write that returned first among that one and all called after it. */
   readonly firstToReturn: readonly Operation[];
 };
 
-/** Of one key. */
+/** The blind writes of one key. */
 function blindWrites<State, Operation extends Recorded>(
   byCall: readonly Operation[],
   at: number,
@@ -81,7 +82,7 @@ function blindWrites<State, Operation extends Recorded>(
   return { writes, firstToReturn };
 }
 
-/** The position of the first operation called after `stamp`; the length when there is none. */
+/** The index of the first operation called after `stamp`, or the length if there is none. */
 function firstCalledAfter(byCall: readonly Recorded[], stamp: number): number {
   let [low, high] = [0, byCall.length];
   while (low < high) {
@@ -93,8 +94,8 @@ function firstCalledAfter(byCall: readonly Recorded[], stamp: number): number {
 }
 
 /**
- * Those of the window that cannot have met a write outside it, nor one that has to go for that reason itself. So all
- * that are left meet what they met in the whole (see removal.ts).
+ * Removes from the window every operation that may have observed a write outside it, and repeats until nothing changes.
+ * Each remaining operation then observes what it did in the whole history (see removal.ts).
  */
 function closed<State, Operation extends Recorded>(
   window: readonly Operation[],

@@ -1,6 +1,6 @@
 import { type Fact, type Footprint, factText, type Recorded } from './model.js';
 
-/** Operations by what they may leave. */
+/** An index of operations by their write sets. */
 export class Writers<State, Operation extends Recorded> {
   private readonly byFact = new Map<string, Operation[]>();
 
@@ -14,7 +14,7 @@ export class Writers<State, Operation extends Recorded> {
     }
   }
 
-  /** Those that may have left this value at this key. */
+  /** The operations that may have stored this value at this key. */
   of(fact: Fact): readonly Operation[] {
     const exactly = this.byFact.get(factText(fact)) ?? [];
     const anything = this.byFact.get(factText({ at: fact.at, value: undefined }));

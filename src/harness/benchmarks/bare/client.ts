@@ -1,10 +1,13 @@
-/** Puts to the bare programs, to each in turn. */
+/** The benchmark client of the bare programs. It sends puts to them round robin. */
 import type { Bus } from '../../../protocol/transport/index.js';
 import { BrokerRequests } from '../jetstream/broker-request.js';
 import type { PeerClient } from '../peer.js';
 import { batchOf, memberCount, subjectOf } from './messages.js';
 
-/** Loading larger values is no batch that anybody measures, and RocksDB would be busy with them for long. */
+/**
+ * Larger values are loaded one by one: no workload measures such batches, and they would keep RocksDB busy for a long
+ * time.
+ */
 const maxBatchValueBytes = 256;
 
 const lacking = (): never => {

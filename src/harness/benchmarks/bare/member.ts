@@ -1,7 +1,8 @@
 /**
- * One of three bare programs: the floor of whatever keeps three replicas over NATS, in Node. It passes each message of a client on to the
- * other two, and answers once it and one of them have it on the disk. It has no consensus, no checksums, and nothing to read from. Only the
- * keys of batches go into RocksDB as well, once each and without anybody waiting.
+ * One of three bare programs: a baseline for the minimum cost of keeping three replicas over NATS in Node. It forwards
+ * each client message to the other two and responds once it and one of them have synced the message to disk. It has no
+ * consensus, no checksums and no reads. Only the keys of batches are also written to RocksDB, once each and in the
+ * background.
  */
 import { constants, openSync, writeFileSync, writev } from 'node:fs';
 import { join } from 'node:path';
@@ -10,9 +11,9 @@ import { type BusMessage, connectNats } from '../../../protocol/transport/index.
 import { type EngineBatch, openEngine } from '../../../storage/engine/index.js';
 import { memberCount, pairsIn, subjectOf } from './messages.js';
 
-/** It is written round and round, as the segments of a log are. */
+/** The size of the log file, which is overwritten cyclically like recycled WAL segments. */
 const logBytes = 128 * 1024 * 1024;
-/** Of one write. Linux takes 1,024 pieces. */
+/** Linux accepts at most 1,024 buffers in one `writev`. */
 const maxMessagesOfWrite = 64;
 
 const [url = '', directory = '', numberText = ''] = process.argv.slice(2);
@@ -69,7 +70,7 @@ function storeNext(error?: Error): void {
   batch?.write(false, storeNext);
 }
 
-/** By their numbers, what waits for the first of the others. */
+/** Callbacks that wait for the first follower's acknowledgement, by reply subject. */
 const unconfirmed = new Map<string, () => void>();
 const inbox = bus.newInbox();
 let lastNumber = 0;

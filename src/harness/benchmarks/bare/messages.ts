@@ -1,4 +1,4 @@
-/** What the bare programs and their client say to each other. A batch is `(key bytes:u16 value bytes:u32 key value)*`. */
+/** The messages between the bare programs and their client. A batch is `(key bytes:u16 value bytes:u32 key value)*`. */
 
 export const memberCount = 3;
 const pairHeadBytes = 6;

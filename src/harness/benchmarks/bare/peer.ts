@@ -1,4 +1,4 @@
-/** Three bare programs (`member.ts`) and one nats-server on this machine. */
+/** Runs three bare programs (`member.ts`) and one nats-server on this machine. */
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { emptyBytes, pause, systemClock } from '../../../base/index.js';

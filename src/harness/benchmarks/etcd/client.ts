@@ -1,4 +1,4 @@
-/** etcd over its own gRPC protocol, a connection to each member, as etcd's Go client has. */
+/** The benchmark client of etcd. Like etcd's Go client, it uses gRPC with one connection per member. */
 import { RingraftError } from '../../../base/index.js';
 import { type PeerClient, PeerError } from '../peer.js';
 import type { Dataset, ReadLevel } from '../workload.js';
@@ -17,7 +17,10 @@ import {
   methods,
 } from './messages.js';
 
-/** Round robin, which etcd's Go client does; or everything to the leader, which saves the others a step. */
+/**
+ * `spread` is round robin, as in etcd's Go client. `leader` sends everything to the leader, which saves a forwarding
+ * hop.
+ */
 const routes = ['spread', 'leader'] as const;
 
 export async function connectEtcd(servers: readonly string[]): Promise<PeerClient> {
@@ -72,11 +75,11 @@ class EtcdClient implements PeerClient {
   }
 
   async scan({ prefix }: Dataset, from: string, limit: number): Promise<number> {
-    // `0` comes after `/`.
+    // `0` is the character after `/`, so the range ends with the dataset.
     return decodeRange(await this.call(methods.range, encodeRange({ key: from, end: `${prefix}0`, limit }))).length;
   }
 
-  /** One stream on each connection for all its watches, as etcd's Go client has it. */
+  /** As in etcd's Go client, all watches of a connection share one stream. */
   async watch({ prefix }: Dataset, watchers: number, onPut: (key: string) => void): Promise<() => Promise<void>> {
     let created = 0;
     const streams: GrpcStream[] = [];

@@ -1,4 +1,4 @@
-/** Frames of HTTP/2 (RFC 9113) as bytes, as far as a gRPC client needs them. */
+/** Encodes and decodes the HTTP/2 frames (RFC 9113) that a gRPC client needs. */
 export const frameTypes = {
   data: 0,
   headers: 1,
@@ -67,13 +67,13 @@ export const settingsIn = (payload: Buffer): readonly (readonly [name: number, v
     payload.readUInt32BE(6 * at + 2),
   ]);
 
-/** Content of a DATA frame without its padding. */
+/** The content of a DATA frame without its padding. */
 export function contentOf({ flags: flag, payload }: Frame): Buffer {
   if ((flag & flags.padded) === 0) return payload;
   return payload.subarray(1, payload.length - (payload[0] ?? 0));
 }
 
-/** Cuts a stream of bytes into frames; payloads are views. */
+/** Splits a byte stream into frames. Payloads are views, not copies. */
 export class FrameReader {
   private rest: Buffer = Buffer.alloc(0);
 

@@ -1,12 +1,12 @@
 /**
- * A gRPC connection for unary calls and for streams in both directions, written for this comparison: with node:http2 a call cost 56 us of CPU, which is more
- * than etcd itself needs for many of them, and the client would have been what is measured.
+ * A minimal gRPC connection for unary calls and bidirectional streams. With node:http2 a call costs 56 us of CPU, more
+ * than etcd itself needs for many calls, so the benchmark would measure the client.
  *
  * Invariants:
- * 1. Never more is sent than the windows of the connection and of the stream allow (RFC 9113, 5.2).
- * 2. Streams begin in the order of their numbers: a block of headers goes out when its number is given.
- * 3. A call succeeds only with a whole message and the end of its stream; gRPC errors come without a message. Their text
- *    is not read: it stands in the server's log.
+ * 1. It never sends more than the flow-control windows of the connection and the stream allow (RFC 9113, 5.2).
+ * 2. Streams are opened in the order of their ids: the header block is sent when the id is assigned.
+ * 3. A call succeeds only with a complete message and the end of its stream. gRPC errors carry no message. Their text
+ *    is not decoded, and can be found in the server's log.
  */
 import { connect as connectSocket, type Socket } from 'node:net';
 import { RingraftError } from '../../../base/index.js';
@@ -31,9 +31,9 @@ import { RequestHeaders } from './request-headers.js';
 const preface = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
 const usualWindow = 65_535;
 const largestWindow = 2 ** 31 - 1;
-/** Windows are opened again after so many bytes. */
+/** A WINDOW_UPDATE is sent after this many received bytes. */
 const renewAfterBytes = 2 ** 28;
-/** A compression flag and the length. */
+/** The size of a gRPC message prefix: a compression flag and the length. */
 const messagePrefix = 5;
 const connectTimeoutMs = 10_000;
 
@@ -41,11 +41,11 @@ type Call = {
   readonly resolve: (message: Buffer) => void;
   readonly reject: (error: Error) => void;
   readonly chunks: Buffer[];
-  /** What may still be sent on this stream. */
+  /** The stream's flow-control window: the bytes that may still be sent. */
   window: number;
-  /** What has not been sent yet. */
+  /** The bytes that have not been sent yet. */
   left: Buffer;
-  /** Of a stream: messages come and go until it is closed. */
+  /** Set for a bidirectional stream, which exchanges messages until it is closed. */
   readonly onMessage?: (message: Buffer) => void;
   received: number;
 };
@@ -62,7 +62,7 @@ function framed(message: Uint8Array): Buffer {
 
 export class GrpcConnection {
   private readonly calls = new Map<number, Call>();
-  /** Streams whose messages have not been sent whole, in their order. */
+  /** The streams with unsent bytes, in order. */
   private readonly unsent = new Set<number>();
   private readonly reader = new FrameReader();
   private readonly headers: RequestHeaders;
@@ -93,7 +93,7 @@ export class GrpcConnection {
     this.send(windowUpdate(0, largestWindow - usualWindow));
   }
 
-  /** To `host:port`. */
+  /** `server` is `host:port`. */
   static connect(server: string): Promise<GrpcConnection> {
     const [host = '', port = ''] = server.split(':');
     return new Promise((resolve, reject) => {
@@ -110,7 +110,7 @@ export class GrpcConnection {
     });
   }
 
-  /** The message of the answer. */
+  /** Makes a unary call and resolves with the response message. */
   call(path: string, message: Uint8Array): Promise<Buffer> {
     return new Promise((resolve, reject) => {
       if (this.ended !== undefined) {
@@ -122,7 +122,7 @@ export class GrpcConnection {
     });
   }
 
-  /** `onEnd` is called when the other side ends it, or the connection is lost. */
+  /** Opens a bidirectional stream. `onEnd` is called when the server ends it or the connection is lost. */
   stream(path: string, onMessage: (message: Buffer) => void, onEnd: (error: Error) => void): GrpcStream {
     if (this.ended !== undefined) throw this.ended;
     const resolve = (): void => onEnd(new PeerError('CLOSED', 'etcd ended the stream'));
@@ -154,7 +154,7 @@ export class GrpcConnection {
     this.socket.destroy();
   }
 
-  /** As much of a message as the windows allow; true: all of it. */
+  /** Sends as much of a message as the windows allow. Returns true if all of it was sent. */
   private sendOf(stream: number, call: Call): boolean {
     while (call.left.length > 0) {
       const length = Math.min(call.left.length, this.maxFrameBytes, this.window, call.window);
@@ -186,7 +186,7 @@ export class GrpcConnection {
     }
   }
 
-  /** All of a turn goes out in one write. */
+  /** All frames queued in one tick go out in one write. */
   private send(bytes: Buffer): void {
     if (this.out.length === 0) process.nextTick(() => this.flush());
     this.out.push(bytes);
@@ -204,7 +204,7 @@ export class GrpcConnection {
         this.onData(frame);
         return;
       case frameTypes.headers:
-        // Those of an answer begin it or end it.
+        // A HEADERS frame either starts a response or, as trailers, ends it.
         if ((frame.flags & flags.endStream) !== 0) this.onStreamEnd(frame.stream);
         return;
       case frameTypes.reset:

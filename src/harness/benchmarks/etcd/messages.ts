@@ -1,6 +1,6 @@
 /**
- * The few messages of etcd's v3 API that are needed, by field number (etcd's rpc.proto and kv.proto). Whatever else an
- * answer holds is passed over.
+ * Encodes and decodes the few messages of etcd's v3 API that the benchmark needs, by field number (etcd's rpc.proto and
+ * kv.proto). Other fields of a response are skipped.
  */
 import { Reader, Writer } from '../../../protocol/proto/index.js';
 
@@ -12,16 +12,16 @@ export const methods = {
   watch: '/etcdserverpb.Watch/Watch',
 } as const;
 
-/** Tag of a field whose value has a length, and of one that is a number. */
+/** The protobuf tags of a length-delimited field and of a varint field. */
 const bytesField = (number: number): number => (number << 3) | 2;
 const numberField = (number: number): number => number << 3;
 
 export type RangeRequest = {
   readonly key: string;
-  /** First key that is not read any more; undefined: the one key. */
+  /** The exclusive end of the range. If undefined, only `key` is read. */
   readonly end?: string;
   readonly limit?: number;
-  /** From the member that is asked, without asking the others. */
+  /** The member that receives the request serves it locally, without a quorum. */
   readonly serializable?: boolean;
 };
 
@@ -41,8 +41,8 @@ export const encodeRange = (request: RangeRequest): Uint8Array => rangeTo(Writer
 export const encodePut = (key: string, value: Uint8Array): Uint8Array => putTo(Writer.create(), key, value).finish();
 
 /**
- * `compare` (1) says of each key that must be there that its version (target 0) is greater (result 1) than 0; `success` (2) holds the
- * operations, each a range (1) or a put (2).
+ * Encodes a TxnRequest. `compare` (1) requires for each key of `present` that its version (target 0) is greater (result
+ * 1) than 0. `success` (2) holds the operations, each a range (1) or a put (2).
  */
 export function encodePuts(keys: readonly string[], value: Uint8Array, present: readonly string[] = []): Uint8Array {
   const writer = Writer.create();
@@ -70,7 +70,7 @@ export function encodeRanges(keys: readonly string[]): Uint8Array {
   return writer.finish();
 }
 
-/** Calls `field` with the number of each field; what it does not read is skipped. */
+/** Calls `field` with the number of each field. If it returns false, the field is skipped. */
 function eachField(bytes: Uint8Array, field: (number: number, reader: InstanceType<typeof Reader>) => boolean): void {
   const reader = Reader.create(bytes);
   while (reader.pos < reader.len) {
@@ -91,7 +91,7 @@ export function decodeRange(bytes: Uint8Array): readonly Uint8Array[] {
 }
 
 function storedValue(keyValue: Uint8Array): Uint8Array {
-  // An empty value is not written.
+  // Protobuf omits an empty value.
   let value: Uint8Array = new Uint8Array(0);
   eachField(keyValue, (number, reader) => {
     if (number !== 5) return false;
@@ -101,7 +101,7 @@ function storedValue(keyValue: Uint8Array): Uint8Array {
   return value;
 }
 
-/** Of a TxnResponse: `succeeded` (2). */
+/** Reads `succeeded` (2) of a TxnResponse. */
 export function decodeSucceeded(bytes: Uint8Array): boolean {
   let succeeded = false;
   eachField(bytes, (number, reader) => {
@@ -111,7 +111,7 @@ export function decodeSucceeded(bytes: Uint8Array): boolean {
   return succeeded;
 }
 
-/** Of a TxnResponse of ranges: how many of them found their key. `responses` (3), each with a range (1). */
+/** Counts the ranges of a TxnResponse that found their key: `responses` (3), each with a range (1). */
 export function decodeFoundRanges(bytes: Uint8Array): number {
   let found = 0;
   eachField(bytes, (number, reader) => {
@@ -126,13 +126,15 @@ export function decodeFoundRanges(bytes: Uint8Array): number {
   return found;
 }
 
-/** A WatchRequest to begin a watch of all keys from one to another: `create_request` (1) with `key` (1) and `range_end` (2). */
+/**
+ * Encodes a WatchRequest that creates a watch of a key range: `create_request` (1) with `key` (1) and `range_end` (2).
+ */
 export function encodeWatch(key: string, end: string): Uint8Array {
   const writer = Writer.create().uint32(bytesField(1)).fork();
   return writer.uint32(bytesField(1)).string(key).uint32(bytesField(2)).string(end).ldelim().finish();
 }
 
-/** Of a WatchResponse: whether it says that a watch was created (3), or ended (4), and the keys of its events (11), each with `kv` (2). */
+/** Decodes a WatchResponse: `created` (3), `canceled` (4), and the keys of its `events` (11), each with `kv` (2). */
 export function decodeWatch(bytes: Uint8Array): {
   readonly isCreated: boolean;
   readonly isCanceled: boolean;
@@ -164,7 +166,7 @@ function eventKey(event: Uint8Array): string {
   return key;
 }
 
-/** Whether the member that answered a StatusRequest leads: `header.member_id` (1.2) is `leader` (4). */
+/** Whether the member that sent this StatusResponse is the leader: `header.member_id` (1.2) equals `leader` (4). */
 export function decodeIsLeader(bytes: Uint8Array): boolean {
   let member = -1;
   let leader = -2;

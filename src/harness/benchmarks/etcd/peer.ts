@@ -1,4 +1,4 @@
-/** etcd on this machine: three members on loopback, as shipped. */
+/** Runs etcd on this machine: three members on loopback, as shipped. */
 import { join } from 'node:path';
 import { pause, systemClock } from '../../../base/index.js';
 import { freePorts } from '../../../tools/local-cluster/index.js';
@@ -11,7 +11,7 @@ import { connectEtcd } from './client.js';
 const members = 3;
 const host = '127.0.0.1';
 const pollMs = 100;
-/** Its default of 2 GB is reached within minutes, since it keeps every version until it is told not to. */
+/** etcd would reach its default quota of 2 GB within minutes, because it keeps every version until it is compacted. */
 const quotaBytes = 16 * 2 ** 30;
 
 export class EtcdPeer implements Peer {
@@ -67,7 +67,7 @@ export class EtcdPeer implements Peer {
     return { peer: this.name, servers };
   }
 
-  /** Until every member answers, and a linearizable read gets through. */
+  /** Waits until every member accepts a connection and a linearizable read succeeds. */
   private async untilServing(processes: ServerProcesses, servers: readonly string[]): Promise<void> {
     const deadlineMs = performance.now() + 30_000;
     for (;;) {

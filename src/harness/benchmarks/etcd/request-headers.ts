@@ -1,11 +1,11 @@
 /**
- * The header block of a gRPC request (HPACK, RFC 7541), without Huffman codes. Headers that were sent before on the same
- * connection are sent as their number in the table that both sides keep, as every HTTP/2 client does.
+ * Encodes the header block of a gRPC request (HPACK, RFC 7541), without Huffman coding. As in any HTTP/2 client, a
+ * header that was already sent on the connection is sent as its index in the dynamic table.
  */
 const staticPost = 0x83;
 const staticHttp = 0x86;
 const firstDynamic = 62;
-/** Numbers of names in the static table. */
+/** Indexes of header names in the static table. */
 const authorityName = 1;
 const pathName = 4;
 const contentTypeName = 31;
@@ -23,9 +23,9 @@ const text = (value: string): number[] => [...integer(7, 0, Buffer.byteLength(va
 
 type Header = { readonly name: number | string; readonly value: string };
 
-/** One for each connection; blocks must be sent in the order in which they were made. */
+/** The HPACK encoder of one connection. Blocks must be sent in the order in which they were encoded. */
 export class RequestHeaders {
-  /** Headers in the table, the newest last. With a handful of paths it never runs full. */
+  /** The dynamic table, newest last. With a handful of paths it never fills up. */
   private readonly known: string[] = [];
   private readonly blocks = new Map<string, Buffer>();
 
@@ -42,7 +42,7 @@ export class RequestHeaders {
     ];
     const before = this.known.length;
     const block = Buffer.from([staticPost, staticHttp, ...headers.flatMap((header) => this.encoded(header))]);
-    // Numbers of earlier headers have moved when a new one came in.
+    // A new table entry shifts the indexes of the older ones, which invalidates the cached blocks.
     if (this.known.length > before) this.blocks.clear();
     else this.blocks.set(path, block);
     return block;

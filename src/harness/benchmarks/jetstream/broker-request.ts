@@ -1,6 +1,7 @@
 /**
- * Requests to one nats-server over the project's own bus: one subscription for all answers, the token of a request in the
- * subject of its answer. `request()` of the NATS client costs 30 us each; this a tenth of it.
+ * Request-reply to one nats-server over the project's own bus. One subscription receives all responses, and the reply
+ * subject carries the request's token. The NATS client's `request()` costs 30 us per call, and this costs a tenth of
+ * that.
  */
 import type { Bus, BusMessage } from '../../../protocol/transport/index.js';
 import { PeerError } from '../peer.js';
@@ -38,7 +39,7 @@ export class BrokerRequests {
     });
   }
 
-  /** Everything that comes on a subject of its own. What `onMessage` gives is where the sender waits for a sign. */
+  /** Subscribes to a new inbox. If `onMessage` returns a subject, an empty flow-control reply is sent to it. */
   listen(onMessage: (message: BusMessage) => string | undefined): { readonly subject: string; end(): void } {
     const subject = this.bus.newInbox();
     const subscription = this.bus.subscribe('client', subject, (message) => {
@@ -57,7 +58,7 @@ export class BrokerRequests {
     else asked.resolve(message);
   }
 
-  /** Requests are answered about in their order: the first that has time left ends it. */
+  /** Requests are stored in deadline order, so the sweep stops at the first one that has time left. */
   private sweep(): void {
     const nowMs = performance.now();
     for (const [token, { reject, deadlineMs }] of this.waiting) {

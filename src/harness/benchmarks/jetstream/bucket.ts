@@ -1,4 +1,4 @@
-/** The KV bucket as JetStream knows it: a stream of which each key is a subject. As `js.views.kv` of nats.js makes it. */
+/** A JetStream KV bucket: a stream with one subject per key, configured as `js.views.kv` of nats.js does it. */
 import { asBuffer } from '../../../base/index.js';
 import { PeerError } from '../peer.js';
 import type { BrokerRequests } from './broker-request.js';
@@ -6,11 +6,11 @@ import type { BrokerRequests } from './broker-request.js';
 const bucket = 'compare';
 const stream = `KV_${bucket}`;
 
-/** A message on it is a put; the answer says that a majority has it. */
+/** A message on this subject is a put. The response means that a majority has it. */
 export const subjectOf = (key: string): string => `$KV.${bucket}.${key}`;
-/** Answered by any replica with the newest message it has for the key. */
+/** Any replica responds with the newest message that it has for the key. */
 export const directGetSubject = (key: string): string => `$JS.API.DIRECT.GET.${stream}.${subjectOf(key)}`;
-/** Answered by the leader of the stream. */
+/** The stream's leader responds on this subject. */
 const leaderGetSubject = `$JS.API.STREAM.MSG.GET.${stream}`;
 const notFound = 404;
 
@@ -46,7 +46,7 @@ async function ask(requests: BrokerRequests, subject: string, body: unknown): Pr
   return answer;
 }
 
-/** undefined: there is no such key. */
+/** Returns undefined if the key does not exist. */
 export async function getFromLeader(requests: BrokerRequests, key: string): Promise<Uint8Array | undefined> {
   const query = Buffer.from(JSON.stringify({ last_by_subj: subjectOf(key) }));
   const { payload } = await requests.request(leaderGetSubject, query);
@@ -57,8 +57,9 @@ export async function getFromLeader(requests: BrokerRequests, key: string): Prom
 }
 
 /**
- * A consumer as `watch` of nats.js makes it for what comes from now on: ordered, in memory, pushed to a subject. A key of ours is one token, so it
- * hears of all keys. What this resolves with removes it.
+ * Creates a consumer for new changes, as `watch` of nats.js does: ordered, in memory, and pushed to a subject.
+ * Benchmark keys are single subject tokens, so the consumer receives all keys. Resolves with a function that deletes
+ * the consumer.
  */
 export async function createWatch(
   requests: BrokerRequests,
@@ -84,14 +85,14 @@ export async function createWatch(
   };
 }
 
-/** Rejects while the servers are not ready for it. */
+/** Rejects while the servers are not ready. */
 export async function createBucket(requests: BrokerRequests): Promise<void> {
   const { config } = await ask(requests, `$JS.API.STREAM.CREATE.${stream}`, configuration);
   const isAsAsked = config?.num_replicas === 3 && config.storage === 'file' && config.allow_direct === true;
   if (!isAsAsked) throw new PeerError('REFUSED', 'the bucket is not what was asked for');
 }
 
-/** Name of the server that leads the stream, once all its replicas have caught up. */
+/** Returns the name of the server that leads the stream. Rejects until all replicas have caught up. */
 export async function bucketLeader(requests: BrokerRequests): Promise<string> {
   const { cluster } = await ask(requests, `$JS.API.STREAM.INFO.${stream}`, {});
   const { leader = '', replicas = [] } = cluster ?? {};

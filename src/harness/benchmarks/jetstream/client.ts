@@ -1,6 +1,7 @@
 /**
- * JetStream's KV over plain NATS messages, as its own clients do: a put is a message that is acknowledged. A get is a direct get,
- * answered by whatever replica, of what that has by then; or, in a bucket without direct gets, asked of the stream's leader.
+ * The benchmark client of JetStream KV. Like the official clients, it uses plain NATS messages. A put is an
+ * acknowledged message. A get is either a direct get, which any replica serves from its local state, or a request to
+ * the stream's leader.
  */
 import { pause, RingraftError, systemClock } from '../../../base/index.js';
 import type { Bus, BusMessage } from '../../../protocol/transport/index.js';
@@ -10,7 +11,7 @@ import type { Dataset, ReadLevel } from '../workload.js';
 import { BrokerRequests } from './broker-request.js';
 import { bucketLeader, createWatch, directGetSubject, getFromLeader, subjectOf } from './bucket.js';
 
-/** Over all servers in turn, or all through the one that leads the stream. */
+/** `spread` is round robin over all servers. `leader` uses only the server that leads the stream. */
 const routes = ['spread', 'leader'] as const;
 const leaderTimeoutMs = 10_000;
 const pollMs = 100;
@@ -19,11 +20,11 @@ const nothing = Buffer.alloc(0);
 
 export type ConnectBus = (url: string) => Promise<Bus>;
 
-/** Servers are called nats-1, nats-2... in the order of their URLs. */
+/** Servers are named nats-1, nats-2... in the order of their URLs. */
 export const serverName = (at: number): string => `nats-${at + 1}`;
 
 export type JetStreamOptions = {
-  /** Reads that are to be linearizable go there; otherwise all are direct gets. */
+  /** If true, linearizable reads go to the stream's leader. Otherwise all reads are direct gets. */
   readonly readsFromLeader: boolean;
 };
 

@@ -1,4 +1,7 @@
-/** NATS JetStream on this machine: a cluster of three nats-servers, a KV bucket with three replicas in files. */
+/**
+ * Runs NATS JetStream on this machine: a cluster of three nats-servers, and a file-backed KV bucket with three
+ * replicas.
+ */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pause, systemClock } from '../../../base/index.js';
@@ -14,10 +17,10 @@ import { type ConnectBus, serverName } from './client.js';
 const host = '127.0.0.1';
 const servers = 3;
 const readyTimeoutMs = 40_000;
-/** Before they have a leader, servers may not answer at all. */
+/** Servers may not respond at all before they have elected a leader. */
 const answerTimeoutMs = 2000;
 const pollMs = 200;
-/** The first version that syncs the log of each replica as well, when it is told to sync always. */
+/** The first version in which `sync_interval: always` also syncs each replica's log. */
 const syncSince = '2.10.23';
 
 export class JetStreamPeer implements Peer {
@@ -91,7 +94,7 @@ cluster {
     return { peer: this.name, servers: urls };
   }
 
-  /** Until the bucket is there, with a leader and two replicas that have caught up. */
+  /** Waits until the bucket exists, with a leader and two replicas that have caught up. */
   private async untilServing(processes: ServerProcesses, url: string): Promise<void> {
     const requests = new BrokerRequests(await this.connectBus(url), answerTimeoutMs);
     const deadlineMs = performance.now() + readyTimeoutMs;

@@ -1,4 +1,4 @@
-/** Ringraft through its own TypeScript client, as any program would use it. */
+/** The benchmark client of Ringraft. It uses the TypeScript client as an application would. */
 import { prefixEnd } from '../../../base/index.js';
 import type { ChangesConnection, connect, connectForChanges } from '../../../client/connection/index.js';
 import type { RingraftClient, Settled } from '../../../client/direct/index.js';
@@ -7,7 +7,7 @@ import type { Dataset, ReadLevel } from '../workload.js';
 import { bucketName, clusterName } from './deployment.js';
 
 const timeoutMs = 30_000;
-/** The client asks each shard's leader itself. */
+/** The client sends requests directly to each shard's leader. */
 const routes = ['leaders'] as const;
 
 export async function connectRingraft(

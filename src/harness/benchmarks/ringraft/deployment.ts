@@ -1,3 +1,3 @@
-/** What the cluster under comparison is called, for those who start it and those who ask it. */
+/** The names of the benchmark's cluster and bucket, shared by the peer and its client. */
 export const clusterName = 'compare';
 export const bucketName = 'compare';

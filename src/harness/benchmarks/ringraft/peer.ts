@@ -1,4 +1,4 @@
-/** Ringraft on this machine: three kvd processes and the nats-servers they share. */
+/** Runs Ringraft on this machine: three kvd processes and the nats-servers that they share. */
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -26,8 +26,8 @@ const root = packageRoot();
 const nodes = ['n1', 'n2', 'n3'] as const;
 
 /**
- * As `kvctl up` starts nodes, with the settings for their memory. Its setting for nats-server, which leaves the cores to the nodes,
- * is left out: the others' servers have none either.
+ * Starts nodes as `kvctl up` does, with its allocator settings. Its nats-server setting, which leaves the cores to the
+ * nodes, is omitted because the other systems' servers are not tuned either.
  */
 const portsFor = (other: OtherBuild | undefined) => ({
   ...systemPorts,
@@ -43,7 +43,10 @@ const portsFor = (other: OtherBuild | undefined) => ({
   },
 });
 
-/** Empty unless the directory is the root of a checkout: a build that was unpacked inside one is not of its commit. */
+/**
+ * Empty unless the directory is the root of a checkout. A build unpacked inside a checkout does not belong to that
+ * checkout's commit.
+ */
 function commitOf(directory: string): string {
   if (!existsSync(join(directory, '.git'))) return '';
   try {
@@ -71,7 +74,7 @@ export class RingraftPeer implements Peer {
   constructor(
     private readonly brokers: number,
     private readonly natsServer: ServerProgram | undefined,
-    /** The client is this build's all the same. */
+    /** Another build to run. The client still comes from this build. */
     private readonly other?: OtherBuild,
   ) {
     this.name = other === undefined ? 'ringraft' : 'before';
@@ -122,7 +125,7 @@ export class RingraftPeer implements Peer {
     const statuses = await untilReady(directory, state, (now, timeoutMs) =>
       connect({ config: undefined, servers: serversOf(now), cluster, timeoutMs }),
     );
-    // Release 0.1 does not tell its engine, and has no fallback.
+    // Release 0.1 does not report its engine, and has no fallback.
     this.isOnLevelDb = statuses.some(({ engine }) => engine === 'classic-level');
     return { peer: this.name, servers: serversOf(state) };
   }

@@ -1,11 +1,14 @@
-/** What every single answer has to keep to, and what a key that nobody touches any more does. */
+/** Checks individual responses, and that a key stays unchanged after its last write. */
 import type { Consistency } from '../../../client/direct/index.js';
 import { inOrder, type Operation, revisionOf, seenOf, type Violation } from '../operation.js';
 import { callInWords, keyName, short } from '../words.js';
 
 const strength: Readonly<Record<Consistency, number>> = { linearizable: 3, lease: 2, quorum: 1, one: 0 };
 
-/** Nothing weaker than what was asked for is given without `available`, and the strong levels are never stale. */
+/**
+ * Without `available`, a read is never served at a weaker level than requested. A read at a strong level is never
+ * flagged as stale.
+ */
 export function judgeAnswer(operation: Operation): Violation[] {
   const { call, outcome, workload, key } = operation;
   if (call.op !== 'get' || outcome.kind !== 'ok') return [];
@@ -21,7 +24,7 @@ export function judgeAnswer(operation: Operation): Violation[] {
   return isTooOld ? wrong(`may be ${outcome.stalenessMs ?? 'any number of'} ms old, not ${maxStalenessMs}`) : [];
 }
 
-/** `sealed`: read after all writes of the key had been answered; nothing was written since. */
+/** Checks that `later` matches `sealed`, a read made after all writes of the key had completed. */
 export function judgeSealed(sealed: Operation, later: Operation): Violation[] {
   if (seenOf(sealed) === seenOf(later) && revisionOf(sealed) === revisionOf(later)) return [];
   const { workload, key } = later;

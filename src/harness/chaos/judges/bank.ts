@@ -1,15 +1,16 @@
 /**
- * A bank: one key holds all accounts, a transfer is a read and a compare-and-swap. The total never changes, versions are
- * made one after the other by one transfer each, and nobody sees an earlier one after a later one.
+ * The checker of the bank workload. One key holds all accounts, and a transfer is a read followed by a
+ * compare-and-swap. The total never changes, each version comes from exactly one transfer, and no client sees an older
+ * version after a newer one.
  */
 import { Ended, type Ranked } from '../ended.js';
 import { inOrder, isAcknowledged, isFreshRead, merged, type Operation, seenOf, type Violation } from '../operation.js';
 import { keyName } from '../words.js';
 
 export type Bank = {
-  /** One more with every transfer. */
+  /** Incremented by every transfer. */
   readonly version: number;
-  /** The transfer that made it. */
+  /** The transfer that wrote this version. */
   readonly by: string;
   readonly accounts: readonly number[];
 };
@@ -17,7 +18,7 @@ export type Bank = {
 export const accountsOfBank = 5;
 export const bankTotal = 1000;
 
-/** A bank, or undefined when the text is none. */
+/** Parses a bank. Returns undefined if the text is not one. */
 export function bankOf(text: string): Bank | undefined {
   try {
     const { version, by, accounts } = JSON.parse(text) as Partial<Bank>;
@@ -32,7 +33,7 @@ export const totalOf = ({ accounts }: Bank): number => accounts.reduce((sum, bal
 
 type Seen = Ranked & { readonly bank: Bank };
 
-/** Of the operations on one key. */
+/** Checks the operations on one key. */
 export function judgeBank(operations: readonly Operation[]): Violation[] {
   const transfers = merged(operations).filter(({ call }) => call.op === 'put');
   const made = transfers.filter(isAcknowledged).flatMap((operation) => seenIn(operation, textOf(operation)));
@@ -71,7 +72,7 @@ const wrongTotal = ({ operation, bank }: Seen): Violation[] =>
     ? []
     : [violation(`the read by ${operation.client} shows a total of ${totalOf(bank)}, not ${bankTotal}`, operation)];
 
-/** Two transfers from the same version, both acknowledged: the first is lost. */
+/** Finds a lost update: two acknowledged transfers from the same version. */
 function clashes(made: readonly Seen[]): Violation[] {
   const first = new Map<number, Seen>();
   for (const each of made) {
@@ -86,7 +87,10 @@ function clashes(made: readonly Seen[]): Violation[] {
   return [];
 }
 
-/** What is read was written by a transfer that may have happened, and by none other than the one acknowledged for it. */
+/**
+ * Checks that each value read comes from a transfer that may have happened, and from the one acknowledged for that
+ * version if there is one.
+ */
 function strangers(read: readonly Seen[], made: readonly Seen[], transfers: readonly Operation[]): Violation[] {
   const acknowledged = new Map(made.map((each) => [each.bank.version, each]));
   const byText = new Map(transfers.map((operation) => [textOf(operation), operation]));

@@ -1,6 +1,7 @@
 /**
- * Counters that are only ever incremented by 1: the numbers answered are a permutation of 1 to n that agrees with time, and
- * a read shows no less than was certain before it began and no more than had been asked for when it ended.
+ * The checker of counters that are only incremented by 1. The returned numbers are a permutation of 1 to n that
+ * respects real-time order. A read returns at least the number of increments acknowledged before it began, and at most
+ * the number called before it ended.
  */
 import { countBelow, countUpTo, Ended, type Ranked } from '../ended.js';
 import {
@@ -17,7 +18,7 @@ import {
 import { keyName } from '../words.js';
 import { judgeRepeats } from './repeats.js';
 
-/** Of the operations on one key. */
+/** Checks the operations on one key. */
 export function judgeCounter(operations: readonly Operation[]): Violation[] {
   const increments = merged(operations).filter(({ call, outcome }) => call.op === 'incr' && outcome.kind !== 'failed');
   const shown: Ranked[] = [
@@ -54,7 +55,7 @@ function* doubled(shown: readonly Ranked[]): Iterable<Violation> {
   }
 }
 
-/** The first one only: everything after it goes back as well. */
+/** Reports only the first regression, because all later operations would be reported too. */
 function* wentBack(shown: readonly Ranked[]): Iterable<Violation> {
   const ended = new Ended(shown);
   for (const each of [...shown].sort((a, b) => a.operation.startMs - b.operation.startMs)) {
@@ -67,7 +68,7 @@ function* wentBack(shown: readonly Ranked[]): Iterable<Violation> {
   }
 }
 
-/** More than had been asked for: something was counted twice. */
+/** Finds a count above the number of increments called, which means that one was applied twice. */
 function tooMany(shown: readonly Ranked[], increments: readonly Operation[]): Violation[] {
   const starts = increments.map(({ startMs }) => startMs).sort((a, b) => a - b);
   for (const each of [...shown].sort((a, b) => a.operation.endMs - b.operation.endMs)) {
@@ -80,7 +81,7 @@ function tooMany(shown: readonly Ranked[], increments: readonly Operation[]): Vi
   return [];
 }
 
-/** Fewer than were acknowledged, though no single answer shows which is lost. */
+/** Finds a count below the number of acknowledged increments, even if no single response shows which one was lost. */
 function tooFew(shown: readonly Ranked[], increments: readonly Operation[]): Violation[] {
   const ends = increments.map(settledMs).sort((a, b) => a - b);
   for (const each of shown) {

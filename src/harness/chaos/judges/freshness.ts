@@ -1,11 +1,13 @@
 /**
- * What reads promise about the age of what they show, told by revisions, which grow with every write of a key:
- *
- * 1. A read that is called linearizable shows at least what was acknowledged or seen by such a read before it began, and so
- *    does a write.
- * 2. A client's reads at `one` never go back behind what that client has seen or written.
- * 3. A read that says how old its data can be shows at least what was acknowledged so long before it began.
- * 4. What is read was written by a write that was called before and did not certainly fail; one revision is one value.
+ * Checks the freshness guarantees of reads by their revisions, which grow with every write of a key:
+ * 1. A linearizable read, and likewise a write, reflects everything that was acknowledged or returned by a linearizable
+ *    read before it began.
+ * 2. A client's reads at `one` never return anything older than that client has read or written (monotonic reads,
+ *    read-your-writes).
+ * 3. A read that reports a staleness bound reflects everything that was acknowledged at least that long before it
+ *    began.
+ * 4. A value that is read comes from a write that was called earlier and did not definitely fail. Each revision has one
+ *    value.
  */
 import { Ended, type Ranked } from '../ended.js';
 import {
@@ -20,10 +22,10 @@ import {
 } from '../operation.js';
 import { callInWords, inWords, keyName, short } from '../words.js';
 
-/** Between the clocks of processes that measure the same stretch. */
+/** The tolerance between the clocks of two processes that measure the same interval. */
 const clockSlackMs = 2;
 
-/** Of the operations on one key that is only ever put. */
+/** Checks the operations on one key whose only writes are puts. */
 export function judgeFreshness(operations: readonly Operation[]): Violation[] {
   const writes = merged(operations).filter(({ call }) => call.op === 'put');
   const acknowledged = writes.filter(isAcknowledged);

@@ -1,4 +1,4 @@
-/** A whole history judged at once, each key by what its workload is about. */
+/** Checks a complete history, each key with the checker of its workload. */
 import { append } from '../../../base/index.js';
 import {
   byKey,
@@ -31,12 +31,15 @@ const judges: Readonly<
   bank: judgeBank,
   list: judgeList,
   session: judgeFreshness,
-  // Judged by what they leave (`ledger.ts`).
+  // Transfers are checked by their final state (`ledger.ts`).
   transfer: () => [],
   probe: judgeFreshness,
 };
 
-/** No two workloads share a key. `heard`: what watchers were told. `held`: what became of locks, and of what they guard. */
+/**
+ * No two workloads share a key. `heard` has the events that watchers received. `held` has the lock holds and the
+ * accesses to the guarded resources.
+ */
 export function judgeHistory(
   operations: readonly Operation[],
   heard: readonly Hearing[] = [],

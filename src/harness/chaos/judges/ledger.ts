@@ -1,44 +1,44 @@
 /**
- * Accounts that lie in any shards, and transactions between them. What they leave says whether each was done as a whole, once, and as it was
- * told:
- *
- * 1. A transfer writes its name behind a journal of both its accounts. The name stands in both or in none, once at most; always where somebody
- *    was told that it was done, never where he was told that it was not.
- * 2. Every total as of one moment is what was there at the beginning and what was paid in by then.
+ * The checker of transfers between accounts on any shards. The resulting state shows whether each transaction was
+ * atomic, applied once, and consistent with its reported outcome:
+ * 1. A transfer appends its name to a journal of each of its two accounts. The name is in both journals or in neither,
+ *    and at most once. It is there if a client was told that the transfer succeeded, and absent if a client was told
+ *    that it did not.
+ * 2. In every snapshot, the total equals the initial total plus the deposits made by then.
  */
 import type { TransactionRequest } from '../../../client/direct/index.js';
 
 export type TransferState = 'open' | 'done' | 'not done';
 
 export type Transfer = {
-  /** Its request id, too. */
+  /** Also the transfer's request id. */
   readonly name: string;
   readonly from: string;
   readonly to: string;
-  /** One of its operations cannot be done. */
+  /** The transfer includes an operation that must fail. */
   readonly isImpossible: boolean;
   readonly number: number;
   state: TransferState;
 };
 
 export const firstAmount = 10;
-/** A journal stays short enough for a value. */
+/** Keeps a journal small enough to fit in a value. */
 const transfersPerJournal = 1000;
 
 export class Ledger {
   readonly transfers: Transfer[] = [];
-  /** Paid in for certain, and by now perhaps. */
+  /** The deposits that definitely happened, and those that may have happened so far. */
   paidIn = 0;
   perhapsPaidIn = 0;
 
   constructor(
     readonly accounts: readonly string[],
-    /** Holds text: to add to it is impossible. */
+    /** A key that holds text, so incrementing it fails. */
     readonly textKey: string,
     private readonly runName: string,
   ) {}
 
-  /** Once, before everything else. */
+  /** The transaction that creates the accounts. It runs once, before all others. */
   get founding(): TransactionRequest {
     const accounts = this.accounts.map((key) => ({ op: 'put', key, value: String(firstAmount) }) as const);
     return { do: [...accounts, { op: 'put', key: this.textKey, value: 'x' }] };
@@ -51,7 +51,7 @@ export class Ledger {
     return transfer;
   }
 
-  /** Whoever has nothing pays nothing. */
+  /** The transfer is conditional on a positive balance. */
   requestFor(transfer: Transfer): TransactionRequest {
     const { name, from, to, isImpossible } = transfer;
     const note = (account: string) => ({ op: 'append', key: journalOf(account, transfer), value: `${name} ` }) as const;
@@ -66,7 +66,7 @@ export class Ledger {
     };
   }
 
-  /** What somebody was told. Gives what is wrong with that. */
+  /** Records the outcome that a client received. Returns a description of the violation, if any. */
   note(transfer: Transfer, state: 'done' | 'not done'): string | undefined {
     const { name, isImpossible, state: before } = transfer;
     transfer.state = state;
@@ -76,7 +76,7 @@ export class Ledger {
       : `${name} was ${before}, and is ${state} for who asks again`;
   }
 
-  /** `amounts` were read as of one moment; `atLeast` was paid in before that. */
+  /** Checks the total of a snapshot. `atLeast` is the amount that was deposited before the snapshot. */
   wrongTotal(amounts: readonly number[], atLeast: number): string | undefined {
     const total = amounts.reduce((sum, amount) => sum + amount, 0);
     const first = firstAmount * this.accounts.length;
@@ -84,7 +84,7 @@ export class Ledger {
     return `${total} in all, of ${first}: ${atLeast} to ${this.perhapsPaidIn} were paid in; ${amounts}`;
   }
 
-  /** Every journal that there may be. */
+  /** The keys of all journals that may exist. */
   get journals(): readonly string[] {
     const all = this.transfers.flatMap((transfer) =>
       [transfer.from, transfer.to].map((one) => journalOf(one, transfer)),
@@ -92,7 +92,7 @@ export class Ledger {
     return [...new Set(all)];
   }
 
-  /** What is wrong with what the journals say, once nothing is under way. */
+  /** Yields the violations in the journals. No transfer may be in flight. */
   *wrongJournals(texts: ReadonlyMap<string, string>): Generator<string> {
     const names = new Map([...texts].map(([key, text]) => [key, countsOf(text.split(' '))]));
     for (const transfer of this.transfers) {

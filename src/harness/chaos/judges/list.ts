@@ -1,6 +1,6 @@
 /**
- * Lists that unique tokens are appended to: each acknowledged token stands in it once, none that failed does, their order
- * agrees with time, and every state is the beginning of every later one.
+ * The checker of lists to which clients append unique tokens. Each acknowledged token appears once, no failed token
+ * appears, the order respects real time, and every state is a prefix of every later state.
  */
 import { Ended } from '../ended.js';
 import {
@@ -19,17 +19,17 @@ import { judgeRepeats } from './repeats.js';
 
 const terminator = ',';
 
-/** A token as it is appended. */
+/** The token for a name, with its terminator. */
 export const tokenOf = (name: string): string => `${name}${terminator}`;
 
 const tokensOf = (value: string): string[] => value.split(terminator).slice(0, -1).map(tokenOf);
 
-/** Without the comma that ends it. */
+/** The token without its terminating comma. */
 const nameOf = (token: string): string => short(token.replace(/,$/, ''));
 
 type Appends = ReadonlyMap<string, Operation>;
 
-/** Of the operations on one key. */
+/** Checks the operations on one key. */
 export function judgeList(operations: readonly Operation[]): Violation[] {
   const appends = new Map<string, Operation>();
   for (const operation of merged(operations)) {
@@ -39,7 +39,7 @@ export function judgeList(operations: readonly Operation[]): Violation[] {
   return [...judgeRepeats(operations), ...growth(reads), ...firstOf(reads, (read) => contents(read, appends))];
 }
 
-/** One violation is enough of a kind: what is wrong once stays wrong in all later reads. */
+/** Reports only the first violation, because every later read would repeat it. */
 function firstOf(reads: readonly Operation[], judge: (read: Operation) => Violation | undefined): Violation[] {
   for (const read of [...reads].sort((a, b) => a.endMs - b.endMs)) {
     const found = judge(read);
@@ -56,7 +56,7 @@ function violation(what: string, culprit: Operation, others: readonly Operation[
 
 const lengthOf = (read: Operation): number => (seenOf(read) ?? '').length;
 
-/** The states seen lie on one line, and none goes back in time. */
+/** Checks that the observed states are prefixes of each other and never shrink over time. */
 function growth(reads: readonly Operation[]): Violation[] {
   const byLength = [...reads].sort((a, b) => lengthOf(a) - lengthOf(b) || a.endMs - b.endMs);
   for (const [at, longer] of byLength.entries()) {
@@ -79,7 +79,7 @@ function growth(reads: readonly Operation[]): Violation[] {
   return [];
 }
 
-/** What is wrong with one state. */
+/** Checks the list that one read returned. */
 function contents(read: Operation, appends: Appends): Violation | undefined {
   const places = new Map<string, number>();
   let endsAt = 0;
@@ -114,7 +114,10 @@ function wrongToken(
   return `${nameOf(token)} ends at byte ${endsAt}, but its append was answered that the list had ${numberOf(append)} then`;
 }
 
-/** From the end to the beginning: nothing may stand behind what was called after it had been answered. */
+/**
+ * Checks real-time order, scanning backwards: a token must precede every token whose append was called after its own
+ * was acknowledged.
+ */
 function disorder(read: Operation, places: ReadonlyMap<string, number>, appends: Appends): Violation | undefined {
   let earliest: Operation | undefined;
   for (const token of [...places.keys()].reverse()) {

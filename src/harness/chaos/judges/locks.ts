@@ -1,12 +1,13 @@
 /**
- * A lock, by what those said who had it or wanted it, and by what the thing it guards took and refused:
- *
- * 1. No two are sure of it at the same time (`locking/contender.ts` says what sure means), and of two who were the later one has the greater
- *    number. Nobody else was ever given the number.
- * 2. A holder that renews in time keeps it, and a holder that has lost it is told. A waiter that loses its place takes a new one.
- * 3. What is guarded refuses nobody who is sure of the lock. All that it took is there, in order: each holder goes on from where the last one
- *    ended.
- * 4. Once all faults are over somebody gets it within the time that he gives it.
+ * The checker of locks. It uses the reports of holders and waiters, and the accesses that the guarded resource accepted
+ * or rejected:
+ * 1. Mutual exclusion: no two clients are sure of a lock at the same time (`locking/contender.ts` defines *sure*). The
+ *    later holder has the higher fencing token, and no token is issued twice.
+ * 2. A holder that renews in time keeps the lock, and a holder that has lost it is notified. A waiter that loses its
+ *    place joins the queue again.
+ * 3. The guarded resource never rejects a client that is sure of the lock. It keeps all accepted writes in order, so
+ *    each holder continues where the previous one stopped.
+ * 4. After the last fault, a client acquires the lock within its timeout.
  */
 import { byKey, type Locking, type LockOperation, type Violation } from '../operation.js';
 import { keyName, seconds } from '../words.js';
@@ -20,7 +21,7 @@ const isOf =
 
 type Fault = readonly [what: string, ...operations: readonly LockOperation[]];
 
-/** Uses of what is guarded stand in the order in which they came there. */
+/** Accesses to the guarded resource must be in the order in which they reached it. */
 export function judgeLocks(operations: readonly LockOperation[]): Violation[] {
   const found: Violation[] = [];
   for (const [key, ofKey] of byKey(operations) as ReadonlyMap<string, readonly LockOperation[]>) {
@@ -56,7 +57,7 @@ function* wrongNumbers(takes: readonly Of<'lock'>[]): Generator<Fault> {
 }
 
 function* wrongHolds(holds: readonly Of<'hold'>[]): Generator<Fault> {
-  /** Of those before: who was sure for longest, and who has the greatest number. */
+  /** Among the earlier holds: the one that ended last, and the one with the highest fencing token. */
   let [last, greatest] = [holds[0], holds[0]];
   for (const hold of holds.slice(1)) {
     if (last !== undefined && hold.startMs < last.endMs) {

@@ -1,4 +1,4 @@
-/** Registers: the history of each key has to be linearizable. */
+/** The checker of registers: the history of each key must be linearizable. */
 import { highest } from '../../../base/index.js';
 import { checkHistory, type OperationInput, type OperationOutput, type OperationRecord } from '../../checker/index.js';
 import { inOrder, isFreshRead, isWrite, type Operation, seenOf, settledMs, type Violation } from '../operation.js';
@@ -6,11 +6,13 @@ import { callInWords, keyName, outcomeInWords, short } from '../words.js';
 
 export type RegisterVerdict = {
   readonly violations: readonly Violation[];
-  /** The search was given up: nothing is known. */
+  /** The search gave up, so the result is unknown. */
   readonly isUndecided: boolean;
 };
 
-/** Of the operations on one key. Reads that may be stale, and what certainly did not happen, are left out. */
+/**
+ * Checks the operations on one key. It ignores reads that may be stale and operations that definitely did not happen.
+ */
 export function judgeRegister(operations: readonly Operation[], maxSteps?: number): RegisterVerdict {
   const clients = new Map<string, number>();
   const originals = new Map<OperationRecord, Operation>();
@@ -75,13 +77,13 @@ function notInAnyOrder(operations: readonly Operation[], explained: readonly Ope
 const told = ({ client, call, outcome }: Operation): string =>
   `the ${callInWords(call)} by ${client}, answered ${outcomeInWords(call, outcome)}`;
 
-/** The value after it, where it takes effect. */
+/** The value after the operation, if it takes effect. */
 const leaves = ({ call }: Operation): string | null | undefined => {
   if (call.op === 'put') return call.value;
   return call.op === 'delete' ? null : undefined;
 };
 
-/** The value it has met for certain; undefined: any. */
+/** The value that the operation definitely observed, or undefined if it could have been any. */
 function met(operation: Operation): string | null | undefined {
   const { call, outcome } = operation;
   if (isFreshRead(operation)) return seenOf(operation);
@@ -90,8 +92,8 @@ function met(operation: Operation): string | null | undefined {
 }
 
 /**
- * The plainest reasons there can be, each a proof by itself: what was met had been overwritten for certain before the
- * operation began, or nobody can have written it by then.
+ * Looks for the simplest explanations, each of which proves a violation by itself: the observed value was definitely
+ * overwritten before the operation began, or no write can have stored it by then.
  */
 function plainReason(operations: readonly Operation[]): Violation | undefined {
   const writes = operations.filter(isWrite);
@@ -120,7 +122,7 @@ const whatItMet = (operation: Operation, value: string | null): string =>
     : `the ${callInWords(operation.call)} by ${operation.client} was done`;
 
 function stale(operation: Operation, value: string | null, sources: readonly Operation[], later: Operation): Violation {
-  // Of several sources the one that ended last is the nearest; the others ended before it.
+  // If several writes stored the value, the report shows only the one that ended last.
   const nearest = [...sources].sort((a, b) => b.endMs - a.endMs).slice(0, 1);
   const why = `${whatItMet(operation, value)} after ${callInWords(later.call)} by ${later.client} was acknowledged`;
   return violation(inOrder([...nearest, later, operation]), operation, why);

@@ -1,8 +1,8 @@
-/** Calls under one request id: each gets the first answer, whoever asks again. */
+/** Checks idempotency: every call with the same request id gets the first response, whichever client sends it. */
 import { inOrder, isAnswered, type Operation, requestIdOf, type Violation } from '../operation.js';
 import { callInWords, keyName, outcomeInWords } from '../words.js';
 
-/** Of the operations on one key. */
+/** Checks the operations on one key. */
 export function judgeRepeats(operations: readonly Operation[]): Violation[] {
   const first = new Map<string, Operation>();
   const violations: Violation[] = [];

@@ -1,18 +1,18 @@
 /**
- * Writes that are sent again on purpose, under their request id, when they have been answered and when another write came
- * after them. Every key is worked on by one worker that goes on only after an answer, so what must be there in the end is
- * what the writes come to one after the other.
+ * The checker of writes that are deliberately resent with their request id, after they were acknowledged and after a
+ * later write. Each key has one worker, which continues only after a response. The final value must therefore equal the
+ * result of applying each write once, in order.
  */
 import { highest } from '../../../base/index.js';
 import { inOrder, isFreshRead, merged, type Operation, seenOf, type Violation } from '../operation.js';
 import { inWords, keyName, short } from '../words.js';
 import { judgeRepeats } from './repeats.js';
 
-/** Of the operations on one key. */
+/** Checks the operations on one key. */
 export function judgeRetries(operations: readonly Operation[]): Violation[] {
   const requests = merged(operations).filter(({ call }) => call.op !== 'get');
   const violations = judgeRepeats(operations);
-  // A write that was never answered may yet happen: what is there in the end is open.
+  // A write with an unknown outcome may still take effect, so the final value is undetermined.
   if (requests.some(({ outcome }) => outcome.kind === 'unknown')) return violations;
   const doneMs = highest(operations.filter(({ call }) => call.op !== 'get').map(({ endMs }) => endMs));
   let expected: string | null = null;
@@ -33,7 +33,7 @@ export function judgeRetries(operations: readonly Operation[]): Violation[] {
   return violations;
 }
 
-/** A condition that does not fit what was there, by the answers before it. */
+/** Whether the outcome of a conditional put contradicts the value that the earlier responses imply. */
 function isWronglyDecided(value: string | null, { call, outcome }: Operation): boolean {
   if (call.op !== 'put' || outcome.kind === 'failed') return false;
   const holds = (call.ifAbsent !== true || value === null) && (call.ifValue === undefined || call.ifValue === value);

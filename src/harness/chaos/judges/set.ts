@@ -1,4 +1,7 @@
-/** A set of unique elements, one key each: what was acknowledged is there, what certainly failed is not. */
+/**
+ * The checker of a set with one key per unique element. Acknowledged elements are present, and elements whose put
+ * definitely failed are absent.
+ */
 import {
   inOrder,
   isFreshRead,
@@ -11,7 +14,7 @@ import {
 } from '../operation.js';
 import { count, keyName, short } from '../words.js';
 
-/** Of the operations on one key: one element put, and reads of it. */
+/** Checks the operations on one key: the put of one element, and its reads. */
 export function judgeSet(operations: readonly Operation[]): Violation[] {
   const adds = merged(operations).filter(isWrite);
   const violations: Violation[] = [];

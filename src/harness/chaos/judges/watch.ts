@@ -1,24 +1,25 @@
 /**
- * Watchers who fold what they are told into a copy. What must hold:
+ * The checker of watchers, each of which applies its events to a local copy:
+ * 1. The events of a key arrive in revision order, until a reset sends everything again.
+ * 2. Every event corresponds to a write, at the revision that the writer received.
+ * 3. A watcher that is told it has caught up has a snapshot of each shard: it lacks no known change up to the newest
+ *    revision that it received from that shard. If it requested committed data, it has every write that was
+ *    acknowledged before the request.
+ * 4. At the end, its copy equals a scan.
+ * 5. In a bucket with a TTL, no key expires early, and the last scan finds no overdue key. Clock jumps excuse both.
  *
- * 1. Of a key nothing older comes after something newer, until everything is told anew.
- * 2. Every event is a change that somebody made, at the revision that he was told.
- * 3. Whoever is told that he has caught up has each shard as it was at one moment: up to the newest revision that he heard of it he misses no
- *    change that is known. Where he asked for what was committed, he has all that was acknowledged before.
- * 4. In the end he holds what a scan finds.
- * 5. In a bucket with a TTL, no key expires before its time, and the last scan finds none after its time. Clock jumps excuse both.
- *
- * Known are acknowledged writes, and what any watcher was told. An unknown write may have taken effect, or may yet.
+ * A change is *known* if its write was acknowledged or any watcher received it. A write with an unknown outcome may
+ * have taken effect, or may do so later.
  */
 import { type Hearing, inOrder, isAcknowledged, type Operation, revisionOf, type Violation } from '../operation.js';
 import { count, inWords, keyName } from '../words.js';
 
-/** The watcher that is none: it holds what a scan found at the end. */
+/** The name of a pseudo-watcher that holds the result of the final scan. */
 export const scanName = 'scan';
 
-/** What a watcher makes of what it is told. */
+/** A watcher's local copy, built from its events. */
 export class Copy {
-  /** By key the last event, also of those that went. */
+  /** The last event of each key, including removed keys. */
   readonly last = new Map<string, Hearing>();
   private selection: Pick<Hearing['call'], 'prefix' | 'isExact'> = {};
 
@@ -34,13 +35,13 @@ export class Copy {
     return isExact === true ? key === prefix : key.startsWith(prefix);
   }
 
-  /** undefined: there is no such key. */
+  /** Returns undefined if the key does not exist. */
   revisionOf(key: string): number | undefined {
     const event = this.last.get(key);
     return event?.call.what === 'put' ? revisionOf(event) : undefined;
   }
 
-  /** Keys that differ from those that a copy of everything has. */
+  /** The watched keys that differ from `whole`, a copy of the entire bucket. */
   differingFrom(whole: Copy): readonly string[] {
     const keys = new Set([...this.last.keys(), ...whole.last.keys()]);
     return [...keys].filter((key) => this.watches(key) && this.revisionOf(key) !== whole.revisionOf(key));
@@ -52,24 +53,24 @@ const isPut = ({ call }: Operation): boolean => call.op === 'put' || (call.op ==
 const mayHaveHappened = ({ outcome }: Operation): boolean =>
   outcome.kind === 'unknown' || (outcome.kind === 'ok' && outcome.found !== false);
 
-/** What decides when the keys of a bucket with a TTL expire. */
+/** The inputs that determine when keys expire in a bucket with a TTL. */
 export type Expiry = {
   readonly bucketTtlMs: number;
   readonly clockJumps: readonly { readonly fromMs: number; readonly toMs: number }[];
 };
 
-/** Nodes measure a TTL by the time of day and by stamps in the log. The run has a monotonic clock. */
+/** Nodes measure a TTL by the wall clock and by timestamps in the log, while the run uses a monotonic clock. */
 const clockToleranceMs = 250;
 
 const ttlOf = ({ call }: Operation): number | undefined => (call.op === 'put' ? call.ttlMs : undefined);
 
-/** What is known of the changes that were made. */
+/** An index of the known changes. */
 class Known {
   private readonly writes = new Map<string, Operation[]>();
   private readonly byValue = new Map<string, Operation>();
-  /** By shard, in the order of their revisions. */
+  /** The changes of each shard, in revision order. */
   readonly changes = new Map<number, Operation[]>();
-  /** In the order in which they were acknowledged. */
+  /** The writes in order of acknowledgement. */
   readonly acknowledged: readonly Operation[];
 
   constructor(
@@ -118,7 +119,7 @@ class Known {
     return startMs > put.endMs + (ttlOf(put) ?? expiry.bucketTtlMs) + clockToleranceMs;
   }
 
-  /** The write that an event tells of; else what is wrong with it. */
+  /** Returns undefined if a write explains the event. Otherwise it describes what is wrong with the event. */
   originOf({ key, call, outcome, endMs }: Hearing): string | undefined {
     const revision = 'revision' in outcome ? outcome.revision : 0;
     const before = this.writesOf(key).filter(({ startMs }) => startMs <= endMs);
@@ -146,7 +147,7 @@ class Known {
     return [...last, ...unknown].some(isDue) ? undefined : 'where no time to live had run out';
   }
 
-  /** Somebody who knows only what there is need not know of this put any more. */
+  /** Whether the put may have been deleted or have expired by `atMs`, so that a snapshot need not include it. */
   mayBeGone(put: Operation, atMs: number): boolean {
     const own = put.call.op === 'hear' ? this.byValue.get(put.call.value ?? '') : put;
     if (own !== undefined && this.mayRemove(own, atMs)) return true;
@@ -160,9 +161,9 @@ class Known {
 class WatcherJudge {
   readonly copy = new Copy();
   private readonly violations: Violation[] = [];
-  /** By shard, the newest revision that was told. */
+  /** The newest revision received from each shard. */
   private newest = new Map<number, number>();
-  /** How many of the known changes of a shard, and of those that were acknowledged, were looked for. */
+  /** How many of each shard's known changes, and how many of the acknowledged writes, have been checked. */
   private looked = new Map<number, number>();
   private lookedAcknowledged = 0;
 
@@ -197,7 +198,7 @@ class WatcherJudge {
   private judgeEvent(event: Hearing): void {
     const { key, shard } = event;
     const revision = revisionOf(event);
-    // Each page of a scan has a moment of its own.
+    // A scan is not one snapshot: each page is read at its own time.
     if (this.name !== scanName) this.newest.set(shard, Math.max(revision, this.newest.get(shard) ?? 0));
     const told = `${this.name} ${inWords(event)} of ${keyName(key)}`;
     if (!this.copy.watches(key)) this.report(key, `${told}, which it does not watch.`, [], event);
@@ -255,7 +256,10 @@ class WatcherJudge {
   }
 }
 
-/** Of all writes to the watched bucket, and all that its watchers were told, each in the order in which they were told it. */
+/**
+ * Checks all writes to the watched bucket against all events of its watchers. Each watcher's events must be in the
+ * order received.
+ */
 export function judgeWatches(writes: readonly Operation[], heard: readonly Hearing[], expiry?: Expiry): Violation[] {
   const known = new Known(writes, heard, expiry);
   const scanned = new Copy();

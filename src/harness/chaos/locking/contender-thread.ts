@@ -1,4 +1,7 @@
-/** The thread of one contender: a program that uses the store as any other does, and nothing of it goes on while it stands still. */
+/**
+ * The worker thread of one lock contender. It uses the store as an application would, and a pause blocks the whole
+ * thread.
+ */
 import { parentPort, workerData } from 'node:worker_threads';
 import { messageOf, seededRandom, systemClock } from '../../../base/index.js';
 import { connect } from '../../../client/sdk/index.js';

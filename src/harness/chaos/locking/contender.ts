@@ -1,16 +1,18 @@
 /**
- * One who wants locks and uses what they guard, always with his number, as docs/locks.md tells programs to. Now and then everything of him stands
- * still, often for longer than his lease lasts, and he goes on as if nothing had been.
+ * A client that acquires locks and accesses the guarded resource, always with its fencing token, as docs/locks.md
+ * instructs. Now and then it pauses completely, often for longer than its lease, and then continues as if nothing had
+ * happened.
  *
- * Invariant: he is *sure* of a lock from the first look after it was answered to the last look that said `isHeld`. The stamps are taken within:
- * after the first, before the last. What he believes without looking, as while he stands still, is no part of it.
+ * Invariant: the client is *sure* of a lock from its first check of `isHeld` after acquiring it to the last check that
+ * returned true. Both timestamps lie inside that interval: after the first check and before the last. What the client
+ * assumes without checking, for example during a pause, does not count.
  */
 import { type Clock, isRingraftError, pause, type Random, randomBetween } from '../../../base/index.js';
 import type { Locking, Outcome } from '../operation.js';
 import { chance, Pacer, pick } from '../workload.js';
 import type { ContenderWork, Deed, Use, UseAnswer } from './work.js';
 
-/** `Held` of src/client/locks, as programs know it. */
+/** The public view of `Held` in src/client/locks. */
 export type HeldLock = {
   readonly fencing: number;
   readonly isHeld: boolean;
@@ -25,7 +27,7 @@ export type ContenderParts = ContenderWork & {
   readonly lock: (name: string, ttlMs: number, waitMs: number) => Promise<HeldLock>;
   readonly use: (lock: string, use: Use) => Promise<UseAnswer>;
   readonly tell: (deed: Deed) => void;
-  /** No timer and no answer comes through meanwhile. */
+  /** Pauses the client. No timer fires and no response is handled during the pause. */
   readonly standStill: (ms: number) => Promise<void>;
 };
 
@@ -34,10 +36,10 @@ const lastTtlMs = 3000;
 const waitMs = 15_000;
 const maxUses = 5;
 const betweenUsesMs = [5, 120] as const;
-/** So that he has to renew what he holds, as three of ten do. */
+/** Long enough that the holder must renew its lease. `longPercent` of the holds use these intervals. */
 const longBetweenUsesMs = [200, 900] as const;
 const longPercent = 30;
-/** Of a hundred uses, and of a hundred times that he waits. */
+/** The probability of a pause, in percent, per access and per wait for a lock. */
 const stillPercent = 8;
 const stillWaitingPercent = 3;
 
@@ -50,11 +52,11 @@ export class Contender {
 
   constructor(private readonly parts: ContenderParts) {
     this.working = this.work();
-    // Whoever waits for its end hears of it.
+    // Errors are reported through `ended` and `stop`.
     this.working.catch(() => {});
   }
 
-  /** Rejects where something was thrown that is no operating error. */
+  /** Rejects if anything other than an operating error was thrown. */
   get ended(): Promise<void> {
     return this.working;
   }
@@ -131,7 +133,9 @@ export class Contender {
     this.parts.tell({ key: name, call, startMs: sureFromMs, endMs: sureToMs, outcome: { kind: 'ok', revision: 0 } });
   }
 
-  /** Reads the number there and writes the next one. False: a greater fencing number was there before. */
+  /**
+   * Reads the guarded number and writes the next one. Returns false if the resource has seen a higher fencing token.
+   */
   private async addOne(holding: Holding): Promise<boolean> {
     const { use, random } = this.parts;
     const { name, held } = holding;
@@ -139,7 +143,7 @@ export class Contender {
     const read = await use(name, { op: 'guard', fencing, what: 'read', number: 0 });
     this.look(holding);
     if (!read.isAccepted) return false;
-    // He takes it for his own, and does not look again.
+    // The client assumes that it still holds the lock, and does not check again after the pause.
     if (chance(random, stillPercent)) await this.standStill(ttlsMs[1]);
     const written = await use(name, { op: 'guard', fencing, what: 'write', number: read.number + 1 });
     this.look(holding);
@@ -164,7 +168,7 @@ function mustBeOperating(error: unknown): void {
 const isCutShort = (reason: unknown): boolean =>
   isRingraftError(reason, 'LEASE_OVER') && isRingraftError(reason.cause, 'LEASE_OVER');
 
-/** Why it is held no more. */
+/** Why the lock is no longer held. */
 function endOf({ signal }: HeldLock): End {
   if (!signal.aborted) return 'unsaid';
   return isCutShort(signal.reason) ? 'cutShort' : 'over';

@@ -1,4 +1,7 @@
-/** What a lock guards: a number that each holder reads and adds one to. It refuses whoever comes with a smaller fencing number than it has seen. */
+/**
+ * The resource that a lock guards: a number that each holder reads and increments. It rejects a fencing token lower
+ * than the highest it has seen.
+ */
 import type { Use, UseAnswer } from './work.js';
 
 export class GuardedFile {
@@ -6,7 +9,8 @@ export class GuardedFile {
   private greatestSeen = 0;
 
   use({ fencing, what, number }: Use): UseAnswer {
-    // Reads count as well: whoever was replaced between his read and his write would else undo what the next one did.
+    // Reads are fenced too. Otherwise a holder that was replaced between its read and its write could undo its
+    // successor's work.
     if (fencing < this.greatestSeen) return { isAccepted: false, number: this.number };
     this.greatestSeen = fencing;
     if (what === 'write') this.number = number;

@@ -1,8 +1,11 @@
-/** Contenders in threads of their own, as the run speaks with them: one request at a time, which ends with `done`. */
+/**
+ * The run's handle on a lock contender in a worker thread. It sends one request at a time, and the thread responds with
+ * `done`.
+ */
 import { Worker } from 'node:worker_threads';
 import type { ContenderPorts, ContenderWork, Contending, Deed, Use, UseAnswer } from './work.js';
 
-/** Whom it speaks to. */
+/** The cluster and bucket that the contender connects to. */
 export type ContenderAddress = {
   readonly servers: readonly string[];
   readonly cluster: string;
@@ -10,7 +13,7 @@ export type ContenderAddress = {
   readonly timeoutMs: number;
 };
 
-/** `originNs`: the clock that all threads share, when the run began. */
+/** `originNs` is the start of the run on `process.hrtime`, the clock that all threads share. */
 export type ThreadData = ContenderAddress & ContenderWork & { readonly originNs: bigint };
 
 export type ToThread =
@@ -26,7 +29,10 @@ export type FromThread =
 
 const nsPerMs = 1e6;
 
-/** Where the two readings lie furthest apart something came between them: the closest pair tells best. */
+/**
+ * Computes the start of the run on `process.hrtime`. It uses the fastest of several tries, because a slow one was
+ * interrupted between the readings.
+ */
 function originOf(nowMs: () => number): bigint {
   let [originNs, leastNs] = [0n, 2n ** 62n];
   for (let tries = 0; tries < 10; tries++) {
@@ -54,7 +60,7 @@ export class ContenderThread implements Contending {
     });
   }
 
-  /** Resolves once it is connected. */
+  /** Resolves once the contender is connected. */
   static async start(address: ContenderAddress, work: ContenderWork, ports: ContenderPorts): Promise<ContenderThread> {
     const workerData: ThreadData = { ...address, ...work, originNs: originOf(ports.nowMs) };
     const worker = new Worker(new URL('./contender-thread.js', import.meta.url), { workerData });
@@ -76,7 +82,7 @@ export class ContenderThread implements Contending {
     else this.say({ type: 'answer', id: message.id, answer: this.ports.use(message.lock, message.use) });
   }
 
-  /** Nobody waits for it any more. */
+  /** Reports the failure and releases the caller that waits for the thread. */
   private fail(what: string): void {
     this.ports.onFailure(`a client threw what is no operating error: ${what}`);
     this.done?.();

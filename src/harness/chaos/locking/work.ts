@@ -1,16 +1,21 @@
-/** What passes between the run and a client that wants locks, which is a program of its own: it can be held up as a whole. */
+/**
+ * The interface between the run and a lock contender. The contender is a separate program so that it can be paused as a
+ * whole.
+ */
 import type { Locking, Outcome } from '../operation.js';
 
-/** With `--bucket-limits`. It is shorter than many holds and waits, and must end neither. */
+/**
+ * The lock bucket's TTL with `--bucket-limits`. It is shorter than many holds and waits, and must not end any of them.
+ */
 export const lockBucketTtlMs = 500;
 
-/** A use of what a lock guards, with the number of who holds it. */
+/** An access to the guarded resource, with the holder's fencing token. */
 export type Use = Extract<Locking, { op: 'guard' }>;
 
-/** What the guarded file holds now, or that it has seen a greater number. */
+/** The guarded file's current number. The access is rejected if the file has seen a higher fencing token. */
 export type UseAnswer = { readonly isAccepted: boolean; readonly number: number };
 
-/** Stamps are those of the run. */
+/** A lock request or a hold, as a contender reports it. Timestamps are on the run's clock. */
 export type Deed = {
   readonly key: string;
   readonly call: Exclude<Locking, { op: 'guard' }>;
@@ -22,23 +27,23 @@ export type Deed = {
 export type ContenderWork = {
   readonly locks: readonly string[];
   readonly seed: number;
-  /** Rounds a second, where nobody holds it up. */
+  /** Rounds per second, when nothing blocks the contender. */
   readonly perSecond: number;
 };
 
 export type ContenderPorts = {
-  /** Stamps of the run. */
+  /** The run's clock. */
   readonly nowMs: () => number;
   readonly tell: (deed: Deed) => void;
   readonly use: (lock: string, use: Use) => UseAnswer;
-  /** It ended by itself. */
+  /** Called if the contender fails unexpectedly. */
   readonly onFailure: (what: string) => void;
 };
 
 export type Contending = {
-  /** Resolves once it holds nothing and wants nothing. */
+  /** Resolves once the contender neither holds nor waits for a lock. */
   stop(): Promise<void>;
-  /** Takes each lock once more, which has to come to something within this time. */
+  /** Acquires each lock one last time. Each acquisition must succeed within `waitMs`. */
   takeLast(waitMs: number): Promise<void>;
   close(): Promise<void>;
 };

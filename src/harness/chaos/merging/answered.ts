@@ -1,13 +1,13 @@
 /**
- * How many operations on leaderless buckets were answered in time, of those whose client could reach a node that was alive. A client is
- * connected to the nats-server of its host alone: without that one it reaches nobody.
+ * Measures the availability of leaderless buckets: the share of operations that completed in time, among those whose
+ * client could reach a live node. A client is connected only to its host's nats-server, and reaches no node without it.
  */
 
-/** Retries included. */
+/** The deadline of an operation, including retries. */
 export const inTimeMs = 2000;
 export const leastShare = 0.999;
 
-/** Connecting again takes so long, once the server is back. */
+/** The time that a client needs to reconnect once its server is back. */
 const reconnectMs = 1500;
 
 export type Share = { readonly answered: number; readonly asked: number };
@@ -17,7 +17,7 @@ type Asked = {
   readonly invokedMs: number;
   readonly tookMs: number;
   readonly isAnswered: boolean;
-  /** Of an increment, which is never sent to a second node while the first may have done it. */
+  /** True for an increment, which is never sent to a second node while the first may have applied it. */
   readonly isSentOnce: boolean;
 };
 
@@ -28,7 +28,7 @@ export class Answered {
   private readonly asked = { repeatable: 0, sentOnce: 0 };
   private readonly lateOnes = { repeatable: 0, sentOnce: 0 };
 
-  /** The client of this host reaches nobody from now on, until what is given here is called. */
+  /** Records that this host's client is disconnected from `fromMs` until the returned function is called. */
   cutOff(host: string, fromMs: number): (toMs: number) => void {
     const span = { host, fromMs, toMs: Number.POSITIVE_INFINITY };
     this.cutOffs.push(span);

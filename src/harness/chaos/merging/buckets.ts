@@ -1,6 +1,6 @@
 /**
- * What clients do to leaderless buckets, one for each of four kinds of merging, and what a key must hold in the end. A value is written by one
- * call, so that it tells by whom.
+ * The client operations on the four leaderless buckets (siblings, last write wins, counter and set), and the checks of
+ * a key's final value. Each value is written by one call only, so a value identifies its write.
  */
 import { type Random, randomBetween } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
@@ -24,11 +24,11 @@ export const mergeKindOf: Readonly<Record<MergingName, MergeKind>> = {
   tags: 'set',
 };
 
-/** What an answer showed, and the context that it had. */
+/** The values and the causal context that a response returned. */
 export type Sight = {
   readonly values: readonly string[];
   readonly context: string;
-  /** As many of the key's own replicas took part as the bucket asks for. */
+  /** The bucket's quorum was met by the key's own replicas, without fallback replicas. */
   readonly isMet: boolean;
 };
 
@@ -40,29 +40,29 @@ const sightOf = ({ context = '', quorum }: Told, values: readonly string[]): Sig
   isMet: quorum === 'met',
 });
 
-/** What a write does, beside when. */
+/** The effect of a write, without its timing. */
 export type Effect = Pick<MergeWrite, 'value' | 'seen' | 'mayReplace'> & {
-  /** Of an increment; 0: it is none. */
+  /** The amount of an increment, or 0 for other writes. */
   readonly by: number;
 };
 
 export type Write = MergeWrite & Effect & { readonly client: string; readonly what: string };
 
 export type Act = {
-  /** For people. */
+  /** A human-readable description. */
   readonly what: string;
-  /** undefined: it reads. */
+  /** Undefined for a read. */
   readonly effect: Effect | undefined;
-  /** Rejects as the client does. */
+  /** Rejects with the client's error. */
   run(client: RingraftClient, bucket: string, key: string, timeoutMs: number): Promise<Sight>;
 };
 
-/** By how much clocks of one machine may seem to differ. */
+/** The apparent clock skew that is tolerated between processes on one machine. */
 const skewMs = 50;
 
 const none: readonly string[] = [];
 
-/** What one node alone has, or as many as the bucket says. */
+/** Reads a key from one node if `isOfOne` is set, and otherwise with the bucket's read quorum. */
 export async function look(
   client: RingraftClient,
   bucket: MergingName,
@@ -92,7 +92,7 @@ const having = (sight: Sight | undefined): string =>
 const contextIn = (sight: Sight | undefined): { readonly context?: string } =>
   sight === undefined ? {} : { context: sight.context };
 
-/** Without a sight it replaces what its node knows. */
+/** A put without a context replaces the values that its coordinator knows. */
 function putting(value: string, sight: Sight | undefined): Act {
   const seen = sight?.values ?? none;
   return {
@@ -142,13 +142,16 @@ const incrementing = (by: number): Act => ({
   },
 });
 
-/** A write that knows nothing of the key. */
+/** A write without a context. */
 export function plainWrite(bucket: MergingName, value: string): Act {
   if (bucket === 'likes') return incrementing(1);
   return bucket === 'tags' ? adding(value) : putting(value, undefined);
 }
 
-/** `sight`: what somebody was told of this key lately. `fresh`: a value that nobody has written. */
+/**
+ * Draws the next operation. `sight` is the latest response that any client received for this key. `fresh` is a value
+ * that has never been written.
+ */
 export function nextAct(random: Random, bucket: MergingName, sight: Sight | undefined, fresh: string): Act {
   if (chance(random, 40)) return reading(bucket, chance(random, 25));
   const given = chance(random, 75) ? sight : undefined;
@@ -164,7 +167,7 @@ export function nextAct(random: Random, bucket: MergingName, sight: Sight | unde
   }
 }
 
-/** `found`: what every copy holds. */
+/** Checks a key's final values against its writes. `found` is what all replicas hold. */
 export function faultsIn(
   bucket: MergingName,
   writes: readonly Write[],

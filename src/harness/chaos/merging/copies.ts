@@ -1,4 +1,7 @@
-/** What each node has itself of the keys that belong on it: once nothing is under way, all copies of a key must be equal. */
+/**
+ * Checks convergence by reading each key from each of its replicas separately. Once nothing is in flight, all replicas
+ * of a key must be equal.
+ */
 import { type Clock, isRingraftError, pause } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
 import { look, type MergingName } from './buckets.js';
@@ -7,10 +10,10 @@ const pollMs = 250;
 const timeoutMs = 2000;
 const atOnce = 64;
 
-/** By node; undefined: it did not answer. */
+/** The values on each node, or undefined for a node that did not respond. */
 type Held = Readonly<Record<string, readonly string[] | undefined>>;
 
-/** What all copies hold, or, where they do not agree, what each does. */
+/** The values that all replicas hold or, if they differ, the values of each. */
 export type Agreed = { readonly values: readonly string[] } | { readonly differing: Held };
 
 const textOf = (values: readonly string[] | undefined): string =>
@@ -21,7 +24,7 @@ export class Copies {
 
   constructor(
     private readonly clock: Clock,
-    /** Each asks its node alone. */
+    /** One client per node, which sends requests to that node only. */
     private readonly clients: ReadonlyMap<string, RingraftClient>,
     private readonly shardOf: (key: string) => number,
     private readonly patienceMs: number,
@@ -31,7 +34,7 @@ export class Copies {
     await Promise.all([...this.clients.values()].map((client) => client.close().catch(() => {})));
   }
 
-  /** In the order of the keys. */
+  /** Polls until the replicas of every key are equal or the timeout expires. Results are in the order of `keys`. */
   async untilEqual(bucket: MergingName, keys: readonly string[]): Promise<readonly Agreed[]> {
     const [anyClient] = this.clients.values();
     const { map } = await (anyClient as RingraftClient).map();

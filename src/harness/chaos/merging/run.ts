@@ -1,8 +1,9 @@
 /**
- * Leaderless buckets under faults: clients beside every nats-server read and write a few keys, and give contexts that were read at one node to
- * another. Keys are new every few seconds. In the end, with all faults healed, every copy of every key is read, and judged.
+ * Tests leaderless buckets under faults. Clients on every nats-server read and write a few keys, and pass contexts that
+ * were read at one node to another. The keys change every few seconds. At the end, with all faults healed, every
+ * replica of every key is read and checked.
  *
- * Order: `start`, faults, heal, `stop`, `finish`.
+ * Call order: `start`, faults, heal, `stop`, `finish`.
  */
 import { type Clock, isRingraftError, messageOf, pause, type Random, RingraftError } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
@@ -21,11 +22,14 @@ export type MergingParts = {
   readonly names: readonly MergingName[];
   readonly hosts: readonly string[];
   readonly shards: Shards;
-  /** What every client does to every bucket. */
+  /** Operations per second, per client and bucket. */
   readonly perSecond: number;
-  /** A client of the host's nats-server alone; `node`: it asks nobody else. The run closes it. */
+  /**
+   * Connects a client to the host's nats-server only. With `node`, the client sends requests to that node only. The run
+   * closes the client.
+   */
   readonly connect: (host: string, node?: string) => Promise<RingraftClient>;
-  /** Into the record of the run. */
+  /** Appends a line to the run's history. */
   readonly record: (line: object) => void;
   readonly onViolation: (workload: MergingName, what: string) => void;
 };
@@ -36,34 +40,40 @@ export type MergingReport = {
   readonly failed: number;
   readonly unknown: number;
   readonly keysJudged: number;
-  /** Keys that show what was replaced, as they may: it was sent twice, or its replicas were apart. */
+  /**
+   * The number of keys on which a replaced value legitimately reappeared, because its write was sent twice or its
+   * replicas were partitioned.
+   */
   readonly returned: number;
 };
 
 export type MergingResult = {
   readonly workloads: readonly MergingReport[];
-  /** Of clients that could reach a live node: reads and writes but for increments, and increments. */
+  /**
+   * The shares that completed in time, for clients that could reach a live node: first all operations except
+   * increments, then increments.
+   */
   readonly answered: Share;
   readonly incrementsAnswered: Share;
   readonly isAnsweredEnough: boolean;
-  /** From the end of the work until all copies were equal. */
+  /** The time from the end of the workload until all replicas were equal. */
   readonly equalAfterMs: number;
   readonly violations: number;
-  /** The first of them, in words. */
+  /** Descriptions of the first violations. */
   readonly found: readonly { readonly workload: MergingName; readonly what: string }[];
 };
 
-/** A write as it goes on. `completed` is `Infinity` until it is acknowledged. */
+/** A write, updated as it progresses. `completed` is `Infinity` until it is acknowledged. */
 type Noted = Omit<Write, 'completed' | 'mayRepeat'> & { completed: number; endedMs: number; isMet: boolean };
 
 type Key = {
   readonly bucket: MergingName;
   readonly name: string;
-  /** Without those that certainly did not happen. */
+  /** The writes, except those that definitely did not happen. */
   readonly writes: Set<Noted>;
-  /** Values that were read and not written: each is reported once. */
+  /** Values that were read but never written. Each is reported once. */
   readonly strange: Set<string>;
-  /** What somebody was told lately. */
+  /** The latest response that any client received for this key. */
   sight: Sight | undefined;
 };
 
@@ -75,17 +85,21 @@ type Outcome = {
 
 type Counts = { ok: number; failed: number; unknown: number };
 
-/** A fault begins, and shows a little later: whatever was under way meanwhile may have been sent twice. */
+/**
+ * The interval from the start of a fault until it is observed. A request in flight during it may have been sent twice.
+ */
 type Onset = { readonly fromMs: number; toMs: number };
 
-/** So few writes a key that one that went wrong is seldom replaced before the end. */
+/**
+ * Keys change this often. Each key then gets so few writes that a wrong result is rarely overwritten before the check.
+ */
 const generationMs = 5000;
 const keysAtOnce = 10;
 const maxFound = 50;
-/** One attempt of a request that is repeated until it is answered. */
+/** The timeout of one attempt of a request that is retried until it succeeds. */
 const attemptMs = 10_000;
 const attemptPauseMs = 100;
-/** No client sends anything again sooner, but when a node vanishes. */
+/** No client retries sooner than this, unless a node disappears. */
 const soonestRepeatMs = 40;
 
 export class MergingRun {
@@ -109,7 +123,7 @@ export class MergingRun {
   async start(): Promise<void> {
     const { clock, hosts, names, connect, newRandom, perSecond } = this.parts;
     for (const host of hosts) this.clients.set(host, await connect(host));
-    // Nodes that have just begun take their time for what they do for the first time.
+    // Warms up, because a node that has just started is slow on its first requests.
     for (const name of names) {
       const unserved = await this.untilServed(undefined, [name]);
       if (unserved !== undefined) throw new RingraftError('UNREACHABLE', `the cluster does not serve: ${unserved}`);
@@ -129,9 +143,9 @@ export class MergingRun {
   }
 
   /**
-   * Resolves when the client of every host that has a nats-server has had a write and a read answered in every shard, or with what
-   * is missing when the time is up. A fault that stays in force until then shows a loss of availability at any speed. The shards take
-   * the buckets in turn; these keys are not judged.
+   * Waits until the client of every host with a nats-server has completed a write and a read on every shard. On a
+   * timeout it resolves with what is missing. Keeping a fault active until then reveals a loss of availability on a
+   * machine of any speed. The shards use the buckets in rotation, and these keys are not checked.
    */
   async untilServed(signal?: AbortSignal, names = this.parts.names): Promise<string | undefined> {
     const { clock, limits, shards } = this.parts;
@@ -171,7 +185,7 @@ export class MergingRun {
     onViolation(workload, what);
   }
 
-  /** Gives what is to be called once it shows. */
+  /** Records the start of a fault. Returns a function to call once the fault is observed. */
   faultBegins(): () => void {
     const onset = { fromMs: this.nowMs(), toMs: Number.POSITIVE_INFINITY };
     this.onsets.push(onset);
@@ -180,7 +194,7 @@ export class MergingRun {
     };
   }
 
-  /** The host has no nats-server; gives what is to be called once it is back. */
+  /** Records that the host has lost its nats-server. Returns a function to call once the server is back. */
   hostCutOff(host: string): () => void {
     const end = this.answered.cutOff(host, this.nowMs());
     return () => end(this.nowMs());
@@ -212,7 +226,7 @@ export class MergingRun {
       effect === undefined
         ? undefined
         : { ...effect, client: host, what, invoked: invokedMs, completed: Infinity, endedMs: Infinity, isMet: false };
-    // Known before it is answered: somebody else may read it by then.
+    // The write is recorded before it is sent, because another client may read it before it is acknowledged.
     if (noted !== undefined) key.writes.add(noted);
     const { sight, ...outcome } = await this.outcomeOf(act, host, key);
     const { kind } = outcome;
@@ -256,13 +270,13 @@ export class MergingRun {
     }
   }
 
-  /** Ends the work, once the faults are healed. */
+  /** Stops the workload. Call it after the faults are healed. */
   async stop(): Promise<void> {
     this.isRunning = false;
     await Promise.all(this.underWay);
   }
 
-  /** Waits until all copies are equal, judges every key, closes the clients. */
+  /** Waits until all replicas are equal, checks every key and closes the clients. */
   async finish(): Promise<MergingResult> {
     const { clock, names, hosts, connect, shards, limits } = this.parts;
     const startedMs = clock.nowMs();
@@ -296,7 +310,7 @@ export class MergingRun {
     return { workload, ...(this.counts.get(workload) as Counts), keysJudged: keys.length, returned };
   }
 
-  /** Whether it shows what was replaced, and may. */
+  /** Checks one key. Returns true if a replaced value legitimately reappeared. */
   private judge({ bucket, name, writes }: Key, held: Agreed): boolean {
     this.parts.record({ workload: bucket, key: name, held });
     if ('differing' in held) {
@@ -315,8 +329,9 @@ export class MergingRun {
   }
 
   /**
-   * Of a write that its context speaks of a node may have nothing, and find nothing: then it does not replace it. That is certain not to be so
-   * where as many replicas as usual have the one, and took part in the other.
+   * Reduces a write to what is certain about it. A coordinator may lack a write that the context names and fail to
+   * fetch it, and then does not replace it. That is ruled out if a quorum of replicas has the earlier write and a
+   * quorum took part in this one.
    */
   private certainOf(write: Noted): Write {
     const mayRepeat = !write.isMet || this.mayHaveRepeated(write);

@@ -1,7 +1,7 @@
 /**
- * Where a moment stands on the time line. The order of all moments must be seen, and a minute in which nothing happens must
- * not squeeze the milliseconds that matter; so every two different stamps are at least a little apart, stretches with
- * operations share the width by their length, and long ones without are cut short.
+ * Maps timestamps to positions on the timeline. The order of all timestamps must be visible, and an idle minute must
+ * not squeeze the milliseconds that matter. Distinct timestamps are therefore a minimum distance apart, busy intervals
+ * share the width in proportion to their length, and long idle intervals are shortened.
  */
 import { countBelow } from '../ended.js';
 
@@ -10,9 +10,9 @@ export type Span = { readonly fromMs: number; readonly toMs: number };
 export type Axis = {
   readonly width: number;
   at(ms: number): number;
-  /** Stamps to name, far enough apart for their names. */
+  /** The timestamps to label, far enough apart for their labels to fit. */
   readonly ticks: readonly number[];
-  /** Middles of the stretches that were cut short, and how long they were. */
+  /** The midpoint and real length of each shortened interval. */
   readonly cuts: readonly { readonly x: number; readonly lengthMs: number }[];
 };
 
@@ -21,7 +21,7 @@ const minStep = 18;
 const cutWidth = 48;
 const tickDistance = 100;
 
-/** `busy`: when operations were under way. `others`: more stamps to place. */
+/** `busy` lists the intervals in which operations were in flight. `others` lists further timestamps to place. */
 export function axisOf(busy: readonly Span[], others: readonly number[]): Axis {
   const stamps = [...new Set([...busy.flatMap(({ fromMs, toMs }) => [fromMs, toMs]), ...others])].sort((a, b) => a - b);
   const isBusy = (from: number, to: number): boolean => busy.some((span) => span.fromMs <= from && span.toMs >= to);

@@ -1,7 +1,7 @@
-/** Puts what would overlap below each other. */
+/** Assigns overlapping extents to separate lanes. */
 export type Extent = { readonly left: number; readonly right: number };
 
-/** The lane of each, from 0; in the order given, each in the first lane that has room. */
+/** Returns each extent's lane, counted from 0. In the given order, each takes the first lane in which it fits. */
 export function lanesOf(extents: readonly Extent[], gap: number): readonly number[] {
   const ends: number[] = [];
   return extents.map(({ left, right }) => {

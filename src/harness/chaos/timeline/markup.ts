@@ -1,4 +1,4 @@
-/** SVG and HTML as text. */
+/** Builds SVG and HTML as strings. */
 const entities: Readonly<Record<string, string>> = {
   '&': '&amp;',
   '<': '&lt;',
@@ -7,7 +7,10 @@ const entities: Readonly<Record<string, string>> = {
   "'": '&#39;',
 };
 
-/** Harmless as text and as an attribute; control characters, which XML has not, are shown as such. */
+/**
+ * Escapes text for use in content or an attribute. Control characters, which XML forbids, become their Unicode control
+ * pictures.
+ */
 export const escaped = (text: string): string =>
   Array.from(text, (character) => {
     const code = character.codePointAt(0) as number;
@@ -26,14 +29,14 @@ const written = (attributes: Attributes): string =>
 
 const round = (value: number): string => String(Math.round(value * 10) / 10);
 
-/** `content` is markup already. */
+/** `content` is markup, and is not escaped. */
 export const element = (name: string, attributes: Attributes, content = ''): string =>
   content === '' ? `<${name}${written(attributes)}/>` : `<${name}${written(attributes)}>${content}</${name}>`;
 
 export const textAt = (x: number, y: number, text: string, attributes: Attributes = {}): string =>
   element('text', { x, y, ...attributes }, escaped(text));
 
-/** Lines of at most so many characters, broken between words. */
+/** Wraps text at spaces into lines of at most `most` characters. */
 export function wrapped(text: string, most: number): string[] {
   const lines: string[] = [];
   let line = '';

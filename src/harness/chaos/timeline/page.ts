@@ -1,4 +1,4 @@
-/** A page around the picture, with every operation as it was recorded. It needs nothing else, from anywhere. */
+/** A self-contained HTML page with a violation's timeline and every operation as it was recorded. */
 import type { Operation, Violation } from '../operation.js';
 import { callInWords, count, outcomeInWords, seconds } from '../words.js';
 import { element, escaped } from './markup.js';

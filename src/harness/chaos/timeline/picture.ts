@@ -1,6 +1,7 @@
 /**
- * The picture of a violation: a row for each client, its operations as bars from call to return, the faults behind them, and
- * the sentence that says what is wrong. Made for paper: dark on light, nothing moves, and it needs no other file.
+ * Draws the timeline of a violation: one row per client, its operations as bars from call to return, the faults in the
+ * background, and the description of the violation. The SVG is static, self-contained and dark on light, so that it
+ * prints well.
  */
 import { highest, lowest } from '../../../base/index.js';
 import type { Fault } from '../availability.js';
@@ -20,7 +21,7 @@ const rowPadding = 8;
 const margin = 24;
 const titleLine = 22;
 const faultLine = 18;
-/** More than these nobody reads; the last ones show what went wrong. */
+/** Only this many operations are drawn. The last ones show what went wrong. */
 const maxDrawn = 40;
 
 const ink = '#1f2937';
@@ -56,7 +57,7 @@ type Bar = {
   readonly left: number;
   readonly right: number;
   readonly label: string;
-  /** Inside the bar where it fits, else behind it. */
+  /** The label goes inside the bar if it fits, and otherwise to its right. */
   readonly labelLeft: number;
 };
 type Row = {
@@ -67,7 +68,7 @@ type Row = {
   readonly height: number;
 };
 
-/** The SVG document; `faults` are those of the whole run. */
+/** Returns the SVG document. `faults` lists all faults of the run. */
 export function timelineOf(violation: Violation, faults: readonly Fault[]): string {
   const operations = inOrder(violation.operations).slice(-maxDrawn);
   const span = spanOf(operations);
@@ -284,7 +285,7 @@ function drawBars({ bars, lanes, top }: Row, place: Place, culprit: Operation | 
     const line = { stroke: isCulprit ? alarm : stroke, 'stroke-width': isCulprit ? 2.5 : 1.2 };
     const isOpen = operation.outcome.kind === 'unknown';
     const end = place.left + place.width;
-    // Open to the right: it may take effect at any later time.
+    // The bar is open to the right, because the operation may take effect at any later time.
     const shape = isOpen
       ? element('path', {
           d: `M ${end} ${y} H ${x} V ${y + barHeight} H ${end}`,

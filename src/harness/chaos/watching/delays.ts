@@ -1,13 +1,16 @@
-/** How long watchers went without hearing of writes that had been acknowledged. */
+/** Measures watcher lag: the time from a write's acknowledgement until a watcher receives it. */
 import type { Fault } from '../availability.js';
 import { Copy } from '../judges/index.js';
 import { byKey, type Hearing, type Operation, revisionOf } from '../operation.js';
 import { type Spread, spread } from '../unavailability.js';
 
-/** A watcher has not heard of a write yet, nor of anything newer under that key. */
+/** An interval in which a watcher had received neither a write nor a newer change of its key. */
 export type Delay = { readonly fromMs: number; readonly toMs: number; readonly host: string };
 
-/** Of one watcher, all that it was told. While it is away, or begins anew, nothing is counted. */
+/**
+ * Computes the delays of one watcher from all its events. Time spent disconnected or restarting from scratch is not
+ * counted.
+ */
 export function delaysOf(writes: readonly Operation[], heard: readonly Hearing[]): Delay[] {
   const delays: Delay[] = [];
   const waiting = byKey(writes.filter(({ outcome }) => outcome.kind === 'ok' && outcome.found !== false));
@@ -23,7 +26,7 @@ export function delaysOf(writes: readonly Operation[], heard: readonly Hearing[]
     if (call.what === 'caughtUp' && !isWhole) {
       isWhole = true;
       listensMs = endMs;
-      // Whoever begins is not told of what has gone.
+      // A watcher that starts from scratch receives no events for keys that are already gone.
       for (const [name, writes] of waiting) {
         waiting.set(
           name,
@@ -42,7 +45,10 @@ export function delaysOf(writes: readonly Operation[], heard: readonly Hearing[]
   return delays;
 }
 
-/** By kind of fault, of each fault the longest delay that fell into it. Who is cut off from the majority by it can hear nothing. */
+/**
+ * Summarizes the longest delay within each fault, by fault kind. Watchers on the minority side are ignored, because
+ * they can receive nothing.
+ */
 export function delaysByKind(faults: readonly Fault[], delays: readonly Delay[]): Readonly<Record<string, Spread>> {
   const kinds = new Map<string, number[]>();
   for (const { kind, fromMs, toMs, sides } of faults) {

@@ -1,6 +1,7 @@
 /**
- * One watcher: it folds what it is told into a copy. Now and then it goes away, and then goes on where it was, or begins anew, at any host. For
- * some of its time it asks, too, for what was committed before it asked.
+ * One watcher, which applies its events to a local copy. Now and then it disconnects, and then resumes or starts from
+ * scratch on any host. Part of the time it also requests confirmation that it has everything committed before the
+ * request.
  */
 import { type Clock, messageOf, pause, type Random, randomBetween, type Timer } from '../../../base/index.js';
 import type { Changes, ChangesConnection, Watched } from '../../../client/connection/index.js';
@@ -19,10 +20,10 @@ export type ListenerParts = {
   readonly watched: Watched;
   readonly connections: ReadonlyMap<string, ChangesConnection>;
   readonly shardOf: (key: string) => number;
-  /** By the clock of the run. */
+  /** The run's clock. */
   readonly nowMs: () => number;
   readonly record: (hearing: Hearing) => void;
-  /** A watch must not end by itself. */
+  /** Called if the watch ends by itself, which is a violation. */
   readonly onEnd: (what: string) => void;
 };
 
@@ -36,7 +37,10 @@ export class Listener {
   private question: Question | undefined;
   private timers: Timer[] = [];
   private mayLeave = true;
-  /** Every other time, from the first on: so a short run has such questions, too. */
+  /**
+   * Whether this connection requests confirmations. Every other one does, starting with the first, so that short runs
+   * have some too.
+   */
   private asks = false;
   private isOver = false;
 
@@ -75,7 +79,7 @@ export class Listener {
     if (this.asks) this.askLater(changes);
     for (;;) {
       const page = await changes.next();
-      // What it was not told in time it is told when it comes back.
+      // A page that arrives after the watcher left is dropped. The watcher receives it again when it resumes.
       if (this.changes !== changes) return;
       this.take(page);
     }
@@ -122,12 +126,12 @@ export class Listener {
     record(hearing);
   }
 
-  /** From here on it stays, so that it can be compared. */
+  /** Stops the disconnects, so that the copy can be compared with a scan. */
   stay(): void {
     this.mayLeave = false;
   }
 
-  /** It was compared with a scan. */
+  /** Ends the watcher after its copy has been compared with a scan. */
   end(): void {
     this.hear({ what: 'last' });
     this.isOver = true;

@@ -1,6 +1,6 @@
 /**
- * Watchers of a bucket, of some of its keys and of one, while clients write there and give some keys a time to live. All of it is judged at the
- * end, once everybody has had time to hear everything.
+ * The watch workload. Watchers follow a bucket, a prefix or a single key, while clients write to the bucket and give
+ * some keys a TTL. Everything is checked at the end, once all watchers have had time to catch up.
  */
 import { isRingraftError, messageOf, pause, type Random, randomBetween } from '../../../base/index.js';
 import type { ChangesConnection } from '../../../client/connection/index.js';
@@ -13,12 +13,12 @@ import { chance, type Ground, Pacer, pick, type Workload, type WorkloadReport } 
 import { type Delay, delaysByKind, delaysOf } from './delays.js';
 import { Listener } from './listener.js';
 
-/** A bucket that nobody else writes to. */
+/** A bucket that no other workload writes to. */
 export type WatchedBucket = {
   readonly name: string;
   /** The bucket's TTL, if it has one. */
   readonly ttlMs?: number | undefined;
-  /** A connection to the broker of that host alone. The run closes it. */
+  /** Connects to that host's broker only. The run closes the connection. */
   readonly connect: (host: string) => Promise<ChangesConnection>;
 };
 
@@ -26,16 +26,16 @@ export type WatchFigures = {
   readonly watchers: number;
   readonly events: number;
   readonly caughtUp: number;
-  /** Answers that have everything from before a question. */
+  /** The number of caught-up responses that confirmed everything committed before a request. */
   readonly fresh: number;
   readonly resets: number;
   /** Events that report an expiry. */
   readonly expiries: number;
   /** Writes that the bucket's quota refused. */
   readonly overQuota: number;
-  /** From the acknowledgement of a write until a watcher heard of it, or of something newer, where that came first. */
+  /** The time from a write's acknowledgement until a watcher received it or a newer change of its key. */
   readonly behindMs: Spread | null;
-  /** The longest of these within each fault, by kind, but for watchers on the side of a minority. */
+  /** The longest such delay within each fault, by kind, ignoring watchers on the minority side. */
   readonly behindByFaultMs: Readonly<Record<string, Spread>>;
 };
 
@@ -44,9 +44,9 @@ export type WatchesParts = {
   readonly bucket: string;
   readonly bucketTtlMs: number | undefined;
   readonly faults: () => readonly Fault[];
-  /** By host. */
+  /** One connection per host. */
   readonly connections: ReadonlyMap<string, ChangesConnection>;
-  /** Writes a second, each client. */
+  /** Writes per second, per client. */
   readonly rate: number;
   readonly nowMs: () => number;
   readonly record: (hearing: Hearing) => void;
@@ -54,7 +54,7 @@ export type WatchesParts = {
 
 const generationMs = 10_000;
 const keysPerGeneration = 8;
-/** Nodes do not keep it for watchers, but read it again. */
+/** Nodes do not keep values of this size in memory for watchers, and must read them again. */
 const longBytes = 1500;
 const ttlMs = [200, 3000] as const;
 const comparePauseMs = 250;
@@ -71,7 +71,7 @@ export class Watches implements Workload {
   private readonly startedMs: number;
   private isRunning = true;
   private values = 0;
-  /** Once it is finished: how long it waited until every watcher had what a scan finds. */
+  /** How long `finish` waited until every watcher's copy equalled a scan. */
   comparedMs = 0;
 
   constructor(private readonly parts: WatchesParts) {
@@ -123,7 +123,9 @@ export class Watches implements Workload {
     }
   }
 
-  /** Keys are new every few seconds, and stay: what was written last must not get lost later. */
+  /**
+   * Keys change every few seconds and old ones remain, so that the check notices if a key's last write is lost later.
+   */
   private nextKey(random: Random): string {
     if (chance(random, 15)) return this.oneKey;
     const generation = Math.floor((this.parts.ground.clock.nowMs() - this.startedMs) / generationMs);
@@ -168,7 +170,10 @@ export class Watches implements Workload {
     };
   }
 
-  /** Until everybody has what a scan finds, or should have had it long ago. Gives the number of keys in the last scan; undefined: it failed. */
+  /**
+   * Waits until every watcher's copy equals a scan, or until the timeout. Returns the number of keys in the last scan,
+   * or undefined if it failed.
+   */
   private async compare(): Promise<number | undefined> {
     const { clock, limits } = this.parts.ground;
     const deadlineMs = clock.nowMs() + limits.watchersMs;
@@ -186,7 +191,9 @@ export class Watches implements Workload {
     }
   }
 
-  /** As if a watcher had been told it; empty: it was not answered. */
+  /**
+   * Scans the bucket and returns the items as the events of a pseudo-watcher. Returns an empty list if the scan failed.
+   */
   private async scan(): Promise<readonly Hearing[]> {
     const { bucket, nowMs, ground } = this.parts;
     const { client, host } = pick(ground.newRandom(), this.callers);
@@ -222,7 +229,7 @@ export class Watches implements Workload {
     return found;
   }
 
-  /** Once it is finished. */
+  /** Call this after `finish`. */
   figures(faults: readonly Fault[]): WatchFigures {
     const { writes, heard } = this;
     const names = new Set(heard.map(({ client }) => client));

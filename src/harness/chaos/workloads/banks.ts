@@ -1,4 +1,4 @@
-/** Transfers between accounts that stand in one value: read, then compare-and-swap by value or by revision. */
+/** Transfers between accounts that are stored in one value: a read, then a compare-and-swap by value or by revision. */
 import { type Random, randomBetween } from '../../../base/index.js';
 import { accountsOfBank, type Bank, bankOf, bankTotal, judgeBank } from '../judges/index.js';
 import { type Operation, revisionOf, seenOf } from '../operation.js';

@@ -1,4 +1,4 @@
-/** Increments, each under a request id of its own and repeated until answered, so that the total is exact. */
+/** Increments, each with its own request id and retried until it gets a response, so that the total is exact. */
 import { randomBetween } from '../../../base/index.js';
 import { judgeCounter } from '../judges/index.js';
 import type { Operation } from '../operation.js';

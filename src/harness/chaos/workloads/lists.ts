@@ -1,4 +1,7 @@
-/** Unique tokens appended to lists: some under a request id until answered, some once whatever becomes of them. */
+/**
+ * Appends unique tokens to lists. Some appends have a request id and are retried until they get a response. The others
+ * are sent once, whatever the outcome.
+ */
 import { randomBetween } from '../../../base/index.js';
 import { judgeList, tokenOf } from '../judges/index.js';
 import type { Operation } from '../operation.js';
@@ -8,7 +11,7 @@ import { chance } from '../workload.js';
 import { strongLevel } from './registers.js';
 
 const listsPerGeneration = 2;
-/** A read carries the whole list. */
+/** Lists stay short, because a read returns the whole list. */
 const maxTokens = 100;
 
 export class Lists implements Plan {

@@ -1,6 +1,7 @@
 /**
- * Clients that want the same few locks, each a program of its own that now and then stands still while it holds one. With their fencing numbers they
- * use what the locks guard. All of it is judged at the end (`judges/locks.ts`).
+ * The lock workload. Clients contend for the same few locks. Each is a separate program that sometimes pauses while it
+ * holds one. They access the guarded resources with their fencing tokens. Everything is checked at the end
+ * (`judges/locks.ts`).
  */
 import { highest } from '../../../base/index.js';
 import { judgeLocks } from '../judges/index.js';
@@ -20,27 +21,27 @@ const lockCount = 2;
 
 export type LockFigures = {
   readonly held: number;
-  /** For longer than the lease lasted. */
+  /** The number of holds that lasted until the lease expired. */
   readonly outlasted: number;
-  /** For longer than the bucket's TTL with `--bucket-limits`. */
+  /** The number of holds that lasted longer than the bucket's TTL with `--bucket-limits`. */
   readonly longHolds: number;
   readonly uses: number;
-  /** Of those who were replaced. */
+  /** The number of accesses that were rejected because the holder had been replaced. */
   readonly refusedUses: number;
 };
 
-/** Begins a client beside that host. */
+/** Starts a contender on that host. */
 export type Contend = (host: string, work: ContenderWork, ports: ContenderPorts) => Promise<Contending>;
 
 export type LocksParts = {
   readonly ground: Ground;
   readonly contend: Contend;
-  /** Rounds a second, each client. */
+  /** Rounds per second, per client. */
   readonly rate: number;
   readonly nowMs: () => number;
-  /** A question of the store. */
+  /** Records a request to the store. */
   readonly record: (operation: LockOperation) => void;
-  /** What else stands in the history. */
+  /** Records any other history entry. */
   readonly note: (operation: LockOperation) => void;
 };
 
@@ -65,7 +66,7 @@ export class Locks implements Workload {
       return contend(host, work, this.portsOf(name, host));
     });
     this.contending = Promise.all(begun);
-    // Whoever stops it hears of that.
+    // Errors are reported through `stop`.
     this.contending.catch(() => {});
   }
 
@@ -112,7 +113,10 @@ export class Locks implements Workload {
     };
   }
 
-  /** Once it is finished: the longest time that a client needed for a lock after the last fault, all its attempts together. */
+  /**
+   * The longest time that a client needed to acquire a lock after the last fault, summed over its attempts. Valid after
+   * `finish`.
+   */
   get lastWaitMs(): number {
     const waitedMs = new Map<string, number>();
     for (const { call, client, key, startMs, endMs } of this.operations) {
@@ -123,7 +127,7 @@ export class Locks implements Workload {
     return highest([...waitedMs.values()], 0);
   }
 
-  /** Once it is finished. */
+  /** Call this after `finish`. */
   figures(): LockFigures {
     const numberOf = (is: (operation: LockOperation) => boolean): number => this.operations.filter(is).length;
     return {

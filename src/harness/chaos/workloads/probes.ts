@@ -1,6 +1,6 @@
 /**
- * Small reads of every level and writes, from every host to every shard, at a fixed beat and with a short time-out: what is
- * served where. They do not wait for each other, so that a shard without service does not hide the others.
+ * Availability probes: small writes, and reads at every level, from every host to every shard, at a fixed rate and with
+ * a short timeout. Probes do not wait for each other, so an unavailable shard does not hide the others.
  */
 import type { Random } from '../../../base/index.js';
 import { beat } from '../beat.js';
@@ -10,9 +10,9 @@ import { byKey, type Call, type Operation } from '../operation.js';
 import type { Ground, Workload, WorkloadReport } from '../workload.js';
 
 export type ProbeRates = {
-  /** A shard is written from each host so often. */
+  /** The rate at which each host writes to each shard. */
   readonly writesPerSecond: number;
-  /** A host reads so often at each level, one shard after the other. */
+  /** The rate at which each host reads at each level, rotating through the shards. */
   readonly readsPerSecond: number;
 };
 
@@ -81,7 +81,8 @@ export class Probes implements Workload {
     if (latest === undefined || latest.number < number) {
       latest = { number, operations: [], underWay: 0 };
       this.generations.push(latest);
-      // Without a write that is still under way, a read of its value would look like a violation.
+      // A generation is checked only when nothing is in flight. Otherwise a read of a pending write would look like a
+      // violation.
       while (this.generations.length > 2 && this.generations[0]?.underWay === 0) {
         this.judge(this.generations.shift() as Generation);
       }

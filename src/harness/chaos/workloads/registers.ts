@@ -1,4 +1,4 @@
-/** Few hot keys that are read, written, deleted and compared-and-swapped; each key's history must be linearizable. */
+/** Reads, puts, deletes and compare-and-swaps on a few hot keys. Each key's history must be linearizable. */
 import { type Random, randomBetween } from '../../../base/index.js';
 import type { Consistency } from '../../../client/direct/index.js';
 import { judgeRegister } from '../judges/index.js';
@@ -8,20 +8,23 @@ import type { Shards } from '../shards.js';
 import { pick } from '../workload.js';
 
 const keysPerGeneration = 6;
-/** Few enough that the search does not hold up the run; the rest is searched when that is over. */
+/** The search budget during the run, small enough not to stall it. Undecided keys are searched again afterwards. */
 const stepsMeanwhile = 100_000;
 const stepsAtLast = 1_000_000;
 
 const levels: readonly Consistency[] = ['linearizable', 'linearizable', 'lease', 'quorum', 'quorum'];
 
-/** A level at which answers can be linearizable, whichever. */
+/** Draws one of the levels at which a read can be linearizable. */
 export const strongLevel = (random: Random): Consistency => pick(random, levels);
 
 export class Registers implements Plan {
   readonly name = 'register';
   readonly generationMs = 4000;
   readonly workersPerClient = 1;
-  /** An unknown write may happen any time: it is for the checker to say. */
+  /**
+   * A write with an unknown outcome may take effect at any time, so the linearizability checker decides without a
+   * read-back.
+   */
   readonly readsBack = false;
   private readonly last = new Map<string, string | null>();
   private latest = 0;
@@ -45,7 +48,10 @@ export class Registers implements Plan {
     this.last.clear();
   }
 
-  /** A compare-and-swap expects what was seen of the key last: often right, often not; now and then what never was. */
+  /**
+   * A compare-and-swap expects the value last seen for the key, which is often outdated. Now and then it expects a
+   * value that was never written.
+   */
   private nextCall(random: Random, key: string): Call {
     const share = randomBetween(random, 1, 100);
     if (share <= 42) return { op: 'get', level: strongLevel(random) };

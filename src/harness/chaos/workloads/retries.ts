@@ -1,6 +1,6 @@
 /**
- * Writes sent again on purpose: at the same time through two clients, or after they were answered and another write has
- * followed. A store that does not remember what it answered is caught without any fault.
+ * Deliberately resends writes: either concurrently through two clients, or after they were acknowledged and another
+ * write followed. This catches a store that does not deduplicate requests, even without a fault.
  */
 import { type Random, randomBetween } from '../../../base/index.js';
 import { judgeRetries } from '../judges/index.js';
@@ -33,7 +33,7 @@ export class Retries implements Plan {
     const write = isNumber ? this.incrementing(requestId('x')) : this.writing(random, seed, requestId('x'));
     if (chance(random, 40)) await Promise.all([worker.insist(key, write), worker.callElsewhere(key, write)]);
     else await worker.insist(key, write);
-    // A put done twice overwrites this one.
+    // A put that is applied twice would overwrite this write.
     if (chance(random, 60)) {
       const between: Call = isNumber
         ? this.incrementing(requestId('y'))

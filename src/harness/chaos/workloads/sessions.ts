@@ -1,11 +1,11 @@
-/** Each client writes increasing numbers to a key of its own and reads everybody's at the weak levels. */
+/** Each client writes increasing numbers to its own key, and reads all clients' keys at the weak levels. */
 import { judgeFreshness } from '../judges/index.js';
 import type { Call, Operation } from '../operation.js';
 import type { Generation, Plan, Verdict, Worker } from '../rotation.js';
 import type { Shards } from '../shards.js';
 import { chance, pick } from '../workload.js';
 
-/** What is read of all that may be read. */
+/** The read variants to draw from. */
 const reads: readonly Call[] = [
   { op: 'get', level: 'one' },
   { op: 'get', level: 'one' },

@@ -1,4 +1,4 @@
-/** Unique elements, one key each, added once. */
+/** Adds unique elements to a set, one key per element. Each put is sent once. */
 import { judgeSet } from '../judges/index.js';
 import type { Operation } from '../operation.js';
 import type { Generation, Plan, Verdict, Worker } from '../rotation.js';

@@ -1,4 +1,7 @@
-/** Transactions between accounts in all shards, with plain payments beside them, judged by what they leave (`judges/ledger.ts`). */
+/**
+ * Transactions between accounts on all shards, mixed with plain deposits. They are checked by their final state
+ * (`judges/ledger.ts`).
+ */
 import { isRingraftError, type Random, randomBetween } from '../../../base/index.js';
 import type { Caller } from '../caller.js';
 import { Ledger, type Transfer } from '../judges/index.js';
@@ -18,7 +21,7 @@ export class Transfers implements Workload {
   constructor(
     private readonly ground: Ground,
     private readonly bucket: string,
-    /** Rounds a second, each client. */
+    /** Rounds per second, per client. */
     private readonly rate: number,
   ) {
     const { shards, runName } = ground;
@@ -42,7 +45,7 @@ export class Transfers implements Workload {
 
   private async round(caller: Caller, random: Random): Promise<void> {
     if (!this.isFounded) {
-      // Several would be in each other's way: it has keys in every shard.
+      // Only one client creates the accounts. That transaction spans every shard, so concurrent ones would conflict.
       if (caller === this.ground.callers[0]) await this.found(caller);
       return;
     }
@@ -51,7 +54,10 @@ export class Transfers implements Workload {
     else await this.total(caller);
   }
 
-  /** One of late now and then: asked for again by another client, perhaps while it is under way. */
+  /**
+   * Draws a transfer. Now and then it picks a recent one, which another client then resends, possibly while it is still
+   * in flight.
+   */
   private drawn(random: Random): Transfer {
     const { transfers, accounts } = this.ledger;
     const late = transfers.at(-randomBetween(random, 1, 8));
@@ -67,7 +73,7 @@ export class Transfers implements Workload {
     return operation;
   }
 
-  /** `key`: one of those that it is about. */
+  /** `key` is one of the call's keys. */
   private async do(caller: Caller, key: string, call: Joint, act: () => Promise<unknown>): Promise<Operation> {
     const answered = async (): Promise<Answer> => {
       await act();

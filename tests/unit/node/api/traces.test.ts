@@ -44,6 +44,7 @@ test('steps go to the collector that is asked for, and are lost where it is away
     });
   });
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+  t.teardown(() => void server.close());
   const { port } = server.address() as AddressInfo;
   const warnings: string[] = [];
   const logger = {

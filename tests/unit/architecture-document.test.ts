@@ -1,19 +1,22 @@
 /**
- * Goal: docs/architecture.md names no file that does not exist, and tells of every folder of src what it may import. Method: the page
- * and its drawing are compared with the tree and with scripts/check-layers.mjs.
+ * Goal: docs/architecture.md names only files that exist, lists every module, and states the imports of each area.
+ * Method: the page and its drawing are compared with the tree and with scripts/check-layers.mjs.
  */
 import { existsSync, readFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import test from '#ava';
 
-type Rules = { readonly allowed: Readonly<Record<string, readonly string[]>> };
+type Imports = Readonly<Record<string, readonly string[]>>;
+type Rules = { readonly areas: Imports; readonly allowed: Imports };
 
-const { allowed } = (await import(pathToFileURL(join(process.cwd(), 'scripts', 'check-layers.mjs')).href)) as Rules;
+const { areas, allowed } = (await import(
+  pathToFileURL(join(process.cwd(), 'scripts', 'check-layers.mjs')).href
+)) as Rules;
 const read = (path: string): string => readFileSync(join(process.cwd(), path), 'utf8');
 const page = read('docs/architecture.md');
 
-/** Of a link within the repository: why it leads nowhere, or to another file than it says. */
+/** Returns the reason if a link's target is missing, or is not the file that its text names. */
 function brokenLink({ text, target }: { readonly text: string; readonly target: string }): string | undefined {
   const path = posix.join('docs', target);
   if (!existsSync(join(process.cwd(), path))) return `${path} does not exist`;
@@ -36,11 +39,17 @@ test('every file that the page names exists', (t) => {
   }
 });
 
-test('the table has every folder of src, with what it may import', (t) => {
-  const rows = [...page.matchAll(/^\| `src\/([\w/-]+)` \| .+ \| (.*) \|$/gm)];
+test('every module has one row', (t) => {
+  const modules = [...page.matchAll(/^\| `src\/([\w/-]+)` \| .+ \|$/gm)].map(([, module = '']) => module);
+  t.deepEqual(modules.sort(), Object.keys(allowed).sort());
+});
+
+test('the table of areas lists the imports that the script allows', (t) => {
+  const [, section = ''] = /^## Areas\n(.*?)^## /ms.exec(page) ?? [];
+  const rows = [...section.matchAll(/^\| `(\w+)` \| .+ \| (.+) \|$/gm)];
   t.deepEqual(
-    Object.fromEntries(rows.map(([, folder = '', imports = '']) => [folder, imports.split(', ').filter(Boolean)])),
-    Object.fromEntries(Object.entries(allowed).map(([folder, imports]) => [folder, [...imports].sort()])),
+    rows.map(([, area, imports]) => [area, imports]),
+    Object.entries(areas).map(([area, imports]) => [area, imports.join(', ') || 'nothing']),
   );
 });
 

@@ -36,7 +36,6 @@ test('every number from 1 to 41 has one row, in order', (t) => {
 
 test('every pitfall that can occur names a test with its number', (t) => {
   for (const { number, where } of rows) {
-    if (where.startsWith('Cannot happen: ')) continue;
     const hasNumber = linksIn(where).some(({ title }) => new RegExp(`pitfall ${number}\\b`).test(title));
     t.true(hasNumber, `${number} names no test with its number`);
   }

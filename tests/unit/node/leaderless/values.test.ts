@@ -278,7 +278,7 @@ test('map: fields are what was written first, until they are put or deleted', (t
   );
 });
 
-test('marks of what was deleted go when every node has told that nothing older can come', (t) => {
+test('pitfall 41: a tombstone stays until every node has reported that no older write can arrive', (t) => {
   const [a, b] = sides('newest');
   a.do(Put, 'old');
   meet(a, b);

@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// `npm run bench:compare -- [options]`: set up what is missing, then measure Ringraft beside etcd and JetStream.
+// `npm run bench:compare -- [options]`: sets up what is missing, then benchmarks Ringraft against etcd and JetStream.
 import { bootstrap } from './bootstrap.mjs';
 
 await bootstrap({ natsServer: true });

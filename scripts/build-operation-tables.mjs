@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// Writes the rows about operations in docs/api.md from their descriptions in src/protocol/operations, from the compiled sources.
+// Generates the operation tables in docs/api.md from the compiled descriptions in src/protocol/operations.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';

@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// Writes docs/cluster.config.schema.json, which editors check configurations with, from the compiled sources.
+// Generates docs/cluster.config.schema.json from the compiled sources. Editors use it to validate configurations.
 import { writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';

@@ -1,9 +1,10 @@
 #!/usr/bin/env node
-// Bundles what is installed from what was compiled: dist/bin has kvctl, kvd, the fault server and what they share, dist/lib the library,
-// dist/console the pages of the web console, dist/s3 the AWS SDK.
-// Each is a few files instead of some 300, most of them of libraries; finding and linking so many takes half of the time that kvctl
-// needs for a command, and a third of a second of every start of a node. The code is not minified, so that a stack trace has our names,
-// and comes without source maps, which take memory and time in every node.
+// Bundles the compiled code for installation: dist/bin has kvctl, kvd, the fault server and their shared chunks,
+// dist/lib the library, dist/console the pages of the web console, and dist/s3 the AWS SDK.
+//
+// Each bundle is a few files instead of about 300, mostly from libraries. Resolving and linking that many takes half
+// the time of a kvctl command, and a third of a second at every node start. The code is not minified, so stack traces
+// keep our names. It has no source maps, which would cost memory and time in every node.
 import { chmodSync, cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
@@ -14,7 +15,9 @@ import { hideRegexSymbols } from './hide-regex-symbols.mjs';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
 
-/** Our modules do nothing but declare, so a program loads of a folder's index.js only what it names. */
+/**
+ * Marks our modules as free of side effects, so that a bundle includes only the names that it imports from an index.js.
+ */
 const declarations = {
   name: 'declarations',
   setup({ onResolve }) {
@@ -25,7 +28,7 @@ const declarations = {
   },
 };
 
-/** RocksDB's native code lies in dist/rocksdb: src/storage/engine/rocks-binding.ts says why, and loads it. */
+/** Loads RocksDB's native code from dist/rocksdb. src/storage/engine/rocks-binding.ts explains why. */
 const rocksdb = {
   name: 'rocksdb',
   setup({ onLoad }) {
@@ -36,8 +39,9 @@ const rocksdb = {
 };
 
 /**
- * The AWS SDK lies in dist/s3, and only a command that uses S3 loads it. It is no dependency of the package, since its own dependencies
- * would then float to versions that need a newer Node than `engines` names. Its importers are loaded on demand, so they lie in `parts`.
+ * The AWS SDK is bundled into dist/s3, and only commands that use S3 load it. It is not a dependency of the package,
+ * because its own dependencies would then float to versions that need a newer Node than `engines` allows. Its importers
+ * are loaded on demand, so the path is relative to `parts`.
  */
 const s3Sdk = {
   name: 's3-sdk',
@@ -46,7 +50,7 @@ const s3Sdk = {
   },
 };
 
-/** npm gives a dozen packages a copy each of the same tslib. A bundle gets one copy of each version. */
+/** npm installs a separate copy of the same tslib for a dozen packages. A bundle gets one copy per version. */
 const oneTslib = {
   name: 'one-tslib',
   setup({ onResolve }) {
@@ -75,7 +79,10 @@ function copyRocksdb() {
   for (const [name, path] of Object.entries(licences)) cpSync(join(source, path), join(target, name));
 }
 
-/** Packages that are `external` stay so, and are dependencies of what is installed. Beside the code lie the licences of the others. */
+/**
+ * The `external` packages are not bundled, and are dependencies of the installed package. The licences of the bundled
+ * packages are written next to the code.
+ */
 async function bundle(name, entryPoints, external, options = {}) {
   const target = join(root, 'dist', name);
   rmSync(target, { recursive: true, force: true });
@@ -93,7 +100,7 @@ async function bundle(name, entryPoints, external, options = {}) {
     plugins: [s3Sdk, oneTslib, declarations, rocksdb],
     logLevel: 'error',
     metafile: true,
-    // Libraries that are not modules of this kind yet ask for Node's own in their way.
+    // Bundled CommonJS libraries need `require` for Node's built-in modules.
     banner: {
       js: "import { createRequire as requireIn } from 'node:module'; const require = requireIn(import.meta.url);",
     },
@@ -103,7 +110,9 @@ async function bundle(name, entryPoints, external, options = {}) {
   return target;
 }
 
-/** The part that makes certificates is nearly all libraries. It loses its layout, and keeps its names. */
+/**
+ * The certificate chunk is almost entirely library code. This minifies its white space and syntax, but keeps its names.
+ */
 async function compactCertificates(programs) {
   const parts = join(programs, 'parts');
   const path = join(
@@ -114,7 +123,7 @@ async function compactCertificates(programs) {
   writeFileSync(path, code);
 }
 
-/** The pages of the web console, for browsers. */
+/** Bundles the web console for browsers. */
 async function bundlePages() {
   const target = join(root, 'dist', 'console');
   rmSync(target, { recursive: true, force: true });
@@ -138,7 +147,7 @@ async function bundlePages() {
   writeFileSync(join(target, 'LICENSES.txt'), licencesOf(root, metafile));
 }
 
-// External here is what finds files beside its own: a native build, the code of a thread.
+// These packages stay external because they load files next to their own: a native build or a worker thread's script.
 const programs = await bundle(
   'bin',
   {
@@ -151,8 +160,8 @@ const programs = await bundle(
 for (const name of ['kvctl', 'kvd']) chmodSync(join(programs, `${name}.js`), 0o755);
 await compactCertificates(programs);
 await bundle('lib', { index: 'dist/src/index.js', kv: 'dist/src/client/nats-kv/index.js' }, ['nats']);
-// Of the SDK's ES modules, unlike its CommonJS files, the unused operations can be left out. Only its code for browsers
-// imports bowser. It has none of our names, so it is minified.
+// The SDK's ES modules, unlike its CommonJS files, allow unused operations to be tree-shaken. Only its browser code
+// imports bowser. The bundle has none of our names, so it is minified.
 await bundle('s3', { sdk: 'dist/src/tools/backup-targets/s3-sdk.js' }, ['bowser'], {
   mainFields: ['module', 'main'],
   splitting: false,

@@ -1,4 +1,4 @@
-// The licences of the libraries that lie in a bundle: they ask to be passed on with the code.
+// Collects the licences of the libraries in a bundle, which must be distributed with the code.
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 
@@ -16,7 +16,10 @@ function noticeOf(directory) {
   };
 }
 
-/** For people and lawyers: of all packages that gave a byte. What several have alike stands once. `metafile`: esbuild's. */
+/**
+ * The licence notices of all packages that contribute code to a bundle. Identical texts appear once. The second
+ * argument is esbuild's metafile.
+ */
 export function licencesOf(root, { outputs }) {
   const directories = Object.values(outputs)
     .flatMap(({ inputs }) => Object.entries(inputs))

@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// `npm run chaos -- [options]`: set up what is missing, then break a real cluster while clients work on it.
+// `npm run chaos -- [options]`: sets up what is missing, then injects faults into a real cluster while clients use it.
 import { bootstrap } from './bootstrap.mjs';
 
 await bootstrap({ natsServer: true });

@@ -1,6 +1,6 @@
 #!/usr/bin/env node
-// Who may import whom, and a few rules of tidiness. Checks src/ and tests/ and prints every breach; exit code 1 when
-// there is one. It reads the sources: imports of types count, which are gone from compiled code.
+// Checks the import rules between layers, and a few tidiness rules, in src/ and tests/. It prints every violation and
+// exits with code 1 if there is one. It reads the sources, so type-only imports count too.
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -19,7 +19,7 @@ export const areas = {
   harness: ['base', 'raft', 'protocol', 'storage', 'client', 'node', 'tools'],
 };
 
-/** Module, as its folder under src -> the modules that it may import. */
+/** Module (its folder under src) -> the modules that it may import. */
 export const allowed = {
   base: [],
   'base/text': ['base'],
@@ -245,8 +245,8 @@ export const allowed = {
 };
 
 /**
- * Rooms: folders within a folder of src -> the rooms beside them that they may import, file by file. What lies beside the rooms puts
- * them together: it may import all of them, and none of them imports it.
+ * Rooms are the submodules (subfolders) of a module. Module -> room -> the sibling rooms whose files it may import. The
+ * files directly in the module compose the rooms: they may import every room, and no room may import them.
  */
 export const rooms = {
   'tools/console': {
@@ -307,7 +307,7 @@ export const rooms = {
 
 const nodeModules = Object.keys(allowed).filter((folder) => !/^(tools|harness)\//.test(folder));
 
-/** Files that put the program together may import more. */
+/** Composition roots, which assemble a program, and the modules that each may import. */
 const roots = {
   'src/node/main.ts': nodeModules,
   'src/node/serve.ts': nodeModules,
@@ -318,12 +318,15 @@ const roots = {
   'src/harness/chaos/main.ts': allowed['harness/chaos'],
 };
 
-/** What builds an adapter, and the files outside the adapter's own folder that may name it. Tests may, too. */
+/**
+ * The adapter factories with their modules, and the only files outside those modules that may import them. Tests may
+ * too.
+ */
 const builders = { connectNats: 'protocol/transport', openEngine: 'storage/engine', nodeDisk: 'storage/wal' };
 const builderUsers =
   /^src\/(index|node\/main|tools\/faults\/main|client\/(connection|sdk)\/connect|harness\/benchmarks\/(main|load-process|bare\/member))\.ts$/;
 
-/** Packages that one file alone, or one file of each kind, may import. */
+/** Package -> the only files or folders that may import it. */
 const oneDoor = {
   nats: 'src/protocol/transport/nats-client.ts',
   'level-rocksdb': 'src/storage/engine/',
@@ -351,17 +354,19 @@ const oneDoor = {
 const maxLines = 500;
 const importPattern = /(?:^|\n)\s*(?:import|export)\s[^;]*?\bfrom\s+'([^']+)'|\bimport\(\s*'([^']+)'\s*\)/g;
 
-/** Names brought in by an import or re-export of more than a type. */
+/** Matches the names in an import or re-export that is not type-only. */
 const namesPattern = /(?:^|\n)\s*(?:import|export)\s+(?!type\b)[^;]*?\{([^}]*)\}\s*from/g;
 
-/** The module of a file under src. It is empty for a program's root that lies directly in src or in an area of modules. */
+/**
+ * The module of a file under src. It is empty for a composition root directly in src or in an area that has modules.
+ */
 function folderOf(path) {
   const [area = '', name] = path.split('/').slice(1, -1);
   if (name !== undefined) return `${area}/${name}`;
   return area in areas && !(area in allowed) ? '' : area;
 }
 
-/** The subfolder of its module that a file lies in, if any. */
+/** The room (subfolder of its module) that contains a file, if any. */
 const roomOf = (path) => (path.split('/').length > 4 ? path.split('/')[3] : undefined);
 
 const areaOf = (folder) => folder.split('/')[0];
@@ -380,11 +385,14 @@ function untidy(path, text, say) {
   }
 }
 
-/** A seed that is given the time or the process id, or a generator that is started from one of them. */
+/** Matches a seed, or a seeded generator, that is initialized from the time or the process id. */
 const seedByChance =
   /(?:seed\w*\s*[=:]|seededRandom\()[^;\n]*?(?:Date\.now|new Date\(\)|performance\.now|process\.(?:hrtime|pid))/i;
 
-/** Tests draw from the seed of tests/support/seed.ts. Measurements are no tests: they run by hand, and their figures vary anyway. */
+/**
+ * Tests must derive their randomness from tests/support/seed.ts. Measurements are exempt: they are run by hand, and
+ * their results vary anyway.
+ */
 function checkChance(path, text, say) {
   if (!path.startsWith('tests/') || path.startsWith('tests/measure/')) return;
   const imports = [...text.matchAll(importPattern)].map(([, from, dynamic]) => from ?? dynamic);
@@ -401,7 +409,7 @@ function checkChance(path, text, say) {
 const comparison = String.raw`\s+(?:[<>]=?|[=!]==)\s+`;
 /** An expression that holds a feature level, perhaps with a default: `levelOf(map)`, `shard.featureLevel`, `(map.level ?? 1)`. */
 const someLevel = String.raw`(?:levelOf\([^()]*\)|\b(?:level|formatVersion|\w*(?:feature|Feature|highest|marked)Level|directoryLevel\.current)\b)(?: \?\? \w+\))?`;
-/** 0 is no level: it says that none is named. */
+/** 0 is not a level. It means that no level is set. */
 const levelNumber = String.raw`[1-9]\d*\b`;
 const fromTable = String.raw`(?:levelFor\([^()]*\)|featureLevels(?:\.\w+|\[[^\]]*\]))(?: [-+] \d+)?`;
 const levelComparisons = [
@@ -414,7 +422,7 @@ const levelComparisons = [
 const levelConstant =
   /\bconst (?:\w+Level|level(?:Of|With|For)\w+) = \d+;|\bconst \w+ = (?:levelFor\(|featureLevels\b)/;
 
-/** Code asks the feature gate. A level may still be compared with another one that varies, and with the newest. */
+/** Code must use the feature gate. It may still compare a level with another variable level, or with the newest. */
 function checkFeatureGate(path, text, say) {
   if (path === 'src/base/feature-level.ts') return;
   const advice = 'ask supports(level, feature) of src/base';
@@ -425,7 +433,7 @@ function checkFeatureGate(path, text, say) {
 
 const takesAnyNumber = /\b(?:Math\.(?:max|min)|(?:push|unshift|splice|fromCharCode|fromCodePoint))\(/g;
 
-/** Whether a list becomes the arguments of such a call: some 100,000 items fill the stack. */
+/** Whether a list is spread into the arguments of such a call. About 100,000 items overflow the stack. */
 function spreadsIntoCall(text) {
   for (const { index, 0: call } of text.matchAll(takesAnyNumber)) {
     let depth = 1;
@@ -448,7 +456,7 @@ function checkPackage(path, target, say) {
   say(`imports ${name}: not allowed, only ${doors.join(' and ')} may`);
 }
 
-/** The path from the root that a relative import means. */
+/** Resolves a relative import to path segments from the repository root. */
 function resolveImport(path, target) {
   const parts = path.split('/').slice(0, -1);
   for (const part of target.split('/')) {
@@ -458,7 +466,7 @@ function resolveImport(path, target) {
   return parts;
 }
 
-/** `target`: another file of the same folder, as the parts of its path. */
+/** Checks an import within one module. `target` is the imported file, as path segments. */
 function checkRooms(path, target, say, edges, plan) {
   const folder = folderOf(path);
   const rules = plan[folder];
@@ -515,7 +523,7 @@ function checkImports(path, text, say, edges, plan) {
   }
 }
 
-/** The breaches in `files` ({path, text}; paths from the root, with `/`). */
+/** Returns the violations in `files`. Each file is {path, text}, with a `/`-separated path from the repository root. */
 export function check(files, plan = rooms) {
   const breaches = [];
   const edges = new Map();
@@ -532,7 +540,7 @@ export function check(files, plan = rooms) {
   return breaches;
 }
 
-/** Folders of src without the index.ts that others import. */
+/** The modules of src that lack the index.ts through which other modules import them. */
 export function foldersWithoutIndex(files) {
   const paths = new Set(files.map(({ path }) => path));
   const folders = new Set(files.filter(({ path }) => path.startsWith('src/')).map(({ path }) => folderOf(path)));
@@ -561,7 +569,7 @@ function* sources(directory) {
   }
 }
 
-/** All of src/ and tests/, as `check` wants it. */
+/** Reads all of src/ and tests/ in the form that `check` takes. */
 export const readTree = () =>
   [...sources(join(root, 'src')), ...sources(join(root, 'tests'))].map((path) => ({
     path: relative(root, path).split(sep).join('/'),

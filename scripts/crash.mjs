@@ -1,6 +1,6 @@
 #!/usr/bin/env node
-// `npm run crash` and `npm run crash:log`: set up what is missing, then run one of the programs of tests/crash. They are
-// long and hard on the machine, so `npm test` leaves them out.
+// `npm run crash` and `npm run crash:log`: sets up what is missing, then runs one of the programs in tests/crash. They
+// take long and load the machine heavily, so `npm test` omits them.
 import { bootstrap } from './bootstrap.mjs';
 
 const programs = { kill: { natsServer: true }, 'log-damage': {} };

@@ -8,7 +8,7 @@
 import { readdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-/** Mangled names in `std::` of `std::regex` and of `std::__detail`, which holds its compiler and its matcher. */
+/** Matches the mangled names of `std::regex` and of `std::__detail`, which holds its compiler and its matcher. */
 const regexSymbol = /^_Z(?:GVZ|Z|T[ISV])?N?K?St.*(?:regex|__detail)/;
 
 // Offsets and constants of the ELF-64 object file format, under their names in elf.h.
@@ -61,8 +61,8 @@ function hideInFile(path) {
 }
 
 /**
- * `path` is one build of the binding, or a directory of prebuilds, of which the Linux builds are changed. Returns the number of
- * symbols that were hidden: 0 when the step has been done before.
+ * `path` is one build of the binding, or a directory of prebuilds, in which only the Linux builds are changed. Returns
+ * the number of symbols hidden, which is 0 on a second run.
  */
 export function hideRegexSymbols(path) {
   if (!statSync(path).isDirectory()) return hideInFile(path);

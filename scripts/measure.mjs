@@ -1,6 +1,6 @@
 #!/usr/bin/env node
-// `npm run measure -- NAME [options]`: set up what is missing, then run one of the programs of tests/measure. They take
-// long and want a machine of their own, so `npm test` leaves them out.
+// `npm run measure -- NAME [options]`: sets up what is missing, then runs one of the programs in tests/measure. They
+// take long and need a dedicated machine, so `npm test` omits them.
 import { bootstrap } from './bootstrap.mjs';
 
 const programs = {

@@ -1,6 +1,7 @@
 #!/usr/bin/env node
-// `npm run pack`: writes what can be installed into dist/packages: `ringraft`, and `ringraft-client`, the library alone, for programs that
-// run no node and need no RocksDB. `npm run pack -- DIRECTORY` writes them there.
+// `npm run pack` writes the installable packages to dist/packages: `ringraft`, and `ringraft-client`, which is only the
+// library, for programs that run no node and need no RocksDB. `npm run pack -- DIRECTORY` writes them to that
+// directory.
 import { spawnSync } from 'node:child_process';
 import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
@@ -11,7 +12,9 @@ const root = join(dirname(fileURLToPath(import.meta.url)), '..');
 const staging = join(root, '.build', 'packages');
 const whole = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 
-/** A package without what only its sources need: scripts and development dependencies. `parts`: paths here, by paths there. */
+/**
+ * Stages a package with the given package.json. `parts` maps each path in the package to its source in the repository.
+ */
 function layOut(description, readme, parts) {
   const directory = join(staging, description.name);
   rmSync(directory, { recursive: true, force: true });
@@ -29,7 +32,7 @@ function layOutWhole() {
   return layOut(description, 'README.md', Object.fromEntries(paths.map((path) => [path, path])));
 }
 
-/** The same files as in the large package, under a name of their own. */
+/** Stages the client package: the full package's library files, under another name. */
 function layOutClient() {
   const { version, license, type, engines, dependencies } = whole;
   const description = {
@@ -50,7 +53,7 @@ function layOutClient() {
   return layOut(description, 'scripts/client-readme.md', { '.': 'dist/lib' });
 }
 
-/** Says name and size of the file that it writes. */
+/** Runs `npm pack`, and prints the name and size of the tarball. */
 function pack(directory, target) {
   const [command, args] = npmCommand();
   const asked = ['pack', '--json', '--ignore-scripts', '--pack-destination', target, directory];

@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// `npm start`: sets up what is missing, then runs the main job (src/tools/cli/quickstart).
+// `npm start`: sets up what is missing, then runs the quick start (src/tools/cli/quickstart).
 import { bootstrap } from './bootstrap.mjs';
 
 await bootstrap({ natsServer: true });

@@ -1,25 +1,25 @@
 /**
- * Builds of kvd that are broken on purpose, to see that what looks for such bugs in real clusters finds them. The program
- * stays as it is: a module that is loaded before it (`broken.ts`) replaces methods of its classes.
+ * Deliberately broken builds of kvd, which prove that the checkers find such bugs in real clusters. The program is
+ * unchanged: a preloaded module (`broken.ts`) replaces methods of its classes.
  */
 import { join } from 'node:path';
 import { packageRoot } from '../../src/base/index.js';
 import type { leaseMutants } from '../simulation/lease-mutants.js';
 import type { MutantName } from '../simulation/mutants.js';
 
-/** With what each is in the simulation. */
+/** Maps each broken build to the simulation mutant that implements it. */
 export const brokenBuilds = {
-  /** A leader answers linearizable reads at once, and does not find out by itself that it was replaced. */
+  /** A leader serves linearizable reads immediately, and does not notice by itself that it was replaced. */
   'read-without-quorum': 'read-without-quorum',
-  /** A leader acknowledges what its own disk alone has. */
+  /** A leader acknowledges a write that only its own disk has. */
   'acknowledge-after-one': 'acknowledge-after-one',
-  /** A write that is repeated takes effect again. */
+  /** A retried write is applied again. */
   'no-dedupe': 'duplicate-applied-twice',
-  /** No watcher is told that the time of a key is over. */
+  /** Watchers are not told when a key expires. */
   'expiry-without-revision': 'expiry-without-revision',
-  /** How long a lease has left goes by the time of day of the node that leads: a clock that jumps ends it, or keeps it. */
+  /** Lease expiry uses the leader's wall clock, so a clock jump ends or extends a lease. */
   'lease-by-local-clock': 'lease-by-local-clock',
-  /** A lease is over when its first time is, however often it is renewed. */
+  /** A lease expires at its original deadline, however often it is renewed. */
   'renewal-forgotten': 'renewal-forgotten',
 } as const satisfies Readonly<Record<string, MutantName | keyof typeof leaseMutants>>;
 
@@ -29,10 +29,10 @@ export const brokenNames = Object.keys(brokenBuilds) as readonly BrokenBuild[];
 export const isBrokenBuild = (name: string | undefined): name is BrokenBuild =>
   name !== undefined && Object.hasOwn(brokenBuilds, name);
 
-/** The one that can be broken: the bundled program has the classes within itself. */
+/** The unbundled kvd. The classes inside the bundle cannot be patched. */
 export const breakableKvdPath = join(packageRoot(), 'dist', 'src', 'node', 'main.js');
 
-/** What a kvd has in its environment to be broken so. */
+/** The environment variables that make kvd load the named defect. */
 export const brokenEnvironment = (
   name: string,
 ): Readonly<Record<'NODE_OPTIONS' | 'KV_BROKEN' | 'RINGRAFT_KVD', string>> => ({

@@ -1,4 +1,6 @@
-/** Loaded before kvd (`node --import`): breaks it in the way that KV_BROKEN names, or ends the process. */
+/**
+ * Preloaded into kvd (`node --import`). It applies the defect that KV_BROKEN names, and exits if the name is unknown.
+ */
 import { basename } from 'node:path';
 import { leaseMutants } from '../simulation/lease-mutants.js';
 import { applyMutant } from '../simulation/mutants.js';

@@ -17,7 +17,7 @@ for (const path of process.argv.slice(2)) {
   files.push({ path, declared: declarations.splice(0) });
 }
 
-// ava wants all tests declared in one turn of the event loop.
+// ava requires all tests to be declared in one turn of the event loop.
 for (const { path, declared } of files) {
   if (!declared.some(({ kind }) => kind === 'test' || kind === 'skip')) throw new Error(`${path} declares no test`);
   for (const { kind, title, implementation } of declared) {

@@ -1,4 +1,7 @@
-/** What `#ava` is in a suite. It has the forms of `test` that this project uses, and only records the calls. */
+/**
+ * The module that `#ava` resolves to in a suite. It has the forms of `test` that this project uses, and only records
+ * the calls.
+ */
 export type Declaration = {
   readonly kind: 'test' | 'skip' | 'before' | 'after';
   readonly title: string;

@@ -1,4 +1,4 @@
-/** Finds test files, and runs them in processes: a tap file alone, ava files in suites. */
+/** Finds test files and runs them in processes: each tap file alone, and ava files in suites. */
 import { spawn } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { constants, getPriority, setPriority, tmpdir } from 'node:os';
@@ -12,16 +12,22 @@ export type Job = () => Promise<Outcome>;
 
 const root = packageRoot();
 
-/** Does not exist, so the AWS SDK finds no profile in it. */
+/** This directory does not exist, so the AWS SDK finds no profile in it. */
 const awsHome = join(tmpdir(), `ringraft-no-aws-${process.pid}`);
 
 /** Fixed, so that the same files share a process on every machine. */
 const maxSuites = 4;
 
-/** Suites compute, and clusters wait for timers. With a lower priority, suites take the processor time that clusters leave. */
+/**
+ * Suites are CPU-bound, while cluster tests depend on timers. With a lower priority, suites use only the CPU time that
+ * the clusters leave.
+ */
 const suiteNiceness = 10;
 
-/** The compiled test files that `target` names: a directory or a file, from the checkout or from `tests`. None if there is no such thing. */
+/**
+ * The compiled test files that `target` names. It is a directory or a file, relative to the checkout or to `tests`. The
+ * list is empty if it does not exist.
+ */
 export function testFilesOf(target: string): readonly string[] {
   const source = [resolve(root, 'tests', target), resolve(root, target)].find((path) => existsSync(path));
   if (source === undefined) return [];
@@ -38,7 +44,7 @@ function run(args: readonly string[], env: NodeJS.ProcessEnv = {}, niceness = 0)
   const startedMs = performance.now();
   const child = spawn(process.execPath, args, {
     cwd: root,
-    // All files get the same seed, also when it was drawn.
+    // All files get the same seed, even if it is random.
     env: { ...withoutAws(process.env, awsHome), TEST_SEED: String(testSeed), ...env },
     stdio: ['ignore', 'pipe', 'pipe'],
   });

@@ -10,7 +10,7 @@ import { defaultTargets } from './tiers.js';
 
 const slowestShown = 10;
 
-/** A system test waits for part of its time. */
+/** One more job than cores, because a system test spends part of its time waiting. */
 const maxSystemJobs = Math.min(availableParallelism() + 1, 8);
 
 const print = (text: string): void => void process.stdout.write(`${text}\n`);

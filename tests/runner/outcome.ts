@@ -1,4 +1,4 @@
-/** What a test process printed, turned into counts for each file and a report of what failed. */
+/** Parses the output of a test process into counts per file and a failure report. */
 export type FileOutcome = {
   readonly path: string;
   passed: number;
@@ -15,7 +15,7 @@ export type Outcome = {
 
 export type Ended = { readonly output: string; readonly code: number; readonly durationMs: number };
 
-/** Between the path of a file and the title of its test, in a suite. */
+/** Separates a file's path from a test's title in a suite. */
 export const titleSeparator = ' › ';
 
 const emptyOutcome = (path: string): FileOutcome => ({ path, passed: 0, failed: 0, skipped: 0, durationMs: 0 });
@@ -29,7 +29,7 @@ function durationOf(line: string): number {
   return parts.reduce((sum, [, number, unit = '']) => sum + Number(number) * (unitMs[unit] ?? 0), 0);
 }
 
-/** A process that ends badly has failed, whatever its tests say. So has a file that ran no test. */
+/** A process that exits abnormally has failed, whatever its tests report. So has a file that ran no test. */
 function judged(name: string, files: FileOutcome[], code: number, details: string): Outcome {
   for (const file of files) if (code === 0 && file.passed + file.skipped === 0) file.failed ||= 1;
   if (code === 0 && files.every(({ failed }) => failed === 0)) return { files, report: '' };

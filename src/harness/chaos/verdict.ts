@@ -28,7 +28,8 @@ export function missedTargets(findings: Findings): readonly string[] {
   return [...(findings.speed === 'report' ? missedShare(findings) : []), ...waits];
 }
 
-export type Reason = { readonly text: string /** The picture of a violation. */; readonly page?: string | undefined };
+/** `page` is the path of a violation's timeline page. */
+export type Reason = { readonly text: string; readonly page?: string | undefined };
 
 /** Lists the violations first, limited to those that were kept, and then the other reasons. */
 export function reasonsOf(findings: Findings): {

@@ -1,8 +1,8 @@
-/** Goal: medians and ratios are what their names say. */
+/** Goal: medians and ratios are computed correctly. */
 import test from '#ava';
 import { ratioOf, spreadOf } from '../../../../src/harness/benchmarks/index.js';
 
-test('the median is in the middle', (t) => {
+test('the median is the middle value', (t) => {
   t.deepEqual(spreadOf([3, 1, 2]), { median: 2, min: 1, max: 3 });
   t.deepEqual(spreadOf([4, 1, 2, 3]), { median: 2.5, min: 1, max: 4 });
   t.deepEqual(spreadOf([10, 9]), { median: 9.5, min: 9, max: 10 });
@@ -10,7 +10,7 @@ test('the median is in the middle', (t) => {
   t.true(Number.isNaN(spreadOf([]).median));
 });
 
-test('there is no ratio to nothing', (t) => {
+test('a ratio with a zero divisor is undefined', (t) => {
   t.is(ratioOf(10, 4), 2.5);
   t.is(ratioOf(0, 4), 0);
   t.is(ratioOf(10, 0), undefined);

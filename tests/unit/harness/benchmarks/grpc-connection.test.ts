@@ -1,6 +1,6 @@
 /**
- * Goal: the hand-written HTTP/2 of the etcd client is what other implementations take for HTTP/2. Method: a gRPC server on
- * node:http2 (nghttp2), which ends a connection that sends what it must not.
+ * Goal: the etcd client's own HTTP/2 code interoperates with another implementation. Method: a gRPC server on
+ * node:http2 (nghttp2), which closes a connection that violates the protocol.
  */
 import { createServer, type Http2Server, type ServerHttp2Stream } from 'node:http2';
 import type { AddressInfo } from 'node:net';
@@ -15,7 +15,7 @@ const framed = (message: Buffer): Buffer => {
 
 type Handler = (stream: ServerHttp2Stream, path: string, message: Buffer) => void;
 
-/** Answers with the message it was sent. */
+/** Responds with the message that it received. */
 const echo: Handler = (stream, _, message) => {
   stream.respond({ ':status': 200, 'content-type': 'application/grpc' }, { waitForTrailers: true });
   stream.on('wantTrailers', () => stream.sendTrailers({ 'grpc-status': '0', 'grpc-message': '' }));
@@ -51,7 +51,7 @@ async function connected(
   return { connection, seen, server };
 }
 
-test('calls of several methods are answered, each with its own message', async (t) => {
+test('calls of several methods each get their own response', async (t) => {
   const { connection, seen } = await connected(t, echo);
   const calls = Array.from({ length: 300 }, (_, at) => ({ path: `/service/Method${at % 3}`, text: `message ${at}` }));
   const answers = await Promise.all(calls.map(({ path, text }) => connection.call(path, Buffer.from(text))));
@@ -69,7 +69,7 @@ test('calls of several methods are answered, each with its own message', async (
   }
 });
 
-test('messages beyond every window arrive whole, in both directions', async (t) => {
+test('messages larger than the flow-control windows arrive complete, in both directions', async (t) => {
   const { connection } = await connected(t, echo, { initialWindowSize: 20_000, maxFrameSize: 16_384 });
   const sizes = [0, 1, 16_384, 19_995, 20_000, 65_535, 65_536, 300_000, 1_000_000, 7];
   const messages = sizes.map((size, at) => Buffer.alloc(size, at + 1));
@@ -77,7 +77,7 @@ test('messages beyond every window arrive whole, in both directions', async (t) 
   for (const [at, answer] of answers.entries()) t.true(answer.equals(messages[at] as Buffer), `${sizes[at]} bytes`);
 });
 
-test('a stream takes and gives messages until it is closed, and calls go on beside it', async (t) => {
+test('a stream exchanges messages until it is closed, while unary calls continue', async (t) => {
   const server = createServer({ settings: { initialWindowSize: 20_000 } });
   const closed = new Promise<number>((resolve) => {
     server.on('stream', (stream, headers) => {
@@ -87,7 +87,7 @@ test('a stream takes and gives messages until it is closed, and calls go on besi
         stream.end(framed(Buffer.from('called')));
         return;
       }
-      // Every byte comes back, in pieces that end in the midst of messages.
+      // Echoes every byte, in chunks that end in the middle of messages.
       stream.on('data', (chunk: Buffer) => {
         stream.write(chunk.subarray(0, 3));
         stream.write(chunk.subarray(3));
@@ -125,7 +125,7 @@ test('a stream takes and gives messages until it is closed, and calls go on besi
   t.is(await closed, 8);
 });
 
-test('a call that is refused, or reset, fails alone', async (t) => {
+test('a refused or reset call does not affect other calls', async (t) => {
   const { connection } = await connected(t, (stream, path, message) => {
     if (path === '/refused') stream.respond({ ':status': 200, 'grpc-status': '8' }, { endStream: true });
     else if (path === '/reset') stream.close(2);
@@ -140,17 +140,17 @@ test('a call that is refused, or reset, fails alone', async (t) => {
   );
 });
 
-test('calls fail when the connection ends, and so do later ones', async (t) => {
+test('pending and later calls fail when the connection closes', async (t) => {
   const { connection } = await connected(t, (stream) => stream.session?.destroy());
   await t.throwsAsync(connection.call('/any', Buffer.from('x')), { message: /etcd/ });
   await t.throwsAsync(connection.call('/any', Buffer.from('x')), { message: /etcd/ });
 });
 
-test('nobody there is an error', async (t) => {
+test('connecting fails if no server listens', async (t) => {
   await t.throwsAsync(GrpcConnection.connect('127.0.0.1:1'), { message: /no etcd answers at 127.0.0.1:1/ });
 });
 
-test('headers that were sent before are sent as numbers', (t) => {
+test('repeated headers are sent as table indexes', (t) => {
   const headers = new RequestHeaders('h:1');
   const first = headers.blockOf('/a');
   t.is(
@@ -158,10 +158,10 @@ test('headers that were sent before are sent as numbers', (t) => {
     [
       '83', // :method: POST
       '86', // :scheme: http
-      '44022f61', // :path, kept
-      '4103683a31', // :authority, kept
-      `5f10${Buffer.from('application/grpc').toString('hex')}`, // content-type (31), kept
-      `4002746508${Buffer.from('trailers').toString('hex')}`, // te, kept
+      '44022f61', // :path, indexed
+      '4103683a31', // :authority, indexed
+      `5f10${Buffer.from('application/grpc').toString('hex')}`, // content-type (31), indexed
+      `4002746508${Buffer.from('trailers').toString('hex')}`, // te, indexed
     ].join(''),
   );
   t.is(headers.blockOf('/a').toString('hex'), '8386c1c0bfbe');

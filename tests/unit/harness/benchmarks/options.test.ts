@@ -1,4 +1,4 @@
-/** Goal: what is asked for on the command line is what is measured; nonsense is refused with a word of help. */
+/** Goal: the command line selects what is measured, and invalid options are rejected with a hint. */
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import {
@@ -16,7 +16,7 @@ const flags = (...args: string[]): CompareFlags => {
 const names = (only?: string): string[] =>
   (only === undefined ? flags() : flags('--only', only)).workloads.map(({ name }) => name);
 
-test('without options everything is measured, three times; systems that promise the same come first', (t) => {
+test('by default every workload is measured three times, and systems with equal guarantees come first', (t) => {
   const all = flags();
   t.deepEqual(all.peers, ['ringraft', 'etcd', 'jetstream-sync', 'jetstream']);
   t.like(all, {
@@ -38,7 +38,7 @@ test('without options everything is measured, three times; systems that promise 
   }
 });
 
-test('quick is six workloads once, unless others are asked for', (t) => {
+test('--quick runs six workloads once, unless others are selected', (t) => {
   const quick = flags('--quick');
   t.is(quick.workloads.length, 6);
   t.like(quick, { repeats: 1, seconds: 2 });
@@ -49,7 +49,7 @@ test('quick is six workloads once, unless others are asked for', (t) => {
   t.is(flags('--quick', '--repeats', '2').repeats, 2);
 });
 
-test('families and single workloads are chosen by name, each once, in one order', (t) => {
+test('families and single workloads are selected by name, without duplicates and in a fixed order', (t) => {
   t.deepEqual(names('put'), ['put@1', 'put@16', 'put@64', 'put@256', 'put@1024']);
   t.deepEqual(names('get@16,put@1,get@16'), ['put@1', 'get@16']);
   t.deepEqual(names('shards-64'), ['shards-64/put@256', 'shards-64/get@256']);
@@ -70,14 +70,14 @@ test('workloads that are not in the catalogue can be named', (t) => {
   t.like(flags('--only', 'ycsb-b@3').workloads[0], { inFlight: 3, keys: 'zipfian' });
 });
 
-test('shares of every mix add up', (t) => {
+test('the shares of every mix add up to 1', (t) => {
   for (const { name, mix } of catalogue()) {
     const sum = mix.reduce((total, [, share]) => total + share, 0);
     t.true(name === 'keys/load' ? sum === 0 : Math.abs(sum - 1) < 1e-9, name);
   }
 });
 
-test('fewer keys are what they are asked to be', (t) => {
+test('--records and --many-keys set the dataset sizes', (t) => {
   const all = flags('--records', '500', '--many-keys', '2000', '--only', 'put@1,keys,get@256/64KiB').workloads;
   t.deepEqual(
     all.map(({ name, dataset }) => [name, dataset.records]),
@@ -90,12 +90,12 @@ test('fewer keys are what they are asked to be', (t) => {
   );
 });
 
-test('Ringraft is always compared, the others as asked', (t) => {
+test('Ringraft is always measured, and the other systems as selected', (t) => {
   t.deepEqual(flags('--peers', 'jetstream,etcd').peers, ['ringraft', 'etcd', 'jetstream']);
   t.deepEqual(flags('--peers', 'ringraft').peers, ['ringraft']);
 });
 
-test('nonsense is refused', (t) => {
+test('invalid options are rejected', (t) => {
   const refused: readonly [string[], RegExp][] = [
     [['--only', 'puts'], /no workload puts/],
     [['--only', 'put@0'], /put@0/],

@@ -1,4 +1,7 @@
-/** Goal: what is reported follows from what was measured. Method: repeats by hand, and the tables, page and picture of them. */
+/**
+ * Goal: the report matches the measurements. Method: made-up repeats, and the tables, docs page and chart generated
+ * from them.
+ */
 import test from '#ava';
 import {
   type Comparison,
@@ -61,7 +64,7 @@ function comparison(): Comparison {
   );
 }
 
-test('figures are medians, with what they lie between', (t) => {
+test('results are medians, with their minimum and maximum', (t) => {
   const [put] = comparison().workloads;
   t.like(put?.results.ringraft, {
     perSecond: 1000,
@@ -78,7 +81,7 @@ test('figures are medians, with what they lie between', (t) => {
   t.like(put?.results.etcd, { perSecond: 250, errors: 6, remark: 'in its own way' });
 });
 
-test("ratios are Ringraft's figure divided by the other's", (t) => {
+test("ratios are Ringraft's result divided by the other system's", (t) => {
   const [put, single] = comparison().workloads;
   t.deepEqual(put?.ratios, {
     etcd: { throughput: 4, p50: 0.25, p99: 0.25 },
@@ -98,7 +101,7 @@ test('a workload without a result has a note, or is left out', (t) => {
   );
 });
 
-test('the tables say what was found, what went wrong, and what to doubt', (t) => {
+test('the tables show results, errors and caveats', (t) => {
   const text = tablesOf(comparison(), colorsFor({}, {}));
   t.regex(text, /put@1 +Ringraft +1,000 +900-1,300 +1\.00 +4\.00 +5\.00 +- /);
   t.regex(text, /\n +etcd +250 +240-260 .* 4\.0x .* 6\n/);
@@ -110,7 +113,7 @@ test('the tables say what was found, what went wrong, and what to doubt', (t) =>
   t.regex(text, /left out: something: not installed/);
 });
 
-test('figures in the page are replaced, the rest stays', (t) => {
+test('only the generated part of the page is replaced', (t) => {
   const page = `# Title\n\nwords\n\n<!-- figures: written by bench:compare -- --docs -->\nstale words\n<!-- end of figures -->\n\nmore\n`;
   const figures = figuresOf(comparison(), ['throughput']);
   const once = withFigures(page, figures);
@@ -124,7 +127,7 @@ test('figures in the page are replaced, the rest stays', (t) => {
   t.throws(() => withFigures('# Title', figures), { message: /no place for figures/ });
 });
 
-test('what npm run printed into a file is read again', (t) => {
+test('JSON output is parsed even with the lines of npm run before it', (t) => {
   const printed = JSON.stringify(comparison());
   t.deepEqual(
     comparisonIn(`\n> ringraft@0.1.0 bench:compare\n> node a.mjs -o json\n\n${printed}\n`),
@@ -132,14 +135,14 @@ test('what npm run printed into a file is read again', (t) => {
   );
 });
 
-test('the picture has a bar for every figure', async (t) => {
+test('the chart has a bar for every result', async (t) => {
   const svg = (await drawChart(comparison(), 'throughput')) ?? '';
   t.regex(svg, /^<svg /);
   for (const text of ['Ringraft', 'etcd', 'JetStream KV', '1k', '250', '20k']) t.true(svg.includes(`>${text}<`), text);
   t.is(await drawChart({ ...comparison(), workloads: [] }, 'latency'), undefined);
 });
 
-/** All four systems, at a level that all have and at one that is weaker. */
+/** All four systems, with one workload at the common consistency level and one at a weaker level. */
 function comparisonOfAll(otherLoad = 0): Comparison {
   const book = new ResultBook();
   const perSecond = { ringraft: 1000, etcd: 2000, 'jetstream-sync': 500, jetstream: 9000 } as const;
@@ -158,7 +161,7 @@ function comparisonOfAll(otherLoad = 0): Comparison {
   return book.comparison({ ...meta, systems, otherLoad }, chosenWorkloads(['put@1', 'stale-get@1'], false));
 }
 
-test('systems that promise the same stand first; what promises less comes after them, named as such', (t) => {
+test('systems with equal guarantees come first, and weaker ones follow with a label', (t) => {
   const inOrder = (text: string, ...parts: readonly RegExp[]): void => {
     const places = parts.map((part) => text.search(part));
     t.false(places.includes(-1), `${places}`);
@@ -188,14 +191,14 @@ test('systems that promise the same stand first; what promises less comes after 
   t.regex(page, /\| etcd here \| 1\.2\.3 \| three of etcd \| its own \|/);
 });
 
-test('the README has what promises the same, the fastest in bold', (t) => {
+test('the README shows the systems with equal guarantees, the fastest in bold', (t) => {
   const text = headlinesOf(comparisonOfAll());
   t.regex(text, /2 cores \| ringraft here 1\.2\.3 \| etcd here 1\.2\.3 \| jetstream-sync here 1\.2\.3 \|\n/);
   t.regex(text, /\| put, one at a time \| 1,000 \| \*\*2,000\*\* \| 500 \|/);
   t.notRegex(text, /9,000|stale/);
 });
 
-test('figures of a busy machine say so wherever they stand', (t) => {
+test('results from a busy machine carry a warning in every output', (t) => {
   const busy = comparisonOfAll(5);
   for (const text of [tablesOf(busy, colorsFor({}, {})), figuresOf(busy, []), headlinesOf(busy)]) {
     t.regex(text, /other work \(a load of 5 /);
@@ -203,12 +206,13 @@ test('figures of a busy machine say so wherever they stand', (t) => {
   t.notRegex(headlinesOf(comparisonOfAll(0.3)), /other work/);
 });
 
-test('bars of less than one stand on the bottom of their panel like all others', async (t) => {
+test('bars with values below 1 start at the bottom of their panel like all others', async (t) => {
   const svg = (await drawChart(comparisonOfAll(), 'latency')) ?? '';
   const heights = [...svg.matchAll(/<path d="M[\d.]+ [\d.]+l[\d.]+ 0l0 (-?[\d.]+)l[^>]* ecmeta_ssr_type="chart"/g)].map(
     ([, height]) => Number(height),
   );
-  // Three of equal promises; Ringraft and JetStream as shipped; four of any replica. Up is less in SVG.
+  // Three bars with equal guarantees, two for Ringraft and JetStream as shipped, and four for stale reads. In SVG, y
+  // decreases upwards.
   t.is(heights.length, 9);
   t.true(
     heights.every((height) => height < 0),

@@ -1,4 +1,4 @@
-/** Goal: compared servers run as shipped. Method: a program that prints the settings it finds in its environment. */
+/** Goal: the compared servers run as shipped. Method: a program that prints the settings in its environment. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
@@ -10,7 +10,7 @@ const given = { GOMAXPROCS: '1', GOMEMLIMIT: '64MiB', ETCD_SNAPSHOT_COUNT: '5', 
 const script = `const names = Object.keys(process.env).filter((name) => /^(GO|ETCD_|MALLOC_|GLIBC_|COMPARE_)/.test(name));
 console.log(names.join(' '))`;
 
-test.serial('a compared server finds no setting in its environment, whoever made it', (t) =>
+test.serial('a compared server inherits no tuning settings from the environment', (t) =>
   inDirectory('compared', async (directory) => {
     const before = Object.keys(given).map((name) => [name, process.env[name]] as const);
     Object.assign(process.env, given);

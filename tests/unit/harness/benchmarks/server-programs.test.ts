@@ -1,4 +1,7 @@
-/** Goal: current programs come from where this machine takes its packages. Method: sources of every form, for another release. */
+/**
+ * Goal: current server versions come from this machine's own apt sources. Method: sources in every format, rewritten
+ * for another release.
+ */
 import test from '#ava';
 import { isSince, sourcesOfRelease } from '../../../../src/harness/benchmarks/index.js';
 
@@ -37,7 +40,7 @@ deb [arch=amd64 signed-by=/etc/keys/a.gpg trusted=yes] http://mirror.example/deb
 deb https://other.example/cloud cloud-bookworm main
 `;
 
-test('sources of the own release are written for another one, with their keys; others are left out', (t) => {
+test("sources of this machine's release are rewritten for another release with their keys, and other sources are dropped", (t) => {
   const found = sourcesOfRelease([{ name: 'debian.sources', text: stanzas }], 'bookworm', 'trixie');
   t.is(
     found,
@@ -59,7 +62,7 @@ signed-by:
   );
 });
 
-test('so are those with a source a line; what would turn the check of signatures off is not taken over', (t) => {
+test('one-line sources are rewritten too, without options that disable signature checks', (t) => {
   const found = sourcesOfRelease([{ name: 'sources.list', text: lines }], 'bookworm', 'trixie');
   t.is(
     found,
@@ -73,7 +76,7 @@ signed-by: /etc/keys/a.gpg
   t.is(sourcesOfRelease([{ name: 'sources.list', text: lines }], 'noble', 'trixie'), '');
 });
 
-test('versions are compared by number', (t) => {
+test('versions are compared numerically', (t) => {
   t.true(isSince('2.10.27', '2.10.23') && isSince('2.10.23', '2.10.23') && isSince('3.0.0-rc.1', '2.10.23'));
   t.false(isSince('2.9.30', '2.10.23') || isSince('2.10.3', '2.10.23') || isSince('3.4.23+dfsg', '3.5.0'));
 });

@@ -1,4 +1,7 @@
-/** Goal: who is measured when, and how it is driven. Method: the decisions alone, without a process. */
+/**
+ * Goal: systems are measured in the right order and with the best client setting. Method: only the decision logic,
+ * without processes.
+ */
 
 import { readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -12,7 +15,7 @@ import { inDirectory } from '../../../support/temporary-directory.js';
 type Trial = Parameters<typeof bestSetting>[3];
 type Measured = Awaited<ReturnType<Trial>>;
 
-/** A system whose throughput and whose clients' load depend on route and processes. */
+/** A fake system whose throughput and client load depend on the route and the number of processes. */
 function system(perSecond: Readonly<Record<string, number>>, busy: number): { trial: Trial; tried: string[] } {
   const tried: string[] = [];
   const trial: Trial = async (setting) => {
@@ -25,13 +28,13 @@ function system(perSecond: Readonly<Record<string, number>>, busy: number): { tr
   return { trial, tried };
 }
 
-test('the better route is taken', async (t) => {
+test('the faster route is chosen', async (t) => {
   const { trial, tried } = system({ 'spread 1': 10, 'leader 1': 12 }, 0.5);
   t.deepEqual(await bestSetting(['spread', 'leader'], 256, 2, trial), { route: 'leader', processes: 1 });
   t.deepEqual(tried, ['spread 1', 'leader 1']);
 });
 
-test('a busy client is given help, if that is worth it', async (t) => {
+test('a saturated client gets another process if that raises throughput', async (t) => {
   const worth = system({ 'spread 1': 10, 'spread 2': 14, 'spread 3': 14.1 }, 0.95);
   t.deepEqual(await bestSetting(['spread'], 256, 4, worth.trial), { route: 'spread', processes: 2 });
   t.deepEqual(worth.tried, ['spread 1', 'spread 2', 'spread 3']);
@@ -39,13 +42,13 @@ test('a busy client is given help, if that is worth it', async (t) => {
   t.deepEqual(await bestSetting(['spread'], 256, 2, useless.trial), { route: 'spread', processes: 1 });
 });
 
-test('there are no more clients than operations in flight, or than allowed', async (t) => {
+test('the client processes never exceed the operations in flight or the limit', async (t) => {
   const alone = system({ 'spread 1': 10, 'spread 2': 20 }, 0.95);
   t.deepEqual(await bestSetting(['spread'], 1, 2, alone.trial), { route: 'spread', processes: 1 });
   t.deepEqual(await bestSetting(['spread'], 256, 1, alone.trial), { route: 'spread', processes: 1 });
 });
 
-test('workloads of the same number of shards share a cluster', (t) => {
+test('workloads with the same shard count share a cluster', (t) => {
   const stages = stagesOf(catalogue(), 16);
   t.deepEqual(
     stages.map(({ shards }) => shards),
@@ -58,13 +61,13 @@ test('workloads of the same number of shards share a cluster', (t) => {
   for (const { shards, workloads } of stages.slice(1)) t.true(workloads.every((one) => one.shards === shards));
 });
 
-test('each system is the first one once', (t) => {
+test('each system goes first once', (t) => {
   const orders = [0, 1, 2, 3].map((repeat) => rotated(['a', 'b', 'c'], repeat).join(''));
   t.deepEqual(orders, ['abc', 'bca', 'cab', 'abc']);
   t.deepEqual(rotated([], 1), []);
 });
 
-test('a system that does not come up is started once more, in an empty directory', (t) =>
+test('a system that fails to start is retried once, in an empty directory', (t) =>
   inDirectory('session', async (directory) => {
     const doings: string[] = [];
     const peer: Peer = {

@@ -1,6 +1,6 @@
 /**
- * Goal: what the accounting says of a fault is what the operations say: shares by side, fail-over, recovery, the longest time
- * without a write. Method: a few operations by hand; random ones against a second, slow reckoning.
+ * Goal: the availability metrics of a fault match the operations: shares by side, failover time, recovery time and the
+ * longest gap between writes. Method: a few fixed operations, and random ones against a slow reference implementation.
  */
 import test from '#ava';
 import {
@@ -43,7 +43,7 @@ const only = (operations: readonly Operation[], ...faults: Fault[]): WindowFigur
   return figures;
 };
 
-test('shares are of the probes called and answered within the window, by kind and side', (t) => {
+test('shares count the probes called and completed within the window, by kind and side', (t) => {
   const read = (host: string, startMs: number, outcome: Operation['outcome']) =>
     probe.make(host, startMs, startMs + 50, { op: 'get', level: 'lease' }, outcome);
   const { shares, okOperations } = only(
@@ -67,7 +67,7 @@ test('shares are of the probes called and answered within the window, by kind an
   t.is(okOperations, 5);
 });
 
-test('what was asked before a fault was seen is in no share', (t) => {
+test('probes called before a fault was observed are not counted', (t) => {
   const availability = new Availability([1, 2], ['n1', 'n2', 'n3']);
   const window = availability.begin(fault(100, 200), 100);
   const read = (startMs: number) => probe.make('n1', startMs, startMs + 10, { op: 'get', level: 'one' }, seen('v'));
@@ -79,7 +79,7 @@ test('what was asked before a fault was seen is in no share', (t) => {
   t.deepEqual(availability.figures()[0]?.shares, { one: { minority: { ok: 1, all: 1 } } });
 });
 
-test('fail-over lasts until every shard has taken a write that was called after the fault began', (t) => {
+test('failover lasts until every shard has acknowledged a write called after the fault began', (t) => {
   const operations = [
     write('n2', 1, 90, 105),
     write('n2', 2, 101, 110),
@@ -92,7 +92,7 @@ test('fail-over lasts until every shard has taken a write that was called after 
   t.is(only(operations.slice(0, 2), fault(100, 1000)).failOverMs, null);
 });
 
-test('recovery lasts from the end until every shard, and every host, has had a write taken', (t) => {
+test('recovery lasts from the end of a fault until every shard and every host has had a write acknowledged', (t) => {
   const operations = [
     write('n2', 1, 150, 199),
     write('n2', 1, 150, 260),
@@ -108,7 +108,7 @@ test('recovery lasts from the end until every shard, and every host, has had a w
   t.is(minorityNever.hostsRecoveryMs, null);
 });
 
-test('the longest time without a write counts from the beginning to the first write after the end', (t) => {
+test('the longest gap between writes is measured from the start of a fault to the first write after its end', (t) => {
   const operations = [
     write('n2', 1, 50, 60),
     write('n2', 2, 100, 120),
@@ -122,20 +122,20 @@ test('the longest time without a write counts from the beginning to the first wr
   t.is(figures.longestMs, 70);
 });
 
-test('a shard that never comes back is counted to the end of the history', (t) => {
+test('a shard that never recovers counts as unavailable until the history ends', (t) => {
   const figures = only([write('n2', 1, 110, 120), write('n2', 1, 900, 1000)], fault(100, 200));
   t.is(figures.recoveryMs, null);
   t.is(figures.longestShardMs, 900);
   t.is(unavailabilityByKind([figures]).partition?.notRecovered, 1);
 });
 
-test('a fault that was never ended has no recovery', (t) => {
+test('a fault that never ends has no recovery time', (t) => {
   const figures = only([write('n2', 1, 110, 120), write('n2', 2, 110, 130)], fault(100, Number.POSITIVE_INFINITY));
   t.is(figures.recoveryMs, null);
   t.is(figures.failOverMs, 30);
 });
 
-test('figures of a kind are medians and worst cases over its windows', (t) => {
+test('the metrics of a fault kind are medians and worst cases over its windows', (t) => {
   const operations = [10, 20, 60].flatMap((lateMs, at) =>
     shards
       .flatMap((shard) => hosts.map((host) => write(host, shard, 1000 * at + 100, 1000 * at + 100 + lateMs)))
@@ -151,7 +151,7 @@ test('figures of a kind are medians and worst cases over its windows', (t) => {
   t.deepEqual(spread([null, null]), null);
 });
 
-test('a window with too few answers is vacuous', (t) => {
+test('a window with too few responses is vacuous', (t) => {
   const windows = availabilityOf([fault(100, 200), fault(300, 400, 'kill')], [write('n2', 1, 110, 120)], shards, hosts);
   const vacuous = vacuousWindows(windows, (kind) => (kind === 'kill' ? 1 : 1));
   t.deepEqual(vacuous, [{ kind: 'kill', description: 'n1 | n2', ok: 0, least: 1 }]);
@@ -170,7 +170,7 @@ const anyOperations = fc.array(
   { maxLength: 40 },
 );
 
-/** The same again, from all writes at once. */
+/** The reference implementation, which looks at all writes at once. */
 function reckoned(operations: readonly Operation[], fromMs: number, toMs: number) {
   const writes = operations.filter(({ outcome }) => outcome.kind === 'ok').sort((a, b) => a.endMs - b.endMs);
   const lastMs = Math.max(0, ...operations.map(({ endMs }) => endMs));
@@ -191,7 +191,7 @@ function reckoned(operations: readonly Operation[], fromMs: number, toMs: number
   };
 }
 
-test('on any operations, the running account is the one made from all of them at once', (t) => {
+test('the incremental metrics equal the reference on random operations', (t) => {
   const isSame = (operations: Operation[], fromMs: number, lasts: number) => {
     const toMs = fromMs + lasts;
     const { failOverMs, recoveryMs, longestShardMs, longestMs } = only(operations, fault(fromMs, toMs));

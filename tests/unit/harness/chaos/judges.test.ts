@@ -1,6 +1,6 @@
 /**
- * Goal: each judge passes a good history and names exactly what is wrong with a bad one, by no more operations than it takes.
- * Method: histories of a few operations by hand, each wrong in one way.
+ * Goal: each checker accepts a correct history, and explains an incorrect one with as few operations as possible.
+ * Method: short fixed histories, each wrong in one way.
  */
 import test from '#ava';
 import {
@@ -20,7 +20,7 @@ import { done, failed, operationsOf, refused, seen, unknown } from '../../../sup
 
 type Judge = (operations: readonly Operation[]) => readonly Violation[];
 
-/** One violation, of these operations in this order, in these words. */
+/** Expects exactly one violation, with this message and these operations in this order. */
 function finds(judge: Judge, operations: readonly Operation[], words: RegExp, part: readonly Operation[]) {
   return (t: import('ava').ExecutionContext): void => {
     const violations = judge(operations);
@@ -42,7 +42,7 @@ const cas = (startMs: number, expected: string, value: string, outcome = done())
   register.make('b', startMs, startMs + 1, { op: 'put', value, ifValue: expected }, outcome);
 
 test(
-  'register: an unknown write may be seen or not, and a possibly stale read proves nothing',
+  'register: an unknown write may or may not be visible, and a possibly stale read proves nothing',
   passes(registers, [
     v1,
     register.put('a', 2, 3, '2', unknown),
@@ -64,19 +64,19 @@ test(
 );
 const lost = cas(4, '1', '3');
 test(
-  'register: a compare-and-swap done on what had been overwritten',
+  'register: a compare-and-swap that succeeded on an overwritten value',
   finds(registers, [v1, v2, lost], /cas 1 → 3 by b was done after put 2/, [v1, v2, lost]),
 );
 const ghost = register.put('a', 2, 3, '7', failed);
 const seesGhost = register.read('b', 4, 5, '7');
 test(
-  'register: a write that failed for certain must not be seen',
+  'register: a write that definitely failed must not be visible',
   finds(registers, [v1, ghost, seesGhost], /returned 7, whose write certainly did not happen/, [ghost, seesGhost]),
 );
 const [early, late] = [register.read('b', 2, 3, '2'), register.read('c', 4, 5, '1')];
 const slow = register.put('a', 1.5, 9, '2');
 test(
-  'register: two reads that see a write and then not',
+  'register: a write that one read sees and a later read does not',
   finds(registers, [v1, slow, early, late], /nothing explains/, [v1, slow, early, late]),
 );
 
@@ -86,7 +86,7 @@ const counter = operationsOf('counter');
 const one = counter.incr('a', 0, 1, 1);
 const two = counter.incr('b', 2, 3, 2);
 test(
-  'counter: numbers in the order of time, reads in between',
+  'counter: numbers in real-time order, with reads in between',
   passes(judgeCounter, [
     one,
     counter.make('c', 0, 9, { op: 'incr', by: 1, requestId: 'x' }, unknown),
@@ -97,7 +97,7 @@ test(
   ]),
 );
 const behind = counter.read('c', 4, 5, '1');
-test('counter: a read behind an acknowledged increment', (t) => {
+test('counter: a read that misses an acknowledged increment', (t) => {
   const [first] = judgeCounter([one, two, behind]);
   t.regex(first?.what ?? '', /read by c showed 1 after b was told 2/);
   t.deepEqual(first?.operations, [two, behind]);
@@ -110,15 +110,15 @@ test('counter: the same number twice', (t) => {
 });
 const skipped = counter.incr('b', 2, 3, 3);
 test(
-  'counter: off by one, since an increment was done twice',
+  'counter: off by one, because an increment was applied twice',
   finds(judgeCounter, [one, skipped], /was told 3 though only 2 increments/, [one, skipped]),
 );
 const total = counter.read('c', 20, 21, '1');
-test('counter: off by one in the end, though no number shows it', (t) => {
+test('counter: a final count below the number of acknowledged increments', (t) => {
   const overlapping = [counter.incr('a', 0, 9, 1), counter.make('b', 0, 8, { op: 'incr', by: 1 }, done({ number: 1 }))];
   t.true(judgeCounter([...overlapping, total]).some(({ what }) => /2 increments had been acknowledged/.test(what)));
 });
-test('counter: an increment that failed for certain does not count', (t) => {
+test('counter: an increment that definitely failed does not count', (t) => {
   const none = counter.make('a', 0, 1, { op: 'incr', by: 1 }, failed);
   t.regex(judgeCounter([none, counter.read('b', 2, 3, '1')])[0]?.what ?? '', /only 0 increments/);
 });
@@ -128,13 +128,19 @@ test('counter: an increment that failed for certain does not count', (t) => {
 const set = operationsOf('set');
 const [added, absent] = [set.put('a', 0, 1, 'e'), set.read('b', 2, 3, null)];
 const [there, notAdded] = [set.read('b', 2, 3, 'e'), set.put('a', 0, 1, 'e', failed)];
-test('set: acknowledged and there', passes(judgeSet, [added, there, set.read('b', 0, 1, null)]));
-test('set: unknown may be there', passes(judgeSet, [set.put('a', 0, 1, 'e', unknown), there]));
-test('set: unknown may be away', passes(judgeSet, [set.put('a', 0, 1, 'e', unknown), absent]));
-test('set: a lost add', finds(judgeSet, [added, absent], /acknowledged to a, is not there/, [added, absent]));
-test('set: a refused add that happened', finds(judgeSet, [notAdded, there], /certainly failed/, [notAdded, there]));
+test('set: an acknowledged element is present', passes(judgeSet, [added, there, set.read('b', 0, 1, null)]));
 test(
-  'set: an element of somebody else',
+  'set: an element with an unknown outcome may be present',
+  passes(judgeSet, [set.put('a', 0, 1, 'e', unknown), there]),
+);
+test(
+  'set: an element with an unknown outcome may be absent',
+  passes(judgeSet, [set.put('a', 0, 1, 'e', unknown), absent]),
+);
+test('set: a lost add', finds(judgeSet, [added, absent], /acknowledged to a, is not there/, [added, absent]));
+test('set: a refused add that took effect', finds(judgeSet, [notAdded, there], /certainly failed/, [notAdded, there]));
+test(
+  'set: an element with a value that no client wrote',
   finds(judgeSet, [added, set.read('b', 2, 3, 'f')], /holds f, which nobody wrote/, [added, set.read('b', 2, 3, 'f')]),
 );
 
@@ -144,7 +150,7 @@ const list = operationsOf('list');
 const a = list.append('a', 0, 1, 'a,', done({ number: 2 }));
 const b = list.append('b', 2, 3, 'b,', done({ number: 4 }));
 test(
-  'list: each token once, in the order of time, every state the beginning of the next',
+  'list: each token appears once, in real-time order, and every state is a prefix of the next',
   passes(judgeList, [
     a,
     b,
@@ -156,14 +162,17 @@ test(
   ]),
 );
 const doubled = list.read('c', 4, 5, 'a,b,a,');
-test('list: a doubled token', finds(judgeList, [a, b, doubled], /a, appended once by a, is there twice/, [a, doubled]));
+test(
+  'list: a duplicated token',
+  finds(judgeList, [a, b, doubled], /a, appended once by a, is there twice/, [a, doubled]),
+);
 const missing = list.read('c', 4, 5, 'a,');
 test(
   'list: a lost append',
   finds(judgeList, [a, b, missing], /b was acknowledged to b and is not there/, [b, missing]),
 );
 test(
-  'list: overlapping appends stand in either order',
+  'list: concurrent appends may appear in either order',
   passes(judgeList, [
     list.append('a', 0, 5, 'a,', done({ number: 4 })),
     list.append('b', 2, 3, 'b,', done({ number: 2 })),
@@ -173,11 +182,11 @@ test(
 const [b1, a1] = [list.append('b', 2, 3, 'b,', done({ number: 2 })), list.append('a', 0, 1, 'a,', done({ number: 4 }))];
 const reversed = list.read('c', 4, 5, 'b,a,');
 test(
-  'list: an order that contradicts time',
+  'list: an order that contradicts real time',
   finds(judgeList, [a1, b1, reversed], /a stands behind b, though it was acknowledged before/, [a1, b1, reversed]),
 );
 const [before, after] = [list.read('a', 4, 5, 'a,b,'), list.read('a', 6, 7, 'b,a,')];
-test('list: tokens change places', (t) => {
+test('list: reordered tokens', (t) => {
   const [first] = judgeList([
     list.append('a', 0, 9, 'a,', unknown),
     list.append('b', 0, 9, 'b,', unknown),
@@ -188,17 +197,17 @@ test('list: tokens change places', (t) => {
   t.deepEqual(first?.operations, [before, after]);
 });
 const shrunk = list.read('b', 6, 7, 'a,');
-test('list: a read goes back behind an earlier one', (t) => {
+test('list: a read that is older than an earlier read', (t) => {
   const [first] = judgeList([a, list.append('b', 2, 30, 'b,', unknown), before, shrunk]);
   t.regex(first?.what ?? '', /shows 1 token after a had read 2 tokens/);
   t.deepEqual(first?.operations, [before, shrunk]);
 });
-test('list: a token of an append that failed', (t) => {
+test('list: a token from a failed append', (t) => {
   const never = list.append('a', 0, 1, 'a,', failed);
   const read = list.read('b', 2, 3, 'a,');
   finds(judgeList, [never, read], /a is there though its append certainly failed/, [never, read])(t);
 });
-test('list: an append that was told another length', (t) => {
+test('list: an append that returned the wrong length', (t) => {
   const wrong = list.append('a', 0, 1, 'a,', done({ number: 7 }));
   finds(judgeList, [wrong, missing], /ends at byte 2, but its append was answered that the list had 7/, [
     wrong,
@@ -215,7 +224,7 @@ const transfer = (client: string, startMs: number, text: string, outcome = done(
   bank.make(client, startMs, startMs + 1, { op: 'put', value: text, ifRevision: 1 }, outcome);
 const [t0, t1] = [transfer('a', 0, state(0, 'x')), transfer('b', 2, state(1, 'y', [100, 300, 200, 200, 200]))];
 test(
-  'bank: the total stays, versions go up',
+  'bank: the total is constant and versions increase',
   passes(judgeBank, [
     t0,
     t1,
@@ -236,11 +245,11 @@ test('bank: a stale read', finds(judgeBank, [t0, t1, old], /c read version 0 aft
 const refusedTransfer = bank.make('c', 2, 3, { op: 'put', value: state(1, 'q'), ifRevision: 1 }, refused);
 const seesRefused = bank.read('a', 4, 5, state(1, 'q'));
 test(
-  'bank: a refused transfer that is seen',
+  'bank: a refused transfer that is visible',
   finds(judgeBank, [t0, refusedTransfer, seesRefused], /transfer q, which was refused/, [refusedTransfer, seesRefused]),
 );
 
-// Sessions, and whatever claims an age
+// Sessions and staleness bounds
 
 const session = operationsOf('session');
 const at = (
@@ -264,7 +273,7 @@ const [w1, w2] = [
   session.put('w', 2, 3, '2', done({ revision: 9 })),
 ];
 test(
-  'session: another client may be behind, the same may not',
+  'session: another client may read an older value, but the same client may not',
   passes(judgeFreshness, [
     w1,
     w2,
@@ -276,30 +285,36 @@ test(
 );
 const [ahead, back] = [at('r', 4, '2', 9, 'linearizable', false), at('r', 6, '1', 5, 'one', true)];
 test(
-  'session: back behind what it has read',
+  'session: a read that violates monotonic reads',
   finds(judgeFreshness, [w1, w2, ahead, back], /A session went back: .* by r returned 1 \(revision 5\)/, [ahead, back]),
 );
 const own = at('w', 4, '1', 5, 'one', true);
-test('session: back behind its own write', finds(judgeFreshness, [w1, w2, own], /A session went back/, [w2, own]));
+test(
+  'session: a read that violates read-your-writes',
+  finds(judgeFreshness, [w1, w2, own], /A session went back/, [w2, own]),
+);
 const claimed = at('r', 4, '1', 5, 'quorum', false);
 test(
-  'session: an answer that is called linearizable and is stale',
+  'session: a stale response that claims to be linearizable',
   finds(judgeFreshness, [w1, w2, claimed], /stale answer called linearizable/, [w2, claimed]),
 );
 const aged = at('r', 100, '1', 5, 'one', true, 50);
 test(
-  'session: older than it says',
+  'session: a read that is older than its staleness bound',
   finds(judgeFreshness, [w1, w2, aged], /Older than it says.*97 ms before/, [w2, aged]),
 );
 const foreign = at('r', 4, '7', 9, 'one', true);
-test('session: a value nobody wrote', finds(judgeFreshness, [w1, w2, foreign], /which nobody wrote/, [foreign]));
+test(
+  'session: a value that was never written',
+  finds(judgeFreshness, [w1, w2, foreign], /which nobody wrote/, [foreign]),
+);
 const renumbered = at('r', 4, '2', 11, 'one', true);
 test(
-  'session: a value at another revision',
+  'session: a value with the wrong revision',
   finds(judgeFreshness, [w1, w2, renumbered], /written as revision 9/, [w2, renumbered]),
 );
 
-// Writes sent again
+// Retried writes
 
 const retry = operationsOf('retry');
 const put = (startMs: number, requestId: string, value: string, outcome = done()) =>
@@ -307,11 +322,11 @@ const put = (startMs: number, requestId: string, value: string, outcome = done()
 const x = put(0, 'x', '1', done({ revision: 3 }));
 const y = put(2, 'y', '2', done({ revision: 4 }));
 test(
-  'retry: the first answer again, and nothing changes',
+  'retry: a retry gets the first response and changes nothing',
   passes(judgeRetries, [x, y, put(4, 'x', '1', done({ revision: 3 })), retry.read('b', 6, 7, '2')]),
 );
 test(
-  'retry: lost answers are no answers',
+  'retry: attempts without a definite response are not compared',
   passes(judgeRetries, [
     put(0, 'x', '1', unknown as never),
     put(2, 'x', '1'),
@@ -321,7 +336,7 @@ test(
 );
 const other = put(4, 'x', '1', done({ revision: 7 }));
 test(
-  'retry: another answer than the first',
+  'retry: a response that differs from the first',
   finds(judgeRetries, [x, y, other, retry.read('b', 6, 7, '2')], /answered ok \(revision 7\), not ok \(revision 3\)/, [
     x,
     other,
@@ -330,19 +345,19 @@ test(
 const overwritten = retry.read('b', 6, 7, '1');
 const repeat = put(4, 'x', '1', done({ revision: 3 }));
 test(
-  'retry: a repeated write that was done again',
+  'retry: a retried write that was applied again',
   finds(judgeRetries, [x, y, repeat, overwritten], /holds 1, not 2/, [x, y, repeat, overwritten]),
 );
-test('retry: a condition that was decided wrongly', (t) => {
+test('retry: a condition that was evaluated wrongly', (t) => {
   const wrong = retry.make('a', 2, 3, { op: 'put', value: '2', ifAbsent: true, requestId: 'z' }, done());
   finds(judgeRetries, [x, wrong], /decided wrongly/, [x, wrong])(t);
 });
 
-// Single answers, sealed keys
+// Single responses and sealed keys
 
 const get = (call: Partial<Extract<Operation['call'], { op: 'get' }>>, more: object) =>
   session.make('a', 0, 1, { op: 'get', level: 'linearizable', ...call }, seen('1', more));
-test('an answer may be stronger than asked for, never weaker unless that was allowed', (t) => {
+test('a read may be served at a stronger level than requested, but at a weaker one only if allowed', (t) => {
   t.deepEqual(judgeAnswer(get({ level: 'lease' }, {})), []);
   t.deepEqual(judgeAnswer(get({ available: true }, { level: 'one', maybeStale: true })), []);
   t.is(judgeAnswer(get({}, { level: 'quorum' })).length, 1);

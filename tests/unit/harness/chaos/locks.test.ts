@@ -1,6 +1,6 @@
 /**
- * Goal: the judge of locks passes what a lock may do to those who stand still, and names each thing that it may not. Method: histories of a few
- * deeds by hand, each wrong in one way.
+ * Goal: the lock checker accepts the legitimate consequences of a paused holder, and reports each kind of violation.
+ * Method: short fixed histories, each wrong in one way.
  */
 import test from '#ava';
 import {
@@ -29,7 +29,7 @@ const hold = (
 const use = (client: string, atMs: number, fencing: number, what: 'read' | 'write', number: number, outcome = ok()) =>
   deed(client, atMs, atMs, { op: 'guard', fencing, what, number }, outcome);
 
-/** One violation, of these operations in this order, in these words. */
+/** Expects exactly one violation, with this message and these operations in this order. */
 const finds = (words: RegExp, operations: readonly LockOperation[]) =>
   test(`found: ${words.source}`, (t) => {
     const violations = judgeLocks(operations);
@@ -38,7 +38,7 @@ const finds = (words: RegExp, operations: readonly LockOperation[]) =>
     t.deepEqual(violations[0]?.operations, operations);
   });
 
-test('one who stood still for longer than his lease lasts is refused, and nothing is wrong', (t) => {
+test('fencing off a holder that paused beyond its lease is not a violation', (t) => {
   const history = [
     ...[take('a', 10, 5), use('a', 11, 5, 'read', 0), hold('a', 10, 12, 5, 'over')],
     ...[take('b', 2000, 7), use('b', 2001, 7, 'read', 0), use('a', 2002, 5, 'write', 0, refused)],
@@ -68,11 +68,11 @@ finds(/all faults were over, and a did not get it within 20.000 s/, [
   ...[takeLast(0, 5000, inVain), takeLast(5000, 20_000, inVain)],
 ]);
 
-test('whoever gets it in the end may have tried before', (t) => {
+test('the final acquisition of a lock may take several attempts', (t) => {
   t.deepEqual(judgeLocks([takeLast(0, 5000, inVain), takeLast(5000, 6000, ok(7))]), []);
 });
 
-test('whoever was replaced between his read and his write undoes nothing, since the next one has read', (t) => {
+test("a holder replaced between its read and its write is fenced off by its successor's read", (t) => {
   const file = new GuardedFile();
   t.deepEqual(file.use({ op: 'guard', fencing: 5, what: 'read', number: 0 }), { isAccepted: true, number: 0 });
   t.deepEqual(file.use({ op: 'guard', fencing: 7, what: 'read', number: 0 }), { isAccepted: true, number: 0 });

@@ -1,6 +1,6 @@
 /**
- * Goal: nodes that keep what leaderless buckets promise pass a run, and those that break one promise now and then are found out. Method: whole
- * runs on fake nodes that share one memory, on a virtual clock.
+ * Goal: nodes that keep the guarantees of leaderless buckets pass a run, and nodes that occasionally break one are
+ * caught. Method: whole runs on fake nodes that share one in-memory state, on a virtual clock.
  */
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
@@ -18,16 +18,16 @@ import { refusal, type Verdict } from '../../../support/fake-cluster.js';
 import { FakeMerging } from '../../../support/fake-merging.js';
 
 type Ways = {
-  /** As it should be. */
+  /** Applies the operation correctly. */
   readonly carryOut: () => Verdict;
-  /** The answer of a node that did it elsewhere. */
+  /** Returns a plausible response, but applies the operation only to a shadow cluster. */
   readonly pretend: () => Verdict;
 };
 type Node = (operation: Operation, nth: number, ways: Ways) => Verdict;
 
 const honest: Node = (_, __, { carryOut }) => carryOut();
 
-/** A context of the fake nodes says more than was seen, which tells apart nothing but values side by side. */
+/** The fake nodes' contexts cover more than was seen. That matters only for siblings, so that bucket is omitted. */
 const names = mergingNames.filter((name) => name !== 'carts');
 
 async function startOn(node: Node) {
@@ -71,7 +71,7 @@ async function runOn(node: Node) {
   return clock.until(run.finish(), 600_000);
 }
 
-test('honest nodes pass', async (t) => {
+test('correct nodes pass', async (t) => {
   const { found, workloads, answered, incrementsAnswered, isAnsweredEnough } = await runOn(honest);
   t.deepEqual(found, []);
   t.true(workloads.every(({ ok, keysJudged }) => ok > 100 && keysJudged >= 6));
@@ -80,16 +80,17 @@ test('honest nodes pass', async (t) => {
   t.true(isAnsweredEnough);
 });
 
-// Of a key with a newest value only the last write can be found missing: there are too few here to count on it.
+// In a last-write-wins bucket only the loss of a key's last write is detectable, and these runs have too few keys to
+// rely on that.
 const workloadsIn = (found: readonly { readonly workload: string }[]): readonly string[] =>
   [...new Set(found.map(({ workload }) => workload))].filter((name) => name !== 'profiles').sort();
 
-test('writes that are acknowledged and not done are found', async (t) => {
+test('writes that are acknowledged but not applied are detected', async (t) => {
   const { found } = await runOn((_, nth, { carryOut, pretend }) => (nth % 20 === 0 ? pretend() : carryOut()));
   t.deepEqual(workloadsIn(found), ['likes', 'tags']);
 });
 
-test('an increment that counts twice is found', async (t) => {
+test('an increment that is applied twice is detected', async (t) => {
   const { found } = await runOn(({ kind }, nth, { carryOut }) => {
     if (nth % 20 === 0 && kind === OperationKind.Increment) carryOut();
     return carryOut();
@@ -97,7 +98,7 @@ test('an increment that counts twice is found', async (t) => {
   t.true(found.length > 0 && found.every(({ workload }) => workload === 'likes'));
 });
 
-test('a write that happens though it is said not to have is found', async (t) => {
+test('a write that is applied although it was reported as failed is detected', async (t) => {
   const { found } = await runOn(({ requestId }, nth, { carryOut }) => {
     const verdict = carryOut();
     return nth % 20 === 0 ? refusal(requestId, 'TOO_LARGE') : verdict;
@@ -109,7 +110,7 @@ for (const [what, isRefused] of [
   ['writes', (kind: Operation['kind']) => !isReadKind(kind)],
   ['reads', isReadKind],
 ] as const) {
-  test(`a fault waits for ${what} that are answered a minute late, and names those that never are`, async (t) => {
+  test(`a fault waits for ${what} that complete a minute late, and reports those that never do`, async (t) => {
     const { run, clock, cluster } = await startOn(honest);
     await clock.until(run.stop());
     const { script } = cluster;
@@ -127,7 +128,7 @@ for (const [what, isRefused] of [
   });
 }
 
-test('one write in a hundred that is not answered is too much', async (t) => {
+test('one failed write in a hundred misses the availability target', async (t) => {
   const { found, isAnsweredEnough } = await runOn(({ requestId }, nth, { carryOut }) =>
     nth % 100 === 0 ? refusal(requestId, 'TOO_LARGE') : carryOut(),
   );

@@ -1,6 +1,6 @@
 /**
- * Goal: the nemesis draws from its seed alone, gives every kind its turn, and counts no fault that was not seen. Method: a
- * cluster of words; properties over seeds.
+ * Goal: the nemesis depends only on its seed, gives every fault kind a turn, and counts no fault that was not observed.
+ * Method: a fake cluster, and properties over seeds.
  */
 import { once } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
@@ -13,7 +13,7 @@ import { FakeGround } from '../../../support/fault-ground.js';
 
 const nodes = ['n1', 'n2', 'n3', 'n4', 'n5'];
 
-test('in as many draws as there are kinds, each comes once', (t) => {
+test('each fault kind is drawn once per round', (t) => {
   fc.assert(
     fc.property(fc.nat(), (seed) => {
       const deck = new Deck(seededRandom(seed), faultKinds);
@@ -27,7 +27,7 @@ test('in as many draws as there are kinds, each comes once', (t) => {
   t.pass();
 });
 
-test('what is drawn names nodes there are, none of them twice, and is the same for the same seed', (t) => {
+test('a drawn fault names distinct existing nodes, and is the same for the same seed', (t) => {
   fc.assert(
     fc.property(fc.nat(), fc.constantFrom(...faultKinds), (seed, kind) => {
       const spec = drawFault(seededRandom(seed), kind, nodes);
@@ -65,7 +65,7 @@ function watched(ground: FakeGround, seed: number, { readyMs = 0, untilExercised
   return { nemesis, events, stop };
 }
 
-test('a step begins a fault, sees it, heals it, and leaves nothing in force', async (t) => {
+test('a step injects, observes and heals a fault, and leaves nothing active', async (t) => {
   const ground = new FakeGround(5);
   const { nemesis, events } = watched(ground, 1);
   await nemesis.step();
@@ -74,13 +74,13 @@ test('a step begins a fault, sees it, heals it, and leaves nothing in force', as
   t.true(ground.nowMs() >= 1100);
 });
 
-test('a fault stays in force beyond its time until it has been exercised', async (t) => {
+test('a fault stays active beyond its hold time until it has been exercised', async (t) => {
   const ground = new FakeGround(5);
   const exercised = new AbortController();
   const untilExercised = async (): Promise<void> => void (await once(exercised.signal, 'abort'));
   const { nemesis, events } = watched(ground, 1, { untilExercised });
   const step = nemesis.step();
-  // The ground has no timers: one turn of the event loop is all the time that was drawn.
+  // The fake ground has no timers, so the whole hold time passes in one turn of the event loop.
   await setImmediate();
   t.true(ground.nowMs() >= 1000);
   t.is(ground.links.length, 1);
@@ -89,7 +89,7 @@ test('a fault stays in force beyond its time until it has been exercised', async
   t.deepEqual(events, ['begins split', 'seen split-1', 'healed']);
 });
 
-test('links that are slow to pass messages are waited for before they are cut, if there is time for that', async (t) => {
+test('the nemesis waits for slow links to carry messages before it partitions them, if time allows', async (t) => {
   for (const [readyMs, wanted] of [
     [60_000, /^seen split-1/],
     [1000, /^failed no message passes there already/],
@@ -103,7 +103,7 @@ test('links that are slow to pass messages are waited for before they are cut, i
   }
 });
 
-test('a fault that does not show is told as failed, never as seen', async (t) => {
+test('a fault that cannot be observed is reported as failed, never as seen', async (t) => {
   const ground = new FakeGround(5);
   ground.obeys = false;
   const { nemesis, events } = watched(ground, 1);
@@ -112,7 +112,7 @@ test('a fault that does not show is told as failed, never as seen', async (t) =>
   t.regex(events[1] as string, /^failed split .* nothing shows it/);
 });
 
-test('what this cluster cannot do is skipped: it is no failure, and no fault that was seen', async (t) => {
+test('an unsupported fault is skipped, and counts as neither failed nor seen', async (t) => {
   const ground = Object.assign(new FakeGround(5), { control: undefined });
   const { nemesis, events } = watched(ground, 1);
   await nemesis.step();
@@ -120,7 +120,7 @@ test('what this cluster cannot do is skipped: it is no failure, and no fault tha
   t.regex(events[1] as string, /^skipped split needs a cluster with a nats-server for each node/);
 });
 
-test('told to stop, it heals at once what it holds', async (t) => {
+test('an abort heals the active fault at once', async (t) => {
   const ground = new FakeGround(5);
   const { nemesis, events, stop } = watched(ground, 1);
   const { pause } = ground;
@@ -134,7 +134,7 @@ test('told to stop, it heals at once what it holds', async (t) => {
   t.deepEqual(ground.links, []);
 });
 
-test('sides are those of who hears a majority and is heard by it', (t) => {
+test('a node is on the majority side if it has two-way links with a majority', (t) => {
   const side = (spec: FaultSpec): string =>
     Object.entries(sidesOf(spec, nodes))
       .filter(([, which]) => which === 'minority')

@@ -1,4 +1,7 @@
-/** Goal: calls under one request id are one write, and what had ended before a moment is found. Method: by hand, and random against the definition. */
+/**
+ * Goal: calls with one request id merge into one write, and `Ended` finds what completed before a given time. Method:
+ * fixed cases, and random ones against the definition.
+ */
 import test from '#ava';
 import { Ended } from '../../../../src/harness/chaos/ended.js';
 import { inOrder, merged } from '../../../../src/harness/chaos/index.js';
@@ -9,7 +12,7 @@ const { make } = operationsOf('counter');
 const attempt = (startMs: number, endMs: number, outcome: Parameters<typeof make>[4], requestId = 'r') =>
   make('a', startMs, endMs, { op: 'incr', by: 1, requestId }, outcome);
 
-test('calls under one id last from the first call to the first answer', (t) => {
+test('calls with one request id last from the first call to the first response', (t) => {
   const [one] = merged([
     attempt(0, 5, unknown),
     attempt(6, 7, done({ number: 4 })),
@@ -20,19 +23,19 @@ test('calls under one id last from the first call to the first answer', (t) => {
   t.deepEqual([decided?.endMs, decided?.outcome.kind], [4, 'refused']);
 });
 
-test('without an answer they are unknown when one of them is, and failed only when all are', (t) => {
+test('without a response, merged calls are unknown if any is, and failed only if all are', (t) => {
   t.is(merged([attempt(0, 1, unknown), attempt(2, 3, failed)])[0]?.outcome.kind, 'unknown');
   t.is(merged([attempt(0, 1, failed), attempt(2, 3, unknown)])[0]?.outcome.kind, 'unknown');
   t.is(merged([attempt(0, 1, failed), attempt(2, 3, failed)])[0]?.outcome.kind, 'failed');
 });
 
-test('other ids, and calls without any, stay apart, in the order of calls', (t) => {
+test('calls with different request ids or none stay separate, in call order', (t) => {
   const plain = make('b', 1, 2, { op: 'incr', by: 1 }, done());
   const all = [attempt(3, 4, done(), 's'), plain, attempt(0, 9, done(), 'r')];
   t.deepEqual(merged(all), inOrder(all));
 });
 
-test('the greatest that had ended before a moment is what a look at all of them finds', (t) => {
+test('the highest rank completed before a given time matches a linear search', (t) => {
   const ranked = fc
     .tuple(fc.integer({ min: 0, max: 30 }), fc.integer({ min: 0, max: 9 }))
     .map(([endMs, rank]) => ({ rank, operation: attempt(0, endMs, done()) }));

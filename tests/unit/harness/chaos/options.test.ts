@@ -1,11 +1,11 @@
-/** Goal: what a chaos run is asked for is what it does; what makes no sense is refused with what would. */
+/** Goal: a chaos run does what its options say, and invalid options are rejected with the valid choices. */
 import test from '#ava';
 import { parseChaosFlags } from '../../../../src/harness/chaos/options.js';
 import { faultKinds } from '../../../../src/tools/faults/index.js';
 
 const parse = (...args: readonly string[]) => parseChaosFlags(args, () => 42);
 
-test('without options: two minutes of all kinds on five nodes, from a seed that is drawn', (t) => {
+test('the default is two minutes of all fault kinds on five nodes, with a random seed', (t) => {
   t.like(parse(), { seconds: 120, seed: 42, nodes: 5, replication: 3, shards: 16, backend: 'proxy', json: false });
   t.deepEqual(parse()?.kinds, faultKinds);
   t.is(parse()?.speed, 'enforce');
@@ -13,7 +13,7 @@ test('without options: two minutes of all kinds on five nodes, from a seed that 
   t.is(parse('--help'), undefined);
 });
 
-test('options are taken; a duration may have a unit', (t) => {
+test('options are parsed, and a duration may have a unit', (t) => {
   const flags = parse('--seconds', '5m', '--seed', '7', '--faults', 'kill, pause', '--nodes', '3', '-o', 'json');
   t.like(flags, { seconds: 300, seed: 7, kinds: ['kill', 'pause'], nodes: 3, json: true });
 });

@@ -1,6 +1,6 @@
 /**
- * Goal: a run passes only when what was done was verified, the closing line holds what it must, and the record on disk gives
- * the same verdict and the same figures again. Method: results by hand; whole runs on a store in memory.
+ * Goal: a run passes only if all its work was verified, the closing line has the required fields, and the history file
+ * reproduces the verdict and the metrics. Method: fixed results, and whole runs on an in-memory store.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -54,7 +54,7 @@ const parts = (fields: Partial<ResultParts> = {}): ResultParts => ({
   ...fields,
 });
 
-test('a run passes only when nothing was violated and all of it was verified', (t) => {
+test('a run passes only if there is no violation and everything was verified', (t) => {
   t.true(resultOf(parts()).passed);
   const violation = { workload: 'set', key: 'k', what: 'The element k is not there.', operations: [] } as const;
   for (const fields of [
@@ -80,7 +80,7 @@ test('the closing line is one line of JSON with violations, faults, operations a
   t.is(closing.unavailability.kill.recoveryMs.median, 2);
 });
 
-test('the summary says what is wrong, and where the picture is', (t) => {
+test('the summary describes each violation and gives the path of its timeline', (t) => {
   const violation = { workload: 'set', key: 'k', what: 'The element k is not there.', operations: [] } as const;
   const found = [{ violation, page: '/x/01-set.html' }];
   const workloads = [aReport(), aReport({ workload: 'bank', keysJudged: 0, unanswered: ['bank: read of b'] })];
@@ -97,7 +97,7 @@ test('the summary says what is wrong, and where the picture is', (t) => {
   }
 });
 
-test('a recorded history judged and reckoned anew comes to what the run came to', async (t) => {
+test('checking a recorded history again reproduces the verdict and the metrics', async (t) => {
   t.log(`seed ${seed}`);
   for (const lie of [undefined, 'lostWrite'] as const) {
     const { result, directory, remove } = await chaosRun({
@@ -127,7 +127,7 @@ test('a recorded history judged and reckoned anew comes to what the run came to'
   }
 });
 
-test('a file that is no history is refused, with the line', async (t) => {
+test('an invalid history file is rejected with the line number', async (t) => {
   await inDirectory('chaos-history', async (directory) => {
     const path = join(directory, 'history.ndjson');
     writeFileSync(path, '{"run":"x","seed":1,"hosts":[],"shards":[]}\nnonsense\n');

@@ -1,6 +1,6 @@
 /**
- * Goal: a picture shows every operation once, in its client's row, without one label upon another, and is whole whatever
- * stands in the values. Method: the marks and texts of pictures of random histories, looked at by their places.
+ * Goal: a timeline shows every operation once, in its client's row, without overlapping labels, and is well-formed for
+ * any values. Method: the positions of the shapes and texts in timelines of random histories.
  */
 import test from '#ava';
 import {
@@ -32,7 +32,7 @@ const fault = (fromMs: number, toMs: number, description: string): Fault => ({
   toMs,
 });
 
-/** Tags are closed in the order they were opened, and nothing stands raw that must not. */
+/** Whether tags are properly nested and special characters are escaped. */
 function isWellFormed(markup: string): boolean {
   const open: string[] = [];
   const tags = /<(\/?)([a-z0-9]+)((?:\s[a-z0-9-]+="[^"<]*")*)(\/?)>/gi;
@@ -72,7 +72,7 @@ const anyHistory = fc.uniqueArray(anyOperation, {
   selector: (one) => JSON.stringify(one),
 });
 
-test('whatever stands in a history, picture and page are well-formed', (t) => {
+test('the timeline and its page are well-formed for any history', (t) => {
   const isWhole = (operations: Operation[], what: string) => {
     const violation = of(operations, what);
     const svg = timelineOf(violation, [fault(100, 900, what), fault(-5, Number.POSITIVE_INFINITY, '<&>')]);
@@ -102,7 +102,7 @@ test('every operation has a bar and a label, and no two labels overlap', (t) => 
   t.notThrows(() => fc.assert(fc.property(anyHistory, isClear), { numRuns: 100 }));
 });
 
-test('later is further right, and apart enough to be seen, whatever the times', (t) => {
+test('later timestamps are always visibly further right', (t) => {
   const span = fc
     .tuple(fc.integer({ min: 0, max: 1_000_000 }), fc.integer({ min: 0, max: 1000 }))
     .map(([fromMs, lasts]) => ({ fromMs, toMs: fromMs + lasts }));
@@ -116,7 +116,7 @@ test('later is further right, and apart enough to be seen, whatever the times', 
   t.notThrows(() => fc.assert(fc.property(fc.array(span, { minLength: 1, maxLength: 30 }), isMonotone)));
 });
 
-test('an idle minute is cut short and named, a fault is a band with its name, an open end is dashed', (t) => {
+test('an idle minute is shortened and labelled, a fault is a labelled band, and an unknown outcome is dashed', (t) => {
   const operations = [put('a', 0, 5, '1'), put('b', 2, 8, '2', unknown), read('c', 60_000, 60_004, '1')];
   const svg = timelineOf(of(operations, 'The read is stale.'), [
     fault(3, 4, 'n1 | n2, n3'),
@@ -130,11 +130,11 @@ test('an idle minute is cut short and named, a fault is a band with its name, an
   t.true(Number(/width="([\d.]+)"/.exec(svg)?.[1]) < 1600);
 });
 
-test('a violation without operations has a picture, too', (t) => {
+test('a violation without operations also has a timeline', (t) => {
   t.true(isWellFormed(timelineOf(of([]), [])));
 });
 
-test('long histories are cut to their last operations, and say so', (t) => {
+test('a long history is truncated to its last operations, with a note', (t) => {
   const many = Array.from({ length: 200 }, (_, at) => put('a', 2 * at, 2 * at + 1, String(at)));
   const svg = timelineOf(of(many), []);
   t.regex(svg, /the last 40 of 200 operations/);
@@ -142,7 +142,7 @@ test('long histories are cut to their last operations, and say so', (t) => {
   t.notRegex(svg, />put 100: ok</);
 });
 
-test('text is escaped, and broken between words', (t) => {
+test('text is escaped, and wrapped between words', (t) => {
   t.is(escaped(`<a href="x">&'\u0000`), '&lt;a href=&quot;x&quot;&gt;&amp;&#39;\u2400');
   t.deepEqual(wrapped('one two three', 7), ['one two', 'three']);
 });

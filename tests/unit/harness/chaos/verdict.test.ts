@@ -1,6 +1,7 @@
 /**
- * Goal: a failed run says why in its last line, and with `--speed report` a slow store passes while one that hangs does not.
- * Method: results by hand; whole runs on a store in memory and a virtual clock; the real program for what it throws.
+ * Goal: a failed run gives the reason in its last line, and with `--speed report` a slow store passes but a hanging one
+ * does not. Method: fixed results, whole runs on an in-memory store with a virtual clock, and the real program for
+ * exceptions.
  */
 import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
@@ -95,7 +96,7 @@ test('a run that throws says so in its last line', async (t) => {
   });
 });
 
-/** Every page reaches its watcher so late. */
+/** Delays every page on its way to the watcher. */
 const slowWatchers =
   (delayMs: number) =>
   (store: ChaosStore): Partial<ChaosOptions> => ({
@@ -115,7 +116,7 @@ const slowWatchers =
     },
   });
 
-/** One client, which needs so long for every lock. */
+/** One client, whose every lock acquisition takes the given time. */
 const slowLocks =
   (delayMs: number) =>
   ({ clock }: ChaosStore): Partial<ChaosOptions> => ({
@@ -162,7 +163,7 @@ for (const [name, slow, reason, target] of [
   });
 }
 
-test('a probe that is answered two generations late is judged with its generation', async (t) => {
+test('a probe that completes two generations late is checked with its own generation', async (t) => {
   const { result, remove } = await chaosRun({
     seed,
     durationMs: 35_000,

@@ -1,5 +1,6 @@
 /**
- * Goal: the judge of watches passes what watchers may be told, and finds each way to be told wrong. Method: histories of a few events by hand.
+ * Goal: the watch checker accepts every legitimate event sequence and detects each kind of wrong one. Method: short
+ * fixed histories.
  */
 import test from '#ava';
 import { type Heard, type Hearing, judgeWatches, type Operation } from '../../../../src/harness/chaos/index.js';
@@ -20,7 +21,7 @@ const writes = (key: string) => {
 const k = writes('k');
 const l = writes('l');
 
-/** Told at once, unless it was asked for earlier. */
+/** An event that is received at `atMs`. It was requested at the same time, unless `startMs` is given. */
 const hears =
   (client: string) =>
   (atMs: number, what: Heard['what'], key = '', revision = 0, more: Partial<Heard> = {}, startMs = atMs): Hearing => ({
@@ -34,7 +35,7 @@ const value = (text: string) => ({ value: text });
 const words = (operations: readonly Operation[], heard: readonly Hearing[]): readonly string[] =>
   judgeWatches(operations, heard).map(({ what }) => what);
 
-test('what a watcher may be told passes', (t) => {
+test('a legitimate event sequence passes', (t) => {
   const operations = [
     k.put(0, '1', 1),
     k.put(2, '2', 2),
@@ -47,7 +48,7 @@ test('what a watcher may be told passes', (t) => {
   ];
   const heard = [
     w(1, 'begin'),
-    // The first value was replaced before anybody told of it; the third one was written though nobody said so.
+    // The first value was overwritten before it was delivered. The third was written but never acknowledged.
     w(3, 'put', 'k', 2, value('2')),
     w(3, 'caughtUp'),
     w(5, 'put', 'k', 3, value('3')),
@@ -65,7 +66,7 @@ test('what a watcher may be told passes', (t) => {
   t.deepEqual(words(operations, heard), []);
 });
 
-test('something older after something newer is found, but for what is told anew', (t) => {
+test('an older event after a newer one is a violation, except after a reset', (t) => {
   const operations = [k.put(0, '1', 1), k.put(2, '2', 2)];
   const events = [w(0, 'begin'), w(3, 'put', 'k', 2, value('2'))];
   const older = w(5, 'put', 'k', 1, value('1'));
@@ -94,7 +95,7 @@ for (const [event, found] of [
   });
 }
 
-test('whoever has caught up has all of a shard up to what he heard of it', (t) => {
+test('a caught-up watcher has every change of a shard up to the newest revision that it received', (t) => {
   const operations = [k.put(0, '1', 1), k.put(2, '2', 2), l.put(4, 'x', 3), l.put(20, 'y', 9)];
   const first = [w(0, 'begin'), w(1, 'put', 'k', 1, value('1'))];
   const then = [w(5, 'put', 'l', 3, value('x')), w(5, 'caughtUp')];
@@ -102,16 +103,16 @@ test('whoever has caught up has all of a shard up to what he heard of it', (t) =
   const [what] = words(operations, [...first, ...then]);
   t.regex(what ?? '', /caught up, and still has revision 1 of k: it misses put 2/);
   t.regex(words(operations, [w(0, 'begin'), ...then])[0] ?? '', /has nothing there of k: it misses put/);
-  // Gone, for all that anybody knows.
+  // The key was deleted, so the watcher need not have it.
   t.deepEqual(words([...operations, k.remove(3, 4)], [w(0, 'begin'), ...then]), []);
-  // Another watcher heard of what its writer was not told.
+  // Another watcher received a write that was never acknowledged, which makes it a known change.
   const other = hears('w2');
   const unsure = [k.put(0, '1', 1), k.lost(2, '2'), l.put(4, 'x', 3)];
   t.deepEqual(words(unsure, [...first, ...then]), []);
   t.is(words(unsure, [...first, ...then, other(6, 'begin'), other(7, 'put', 'k', 2, value('2'))]).length, 1);
 });
 
-test('whoever asked has all that was acknowledged before', (t) => {
+test('a watcher that requests confirmation has every write acknowledged before the request', (t) => {
   const operations = [k.put(0, '1', 1), k.remove(5, 2)];
   const first = [w(0, 'begin'), w(1, 'put', 'k', 1, value('1'))];
   t.deepEqual(words(operations, [...first, w(9, 'caughtUp'), w(9, 'caughtUp', '', 0, { isFresh: true }, 5)]), []);
@@ -119,7 +120,7 @@ test('whoever asked has all that was acknowledged before', (t) => {
   t.regex(what ?? '', /still has revision 1 of k: it misses delete/);
 });
 
-test('what is held in the end is what a scan finds, and what was acknowledged', (t) => {
+test('the final copy must match the scan, and the scan must include the acknowledged writes', (t) => {
   const operations = [k.put(0, '1', 1), l.put(2, '2', 2)];
   const found = [scan(20, 'begin'), scan(21, 'put', 'k', 1, value('1')), scan(21, 'put', 'l', 2, value('2'))];
   const end = scan(21, 'caughtUp', '', 0, { isFresh: true }, 20);
@@ -129,17 +130,17 @@ test('what is held in the end is what a scan finds, and what was acknowledged', 
   t.is(others.length, 0);
   const ofOne = [w(0, 'begin', '', 0, { prefix: 'k', isExact: true }), ...told.slice(1)];
   t.deepEqual(words(operations, [...ofOne, ...found, end]), []);
-  // A write is lost, to everybody.
+  // A write is missing from both the watcher and the scan.
   t.regex(words(operations, [...ofOne, ...found.slice(0, 2), end])[0] ?? '', /scan was told .* misses put 2/);
 });
 
-test('a watcher who begins is not behind with what went before', (t) => {
+test('writes from before a watcher started do not count as lag', (t) => {
   const operations = [k.put(0, '1', 1), k.remove(5, 2), k.put(90, '2', 3)];
   const heard = [w(10, 'begin'), w(12, 'caughtUp'), w(95, 'put', 'k', 3, value('2'))];
   t.deepEqual(delaysOf(operations, heard), [{ fromMs: 91, toMs: 95, host: 'n1' }]);
 });
 
-test('a watcher is behind from the acknowledgement of a write until he hears of it, but not while he is away', (t) => {
+test('lag runs from the acknowledgement of a write to its event, except while the watcher is disconnected', (t) => {
   const operations = [k.put(0, '1', 1), k.put(10, '2', 2), k.put(20, '3', 3), k.put(50, '4', 4), k.put(90, '5', 5)];
   const heard = [
     ...[w(0, 'begin'), w(5, 'put', 'k', 1, value('1')), w(5, 'caughtUp')],
@@ -166,7 +167,7 @@ test('a watcher is behind from the acknowledgement of a write until he hears of 
   t.is(cutOff.kill?.max, 0);
 });
 
-test('in a bucket with a TTL a key may be gone once its time has run out, and not before', (t) => {
+test('in a bucket with a TTL a key may disappear once it has expired, but not before', (t) => {
   const judged = (heard: readonly Hearing[], clockJumps = [] as readonly { fromMs: number; toMs: number }[]): string =>
     judgeWatches([k.put(0, '1', 1), k.put(3000, '2', 2)], heard, { bucketTtlMs: 5000, clockJumps })
       .map(({ what }) => what)
@@ -176,7 +177,7 @@ test('in a bucket with a TTL a key may be gone once its time has run out, and no
   const finds = (atMs: number) => [scan(atMs, 'begin'), scan(atMs, 'put', 'k', 2, value('2'))];
   t.is([expires(8000), misses(8000), finds(8000)].map((heard) => judged(heard)).join(''), '');
   t.regex(judged(expires(6000)), /no time to live had run out/);
-  // A watcher that catches up hears of an expired value that is still stored under the revision of its put.
+  // A watcher that catches up receives an expired value, which is still stored, under the revision of its put.
   const catchesUp = (atMs: number) => [w(0, 'begin'), w(atMs, 'expire', 'k', 1)];
   t.notRegex(judged(catchesUp(6000)), /no time to live had run out/);
   t.regex(judged(catchesUp(2000)), /no time to live had run out/);

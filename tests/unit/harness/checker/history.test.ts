@@ -1,4 +1,4 @@
-/** Goal: a history survives being written down. Method: histories of every kind there and back, and broken lines. */
+/** Goal: a history survives encoding and decoding. Method: round trips of every kind of record, and invalid lines. */
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
 import { decodeHistory, encodeHistory, type OperationRecord } from '../../../../src/harness/checker/index.js';
@@ -12,14 +12,14 @@ test('a history reads back as it was written', (t) => {
   t.notThrows(() => fc.assert(fc.property(anyHistory(10), isSame), { numRuns: 200 }));
 });
 
-test('a record is one line, whatever stands in it', (t) => {
+test('a record is always one line, whatever it contains', (t) => {
   const record = { ...span(1.5, 2.25, put('line\nbreak\u2028 "quoted" \ud800'), 'käy\n'), client: 7 };
   const text = encodeHistory([record]);
   t.is(text.indexOf('\n'), text.length - 1);
   t.deepEqual(decodeHistory(text), [record]);
 });
 
-test('an endless operation is written with completed null', (t) => {
+test('an operation that never completed is written with completed null', (t) => {
   t.is(
     encodeHistory([span(3, 9, unknown(put('a')))]),
     '{"client":3,"invoked":3,"completed":null,"key":"k","input":{"op":"put","value":"a"},"output":{"kind":"unknown"}}\n',
@@ -69,7 +69,7 @@ for (const [fault, value] of Object.entries(broken)) {
   });
 }
 
-test('a line that is cut off is named', (t) => {
+test('a truncated line is reported with its number', (t) => {
   const text = `${JSON.stringify(record)}\n\n{"client":1,`;
   t.throws(() => decodeHistory(text), { message: /^history line 3: not JSON: / });
 });

@@ -1,4 +1,7 @@
-/** Goal: what must be there of a leaderless key, and what must not, follows from what its clients did; what may be either way is no fault. */
+/**
+ * Goal: the clients' history determines which values a leaderless key must and must not hold. A result that could go
+ * either way is not a violation.
+ */
 import test from '#ava';
 import {
   boundsOfCount,
@@ -23,7 +26,7 @@ const inValues = (writes: readonly MergeWrite[], found: readonly string[]): read
 const inNewest = (writes: readonly MergeWrite[], found: string | null): readonly string[] =>
   faultsInNewest(writes, found, 50).map(({ kind, value }) => `${kind} ${value}`);
 
-test('what was acknowledged stays, until a write replaces it that may have known of it', (t) => {
+test('an acknowledged value remains until a write that may have seen it replaces it', (t) => {
   const a = write('a', 0);
   const b = write('b', 100);
   t.deepEqual(inValues([a, b], ['a', 'b']), []);
@@ -36,7 +39,7 @@ test('what was acknowledged stays, until a write replaces it that may have known
   t.deepEqual(inValues([write('a', 0, unknown)], ['a']), []);
 });
 
-test('what was replaced stays away, but where it was sent twice', (t) => {
+test('a replaced value does not return, unless its write was sent twice', (t) => {
   const b = write('b', 100, { seen: ['a'] });
   t.deepEqual(inValues([write('a', 0), b], ['a', 'b']), ['back a']);
   t.deepEqual(inValues([write('a', 0, { mayRepeat: true }), b], ['a', 'b']), []);
@@ -45,7 +48,7 @@ test('what was replaced stays away, but where it was sent twice', (t) => {
   t.deepEqual(inValues([b], ['b', 'c']), ['never written c']);
 });
 
-test('the newest value is not older than an acknowledged one, by clocks or by knowledge', (t) => {
+test('the last-write-wins value is not older than an acknowledged write, by clock or by causality', (t) => {
   const a = write('a', 0);
   t.deepEqual(inNewest([a, write('b', 100)], 'b'), []);
   t.deepEqual(inNewest([a, write('b', 100)], 'a'), ['older a']);
@@ -59,7 +62,7 @@ test('the newest value is not older than an acknowledged one, by clocks or by kn
   t.deepEqual(inNewest([], null), []);
 });
 
-test('a counter is what was acknowledged, and any part of what is unknown', (t) => {
+test('a counter is the sum of the acknowledged increments and any subset of the unknown ones', (t) => {
   const increments = [5, -1].map((by) => ({ by, isAcknowledged: true }));
   t.deepEqual(boundsOfCount(increments), { least: 4, most: 4 });
   const open = [2, 3, -4].map((by) => ({ by, isAcknowledged: false }));

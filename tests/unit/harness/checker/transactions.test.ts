@@ -1,6 +1,6 @@
 /**
- * Goal: operations on several keys are judged in one order for all. Method: small histories whose verdict anyone can see.
- * tests/long/unit/checker compares with brute force, and has long histories.
+ * Goal: multi-key operations are checked in one common order. Method: small histories with obvious verdicts.
+ * tests/long/unit/checker compares the checker with brute force, and has long histories.
  */
 import test from '#ava';
 import {
@@ -37,23 +37,19 @@ const good: Readonly<Record<string, readonly HistoryRecord[]>> = {
     at(3, 4, sees({ a: '10', b: '10' })),
     at(5, 6, sees({ a: '9', b: '11' })),
   ],
-  'a transfer without an answer that never happened': oneByOne(
-    accounts,
-    unanswered(transfer),
-    sees({ a: '10', b: '10' }),
-  ),
-  'a transfer without an answer that happened late': oneByOne(
+  'an unknown transfer that never happened': oneByOne(accounts, unanswered(transfer), sees({ a: '10', b: '10' })),
+  'an unknown transfer that happened late': oneByOne(
     accounts,
     unanswered(transfer),
     sees({ a: '10', b: '10' }),
     sees({ a: '9', b: '11' }),
   ),
-  'the second of two that may not both happen is told so': [
+  'the second of two conflicting transactions fails its comparison': [
     at(0, 1, accounts),
     at(2, 9, when([{ key: 'b', is: '10' }], does([put('a', '0')]))),
     at(2, 9, otherwise(when([{ key: 'a', is: '10' }], does([put('b', '0')])))),
   ],
-  'what cannot be done changes nothing': [
+  'a refused transaction changes nothing': [
     ...oneByOne(does([put('a', 'text')])),
     { ...at(2, 3, does([put('b', '1'), add('a', 1)])), output: { kind: 'refused' } },
     at(4, 5, sees({ a: 'text', b: null })),
@@ -73,13 +69,13 @@ const bad: Readonly<Record<string, readonly HistoryRecord[]>> = {
   'a transfer is lost': oneByOne(accounts, transfer, sees({ a: '10', b: '10' })),
   'a transfer happens in part': oneByOne(accounts, transfer, sees({ a: '9', b: '10' })),
   'a transfer happens twice': oneByOne(accounts, transfer, sees({ a: '8', b: '12' })),
-  'a transfer without an answer happens twice': oneByOne(
+  'an unknown transfer happens twice': oneByOne(
     accounts,
     unanswered(transfer),
     sees({ a: '9', b: '11' }),
     sees({ a: '8', b: '12' }),
   ),
-  'each of two saw what was before the other (write skew)': [
+  'two transactions each missed the write of the other (write skew)': [
     at(0, 1, accounts),
     at(2, 9, when([{ key: 'b', is: '10' }], does([put('a', '0')]))),
     at(2, 9, when([{ key: 'a', is: '10' }], does([put('b', '0')]))),
@@ -110,21 +106,20 @@ const bad: Readonly<Record<string, readonly HistoryRecord[]>> = {
       ),
     ),
   ),
-  'what cannot be done changed something': [
+  'a refused transaction changed something': [
     ...oneByOne(does([put('a', 'text')])),
     { ...at(2, 3, does([remove('b'), add('a', 1)])), output: { kind: 'refused' } },
     at(4, 5, sees({ a: null })),
   ],
-  'an operation was refused that can be done': [
-    ...oneByOne(accounts),
-    { ...at(2, 3, transfer), output: { kind: 'refused' } },
-  ],
+  'a possible operation was refused': [...oneByOne(accounts), { ...at(2, 3, transfer), output: { kind: 'refused' } }],
 };
 
-for (const [name, history] of Object.entries(good)) test(`fine: ${name}`, (t) => t.true(checkHistory(history).ok));
-for (const [name, history] of Object.entries(bad)) test(`wrong: ${name}`, (t) => t.false(checkHistory(history).ok));
+for (const [name, history] of Object.entries(good))
+  test(`linearizable: ${name}`, (t) => t.true(checkHistory(history).ok));
+for (const [name, history] of Object.entries(bad))
+  test(`not linearizable: ${name}`, (t) => t.false(checkHistory(history).ok));
 
-test('only keys that transactions tie together are judged together', (t) => {
+test('only keys that transactions connect are checked together', (t) => {
   const fine = [
     at(0, 1, sees({ a: null, b: null })),
     at(2, 3, sees({ b: null, c: null })),
@@ -146,7 +141,7 @@ test('a history with transactions reads back as it was written', (t) => {
   t.notThrows(() => fc.assert(fc.property(anyTransactions(5), isSame), { numRuns: 200 }));
 });
 
-test('a transaction that cannot have been recorded so is refused', (t) => {
+test('a malformed transaction record is rejected', (t) => {
   const record = at(0, 1, does([get('a')]));
   t.throws(() => checkHistory([{ ...record, output: { kind: 'ok', branch: 'then', outcomes: [] } }]), {
     message: /one outcome for each operation/,

@@ -1,6 +1,6 @@
 /**
- * Goal: the checker knows right from wrong. Method: small histories whose verdict anyone can see, one fact each; the
- * good ones are near misses of the bad ones.
+ * Goal: the checker accepts linearizable histories and rejects the others. Method: small histories with obvious
+ * verdicts, one fact each. The linearizable ones are near misses of the others.
  */
 import test from '#ava';
 import { checkHistory, type History, registerModel } from '../../../../src/harness/checker/index.js';
@@ -20,7 +20,7 @@ const good: Readonly<Record<string, History>> = {
     span(1, 2, read('b')),
     span(3, 4, read('a')),
   ],
-  'an operation that returns at the stamp another begins overlaps it': [span(0, 5, put('a')), span(5, 6, read(null))],
+  'an operation that returns just as another begins overlaps it': [span(0, 5, put('a')), span(5, 6, read(null))],
   'a swap of the value that is there': inTurn(put('a'), cas('a', 'b'), read('b')),
   'a swap on absence': inTurn(cas(null, 'a'), read('a'), remove(true), cas(null, 'b'), read('b')),
   'two swaps on one value, that came back in between': inTurn(put('a'), cas('a', 'b'), put('a'), cas('a', 'c')),
@@ -33,8 +33,8 @@ const good: Readonly<Record<string, History>> = {
   'an unknown swap that took effect': inTurn(put('a'), unknown(cas('a', 'b')), read('a'), read('b')),
   'an unknown swap that was refused': inTurn(put('a'), unknown(cas('x', 'b')), read('a')),
   'an unknown swap that waits for an unknown write': inTurn(unknown(cas('a', 'b')), unknown(put('a')), read('b')),
-  'an unknown write met by a delete alone': inTurn(unknown(put('a')), remove(true), read(null)),
-  'an unknown write met by a refused swap alone': inTurn(unknown(put('a')), refused(null, 'b'), put('c')),
+  'an unknown write observed only by a delete': inTurn(unknown(put('a')), remove(true), read(null)),
+  'an unknown write observed only by a refused swap': inTurn(unknown(put('a')), refused(null, 'b'), put('c')),
   'two unknown writes of one value, seen twice': inTurn(
     unknown(put('a')),
     unknown(put('a')),
@@ -54,7 +54,7 @@ const bad: Readonly<Record<string, History>> = {
     span(3, 8, cas('a', 'c')),
   ],
   'two creations of one key': [span(0, 9, cas(null, 'a')), span(0, 9, cas(null, 'b'))],
-  'a read of a value nobody wrote': inTurn(put('a'), read('x')),
+  'a read of a value never written': inTurn(put('a'), read('x')),
   'a read before the write it saw': inTurn(read('a'), put('a')),
   'a value that goes back': [span(0, 1, put('a')), span(2, 9, put('b')), span(3, 4, read('b')), span(5, 6, read('a'))],
   'two readers that disagree about the order of two writes': [
@@ -84,32 +84,32 @@ const bad: Readonly<Record<string, History>> = {
   'a delete that found something where nothing was': inTurn(put('a'), remove(), remove(true)),
 };
 
-for (const [name, history] of Object.entries(good)) test(`fine: ${name}`, (t) => t.true(isGood(history)));
-for (const [name, history] of Object.entries(bad)) test(`wrong: ${name}`, (t) => t.false(isGood(history)));
+for (const [name, history] of Object.entries(good)) test(`linearizable: ${name}`, (t) => t.true(isGood(history)));
+for (const [name, history] of Object.entries(bad)) test(`not linearizable: ${name}`, (t) => t.false(isGood(history)));
 
 test('the order of the records in a history does not matter', (t) => {
   for (const history of Object.values(good)) t.true(isGood([...history].reverse()));
   for (const history of Object.values(bad)) t.false(isGood([...history].reverse()));
 });
 
-test('the same verdicts without knowledge of what operations touch', (t) => {
+test('the verdicts are the same without a footprint', (t) => {
   const { footprint: _, ...model } = registerModel;
   for (const [name, history] of Object.entries(good)) t.true(checkHistory(history, { model }).ok, name);
   for (const [name, history] of Object.entries(bad)) t.false(checkHistory(history, { model }).ok, name);
 });
 
-test('keys are independent, and the one that fails is named', (t) => {
+test('keys are independent, and the failing key is named', (t) => {
   const fine = [span(0, 1, put('a'), 'x'), span(2, 3, read('a'), 'x')];
   t.deepEqual(checkHistory([...fine, span(1, 2, read(null), 'y')]), { ok: true, operations: 3, keys: 2 });
   const stale = [span(0, 1, put('a'), 'y'), span(2, 3, read(null), 'y')];
   t.like(checkHistory([...fine, ...stale]), { ok: false, key: 'y', operations: stale });
 });
 
-test('a read without an answer says nothing', (t) => {
+test('a read without a response constrains nothing', (t) => {
   t.deepEqual(checkHistory(inTurn(put('a'), unknown(read('x')))), { ok: true, operations: 2, keys: 1 });
 });
 
-test('too few steps make no verdict, unless another key fails', (t) => {
+test('an exhausted step budget gives no verdict, unless another key fails', (t) => {
   const history = inTurn(put('a'), read('a'), put('b'), read('b'));
   t.deepEqual(checkHistory(history, { maxSteps: 3 }), { ok: 'unknown', key: 'k' });
   const nobodyWrote = span(0, 1, read('x'), 'other');
@@ -121,7 +121,7 @@ test('another model may allow what a register does not', (t) => {
   t.true(checkHistory(inTurn(put('a'), read('x')), { model: forgetful }).ok);
 });
 
-test('a history that cannot have been recorded so is refused', (t) => {
+test('a malformed history is rejected', (t) => {
   t.throws(() => checkHistory([span(5, 4, put('a'))]), { message: /completed is not after invoked/ });
   t.throws(() => checkHistory([{ ...span(0, 1, unknown(put('a'))), completed: 1 }]), { message: /endless/ });
   t.throws(() => checkHistory([{ ...span(0, 1, put('a')), completed: Number.POSITIVE_INFINITY }]), {

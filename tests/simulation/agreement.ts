@@ -1,4 +1,7 @@
-/** Whether a cluster has come back whole and its replicas agree, and what brings it there once nothing is wrong. */
+/**
+ * Convergence checks: whether a cluster has fully recovered and its replicas agree, and the steps that get it there
+ * after the faults end.
+ */
 import { crc32 } from 'node:zlib';
 import { mapKey, type NodeId, newestFeatureLevel, type ShardId } from '../../src/base/index.js';
 import { checkHistory, type OperationRecord } from '../../src/harness/checker/index.js';
@@ -14,17 +17,17 @@ import {
 import { Violation } from './checks.js';
 import type { SimNode } from './sim-node.js';
 
-/** After so long the engine shows what was applied: a batch gathers for 250 ms. */
+/** Applied entries are in the engine after this delay: a batch gathers for 250 ms. */
 export const engineDelayMs = 300;
 const dataTag = 0x64;
 const indexTag = 0x69;
-/** What is remembered of requests. */
+/** The key tag of remembered requests. */
 const requestTag = 0x71;
-/** What is kept of transactions over several shards. */
+/** The key tag of the records of cross-shard transactions. */
 const transactionTag = 0x74;
 const comparedTags: readonly unknown[] = [dataTag, indexTag, requestTag, transactionTag];
 
-/** Every shard the map places on this node counts a replica on it among its voters, and that replica runs. */
+/** Whether each shard that the map places on this node has a running voter on it. */
 export function isWhole(node: SimNode): boolean {
   if (node.host === undefined) return false;
   const replicas = [...node.host.replicas()];
@@ -38,7 +41,7 @@ export function isWhole(node: SimNode): boolean {
   );
 }
 
-/** All learners become voters again, so that the end finds what the beginning had. */
+/** Promotes learners back to voters, so that the run ends with its initial membership. */
 export function restoreMembership(nodes: readonly SimNode[]): void {
   for (const node of nodes) {
     for (const group of node.host?.replicas() ?? []) {
@@ -55,7 +58,7 @@ export function restoreMembership(nodes: readonly SimNode[]): void {
   }
 }
 
-/** Every replica is a voter, and all of a shard have applied all there is. */
+/** Whether every replica is a voter and has applied its shard's whole log. */
 export function hasConverged(nodes: readonly SimNode[]): boolean {
   const reached = new Map<number, Set<number>>();
   for (const node of nodes) {
@@ -73,7 +76,7 @@ export function hasConverged(nodes: readonly SimNode[]): boolean {
   return true;
 }
 
-/** The state of every replica, for people. */
+/** A readable description of every replica's state. */
 export function describeNodes(nodes: readonly SimNode[]): string {
   return nodes
     .map((node) => {
@@ -86,7 +89,10 @@ export function describeNodes(nodes: readonly SimNode[]): string {
     .join('; ');
 }
 
-/** An entry of the ordered index tells the truth about its value, or nothing: that depends on the feature level at which it was written. */
+/**
+ * An entry of the ordered index either describes its value correctly or is the plain marker, depending on the feature
+ * level at which it was written.
+ */
 function checkIndexEntries(nodeId: NodeId, pairs: readonly EnginePair[]): void {
   const entries = new Map(pairs.filter(([key]) => key[0] === indexTag).map(([key, entry]) => [mapKey(key), entry]));
   for (const [key, value] of pairs.filter(([key]) => key[0] === dataTag)) {
@@ -96,7 +102,7 @@ function checkIndexEntries(nodeId: NodeId, pairs: readonly EnginePair[]): void {
   }
 }
 
-/** Every replica of the same entries holds the same bytes. */
+/** Checks that replicas which applied the same entries hold the same bytes. */
 export function compareStates(nodes: readonly SimNode[]): void {
   const states = new Map<string, NodeId>();
   const [first] = nodes;
@@ -114,7 +120,7 @@ export function compareStates(nodes: readonly SimNode[]): void {
   }
 }
 
-/** Throws when what clients saw has no order that explains it. */
+/** Throws if the clients' history is not linearizable. */
 export function assertLinearizable(history: readonly OperationRecord[]): void {
   const verdict = checkHistory(history);
   if (verdict.ok === true) return;
@@ -123,7 +129,10 @@ export function assertLinearizable(history: readonly OperationRecord[]): void {
   throw new Violation('linearizability', `${verdict.key}:\n  ${operations}`);
 }
 
-/** Nobody is elected while the lease of an earlier leader holds, whether or not it reads anything (thesis §6.4.1). */
+/**
+ * No leader may be elected while the lease of an earlier leader is valid, even if that leader serves no read (thesis
+ * §6.4.1).
+ */
 export function checkLeases(nodes: readonly SimNode[], elected: string, shardId: ShardId, term: number): void {
   for (const { id, host, life } of nodes) {
     for (const { raft, shardId: other } of host?.replicas() ?? []) {

@@ -1,6 +1,8 @@
 /**
- * Goal: a direct client that outlives its cluster's history never acts on another bucket, and goes on with the present map by itself.
- * Method: clients connect, the cluster is founded anew or rolled back, and each request is the first of a client of its own.
+ * Goal: a direct client that outlives its cluster's history never acts on the wrong bucket, and adopts the current map
+ * by itself.
+ * Method: clients connect, then the cluster is bootstrapped again or rolled back. Each request is the first of a
+ * separate client.
  */
 import test from '#ava';
 import { systemShardId } from '../../src/base/index.js';
@@ -59,7 +61,7 @@ const value = '{"price":1}';
 const put = (key: string) => ({ op: 'put', key, value }) as const;
 const textOf = (item: { readonly value: Buffer } | undefined): string => String(item?.value);
 
-/** With what each must come to. */
+/** Each call with its expected outcome. */
 const calls: readonly (readonly [(client: RingraftClient) => Promise<unknown>, unknown])[] = [
   [async (client) => textOf(await client.get('a', 'seed')), value],
   [async (client) => textOf(await client.get('a', 'seed', { consistency: 'one' })), value],
@@ -104,7 +106,7 @@ for (const disaster of ['founded anew', 'rolled back'] as const) {
   }
 }
 
-test('a client goes back to the older map of a cluster that was rolled back and has not changed since', async (t) => {
+test('a client returns to the older map of a cluster that was rolled back and has not changed since', async (t) => {
   const s = await begun();
   await order(s, create('a'));
   await s.wait((await connect(s)).put('a', 'old', 'v'));
@@ -118,7 +120,7 @@ test('a client goes back to the older map of a cluster that was rolled back and 
   t.deepEqual(await s.wait(keysOf(scanner, 'a')), ['old']);
 });
 
-test('a node that lags neither takes a client back to its map, nor refuses it', async (t) => {
+test('a lagging node neither reverts a client to its older map nor refuses the client', async (t) => {
   const s = await begun();
   await order(s, create('a'));
   const client = await connect(s);
@@ -131,7 +133,7 @@ test('a node that lags neither takes a client back to its map, nor refuses it', 
       network.cut(other, one, 0);
     }
   };
-  // The node that is cut off goes on as a manager for a moment; the next one begins a branch that it does not know.
+  // The partitioned node stays manager for a moment. The next manager starts a branch that this node does not know.
   const lagging = String(s.map.system.replicas[0]?.nodeId);
   const others = ['n1', 'n2', 'n3'].filter((id) => id !== lagging);
   cut(lagging, others);
@@ -147,7 +149,7 @@ test('a node that lags neither takes a client back to its map, nor refuses it', 
   t.is(textOf(await s.wait(client.get('a', 'k', { consistency: 'one' }))), 'v');
 });
 
-test('a session that has seen more than a rolled-back shard has is served at level one', async (t) => {
+test('a session that is ahead of a rolled-back shard is served at level one', async (t) => {
   const s = await begun();
   await order(s, create('a'));
   const client = await connect(s);
@@ -173,7 +175,7 @@ test('a write that the lost history may have applied is not sent to the new one'
   t.is(await s.wait(witness.get('a', 'n')), undefined);
 });
 
-test('a scan that has begun does not go on in another history', async (t) => {
+test('a scan in progress does not continue in another history', async (t) => {
   const s = await begun();
   await order(s, create('a'));
   const client = await connect(s);

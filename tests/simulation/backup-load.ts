@@ -1,7 +1,7 @@
 /**
- * Backups in the midst of transactions and faults. The judge: what one has was so at one moment that the history allows. The accounts together
- * hold what they must, and of keys in several shards that somebody writes one after the other none has more than the one before it.
- * Each is also taken as changes, whichever replica has the copy: these must restore to the same.
+ * Workload and checker for backups during transactions and faults. A backup must be a consistent cut: the account
+ * balances have the right sum, and in a chain of keys that a client writes in order across shards, no key is ahead of
+ * its predecessor. Each backup is also taken incrementally, from any replica, and must restore to the same data.
  */
 
 import { type Clock, isRingraftError, pause, type Random, randomBetween } from '../../src/base/index.js';
@@ -22,28 +22,28 @@ export type BackupLoadParts = {
   readonly fail: (error: unknown) => void;
 };
 
-/** Between these goes what they have: together it is nothing. */
+/** The accounts between which money moves. Their balances sum to zero. */
 const purses = ['purse-0', 'purse-1', 'purse-2', 'purse-3', 'purse-4', 'purse-5'];
 const busyHands = 3;
 const chain = ['chain-0', 'chain-1', 'chain-2', 'chain-3', 'chain-4'];
 
 export class BackupLoad {
   private readonly ending = new AbortController();
-  /** What every key of the chain has, at least. */
+  /** A lower bound for the value of every key in the chain. */
   private written = 0;
   private isTaking = false;
-  /** The last one that was whole, by shard with those that it builds on. */
+  /** The last complete backup: for each shard, its copy and the copies that it builds on. */
   private base: { readonly cut: string; readonly chains: ReadonlyMap<number, readonly Copied[]> } | undefined;
-  /** Shards that were copied as changes. */
+  /** The number of shards that were copied incrementally. */
   increments = 0;
-  /** That were whole. */
+  /** The number of complete backups. */
   taken = 0;
 
   constructor(private readonly parts: BackupLoadParts) {}
 
-  /** Once there are accounts. */
+  /** Call after the accounts exist. */
   start(client: RingraftClient, clock: Clock): void {
-    // Much at once shows more, and takes long.
+    // Heavy concurrency finds more bugs, but is slow.
     const isBusy = this.between(0, 3) === 0;
     this.again(clock, isBusy ? 20 : 100, () => this.writeChain(client));
     for (let hand = 0; hand < (isBusy ? busyHands : 1); hand++)
@@ -73,14 +73,14 @@ export class BackupLoad {
   }
 
   private async writeChain(client: RingraftClient): Promise<void> {
-    // Between backups a little is enough.
+    // A light load is enough between backups.
     if (!this.isTaking && this.between(0, 9) > 0) return;
     const next = this.written + 1;
     for (const key of chain) await client.put(this.parts.bucket.name, key, String(next));
     this.written = next;
   }
 
-  /** While it matters. */
+  /** Makes a transfer, but only while a backup is being taken. */
   private async pass(client: RingraftClient): Promise<void> {
     if (!this.isTaking) return;
     const at = this.between(0, purses.length - 1);
@@ -98,8 +98,8 @@ export class BackupLoad {
   private readonly between = (min: number, max: number): number => randomBetween(this.parts.random, min, max);
 
   /**
-   * Holds last as long as they may. Meanwhile some shards are cut late, and some leaders come back after another one has led: between two
-   * messages of a quick client that would hardly ever happen.
+   * Makes holds last as long as allowed. Meanwhile some shards are cut late, and some leaders return after another node
+   * has led. That would hardly ever happen between two messages of a fast client.
    */
   private slow(client: RingraftClient, clock: Clock): Pick<RingraftClient, 'map' | 'askForBackup'> {
     const meddle = async (shardId: number, leader: string): Promise<void> => {

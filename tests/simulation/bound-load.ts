@@ -1,11 +1,11 @@
 /**
- * Writers that overfill two buckets with bounds, one that evicts and one that refuses, and their judge.
+ * Workload and checker for quotas. Writers overfill two buckets: one evicts, the other refuses writes.
  *
- * 1. No replica holds more than its share, or with a policy than a quarter and one write more: by its tally after every event, and by its
- *    engine after every fault.
- * 2. At rest every tally is what the engine holds, and within the share.
- * 3. A write that was refused left nothing, and a key on a lease stays.
- * 4. Under `lru` and `fifo` a key that was written a moment ago is there.
+ * 1. No replica exceeds its share of the quota; with an eviction policy, by no more than a quarter plus one write. Its
+ *    tally is checked after every event, and its engine after every fault.
+ * 2. At rest, every tally matches the engine and is within the share.
+ * 3. A refused write leaves no trace, and a leased key is never evicted.
+ * 4. Under `lru` and `fifo`, a key that was just written exists.
  */
 import { isRingraftError, pause, type Random, randomBetween } from '../../src/base/index.js';
 import { ringSize } from '../../src/protocol/ring/index.js';
@@ -24,7 +24,7 @@ import { Violation } from './checks.js';
 import type { ClusterScenario, ClusterScenarioOptions } from './cluster-scenario.js';
 import type { SimNode } from './sim-node.js';
 
-/** Logs are short, so that who was away needs a snapshot. */
+/** Logs are short, so that a node that was down needs a snapshot. */
 export const boundScenario: ClusterScenarioOptions = {
   shards: 2,
   spares: 1,
@@ -32,17 +32,17 @@ export const boundScenario: ClusterScenarioOptions = {
   management: { downAfterMs: 600_000 },
 };
 
-/** Faults of one run. */
+/** The number of faults in one run. */
 export const boundRounds = 4;
 
 const maxValueBytes = 60;
-/** Of a transaction: two keys with their values. */
+/** The largest write is a transaction of two keys with their values. */
 const maxWriteBytes = 2 * (maxValueBytes + 20);
 const writers = 6;
 const leasedKeys = ['{a}/held', '{b}/held'];
-/** Too short for a shard to be written all through. */
+/** Too short for the writers to overwrite a whole shard. */
 const momentMs = 50;
-/** A shard's batch waits no longer for the engine. */
+/** The maximum time until a shard's batch reaches the engine. */
 const writtenMs = 4000;
 
 export async function createBucket(s: ClusterScenario, name: string, wish: BucketWish): Promise<MapBucket> {
@@ -51,7 +51,7 @@ export async function createBucket(s: ClusterScenario, name: string, wish: Bucke
   return answer.bucket;
 }
 
-/** By the engine of the node. */
+/** The bytes that the node's engine holds for this bucket and shard. */
 export function heldBytes(node: SimNode, { id }: MapBucket, { arcStart, arcEnd }: MapShard): number {
   const { gte, lt } = dataRange(id, arcStart, arcEnd);
   let bytes = 0;
@@ -63,7 +63,7 @@ export function heldBytes(node: SimNode, { id }: MapBucket, { arcStart, arcEnd }
   return bytes;
 }
 
-/** To ask the store for it would begin one. */
+/** Reads the private table, because the store's accessor would start a tally. */
 function tallyOf({ store }: SimNode, bucket: MapBucket, shard: MapShard): BucketTally | undefined {
   const shards = store && (Reflect.get(store, 'shards') as ReadonlyMap<number, ShardState>);
   const tally = shards?.get(shard.id)?.tallies?.get(bucket.id);
@@ -96,12 +96,12 @@ export class BoundLoad {
     return randomBetween(this.random, min, max);
   }
 
-  /** With every other seed a shard has more keys than its leader has memory for. */
+  /** With every other seed, a shard has more keys than its leader can track in memory. */
   private get maxBytes(): number {
     return this.s.seed % 2 === 0 ? 6000 : 30_000;
   }
 
-  /** Faults one after another, and a node that joins amid them. */
+  /** Injects faults one after another. A node joins during them. */
   async run(rounds: number): Promise<void> {
     const { s } = this;
     await this.begin();
@@ -187,7 +187,10 @@ export class BoundLoad {
     else await this.writeAndReadBack(`w${this.turns++ % (this.maxBytes / 60)}`, value);
   }
 
-  /** Nobody deletes these keys. They are written in turn, and about as many fit: so each is written when it is about to go. */
+  /**
+   * No client deletes these keys. They are written in turn, and roughly all of them fit, so each is written just before
+   * its eviction.
+   */
   private async writeAndReadBack(key: string, value: string): Promise<void> {
     const { s, elections } = this;
     const beganMs = s.world.nowMs;

@@ -1,4 +1,4 @@
-/** Mistakes that bounds of buckets could have, switched on by name; see `mutants.ts`. Each gives what switches it off again. */
+/** Mutants of bucket quotas; see `mutants.ts`. Each returns a function that undoes it. */
 import { LedBucket } from '../../src/node/multiraft/quotas/led-bucket.js';
 import { type Command, CommandKind } from '../../src/protocol/wire/index.js';
 import { Applier } from '../../src/storage/state-machine/commands/apply.js';
@@ -16,7 +16,7 @@ function replace(prototype: object, name: string, mutate: (original: Method) => 
 }
 
 export const boundMutants = {
-  /** A victim goes whatever it holds by then. */
+  /** A victim is evicted even if it was rewritten after it was chosen. */
   'old-choice-evicts': () =>
     replace(
       Applier.prototype,
@@ -31,13 +31,13 @@ export const boundMutants = {
           return Reflect.apply(original, this, [shard, mutated, lookedUp]);
         },
     ),
-  /** Writes that are on their way take no room. */
+  /** Writes in flight reserve no space. */
   'nothing-reserved': () => replace(LedBucket.prototype, 'reserve', () => () => {}),
-  /** After a start or a snapshot the shard counts as empty. */
+  /** After a restart or a snapshot, the shard counts as empty. */
   'tally-from-zero': () =>
     replace(TallyKeeper.prototype, 'count', () => async (_shard: never, _bucketId: never, tally: BucketTally) => {
       tally.state = 'counted';
     }),
-  /** Nobody asks whether a victim hangs on a lease. */
+  /** Eviction does not check whether a victim is leased. */
   'leased-key-evicted': () => replace(LeaseTable.prototype, 'holding', () => () => undefined),
 } as const;

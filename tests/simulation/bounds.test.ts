@@ -1,4 +1,4 @@
-/** Goal: a bucket with a bound does what docs/caches.md says. Method: stories in the simulated world, with one shard. */
+/** Goal: a bucket with a quota behaves as docs/caches.md says. Method: simulated scenarios with one shard. */
 import test from '#ava';
 import { isRingraftError, shardId } from '../../src/base/index.js';
 import { ringHash } from '../../src/protocol/ring/index.js';
@@ -10,7 +10,7 @@ import type { SimNode } from './sim-node.js';
 
 const options = { shards: 1, seeds: [1] };
 const shard = shardId(1);
-/** With a key of one letter: 100 bytes. */
+/** 100 bytes together with a one-letter key. */
 const value = 'x'.repeat(99);
 
 async function put(s: ClusterScenario, bucket: string, keys: string): Promise<void> {
@@ -39,7 +39,7 @@ const leaderOf = (s: ClusterScenario): SimNode => s.cluster.leaderOf(shard) as S
 const useOf = (s: ClusterScenario): BucketUse | undefined => s.cluster.leaderOf(shard)?.host?.status.buckets?.[0];
 
 test(
-  'each policy lets its own victim go, and watchers are told of a deletion',
+  'each eviction policy picks its own victim, and watchers see a deletion',
   clusterScenario(options, async (t, s) => {
     await s.begin();
     for (const [evict, left] of [
@@ -63,7 +63,7 @@ test(
 );
 
 test(
-  'without a policy only what adds is refused, and a write that was done is answered as it was',
+  'without a policy only writes that add bytes are refused, and a repeated write gets its first response',
   clusterScenario(options, async (t, s) => {
     await s.begin();
     const { raw } = s.client;
@@ -93,7 +93,7 @@ test(
 );
 
 test(
-  'keys on leases stay; where they fill the share, or a value is larger than that, writes are refused',
+  'leased keys are not evicted; writes are refused if they fill the share, or if a value exceeds it',
   clusterScenario(options, async (t, s) => {
     await s.begin();
     const { raw } = s.client;
@@ -112,7 +112,7 @@ test(
 );
 
 test(
-  'a bound that is set on what is there, and a new leader, let the keys go that were written first',
+  'after a quota is set on existing data, or the leader changes, the keys written first are evicted',
   clusterScenario(options, async (t, s) => {
     await s.begin();
     await createBucket(s, 'pages', {});
@@ -134,7 +134,7 @@ test(
 );
 
 test(
-  'older versions count, and go with their key',
+  'older versions count against the quota, and are evicted with their key',
   clusterScenario(options, async (t, s) => {
     await s.begin();
     await createBucket(s, 'pages', { maxBytes: 600, evict: 'fifo', history: 4 });
@@ -150,7 +150,7 @@ const versionsOf = async (s: ClusterScenario, key: string): Promise<number> =>
   (await s.wait(s.client.raw.history('notes', key)))?.versions.length ?? 0;
 
 test(
-  'the history of removed keys gives way to a write that needs its space, the oldest first, and only then',
+  'the history of removed keys is dropped, oldest first, only when a write needs its space',
   clusterScenario(options, async (t, s) => {
     await s.begin();
     const { raw } = s.client;
@@ -176,7 +176,7 @@ test(
 );
 
 test(
-  'a full bucket with history takes writes again, however its keys went',
+  'a full bucket with history accepts writes again, however its keys were removed',
   clusterScenario(options, async (t, s) => {
     await s.begin();
     const { raw } = s.client;
@@ -213,7 +213,7 @@ test(
 );
 
 test(
-  'the history of removed keys also gives way to a write that has waited for a transaction',
+  'the history of removed keys is also dropped for a write that waited for a transaction',
   clusterScenario({ ...options, shards: 2 }, async (t, s) => {
     await s.begin();
     const { raw } = s.client;
@@ -255,7 +255,7 @@ test(
 );
 
 test(
-  'many who write the same new key at once make room for one',
+  'concurrent writes of the same new key evict only enough for one',
   clusterScenario(options, async (t, s) => {
     await s.begin();
     await createBucket(s, 'pages', { maxBytes: 2000, evict: 'fifo' });

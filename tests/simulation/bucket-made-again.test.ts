@@ -1,6 +1,7 @@
 /**
- * Goal: the first request after a bucket was removed and made again gets the response of the new bucket, whatever the client knew of the old one.
- * Method: each request is the first of a client of its own, which connected before the change.
+ * Goal: the first request after a bucket was recreated gets the new bucket's response, whatever the client had cached
+ * about the old one.
+ * Method: each request is the first of a separate client that connected before the change.
  */
 import test from '#ava';
 import { emptyBytes } from '../../src/base/index.js';
@@ -27,7 +28,7 @@ async function makeAgain(s: ClusterScenario, wish: BucketWish = {}): Promise<voi
   await s.ask({ op: 'createBucket', name, ...wish });
 }
 
-/** What each call comes to after the change: its result, or the code of its error. */
+/** The outcome of each call after the change: its result or its error code. */
 async function outcomes(s: ClusterScenario, change: () => Promise<unknown>, calls: Readonly<Record<string, Call>>) {
   await s.run(500);
   const { life } = s.client;
@@ -47,7 +48,7 @@ const transact: Call = async (client) =>
   (await client.transact(name, { do: [{ op: 'put', key: 't', value: 'v' }] })).succeeded;
 
 test(
-  'a leaderless bucket that is made again with leaders takes what only such a bucket takes',
+  'a leaderless bucket that is recreated with leaders accepts the operations that need leaders',
   clusterScenario(small, async (t, s) => {
     await s.begin();
     await s.ask({ op: 'createBucket', name, ...leaderless });
@@ -71,7 +72,7 @@ test(
 );
 
 test(
-  'a bucket that is made again takes transactions, and as a leaderless one what only such a bucket takes',
+  'a recreated bucket accepts transactions, or leaderless operations if it is now leaderless',
   clusterScenario(small, async (t, s) => {
     await s.begin();
     await s.ask({ op: 'createBucket', name });
@@ -88,7 +89,7 @@ test(
 );
 
 test(
-  'a request that nothing can match is refused where its index or bucket is gone',
+  'a request that can match no key is still refused if its index or bucket is gone',
   clusterScenario(small, async (t, s) => {
     await s.begin();
     await s.ask({ op: 'createBucket', name });
@@ -107,7 +108,7 @@ test(
 );
 
 test(
-  'every node knows a bucket that was made again, and lets it be watched at once',
+  'a recreated bucket can be watched at once on every node',
   clusterScenario(small, async (t, s) => {
     await s.begin();
     await s.ask({ op: 'createBucket', name });

@@ -1,13 +1,13 @@
 /**
- * What must hold at every moment of a run, whatever fails (Raft Figure 3), looked at after every event:
+ * Raft's safety invariants (Raft Figure 3), checked after every event:
  *
- * 1. Election safety: at most one leader a term.
- * 2. Log matching: entries with the same index and term are the same, and so is all before them.
- * 3. Leader completeness: a new leader's log holds everything that was committed in earlier terms. (Votes may come so
- *    late that a leader of a past term begins beside a newer one; it can do nothing.)
- * 4. State-machine safety: nobody commits or applies anything else at an index than everybody else.
- * 5. Terms and commit indexes never fall within a life; an applied index never exceeds the commit index.
- * 6. A log that has an entry of the current term never gets shorter in that term: it cannot conflict with the leader's.
+ * 1. Election safety: at most one leader per term.
+ * 2. Log matching: entries with the same index and term are identical, and so are all entries before them.
+ * 3. Leader completeness: a new leader's log holds every entry committed in earlier terms. (Votes may arrive so late
+ *    that the leader of a past term starts beside a newer one. It can do nothing.)
+ * 4. State-machine safety: no two replicas commit or apply different entries at one index.
+ * 5. Terms and commit indexes never decrease within an incarnation. The applied index never exceeds the commit index.
+ * 6. A log with an entry of the current term never shrinks in that term, because it cannot conflict with the leader's.
  */
 import { crc32 } from 'node:zlib';
 import type { ShardId } from '../../src/base/index.js';
@@ -32,7 +32,7 @@ type Seen = { term: number; commit: number; lastIndex: number; lastTerm: number;
 type Committed = {
   readonly term: number;
   readonly crc: number;
-  /** The term of whoever was first seen to commit it; Infinity: it was seen applied before. */
+  /** The term of the first replica seen to commit the entry. Infinity if it was seen applied first. */
   committedInTerm: number;
 };
 type Known = { readonly crc: number; readonly previousTerm: number | undefined };
@@ -40,9 +40,9 @@ type Known = { readonly crc: number; readonly previousTerm: number | undefined }
 const contentOf = (entry: Entry): number => (entry.data.length === 0 ? entry.type : crc32(entry.data) + entry.type);
 
 export class Checks {
-  /** By host and group: what it looked like when it was last seen. A new life begins anew. */
+  /** The last observed state of each group. A new incarnation starts without one. */
   private readonly seen = new WeakMap<Group, Seen>();
-  /** By shard: index - 1 -> what is committed there. */
+  /** The committed entries of each shard, at position index - 1. */
   private readonly committed = new Map<ShardId, Committed[]>();
   private readonly known = new Map<string, Known>();
   private readonly leaders = new Map<string, number>();
@@ -50,7 +50,7 @@ export class Checks {
   private readonly forcedTerms = new Map<ShardId, number>();
   elections = 0;
 
-  /** Told once of every entry that is committed, in the order of the log of its shard. */
+  /** Called once for each committed entry, in the log order of its shard. */
   onCommitted: (shardId: ShardId, entry: Entry) => void = () => {};
 
   constructor(
@@ -58,12 +58,12 @@ export class Checks {
     private readonly onElection: (node: string, shardId: ShardId, term: number) => void,
   ) {}
 
-  /** The result puts back what is known now, for a cluster whose disks are rolled back. */
+  /** Returns a function that restores the checker's present state, for a cluster whose disks are rolled back. */
   image(): () => void {
     return imageOf([this.committed, this.known, this.leaders, this.memberships, this.splitIndexes, this.forcedTerms]);
   }
 
-  /** How much of the shard is known to be committed. */
+  /** The highest index of the shard that is known to be committed. */
   committedIndex(shardId: ShardId): number {
     return this.committed.get(shardId)?.length ?? 0;
   }
@@ -72,12 +72,15 @@ export class Checks {
     return this.committed.get(shardId)?.[index - 1]?.term;
   }
 
-  /** Of the committed entry that created the shard; Infinity: there is none. */
+  /** The index of the committed split entry that created the shard, or Infinity. */
   splitIndexOf(shardId: ShardId): number {
     return this.splitIndexes.get(shardId) ?? Number.POSITIVE_INFINITY;
   }
 
-  /** A forced recovery keeps what is committed up to `index`. undefined: a split is going to create the shard again. */
+  /**
+   * Records a forced recovery, which keeps the committed entries up to `index`. If that is undefined, a split will
+   * create the shard again.
+   */
   force(shardId: ShardId, index: number | undefined, forced: ForcedReplica | undefined): void {
     this.known.clear();
     const kept = index === undefined ? undefined : this.committed.get(shardId)?.slice(0, index);
@@ -94,7 +97,7 @@ export class Checks {
     this.memberships.set(shardId, { ...others, voters: [replicaId], nodes: { [replicaId]: nodeId } });
   }
 
-  /** The chosen replica commits older entries too, whose configurations are over. */
+  /** The chosen replica also commits older entries, whose configurations are obsolete. */
   private isBeforeRecovery(shardId: ShardId, { term }: Entry): boolean {
     return term < (this.forcedTerms.get(shardId) ?? 0);
   }
@@ -134,7 +137,8 @@ export class Checks {
       throw new Violation('truncation', `${node} shard ${shardId}: entry ${seen.lastIndex} is gone without a conflict`);
     }
     const lastTerm = raft.term(raft.lastIndex) ?? 0;
-    // A sole voter may lose its term in a crash, and begin it again. What a learner got of it meanwhile is checked there.
+    // A sole voter may lose its term in a crash and start the same term again. Entries that a learner received
+    // meanwhile are checked on the learner.
     const { voters, outgoing } = raft.configuration;
     const isPrivate = raft.isLeader && voters.length + outgoing.length === 1 && raft.term(raft.commitIndex) !== term;
     const isNews = raft.lastIndex !== seen.lastIndex || lastTerm !== seen.lastTerm;
@@ -148,7 +152,7 @@ export class Checks {
     seen.lastTerm = lastTerm;
   }
 
-  /** From the end backwards until an entry that was seen before: by induction all before it match. */
+  /** Walks back from the end to the first entry seen before. By induction, all earlier entries match. */
   private checkMatching(node: string, { raft, shardId }: Group): void {
     for (let index = raft.lastIndex; index >= raft.firstIndex; index--) {
       const [entry] = raft.entries(index, index);
@@ -205,7 +209,7 @@ export class Checks {
     }
   }
 
-  /** A state machine is given this entry. */
+  /** Called when a state machine applies this entry. */
   onApply(node: string, shardId: ShardId, entry: Entry): void {
     this.agree('applies', node, shardId, entry);
   }
@@ -243,11 +247,11 @@ export class Checks {
     return known;
   }
 
-  /** The log of the new half goes on from that of the whole, with its voters. */
+  /** The new half continues the log of the parent shard, with the same voters. */
   private noteSplit(shardId: ShardId, entry: Entry): void {
     const order = this.maySplit ? splitOrderOf(entry) : undefined;
     if (order === undefined || this.committed.has(order.into)) return;
-    // Its first leader may have a term in which the whole had one, too.
+    // The half's first leader may have a term in which the parent also had a leader.
     this.committed.set(
       order.into,
       (this.committed.get(shardId) ?? []).map((one) => ({ ...one, committedInTerm: 0 })),
@@ -261,16 +265,15 @@ export class Checks {
   maySplit = false;
   splits = 0;
 
-  /** The membership committed last. */
+  /** The last committed membership of each shard. */
   private readonly memberships = new Map<ShardId, Configuration>();
   configurations = 0;
 
-  /** The membership of a shard that was committed last. */
   membership(shardId: ShardId): Configuration | undefined {
     return this.memberships.get(shardId);
   }
 
-  /** Voters change only through a joint configuration of the old ones and the new, which is then left (thesis §4.3). */
+  /** Voters change only through joint consensus (thesis §4.3). */
   private onConfiguration(shardId: ShardId, configuration: Configuration): void {
     this.configurations++;
     const before = this.memberships.get(shardId);

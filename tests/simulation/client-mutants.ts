@@ -1,4 +1,4 @@
-/** Mistakes of the direct client, which the simulation of the whole store finds; see `mutants.ts`. */
+/** Mutants of the direct client, which the whole-store simulation finds; see `mutants.ts`. */
 import { RoutingTable } from '../../src/client/direct/routing-table.js';
 import { HistoryCheck } from '../../src/node/multiraft/map/history-check.js';
 import type { ClusterMapAnswer } from '../../src/protocol/wire/index.js';

@@ -1,6 +1,6 @@
 /**
- * Goal: one wall clock that jumps harms nothing, and all of them nothing but times to live. Method: stories in the simulated world: the leader's clock is
- * set forward by hours and back, at the moments when that would hurt most.
+ * Goal: a jump of one wall clock harms nothing, and a jump of all clocks affects only TTLs.
+ * Method: simulated scenarios set the leader's clock hours ahead and back at the most harmful moments.
  */
 import test from '#ava';
 import { newestFeatureLevel } from '../../src/base/index.js';
@@ -31,7 +31,7 @@ for (const hours of [1, 24]) {
       const retried = s.client.raw.incr(scenarioBucket, 'counter', 1);
       await s.run(50);
       for (const node of s.nodes) jump(node, hours * hourMs);
-      // What happens to the shard meanwhile is all that it knows of time.
+      // The shard learns the time only from the writes that it applies.
       for (let n = 0; n < 5; n++) await s.wait(other.put('a', String(n)));
       stopLosing();
       await s.wait(retried);
@@ -43,7 +43,7 @@ for (const hours of [1, 24]) {
 }
 
 test(
-  'leaders whose clocks differ by an hour take turns: a retry over all of them takes effect once',
+  'a write retried across leaders whose clocks differ by an hour takes effect once',
   scenario({ timeoutMs: 60_000 }, async (t, s) => {
     const other = s.newClient('c2');
     await s.wait(other.connect());
@@ -116,7 +116,10 @@ test(
   }),
 );
 
-/** A follower restarts cut off, with a wrong clock. The other follower is down, and the cut ends with the node's own campaign. */
+/**
+ * A follower restarts partitioned, with a wrong clock. The other follower is down, and the partition heals during the
+ * node's own campaign.
+ */
 async function leadAfterRestart(s: Scenario, byMs: number): Promise<SimNode> {
   const [node, down] = s.followers() as [SimNode, SimNode];
   await s.run(500);
@@ -134,7 +137,7 @@ async function leadAfterRestart(s: Scenario, byMs: number): Promise<SimNode> {
 }
 
 test(
-  'a node that starts with its clock ahead goes by the clock of its voter from the moment it leads',
+  "a node that starts with its clock ahead uses its voter's clock as soon as it leads",
   scenario({}, async (t, s) => {
     const rightMs = s.leader().host?.clusterClock.wallMs() ?? 0;
     await leadAfterRestart(s, hourMs);
@@ -145,7 +148,7 @@ test(
 );
 
 test(
-  'a leader that starts with its clock behind, and reaches one peer, ends no time to live early',
+  'a leader that starts with its clock behind and reaches one peer ends no TTL early',
   scenario({ level: newestFeatureLevel }, async (t, s) => {
     const down = await leadAfterRestart(s, -hourMs);
     const leader = s.leader();
@@ -165,7 +168,7 @@ test(
   }),
 );
 
-/** Takes the lock for five seconds, unless somebody has it. */
+/** Acquires the lock for five seconds, unless it is held. */
 const lockOn =
   (s: Scenario) =>
   (owner: string): Promise<boolean> =>
@@ -177,7 +180,7 @@ const lockOn =
     );
 
 test(
-  'what a lock with a time to live keeps out, it keeps out after all clocks jumped an hour ahead and back',
+  'a lock with a TTL still excludes rivals after all clocks jump an hour ahead and back',
   scenario({}, async (t, s) => {
     const lock = lockOn(s);
     for (const byMs of [hourMs, -hourMs]) {
@@ -196,7 +199,7 @@ test(
 );
 
 test(
-  'a lock is kept by the next leader, whose clock is half a minute behind, and not much longer than it was to last',
+  'a next leader whose clock is 30 s behind keeps a lock, and not much longer than its TTL',
   scenario({}, async (t, s) => {
     const lock = lockOn(s);
     const fast = s.leader();

@@ -1,15 +1,17 @@
 /**
- * What must hold at every moment of a run in which the cluster manages itself, beside what `checks.ts` looks at:
+ * Invariants of a self-managed cluster, checked after every event in addition to those of `checks.ts`:
  *
- * 1. There is one history of the map: the system shard takes one change an epoch, each is what it says it is, and a
- *    cluster is founded once. Every node's map is one of that history, and its epoch never falls within a life.
- * 2. Every map is valid, and the manager of its own accord has no more replicas on their way than it may.
- * 3. A replica is removed only when its shard has committed a membership in which it does not vote, or, where its state is damaged, one whose
- *    first learner is to follow it on that node (`successors.ts`).
- * 4. A replica that was removed never comes back, and the id of one is never given to another.
- * 5. Of every membership that is committed a majority is there: none was removed, or lost with its disk.
- * 6. The feature level never falls. No log has an entry of a level that its node does not speak, or that its directory is not
- *    marked for; and when the map names a level, that holds of every node with a replica.
+ * 1. The cluster map has one history: the system shard takes one change per epoch, each change matches its description,
+ *    and a cluster is bootstrapped once. Every node's map is from that history, and its epoch never decreases within an
+ *    incarnation.
+ * 2. Every map is valid, and the manager never starts more concurrent moves than allowed.
+ * 3. A replica is removed only after its shard has committed a membership in which it does not vote or, if its state is
+ *    damaged, one whose first learner is its successor on that node (`successors.ts`).
+ * 4. A removed replica never returns, and replica ids are never reused.
+ * 5. A majority of every committed membership exists: it was neither removed nor lost with its disks.
+ * 6. The feature level never decreases. No log has an entry of a level that its node does not support or that its
+ *    directory is not marked for. When the map names a level, every node with a replica supports it and is marked for
+ *    it.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { type NodeId, type ReplicaId, type ShardId, systemShardId } from '../../src/base/index.js';
@@ -31,27 +33,27 @@ import type { Wal } from '../../src/storage/wal/index.js';
 import { type Checks, Violation } from './checks.js';
 import { imageOf } from './image.js';
 
-/** The greatest feature level that a node can have to do with. */
+/** The highest feature level that a node can handle. */
 export type LevelLimit = (node: NodeId) => number;
 
 const nameOf = (shardId: ShardId, id: ReplicaId): string => `${shardId}:${id}`;
 
 export class ClusterChecks {
   private readonly records = new Map<string, string>();
-  /** In the order in which they were made. */
+  /** All maps, oldest first. */
   private readonly maps: ClusterMap[] = [];
   /** The map of a forced recovery, until the system shard has it. */
   private recovered: ClusterMap | undefined;
   readonly changes: MapChange[] = [];
   private readonly seen = new WeakMap<Host, ClusterMap>();
-  /** Replicas that stand in the log of a node, durably, by shard and id. */
+  /** The node whose log durably holds each replica, by shard and replica id. */
   private readonly homes = new Map<string, NodeId>();
-  /** Those that stand there no more. */
+  /** The replicas that were removed from their node's log. */
   private readonly removed = new Set<string>();
-  /** Nodes that run on an older copy of their disk: their logs bring removed replicas back, and they give up voters. */
+  /** Nodes that run on an older copy of their disk. Their logs bring removed replicas back, and they discard voters. */
   readonly olderDisks = new Set<NodeId>();
   private configurations = 0;
-  /** The most replicas that were on their way at a time. */
+  /** The maximum number of concurrent replica moves seen. */
   mostMoves = 0;
 
   constructor(
@@ -62,12 +64,12 @@ export class ClusterChecks {
     checks.onCommitted = (shardId, entry) => this.onCommitted(shardId, entry);
   }
 
-  /** The newest map; undefined: the cluster is not founded. */
+  /** The newest map, or undefined before bootstrap. */
   get map(): ClusterMap | undefined {
     return this.maps[this.maps.length - 1];
   }
 
-  /** The result puts back what is known now, for a cluster whose disks are rolled back. */
+  /** Returns a function that restores the checker's present state, for a cluster whose disks are rolled back. */
   image(): () => void {
     return imageOf([this.records, this.maps, this.changes, this.homes, this.removed]);
   }
@@ -145,7 +147,7 @@ export class ClusterChecks {
 
   private checkMoves(before: ClusterMap, map: ClusterMap, { kind, summary }: MapChange): void {
     for (const shard of allShards(map)) {
-      // It keeps its number until its turn comes.
+      // A shard keeps its replica count until its turn to be resized.
       const had = allShards(before).find(({ id }) => id === shard.id)?.replicas.length;
       const isWaiting =
         (map.settings.replication !== undefined || map.recovery !== undefined) &&
@@ -162,7 +164,7 @@ export class ClusterChecks {
         .filter(isMoving)
         .map(({ id }) => id);
     const [was, is] = [movingIn(before), movingIn(map)];
-    // A shard may have to move more replicas than that, alone; and one that is on its way may have to go elsewhere.
+    // A single shard may exceed the limit on its own, and a move in progress may be redirected.
     if (moves <= map.settings.maxMoves || is.length === 1 || is.every((id) => was.includes(id))) return;
     throw new Violation('moves', `${moves} replicas are on their way, ${map.settings.maxMoves} may be: ${summary}`);
   }
@@ -181,7 +183,7 @@ export class ClusterChecks {
     }
   }
 
-  /** After every event: whether the members of every shard are still there. */
+  /** Checks after every event that the members of every shard still exist. */
   afterEvent(): void {
     if (this.checks.configurations === this.configurations) return;
     this.configurations = this.checks.configurations;
@@ -203,13 +205,13 @@ export class ClusterChecks {
     }
   }
 
-  /** Replicas of the membership that are on a machine still; the node's own disk is lost with it. */
+  /** Counts the replicas on the wiped node as removed, and checks that the majorities remain. */
   onWiped(node: NodeId): void {
     for (const [name, home] of this.homes) if (home === node) this.removed.add(name);
     this.checkMajorities();
   }
 
-  /** Whether every shard would keep a majority if this node's replicas were gone for ever, and is not changing. */
+  /** Whether every shard has a stable membership and would keep a majority without this node's replicas. */
   maySpare(node: NodeId): boolean {
     return (this.map === undefined ? [] : allShards(this.map)).every((shard) => {
       const membership = this.checks.membership(shard.id);
@@ -217,7 +219,7 @@ export class ClusterChecks {
       return [membership.voters, membership.outgoing].every((side) => {
         const left = side.filter((id) => {
           const name = nameOf(shard.id, id);
-          // A voter of a half may never have begun.
+          // A voter of a split half may never have started.
           const isThere = shard.split === undefined || this.homes.has(name);
           return isThere && this.homes.get(name) !== node && !this.removed.has(name);
         });
@@ -230,18 +232,18 @@ export class ClusterChecks {
     return configuration !== undefined && [...configuration.voters, ...configuration.outgoing].includes(id);
   }
 
-  /** Whether the membership keeps a place on this node for a replica that is not there yet. */
+  /** Whether the membership reserves a place on this node for a replica that does not exist yet. */
   private hasSuccessorOn(node: NodeId, shardId: ShardId): boolean {
     const { learners = [], nodes = {} } = this.checks.membership(shardId) ?? {};
     const [first] = learners;
     return first !== undefined && nodes[first] === node && !this.homes.has(nameOf(shardId, first));
   }
 
-  /** Stands between a node and its log: sees which replicas begin and end there. */
+  /** Wraps a node's log to observe which replicas are created and removed. */
   watchLog(node: NodeId, wal: Wal): Wal {
     const held = new Map<ShardId, ReplicaId>();
     for (const [shardId, { replicaId, damage }] of wal.recovered) {
-      // What is damaged does not speak again; the end of a replica may be what cannot be read.
+      // A damaged replica never takes part again, and the unreadable record may be that of its removal.
       if (damage !== undefined || isCopyGroup(shardId)) continue;
       if (this.removed.has(nameOf(shardId, replicaId)) && !this.olderDisks.has(node)) {
         throw new Violation('removed replica', `${node} brings ${replicaId} of shard ${shardId} back`);
@@ -252,7 +254,7 @@ export class ClusterChecks {
     let news: (() => void)[] = [];
     const { appendGroup, appendEntries, appendTombstone, commit } = wal;
     wal.appendEntries = (shardId, entries, commitIndex) => {
-      // Leaderless copies have entries of their own kind.
+      // Leaderless replicas have their own entry format.
       for (const { type, data, index } of isCopyGroup(shardId) ? [] : entries) {
         const level = type === EntryType.Normal ? decodeCommandBatch(data).featureLevel : 0;
         if (level <= this.levelLimit(node)) continue;
@@ -265,7 +267,7 @@ export class ClusterChecks {
     };
     wal.appendGroup = (shardId, replicaId, snapshot) => {
       const name = nameOf(shardId, replicaId);
-      // They are the same replica on every node, and begin anew at will.
+      // Leaderless replicas have the same id on every node, and may start over at any time.
       if (isCopyGroup(shardId)) {
         appendGroup.call(wal, shardId, replicaId, snapshot);
         return;

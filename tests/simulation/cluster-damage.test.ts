@@ -1,6 +1,7 @@
 /**
- * Goal: in a cluster that manages itself, too, a replica whose state is damaged is replaced while it still votes: what follows it has a place in the
- * shard before it goes. Method: stories in the simulated world (`cluster-scenario.ts`).
+ * Goal: a self-managed cluster also replaces a replica with damaged state while it still votes: its successor joins the
+ * shard before it leaves.
+ * Method: simulated scenarios (`cluster-scenario.ts`).
  */
 import test from '#ava';
 import { type BucketId, systemShardId } from '../../src/base/index.js';
@@ -12,7 +13,7 @@ import { MemoryStorage } from '../../src/tools/backup-targets/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 import type { SimNode } from './sim-node.js';
 
-/** The node comes back with nothing in memory, and no value reads on its disk. */
+/** Restarts the node with empty caches and with every value on its disk corrupt. */
 function damage(node: SimNode): void {
   node.crash(false);
   if (!node.machine.damageValues(1)) throw new Error(`nothing is on the disk of ${node.id}`);
@@ -23,7 +24,7 @@ const hasLearner = ({ host }: SimNode): boolean =>
   [...(host?.replicas() ?? [])].some(({ raft }) => raft.isLeader && raft.configuration.learners.length > 0);
 
 test(
-  'a replica whose state does not read is replaced on its node',
+  'a replica with unreadable state is replaced on its node',
   clusterScenario({ founders: 3, shards: 1 }, async (t, s) => {
     await s.begin();
     await s.fill(10);

@@ -1,16 +1,17 @@
-/** The orders and troubles of one run of a cluster that manages itself. */
+/** Draws the admin commands and faults for one run of a self-managed cluster. */
 import { clusterKinds, drawFaults, type Fault, type FaultKind, type FaultPlan, furtherKinds } from './faults.js';
 import type { World } from './world.js';
 
 const isOrder = (kind: FaultKind): boolean => [...clusterKinds, ...furtherKinds].some((order) => order === kind);
-/** What a shard of one replica does not outlive. */
+/** The faults that a shard with one replica does not survive. */
 export const losingKinds: readonly FaultKind[] = ['bit-flip', 'damaged-value', 'die', 'lose-disk'];
 
 export function drawClusterFaults(world: World, { untilMs, nodes, kinds }: Omit<FaultPlan, 'most'>): readonly Fault[] {
   const some = (all: readonly FaultKind[]): readonly FaultKind[] =>
     world.chance(0.5) ? all : all.filter(() => world.chance(0.4));
   const orders = some(kinds.filter(isOrder));
-  // A node without its disk numbers its lives by the wall clock: set back, it would not be listened to.
+  // A wiped node derives its incarnation number from the wall clock. With a clock that was set back, its peers would
+  // ignore it.
   const isTrouble = (kind: FaultKind): boolean =>
     !isOrder(kind) && !(kind === 'clock-jump' && orders.includes('lose-disk'));
   const troubles = some(kinds.filter(isTrouble));

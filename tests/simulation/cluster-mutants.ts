@@ -1,4 +1,4 @@
-/** Bugs that a cluster which manages itself could have, switched on by name; see `mutants.ts`. */
+/** Mutants of a self-managed cluster; see `mutants.ts`. */
 import { type NodeId, newestFeatureLevel } from '../../src/base/index.js';
 import { FeatureLevels } from '../../src/node/cluster/feature-levels.js';
 import { FoundingStates } from '../../src/node/cluster/founding-states.js';
@@ -8,7 +8,7 @@ import { SystemShard } from '../../src/node/multiraft/administration/system-shar
 import { MapSaver } from '../../src/node/multiraft/map/map-saver.js';
 import type { ClusterMap, NodeLevel } from '../../src/protocol/wire/index.js';
 
-/** A move is over for the manager as soon as it has begun: nobody has said that the new replica votes. */
+/** The manager treats a move as complete as soon as it starts, without a report that the new replica votes. */
 function moveNotWaitedFor(): void {
   Object.defineProperty(Manager.prototype, 'movesDone', {
     value: (map: ClusterMap) => {
@@ -18,7 +18,7 @@ function moveNotWaitedFor(): void {
   });
 }
 
-/** A manager goes on from what it read when it managed the last time. */
+/** A re-elected manager continues from the map that it read in its previous term. */
 function mapNotReadAgain(): void {
   const { read } = SystemShard.prototype;
   const kept = new WeakMap<SystemShard, ReadonlyMap<string, string>>();
@@ -29,17 +29,17 @@ function mapNotReadAgain(): void {
   };
 }
 
-/** Whoever has nothing founds, whatever the others have. */
+/** A node without data bootstraps a cluster, whatever state the other nodes have. */
 function foundedWithoutAsking(): void {
   FoundingStates.prototype.isEach = () => true;
 }
 
-/** A replica exists before the map that places it there is on the disk. */
+/** A replica is created before the map that places it is durable. */
 function mapNotKeptFirst(): void {
   MapSaver.prototype.save = () => Promise.resolve();
 }
 
-/** The feature level rises without nodes that are away: they come back in an old version, or their directory is not marked. */
+/** The feature level rises while nodes are down: they return with an old version or an unmarked directory. */
 function levelRaisedUnprepared(): void {
   type Inner = {
     readonly asked: readonly NodeId[];

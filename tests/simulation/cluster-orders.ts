@@ -1,4 +1,4 @@
-/** Carries out the faults of a cluster that manages itself: its operator's orders, restarts, updates and the loss of machines. */
+/** Injects the faults of a self-managed cluster: admin commands, restarts, upgrades and the loss of machines. */
 
 import { homesOf, isMoving, receivers } from '../../src/node/cluster/planning.js';
 import { allShards } from '../../src/node/multiraft/index.js';
@@ -13,7 +13,7 @@ import { splitOrderOf } from './split-load.js';
 
 export type ClusterOrdersParts = {
   readonly cluster: SimCluster;
-  /** Sends an order to the manager and ignores the response. */
+  /** Sends an admin command to the manager and ignores the response. */
   readonly order: (request: ManagerRequest) => void;
   /** All faults of the run. */
   readonly faults: () => readonly Fault[];
@@ -22,7 +22,7 @@ export type ClusterOrdersParts = {
 };
 
 export class ClusterOrders {
-  /** Machines that hold less than they should for now: another one could be one too many. */
+  /** Machines that currently lack data. Losing another one could be one too many. */
   private readonly lost = new Set<SimNode>();
 
   constructor(private readonly parts: ClusterOrdersParts) {}
@@ -36,15 +36,15 @@ export class ClusterOrders {
     };
   }
 
-  /** After the last fault: keeps undoing the orders under which the cluster cannot come to rest. */
+  /** After the last fault, keeps undoing the admin commands that prevent the cluster from settling. */
   makeRoom(): void {
     const { cluster, order } = this.parts;
     const { map } = cluster;
     if (map.settings.level) order({ op: 'settings', set: { level: 0 } });
-    // Some were being stopped when the faults ended.
+    // Some nodes were stopping when the faults ended.
     for (const node of cluster.nodes) node.start();
     if (receivers(map).length < map.replication) {
-      // A node that was dead already may have counted when five were ordered.
+      // A node that was already dead may have been counted when replication 5 was requested.
       if (map.replication === 5) order({ op: 'settings', set: { replication: 3 } });
       for (const { id, condition } of map.nodes) {
         if (condition === 'draining' || condition === 'drained') order({ op: 'recommission', node: id });
@@ -53,7 +53,7 @@ export class ClusterOrders {
     cluster.world.at(4000, () => this.makeRoom());
   }
 
-  /** Whether another machine may lose what it holds. */
+  /** Whether another machine may lose its data. */
   get isSpare(): boolean {
     const { cluster } = this.parts;
     for (const node of this.lost) if (isWhole(node)) this.lost.delete(node);
@@ -86,7 +86,7 @@ export class ClusterOrders {
         if (!isMember) return undefined;
         this.parts.order({ op: fault.kind, node });
         return () => {
-          // An administrator asks again.
+          // The operator repeats the command.
           if (fault.strength < 0.5) this.parts.order({ op: fault.kind as 'decommission', node });
         };
       case 'move':
@@ -133,7 +133,10 @@ export class ClusterOrders {
     }
   }
 
-  /** A node is stopped, or dies, and comes back in the newest version; some hold the level for that time. */
+  /**
+   * Upgrades a node: it stops or crashes, and returns with the newest version. Some upgrades hold the feature level
+   * meanwhile.
+   */
   private update(drawn: SimNode, { strength }: Fault): (() => void) | undefined {
     const node = drawn.isOld ? drawn : this.parts.cluster.nodes.find(({ isOld, isUp }) => isOld && isUp);
     if (node?.life?.isPaused !== false) return undefined;
@@ -172,7 +175,7 @@ export class ClusterOrders {
     return () => {};
   }
 
-  /** A machine that never comes back, or only when it is not needed any more. */
+  /** Kills a machine that never returns, or returns only when it is no longer needed. */
   private die(node: SimNode, { strength }: Fault): (() => void) | undefined {
     const { cluster } = this.parts;
     if (!this.maySpare(node) || !node.isUp || !cluster.truth.maySpare(node.id)) return undefined;

@@ -1,12 +1,12 @@
 /**
- * Goal: whatever a node remembers when it starts again, and however old that is, it goes on with what it holds. Method:
- * stories in the simulated world (`cluster-scenario.ts`).
+ * Goal: a restarted node continues with the replicas that it holds, however stale its saved state is.
+ * Method: simulated scenarios (`cluster-scenario.ts`).
  */
 import test from '#ava';
 import { clusterScenario } from './cluster-scenario.js';
 
 test(
-  'the machines of all lose power right after a replica has moved: the new one votes on, whatever map its node had kept',
+  'after a power loss on all nodes right after a move, the new replica still votes, whatever map its node had saved',
   clusterScenario({ founders: 4, shards: 1, seeds: [1, 2, 3] }, async (t, s) => {
     await s.begin();
     await s.fill(10);

@@ -1,7 +1,7 @@
 /**
- * A story about a cluster that manages itself, as `scenario.ts` tells those of bare hosts: nodes found it, join, leave,
- * die and come back, while clients work. The checks of `checks.ts` and `cluster-checks.ts` run after every event; at the
- * end everything is put right, and the cluster must come to rest, agree, and have answered linearizably.
+ * A scripted scenario for a self-managed cluster; `scenario.ts` is the equivalent for bare hosts. Nodes bootstrap,
+ * join, leave, crash and return while clients work. The checks of `checks.ts` and `cluster-checks.ts` run after every
+ * event. At the end all faults are healed: the cluster must settle and converge, and the history must be linearizable.
  */
 import type { ExecutionContext } from 'ava';
 import type { ShardId } from '../../src/base/index.js';
@@ -37,7 +37,7 @@ export type ClusterScenarioOptions = Pick<SimClusterOptions, 'whereaboutsOf'> & 
   readonly seeds?: readonly number[];
 };
 
-/** How long a cluster may take to come to rest once nothing is wrong. */
+/** The maximum time for a cluster to settle after the faults end. */
 const recoveryMs = 60_000;
 const shownLines = 60;
 
@@ -102,12 +102,12 @@ export class ClusterScenario {
     }
   }
 
-  /** The first time a node says this, it happens to that node, as an event of its own. */
+  /** The first time that a node logs this text, runs the action on that node as a separate event. */
   when(text: string, action: (node: SimNode) => void): void {
     this.marks.push({ text, action });
   }
 
-  /** The first change of the map that is of this kind. */
+  /** Runs the action at the first map change of this kind. */
   whenChanged(kind: MapChange['kind'], action: () => void): void {
     this.changeMarks.push({ isIt: (change) => change.kind === kind, action });
   }
@@ -128,7 +128,7 @@ export class ClusterScenario {
     return this.cluster.node(id);
   }
 
-  /** The cluster is founded and at rest, and the client is connected. */
+  /** Waits until the cluster is bootstrapped and settled, and the client is connected. */
   async begin(): Promise<void> {
     for (const node of this.cluster.founders) node.start();
     await this.rest('the cluster is founded', 20_000);
@@ -157,7 +157,7 @@ export class ClusterScenario {
     return promise;
   }
 
-  /** Nothing is left to be done. `isEnough`: and this holds. */
+  /** Waits until the cluster has no work left and `isEnough` holds. */
   rest(what: string, maxMs = recoveryMs, isEnough: () => boolean = () => true): Promise<number> {
     let nextLookMs = 0;
     let isOver = false;
@@ -170,12 +170,12 @@ export class ClusterScenario {
     return this.until(look, maxMs, what);
   }
 
-  /** An order, or a question, to the manager; waits for its answer. */
+  /** Sends a request to the manager and waits for the response. */
   ask(request: ManagerRequest, timeoutMs = 20_000): Promise<ManagerAnswer> {
     return this.wait(this.client.raw.manage(request, timeoutMs));
   }
 
-  /** Begun, and left to itself. */
+  /** Sends an admin command without waiting for the response. */
   order(request: ManagerRequest): void {
     this.client.raw.manage(request, 20_000).catch(() => {});
   }
@@ -188,7 +188,7 @@ export class ClusterScenario {
     return this.wait(this.client.get(key));
   }
 
-  /** Some data in every shard. */
+  /** Writes some data to every shard. */
   async fill(count = 40, bytes = 100): Promise<void> {
     for (let n = 0; n < count; n++) await this.put(`data-${n}`, `${n}-`.padEnd(bytes, 'x'));
   }
@@ -217,7 +217,7 @@ export class ClusterScenario {
     return workload;
   }
 
-  /** Nothing passes between these and everybody else. */
+  /** Partitions these processes from all others. */
   isolate(side: readonly string[], noticedAfterMs = Number.POSITIVE_INFINITY): void {
     this.trace('fault', `${side} cut off`);
     const others = ['c1', ...this.workloads.map((_, at) => `w${100 + at}`), ...this.cluster.nodes.map(({ id }) => id)];
@@ -245,7 +245,10 @@ export class ClusterScenario {
     return [...this.client.history, ...this.workloads.flatMap(({ history }) => history)];
   }
 
-  /** Nothing is wrong any more: what is not dead for good comes back, and the cluster comes to rest and agrees. */
+  /**
+   * Heals all faults, restarts the nodes that are not permanently dead, and checks that the cluster settles and
+   * converges.
+   */
   async finish(): Promise<void> {
     this.trace('fault', 'all faults end');
     this.marks.length = 0;
@@ -261,7 +264,7 @@ export class ClusterScenario {
     await this.rest('the cluster comes to rest');
     for (const key of new Set(this.history.map((record) => record.key))) await this.get(key);
     await this.rest('the cluster agrees');
-    // What was applied reaches the engine.
+    // Let the applied entries reach the engine.
     await world.runUntil(world.nowMs + engineDelayMs);
     cluster.compareStates();
     assertLinearizable(this.history);
@@ -270,7 +273,7 @@ export class ClusterScenario {
 
 const usualSeeds = [1, 2];
 
-/** One test: the story under the seeds that `scenarioSeeds` selects, each to a good end. */
+/** Builds a test that runs the scenario, with its final checks, under each seed that `scenarioSeeds` selects. */
 export const clusterScenario =
   (options: ClusterScenarioOptions, body: (t: ExecutionContext, s: ClusterScenario) => Promise<void>) =>
   async (t: ExecutionContext): Promise<void> => {

@@ -1,11 +1,11 @@
-/** How the nodes are set up in one run of a cluster that manages itself. */
+/** The node settings for one run of a self-managed cluster. */
 import type { ValueLimits } from '../../src/storage/value-files/index.js';
 import { retention, trimming } from './retention.js';
 import type { NodeSettings } from './sim-node.js';
 import { drawnTimings } from './simulation.js';
 import type { World } from './world.js';
 
-/** So small that nearly all values lie in files, and that their space is taken back all the time. */
+/** So small that nearly all values go to value files, and garbage collection runs constantly. */
 const valueLimits: ValueLimits = {
   minValueBytes: 14,
   minCompressibleBytes: 14,

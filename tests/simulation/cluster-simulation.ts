@@ -1,7 +1,7 @@
 /**
- * One run from one seed of a cluster that manages itself: nodes join, leave, die and come back, shards are moved by
- * order, and everything of `simulation.ts` goes wrong as well, under load. Then all is put right, and the cluster must
- * come to rest, agree, and have answered linearizably.
+ * One seeded run of a self-managed cluster. Under load, nodes join, leave, crash and return, admin commands move
+ * shards, and all faults of `simulation.ts` occur. Then the faults are healed: the cluster must settle and converge,
+ * and the history must be linearizable.
  */
 import { crc32 } from 'node:zlib';
 import { messageOf } from '../../src/base/index.js';
@@ -27,7 +27,7 @@ import { noWatches } from './watch-load.js';
 import { Workload } from './workload.js';
 import { World } from './world.js';
 
-/** Members of a group are changed through the map alone. */
+/** Group membership changes only through the cluster map here. */
 export const usualClusterKinds: readonly FaultKind[] = [
   ...faultKinds.filter((kind) => kind !== 'membership'),
   ...clusterKinds,
@@ -90,7 +90,7 @@ class ClusterSimulation {
       this.injection.onElection(node);
     };
     const clients = Array.from({ length: world.between(1, 2) }, (_, at) => `c${at + 1}`);
-    // What matters in a split is under way for some milliseconds.
+    // The critical phase of a split lasts only milliseconds.
     this.faultsEndMs = world.pick(company === undefined ? [5000, 10_000, 20_000] : [4000, 6000]);
     const thinkMs = world.pick(company === undefined ? [60, 200, 500] : [15, 60, 200]);
     const nextStamp = (): number => this.stamp++;
@@ -135,7 +135,7 @@ class ClusterSimulation {
     if (company !== undefined) this.splitLoad = new SplitLoad(company, world, cluster, trace);
     const kinds = options.kinds ?? usualClusterKinds;
     const plan = { untilMs: this.faultsEndMs, nodes: cluster.nodes.length };
-    // No node of the first release has leaderless buckets, or splits.
+    // Nodes of the first release have neither leaderless buckets nor splits.
     const isNew = buckets.length > 0 || company !== undefined;
     const others = drawClusterFaults(world, {
       ...plan,
@@ -144,7 +144,7 @@ class ClusterSimulation {
     const drawn = company === undefined ? others : withSplits(world, others, plan);
     this.faults = options.faults ?? drawn;
     if (this.faults.some(({ kind }) => kind === 'update')) {
-      // All of them, or but for the first few.
+      // All nodes start with the old version, or all except the first few.
       cluster.nodes.forEach((node, at) => void node.install(at >= seed % 4));
     }
   }
@@ -246,7 +246,7 @@ class ClusterSimulation {
     };
   }
 
-  /** The first thing that went wrong. A promise that was broken comes before a cluster that did not come back. */
+  /** The first failure. A safety violation takes precedence over a failure to recover. */
   private async findFailure(): Promise<unknown> {
     let failure: unknown;
     try {
@@ -280,7 +280,7 @@ class ClusterSimulation {
     await world.runUntil(this.faultsEndMs);
   }
 
-  /** Faults and orders stop; the cluster must come to rest, answer, and agree in every byte. */
+  /** Ends the faults and admin commands. The cluster must settle, serve requests, and converge byte for byte. */
   private async recover(): Promise<void> {
     const { world, cluster } = this;
     this.isOver = true;
@@ -313,7 +313,8 @@ class ClusterSimulation {
       );
     }
     await this.until(() => readsLeft === 0 && cluster.whatIsLeft() === undefined, endMs, 'clients read, and rest');
-    // What was applied reaches the engine. An order, or a node that comes back, may end the rest meanwhile.
+    // Let the applied entries reach the engine. An admin command or a returning node may unsettle the cluster
+    // meanwhile.
     do {
       await this.until(() => cluster.whatIsLeft() === undefined, endMs, 'the cluster stays at rest');
       await world.runUntil(world.nowMs + engineDelayMs);

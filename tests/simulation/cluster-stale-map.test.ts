@@ -1,13 +1,13 @@
 /**
- * Goal: a node with an old map does no harm, whatever it leads. Method: stories in the simulated world
- * (`cluster-scenario.ts`) in which news of the map reach some nodes late.
+ * Goal: a node with a stale cluster map does no harm, whatever it leads.
+ * Method: simulated scenarios (`cluster-scenario.ts`) in which map updates reach some nodes late.
  */
 import test from '#ava';
 import { homesOf } from '../../src/node/cluster/planning.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 import type { SimNode } from './sim-node.js';
 
-/** Nothing reaches these nodes that tells of a newer map: neither changes, nor maps, nor gossip. */
+/** Drops every message that would show these nodes a newer map: changes, whole maps and gossip. */
 function keepOld(s: ClusterScenario, nodes: readonly SimNode[]): void {
   s.cluster.network.watch = ({ to, message }) => {
     const isNews = message.subject.startsWith('_kv.sim.mapchange') || message.subject.startsWith('_kv.sim.gossip');
@@ -16,7 +16,7 @@ function keepOld(s: ClusterScenario, nodes: readonly SimNode[]): void {
 }
 
 test(
-  'a leader that has missed a move does not take it back: 2 nodes with the old map, one leading, one whose replica went',
+  'a leader that missed a move does not undo it, even if the node that lost its replica has the old map too',
   clusterScenario({ founders: 4, shards: 4, management: { downAfterMs: 600_000 } }, async (t, s) => {
     await s.begin();
     await s.fill(20);
@@ -24,7 +24,7 @@ test(
     const shard = s.map.shards.find((one) => !homesOf(one).includes(manager.id));
     if (shard === undefined) throw new Error('every shard has a replica beside the manager');
     const [first, second, third] = homesOf(shard).map((id) => s.node(id)) as [SimNode, SimNode, SimNode];
-    // Every node has asked the manager for its map, and asks no more.
+    // Wait until every node has finished fetching the map from the manager.
     await s.run(1000);
     keepOld(s, [second, third]);
     const { epoch } = s.map;

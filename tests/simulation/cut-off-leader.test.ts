@@ -1,13 +1,14 @@
 /**
- * Goal: the build `read-without-quorum` does what it is there for: a leader that is cut off goes on answering reads, with what
- * it had, for as long as a client reaches it. Method: a story in the simulated world, with that bug switched on.
+ * Goal: the mutant `read-without-quorum` works as intended: a partitioned leader keeps serving stale reads while a
+ * client can reach it.
+ * Method: a simulated scenario with that mutant enabled.
  */
 import test from '#ava';
 import { quorumMutants } from './quorum-mutants.js';
 import { scenario } from './scenario.js';
 import { scenarioBucket } from './scenario-client.js';
 
-test('a cut-off leader that reads without a quorum serves what was replaced 20 s ago, at both levels', async (t) => {
+test('a partitioned leader that reads without a quorum serves a value overwritten 20 s ago, at both levels', async (t) => {
   t.teardown(quorumMutants['read-without-quorum']());
   await scenario({}, async (_, s) => {
     const beside = s.newClient('c2');
@@ -18,7 +19,7 @@ test('a cut-off leader that reads without a quorum serves what was replaced 20 s
     await s.put('a', 'new');
     await s.run(20_000);
     for (const consistency of ['linearizable', 'lease'] as const) {
-      // Not part of the history: it is wrong.
+      // This read is stale, so it stays out of the checked history.
       const found = await s.wait(beside.raw.lookUp(scenarioBucket, 'a', { consistency }));
       t.is(found.item?.value.toString(), 'old');
       t.false(found.maybeStale);

@@ -1,6 +1,7 @@
 /**
- * Goal: a replica whose log is damaged, or that is given up, is rebuilt from its leader under a new id, whatever happens
- * in the middle of it; nothing that was acknowledged is lost. Method: stories in the simulated world (`scenario.ts`).
+ * Goal: a replica that is discarded, or whose log is damaged, is rebuilt from its leader under a new id, whatever fails
+ * meanwhile. No acknowledged write is lost.
+ * Method: simulated scenarios (`scenario.ts`).
  */
 import test from '#ava';
 import type { ReplicaId, ShardId } from '../../src/base/index.js';
@@ -29,7 +30,7 @@ const untilRebuilt = (s: Scenario, node: SimNode, before: ReplicaId, shardId: Sh
     `a new replica on ${node.id} votes`,
   );
 
-/** Stops a node, flips bits in its log at these shares of it, and starts it again. */
+/** Stops a node, flips bits at these fractions of its log, and restarts it. */
 function damage(node: SimNode, shares: readonly number[]): void {
   node.crash(true);
   for (const share of shares) if (!node.machine.flipBit(share)) throw new Error('the log is empty');
@@ -63,7 +64,8 @@ test(
       for (const shardId of s.shardIds) {
         await s.put(s.keyOf(shardId), `${step}`);
       }
-      // Everywhere, the leader of the joint state included: two losses at once would be more than a majority bears.
+      // Wait for every node, including the leader of the joint configuration: a majority does not survive two losses at
+      // once.
       const isWholeAgain = (): boolean => s.nodes.every((one) => isWhole(one));
       await s.until(isWholeAgain, 15_000, 'the cluster is whole again');
     }
@@ -72,7 +74,7 @@ test(
 );
 
 test(
-  'two shards of one node are damaged at once: both are rebuilt, the third is led meanwhile',
+  'two damaged shards of one node are both rebuilt, and the third has a leader meanwhile',
   scenario({ ...options, shards: 3 }, async (t, s) => {
     for (const shardId of s.shardIds) await s.fill(15, 200, 'filler', shardId);
     const [node] = s.nodes;
@@ -88,7 +90,7 @@ test(
 );
 
 test(
-  'two shards are given up on two of 3 nodes at once: both are rebuilt while writes go on',
+  'two shards discarded on two of 3 nodes at once are both rebuilt while writes continue',
   scenario({ ...options, shards: 2 }, async (t, s) => {
     const [first, second] = s.shardIds as [ShardId, ShardId];
     for (const shardId of s.shardIds) await s.fill(10, 200, 'filler', shardId);
@@ -104,7 +106,7 @@ test(
   }),
 );
 
-/** Points of a rebuild at which the node that is rebuilt dies; each calls `dies` once it is reached. */
+/** The points of a rebuild at which the rebuilding node crashes. Each calls `dies` when it is reached. */
 const points: Readonly<Record<string, (s: Scenario, node: SimNode, dies: () => void) => void>> = {
   'after it asked its leader': (s, node, dies) => {
     const stop = s.traffic.lose(({ from, message }) => {
@@ -169,7 +171,7 @@ for (const [point, arm] of Object.entries(points)) {
 }
 
 test(
-  'a node is rebuilt and dies again and again, each time a little later: it completes once it may live',
+  'a rebuild completes after its node has crashed repeatedly, a little later each time',
   scenario(options, async (t, s) => {
     await s.fill(30, 200);
     const node = s.follower();
@@ -202,7 +204,7 @@ test(
 );
 
 test(
-  'the leader of 3 replicas dies in the middle of a rebuild: nobody leads without it, and it completes when it is back',
+  'the leader of 3 replicas dies during a rebuild: the shard has no leader until it returns, and then the rebuild completes',
   scenario(options, async (t, s) => {
     await s.fill(30, 200);
     const leader = s.leader();
@@ -211,7 +213,7 @@ test(
     s.when('began a new replica', () => leader.crash(true));
     damage(node, [0.5]);
     await s.until(() => !leader.isUp, 5000, 'the leader dies');
-    // What the damaged replica held is gone: the one sound replica left is no majority.
+    // The damaged replica's data is gone, and the one healthy replica is not a majority.
     await s.run(5000);
     t.is(s.leaderOf(s.shard), undefined);
     leader.start();

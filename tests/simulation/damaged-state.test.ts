@@ -1,6 +1,8 @@
 /**
- * Goal: what is damaged in the engine of one node is answered by the others, spreads to nobody, and is replaced by a copy of what is good.
- * Method: stories in the simulated world, where a bit of a stored value flips as on a real disk: iterators show it, look-ups fail.
+ * Goal: data that is corrupt in one node's engine is served by the other replicas, never spreads, and is replaced by a
+ * good copy.
+ * Method: simulated scenarios flip a bit of a stored value. As on a real disk, iterators return the damaged value and
+ * lookups fail.
  */
 import test from '#ava';
 import { type BucketId, isRingraftError, type ShardId } from '../../src/base/index.js';
@@ -14,7 +16,7 @@ import type { SimNode } from './sim-node.js';
 const level = 2;
 const engineKey = (key: string): Buffer => dataKey(1 as BucketId, ringHash(Buffer.from(key)), Buffer.from(key));
 
-/** The node comes back with nothing in memory, and a bit of this value is another one on its disk. */
+/** Restarts the node with empty caches and with one bit of this value flipped on its disk. */
 async function damage(s: Scenario, node: SimNode, key: string): Promise<void> {
   await s.run(1000);
   node.crash(false);
@@ -23,7 +25,7 @@ async function damage(s: Scenario, node: SimNode, key: string): Promise<void> {
   await s.until(() => node.isServing, 5000, 'it is back');
 }
 
-/** A key before all others in the engine: a start reads the first one of each bucket. */
+/** A key that sorts first in the engine, because startup reads the first key of each bucket. */
 function firstKey(): string {
   const keys = Array.from({ length: 5000 }, (_, at) => `first-${at}`);
   return keys.reduce((least, key) => (ringHash(Buffer.from(key)) < ringHash(Buffer.from(least)) ? key : least));
@@ -57,7 +59,7 @@ test(
 );
 
 test(
-  'while many read at once, everybody gets the value that the leader cannot read',
+  'concurrent readers all get the value that the leader cannot read',
   scenario({ level }, async (t, s) => {
     const node = s.leader();
     await s.put(firstKey(), '');
@@ -65,7 +67,7 @@ test(
     await damage(s, node, 'a');
     await leadFrom(s, node);
     const reads: Promise<unknown>[] = [];
-    // Each has a round of heartbeats of its own: for the leader the others are always a few behind.
+    // Each read has its own heartbeat round, so the leader always sees the followers a few rounds behind.
     const readOn = (left: number): void => {
       if (left === 0) return;
       reads.push(s.client.raw.get(scenarioBucket, 'a').then((found) => found?.value.toString(), String));
@@ -80,7 +82,7 @@ test(
 );
 
 test(
-  'a damaged replica that is still needed votes and acknowledges, does not lead, and says what is wrong',
+  'a damaged replica that is still needed votes and acknowledges, does not lead, and reports the damage',
   scenario({ level }, async (t, s) => {
     const node = s.leader();
     const [other, third] = s.followers() as [SimNode, SimNode];
@@ -91,7 +93,7 @@ test(
     third.crash(false);
     t.is(await s.get('a'), 'good');
     await s.until(() => s.leaderOf(s.shard) === other, 3000, 'the healthy one leads');
-    // It is the preferred leader: it is asked again and again.
+    // As the preferred leader, it is repeatedly asked to lead.
     await s.run(15_000);
     t.is(s.leaderOf(s.shard), other);
     await s.put('b', 'on disk of both');
@@ -107,7 +109,7 @@ test(
   }),
 );
 
-test('where a replica is the only one, good keys are served and the damaged one is CORRUPT and did not happen', async (t) => {
+test('a sole replica serves its good keys, and fails on the damaged one with CORRUPT and "did not happen"', async (t) => {
   const body = scenario({ level, nodes: 1, seeds: [1] }, async (_, s) => {
     const [node] = s.nodes as [SimNode];
     await s.put(firstKey(), '');
@@ -122,7 +124,7 @@ test('where a replica is the only one, good keys are served and the damaged one 
     t.is(await s.get('c'), 'new');
     const page = await t.throwsAsync(() => s.wait(collect(s)));
     t.true(isRingraftError(page, 'CORRUPT'));
-    // Written anew it is whole.
+    // Overwriting repairs the key.
     await s.put('b', 'good');
     t.is(await s.get('b'), 'good');
   });

@@ -1,6 +1,7 @@
 /**
- * Goal: a client that is told that its write did not happen can rely on that, also when the request arrived twice. Method: the leader is
- * paused between proposing a write and committing it. When it resumes it learns of its successor, and gets the duplicate in the same turn.
+ * Goal: "the write did not happen" is reliable even if the request arrived twice.
+ * Method: the leader is paused between proposing and committing a write. When it resumes, it learns of its successor
+ * and receives the duplicate in the same turn.
  */
 import test from '#ava';
 import {

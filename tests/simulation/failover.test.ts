@@ -1,13 +1,14 @@
 /**
- * Goal: a shard whose leader is gone takes writes again soon, and no leader is replaced while its lease may hold.
- * Method: stories in the simulated world (`scenario.ts`); NATS says at once, later or never that nobody listens.
+ * Goal: a shard soon accepts writes again after losing its leader, and no leader is replaced while its lease may be
+ * valid.
+ * Method: simulated scenarios (`scenario.ts`) in which NATS reports "no responders" at once, later or never.
  */
 import test from '#ava';
 import { scenario } from './scenario.js';
 import { scenarioBucket } from './scenario-client.js';
 import type { SimNode } from './sim-node.js';
 
-/** A vote is withheld this long after the leader was heard; a lease ends sooner. */
+/** A follower withholds its vote for this long after hearing from the leader. A lease ends sooner. */
 const voteHoldMs = 200;
 const leaseMs = 150;
 
@@ -28,7 +29,7 @@ for (const [fault, power] of [
 }
 
 test(
-  'the leader of 16 shards is killed: every one of them takes a write again within 600 ms',
+  'the leader of 16 shards is killed: each accepts a write again within 600 ms',
   scenario({ shards: 16, seeds: [1, 2] }, async (t, s) => {
     const node = s.leader();
     node.crash(true);
@@ -50,7 +51,7 @@ test(
 );
 
 test(
-  'each of 3 leaders after the other is killed as soon as it leads: the shard comes back each time',
+  '3 successive leaders are killed as soon as they lead: the shard recovers each time',
   scenario({}, async (t, s) => {
     for (let n = 0; n < 6; n++) {
       const leader = s.leader();
@@ -65,7 +66,7 @@ test(
   }),
 );
 
-/** When the servers notice the cut; `never` is a network that swallows. */
+/** When the NATS servers notice the partition. `never` is a network that drops messages silently. */
 const notices = { 'at once': 0, 'after 50 ms': 50, 'after 400 ms': 400, never: Number.POSITIVE_INFINITY };
 
 for (const [when, noticedAfterMs] of Object.entries(notices)) {
@@ -81,7 +82,7 @@ for (const [when, noticedAfterMs] of Object.entries(notices)) {
       const heardMs = s.world.nowMs;
       s.cut([old.id, 'c2'], [...others.map(({ id }) => id), 'c1'], noticedAfterMs);
 
-      // The client beside the old leader reads on by its lease; every answer becomes part of the history.
+      // The client beside the old leader continues with lease reads. Every response is part of the checked history.
       let served = 0;
       let isOver = false;
       let lastServedMs = 0;
@@ -109,7 +110,7 @@ for (const [when, noticedAfterMs] of Object.entries(notices)) {
       t.true(served > 0, 'the lease was used');
       t.true(lastServedMs < electedMs, `served until ${lastServedMs}, a successor at ${electedMs}`);
       t.true(lastServedMs - heardMs < voteHoldMs);
-      // 50 ms of heartbeats may lie between what the followers heard last and the cut.
+      // The followers' last heartbeat may precede the partition by 50 ms.
       t.true(electedMs - heardMs > leaseMs - 50, `${electedMs - heardMs} ms`);
       if (noticedAfterMs === 0) t.true(electedMs - heardMs < 600, 'and it does not take long');
     }),
@@ -117,7 +118,7 @@ for (const [when, noticedAfterMs] of Object.entries(notices)) {
 }
 
 test(
-  'the leader is hidden from one follower for 30 ms, and NATS says so: no election, no lost lease',
+  'one follower loses the leader for 30 ms and NATS reports it: no election, no lost lease',
   scenario({ seeds: [1, 2, 3, 4] }, async (t, s) => {
     await s.put('a', '1');
     const leader = s.leader();
@@ -132,7 +133,7 @@ test(
 );
 
 test(
-  'a follower cut off from the leader alone keeps asking and never deposes it, for 20 s',
+  'a follower partitioned from only the leader keeps campaigning for 20 s and never deposes it',
   scenario({}, async (t, s) => {
     await s.put('a', '1');
     const leader = s.leader();
@@ -148,7 +149,7 @@ test(
 );
 
 test(
-  'a leader paused for longer than its lease, as by SIGSTOP, serves no stale lease read when it goes on',
+  'a leader paused for longer than its lease, as by SIGSTOP, serves no stale lease read when it resumes',
   scenario({ seeds: [1, 2, 3, 4] }, async (t, s) => {
     await s.put('a', 'old');
     const old = s.leader();
@@ -165,7 +166,7 @@ test(
 );
 
 test(
-  'leadership is handed over under load: nobody waits for 100 ms, and every lease read is current',
+  'leadership transfers under load: no request waits 100 ms, and every lease read is current',
   scenario({}, async (t, s) => {
     const work = s.startWorkload({ leaseShare: 1, concurrency: 4, thinkMs: 5 });
     await s.run(500);
@@ -191,7 +192,7 @@ test(
     await s.run(200);
     const old = s.leader();
     const others = s.followers();
-    // Acknowledged, and before the others hear that it is committed its leader is gone.
+    // The write is acknowledged, and its leader dies before the followers learn of the commit.
     await s.put('a', 'new');
     old.crash(true);
     s.when('became leader', () => {
@@ -206,7 +207,7 @@ test(
 );
 
 test(
-  'a leader that hears of no majority answers for what it has proposed in the moment in which it steps down',
+  'a leader that loses its quorum responds to its pending proposals as soon as it steps down',
   scenario({}, async (t, s) => {
     const beside = s.newClient('c2');
     await s.wait(beside.connect());

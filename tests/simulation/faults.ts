@@ -1,6 +1,6 @@
 /**
- * What goes wrong in a run: a list of faults, drawn from the seed, each with its time and duration. The list is data, so
- * that a failing run can be repeated with fewer of them.
+ * The fault schedule of a run: faults drawn from the seed, each with a start time and a duration. The schedule is data,
+ * so that a failing run can be repeated with fewer faults.
  */
 import type { World } from './world.js';
 
@@ -30,7 +30,7 @@ export const faultKinds = [
   'transfer',
   'membership',
 ] as const;
-/** What happens to a cluster that manages itself: orders of its administrator, and what they are there for. */
+/** The faults of a self-managed cluster: admin commands, and the events that call for them. */
 export const clusterKinds = [
   'join',
   'drain',
@@ -44,11 +44,11 @@ export const clusterKinds = [
   'lose-disk',
   'update',
 ] as const;
-/** The same where shards are split. */
+/** The admin commands that split shards. */
 export const splitKinds = ['split', 'grow'] as const;
-/** Drawn only where they are asked for. */
+/** Drawn only on request. */
 export const furtherKinds = ['set-replication', 'lost-answers'] as const;
-/** What the operator does in the simulation of the whole store (`store/operator.ts`). */
+/** The operator's actions in the whole-store simulation (`store/operator.ts`). */
 export const actionKinds = [
   'configure',
   'change-index',
@@ -77,13 +77,13 @@ export type Fault = {
   readonly kind: FaultKind;
   readonly atMs: number;
   readonly forMs: number;
-  /** Which nodes, by position; what each kind makes of it stands in `injection.ts`. */
+  /** The affected nodes, by position. `injection.ts` defines how each kind uses them. */
   readonly nodes: readonly number[];
-  /** Whether a leader of that moment comes first instead. */
+  /** Whether a current leader takes the place of the first node. */
   readonly atLeader: boolean;
-  /** Drawn for the kind to use as it likes, of [0, 1). */
+  /** A random number in [0, 1) that each kind interprets in its own way. */
   readonly strength: number;
-  /** It happens in the second cluster, which has the mirrors. */
+  /** Whether the fault hits the second cluster, which has the mirrors. */
   readonly isAtMirror?: boolean;
 };
 
@@ -138,7 +138,7 @@ export type FaultPlan = {
   readonly kinds: readonly FaultKind[];
 };
 
-/** What shows only after an election or several. */
+/** These faults take effect only after one or more elections. */
 const isLong = (kind: FaultKind): boolean => kind === 'bridge' || kind === 'leader-crash';
 
 /** Draws the faults of a run. */
@@ -149,7 +149,7 @@ export function drawFaults(world: World, { untilMs, most, nodes, kinds }: FaultP
   const faults: Fault[] = [];
   let previousMs = 0;
   for (let i = 0; i < count; i++) {
-    // Troubles come together as often as alone.
+    // Half of the faults start close to another one.
     const isNear = i > 0 && world.chance(0.5);
     const atMs = isNear ? Math.min(untilMs, previousMs + world.between(0, 400)) : world.between(200, untilMs);
     previousMs = atMs;

@@ -1,5 +1,5 @@
 /**
- * Goal: a find of one value with a key prefix reads only the keys with that prefix, and gives what a filter would.
+ * Goal: a find by value with a key prefix reads only the keys with that prefix, and returns what a filter would.
  * Method: the bounds of the scan requests that reach the nodes are compared with the prefix.
  */
 import test from '#ava';
@@ -14,7 +14,7 @@ const scanSubjects = ['n1', 'n2', 'n3'].map((id) => scanSubject('sim', nodeId(id
 const keys = ['asia.1', 'eu', 'eu.1', 'eu.2', 'eu.3', 'eu/', 'us.1'];
 
 test(
-  'a find of one value asks only for the keys with its prefix',
+  'a find by value scans only the keys with its prefix',
   clusterScenario({ shards: 2, seeds: [1] }, async (t, s) => {
     await s.begin();
     await s.ask({ op: 'createBucket', name });

@@ -1,6 +1,7 @@
 /**
- * Goal: where all nodes of a cluster start at once, every shard is led where it should be, at once, and nobody has to hand
- * leadership over afterwards. Method: stories in the simulated world (`scenario.ts`), twelve shards on three nodes.
+ * Goal: when all nodes start together, each shard elects its preferred leader at once, and no leadership transfer is
+ * needed.
+ * Method: simulated scenarios (`scenario.ts`) with twelve shards on three nodes.
  */
 import test from '#ava';
 import { type Scenario, scenario } from './scenario.js';
@@ -12,9 +13,9 @@ const yieldedMs = 500;
 const areAllLed = (s: Scenario): boolean => s.shardIds.every((shardId) => s.leaderOf(shardId) !== undefined);
 
 test(
-  'all nodes start at once: the first leader of every shard is the one that it should have',
+  'all nodes start at once: the first leader of every shard is its preferred leader',
   scenario({ shards }, async (t, s) => {
-    // `begin` waited for that, so an election more would have been one for nothing.
+    // `begin` waited for the preferred leaders, so any further election was wasted.
     t.is(s.checks.elections, shards);
     t.is(s.logged('handing leadership over'), 0);
     for (const node of s.nodes) node.crash(true);
@@ -28,7 +29,7 @@ test(
 );
 
 test(
-  'all nodes start but one: its shards are led by others soon after those had left it the first word',
+  'all nodes but one start: the others lead its shards soon after its head start ends',
   scenario({ shards }, async (t, s) => {
     const [missing, ...others] = s.nodes;
     for (const node of s.nodes) node.crash(true);
@@ -41,7 +42,7 @@ test(
 );
 
 test(
-  'one node starts again while the others lead: it deposes nobody, and gets its shards back one by one',
+  'a restarted node deposes no leader, and gets its shards back one by one',
   scenario({ shards }, async (t, s) => {
     const [node] = s.nodes;
     if (node === undefined) throw new Error('there are nodes');

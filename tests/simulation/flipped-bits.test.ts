@@ -1,6 +1,7 @@
 /**
- * Goal: a bit that the simulated disk flips is one that the log promises to find: never in its last write, also where segments were
- * other ones before. Method: a real log on such a disk, of as many segments as it takes; each flip is of its own, near the end.
+ * Goal: the simulated disk flips only bits that the log promises to detect: never in the last write, even in reused
+ * segments.
+ * Method: a real log with several segments on such a disk. Each flip is tried separately, near the end of the log.
  */
 import test from '#ava';
 import { replicaId } from '../../src/base/index.js';
@@ -13,7 +14,7 @@ import { World } from './world.js';
 const group = shard(1);
 const segmentBytes = 4096;
 
-/** A log of so many writes on a machine that then loses power; what is in its newest segments, oldest first. */
+/** Makes this many log writes and cuts the power. Returns the contents of the newest segments, oldest first. */
 async function written(seed: number, writes: number) {
   const world = new World(seed);
   const machine = new Machine(world);
@@ -50,7 +51,7 @@ async function written(seed: number, writes: number) {
   return { machine, reused, reopened };
 }
 
-test('every flipped bit is found, and without one the log has all that was written', async (t) => {
+test('every flipped bit is detected, and an undamaged log has all its writes', async (t) => {
   let reused = 0;
   for (let writes = 60; writes < 140; writes++) {
     const log = await written(writes, writes);

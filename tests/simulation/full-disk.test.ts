@@ -1,12 +1,12 @@
 /**
- * Goal: a disk without room loses nothing and takes no reads away; with room again everything goes on by itself.
- * Method: stories in the simulated world (`scenario.ts`); new files of the log cannot be made while a disk is full.
+ * Goal: a full disk loses no data and keeps serving reads, and the node recovers by itself once there is free space.
+ * Method: simulated scenarios (`scenario.ts`) in which a full disk cannot create log files.
  */
 import test from '#ava';
 import { scenario } from './scenario.js';
 import { scenarioBucket } from './scenario-client.js';
 
-/** Segments small enough for the disk to be asked for room now and then. */
+/** Segments are so small that the log regularly needs new disk space. */
 const options = { segmentBytes: 16 * 1024, limits: { diskStallMs: 2000 } };
 
 test(
@@ -26,7 +26,7 @@ test(
       );
     }
     t.like(refusal, { code: 'DISK_FULL', happened: 'no' }, `after ${acknowledged} writes`);
-    // Beside the history, which knows no deletes.
+    // Bypass the checked history, which does not model deletes.
     const { raw } = s.client;
     t.is((await s.wait(raw.delete(scenarioBucket, 'gone'))).found, true);
     t.is(await s.wait(raw.get(scenarioBucket, 'gone')), undefined);
@@ -109,7 +109,7 @@ test(
 );
 
 test(
-  'a follower whose log has no room gathers little of what others commit, and catches up later',
+  'a follower whose log disk is full buffers few new entries, and catches up later',
   scenario(options, async (t, s) => {
     const node = s.follower();
     const { raft } = s.group(node, s.shard);
@@ -117,7 +117,7 @@ test(
     node.machine.weather.isFull = true;
     await s.fill(200, 2000);
     await s.run(3000);
-    // Two segments that it had, and half of another.
+    // At most the two segments that it had, and half of another.
     t.true(raft.lastIndex - before <= 20, `${raft.lastIndex - before} entries`);
     node.machine.weather.isFull = false;
     await s.until(() => raft.appliedIndex === s.group(s.leader(), s.shard).raft.appliedIndex, 5000, 'it catches up');
@@ -125,7 +125,7 @@ test(
 );
 
 test(
-  'an entry of a shard without a majority stays, and does not keep all that other shards log after it',
+  'an entry of a shard without a majority is kept without pinning all later entries of other shards',
   scenario({ ...options, shards: 2, limits: { trimEveryBytes: 10_000 } }, async (t, s) => {
     const [stuck = s.shard, busy] = s.shardIds;
     const node = s.leader(stuck);

@@ -1,6 +1,6 @@
 /**
- * Goal: a disk that does not answer takes its node out of the lead and out of nothing else (docs/pitfalls.md 36).
- * Method: stories in the simulated world (`scenario.ts`); writes of the log hang, everything else goes on.
+ * Goal: a hung disk costs its node the leadership and nothing else (docs/pitfalls.md 36).
+ * Method: simulated scenarios (`scenario.ts`) in which only log writes hang.
  */
 import test from '#ava';
 import { scenario } from './scenario.js';

@@ -25,7 +25,7 @@ function copyOf<T>(value: T): T {
   return (value instanceof Map ? new Map(entries) : Object.fromEntries(entries)) as T;
 }
 
-/** The result gives the collections their present contents again, any number of times. */
+/** Returns a function that restores the present contents of the collections, any number of times. */
 export function imageOf(collections: readonly Collection[]): () => void {
   const copies = copyOf(collections);
   return () => {

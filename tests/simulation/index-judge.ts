@@ -1,6 +1,6 @@
 /**
- * Whether indexes and data agree, on every node: after each entry of the log that is applied, in memory and the engine together; and after each
- * batch that the engine writes, in the engine alone, since that is what a crash leaves.
+ * Checks on every node that secondary indexes match the data. After each applied entry it checks memory and engine
+ * together. After each engine batch it checks the engine alone, since that is what survives a crash.
  */
 import { type BucketId, newestFeatureLevel, type ShardId } from '../../src/base/index.js';
 import { LocalMap } from '../../src/node/multiraft/index.js';
@@ -32,7 +32,7 @@ const systemTag = 0x73;
 const keptMark = 0x2b;
 const isFieldKey = (key: Buffer): boolean => key[0] === allFieldKeys.gte[0] && key.length > placeAt;
 
-/** How far each index of a shard is built: undefined, wholly. */
+/** The backfill position of each index of a shard. Undefined means fully built. */
 type Built = ReadonlyMap<number, Buffer | undefined>;
 type Pairs = ReadonlyMap<string, Buffer>;
 
@@ -41,7 +41,7 @@ export class IndexJudge {
   private readonly known: KnownIndexes;
 
   constructor(
-    /** All that there are in the run. */
+    /** All buckets with indexes in the run. */
     indexed: readonly MapBucket[],
     private readonly arcOf: (shardId: ShardId) => Arc,
   ) {
@@ -51,7 +51,7 @@ export class IndexJudge {
     }
   }
 
-  /** Stands between a node and the engine: looks at what every batch leaves. */
+  /** Wraps a node's engine to check the state after every batch. */
   watchEngine(node: SimNode, engine: Engine): Engine {
     return {
       ...engine,
@@ -77,7 +77,7 @@ export class IndexJudge {
     if (machine.engine.isDamaged) return;
     this.counts.batches++;
     const pairs = machine.engine.dump();
-    // What is left of a dropped one goes as it comes.
+    // The entries of a dropped index are removed gradually, so they are not checked.
     const kept = new Set(
       pairs.flatMap(([key, value]) =>
         key[0] === allFieldKeys.gte[0] && key.length === placeAt && value[0] === keptMark
@@ -98,7 +98,7 @@ export class IndexJudge {
     }
   }
 
-  /** An entry was applied, and nothing after it. */
+  /** Called right after an entry is applied, before the next one. */
   onApplied({ id, machine }: SimNode, store: StateMachine, shardId: ShardId): void {
     const shard = (Reflect.get(store, 'shards') as ReadonlyMap<ShardId, ShardState>).get(shardId);
     if (shard?.indexes === undefined || machine.engine.isDamaged) return;
@@ -123,7 +123,7 @@ export class IndexJudge {
     this.compare(`${id}: memory, after entry ${shard.appliedIndex}`, shardId, built, all);
   }
 
-  /** Those of the engine, and those that it does not show yet. */
+  /** The keys in the engine, and those not yet written to it. */
   private *keysOf(pairs: Pairs, store: StateMachine): Generator<readonly [BucketId, Buffer]> {
     for (const name of pairs.keys()) {
       const key = Buffer.from(name, 'latin1');
@@ -165,7 +165,7 @@ export class IndexJudge {
   }
 }
 
-/** What nodes have of a run in which one index stays, one goes and one comes. */
+/** The node parts for a run in which one index stays, one is dropped and one is created. */
 export function indexedParts(
   world: World,
   begun: ClusterMap,

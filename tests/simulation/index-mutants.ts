@@ -1,8 +1,8 @@
-/** A bug that indexes could have, switched on by name; see `mutants.ts`. */
+/** A mutant of secondary indexes; see `mutants.ts`. */
 import type { Engine, EngineBatch } from '../../src/storage/engine/index.js';
 import { allFieldKeys } from '../../src/storage/state-machine/indexes/field-keys.js';
 
-/** What the engine is to become, so that `mutants.ts` can put it in place. */
+/** The engine wrapper that `mutants.ts` installs. */
 export const entriesLater = (engine: Engine): Engine => ({
   ...engine,
   batch: (): EngineBatch => {

@@ -1,4 +1,4 @@
-/** Carries faults out: what each kind does to the world, and how it ends. */
+/** Fault injection: what each kind of fault does to the simulated world, and how it ends. */
 import { assertNever } from '../../src/base/index.js';
 import { type Fault, type FaultKind, isAction } from './faults.js';
 import type { Network } from './network.js';
@@ -6,9 +6,9 @@ import { fairWeather } from './sim-disk.js';
 import type { SimNode } from './sim-node.js';
 import type { World } from './world.js';
 
-/** From half a day back to half a day ahead: longer than anything is remembered for. */
+/** The range of clock jumps, from half a day back to half a day ahead. That exceeds every retention period. */
 const maxJumpMs = 86_400_000;
-/** What a disk has left that is full but for a node's reserve. */
+/** The free space of a disk that is full except for the node's reserve. */
 const reserveLeftBytes = 4096;
 
 /** Whether a value on the node's disk is damaged, or its replicas are known to be. */
@@ -21,25 +21,25 @@ export type InjectionParts = {
   readonly nodes: readonly SimNode[];
   readonly clients: readonly string[];
   readonly trace: (node: string, what: string, fields?: Readonly<Record<string, unknown>>) => void;
-  /** Whether a node may lose what it holds: everything stands on the others as well. */
+  /** Whether a node may lose its data, because the other nodes have all of it. */
   readonly mayLose: (node: SimNode) => boolean;
-  /** What this node held may be gone. */
+  /** Called when this node's data may be lost. */
   readonly onLost: (node: SimNode) => void;
-  /** Changes the membership of a shard; whether a change was begun. */
+  /** Changes the membership of a shard. Returns whether a change started. */
   readonly changeMembership: (fault: Fault) => boolean;
-  /** One of `clusterKinds`: begins it and says how it ends; undefined when there was nothing to do it to. */
+  /** Starts a fault of `clusterKinds`. Returns the function that ends it, or undefined if it had no target. */
   readonly onCluster?: (fault: Fault) => (() => void) | undefined;
 };
 
 export class Injection {
   readonly injected = new Map<FaultKind, number>();
   private over = false;
-  /** Faults under way that kill whoever is elected. */
+  /** The number of active faults that kill each newly elected leader. */
   private leaderCrashes = 0;
 
   constructor(private readonly parts: InjectionParts) {}
 
-  /** Schedules everything. */
+  /** Schedules the faults. */
   plan(faults: readonly Fault[]): void {
     for (const fault of faults) {
       this.parts.world.at(fault.atMs, () => {
@@ -60,7 +60,7 @@ export class Injection {
     }
   }
 
-  /** Everything is put right and every node runs. */
+  /** Ends all faults and starts every node. */
   heal(): void {
     this.over = true;
     const { network, nodes } = this.parts;
@@ -77,7 +77,7 @@ export class Injection {
     }
   }
 
-  /** The fault as it is now that leaders are known. */
+  /** Resolves the fault's target, now that the leaders are known. */
   private aimed(fault: Fault): Fault {
     const leaders = fault.nodes.filter((at) =>
       [...(this.parts.nodes[at]?.host?.replicas() ?? [])].some(({ raft }) => raft.isLeader),
@@ -89,8 +89,8 @@ export class Injection {
   }
 
   /**
-   * Somebody was elected: the ill-fated ones die of it, some at once, some after a while in which nobody but clients
-   * hears of them, so that their logs end in entries that no one else has (Raft Figure 8).
+   * Called at each election. Doomed leaders crash, some at once and some after a period in which only clients reach
+   * them, so that their logs end in entries that no other replica has (Raft Figure 8).
    */
   onElection(name: string): void {
     const node = this.parts.nodes.find(({ id }) => id === name);
@@ -118,7 +118,7 @@ export class Injection {
     return this.parts.nodes[fault.nodes[at] as number] as SimNode;
   }
 
-  /** Begins the fault; returns how it ends, or undefined when there was nothing to do it to. */
+  /** Starts the fault. Returns the function that ends it, or undefined if it had no target. */
   private begin(drawn: Fault): (() => void) | undefined {
     const fault = this.aimed(drawn);
     if (isAction(fault.kind)) return undefined;
@@ -150,7 +150,7 @@ export class Injection {
           weather.jitterMs = 0;
         };
       case 'partition': {
-        // A minority on one side, sometimes with a client; clients are somewhere.
+        // One side has a minority of the nodes, and sometimes a client.
         const size = 1 + Math.floor(strength * (nodes.length / 2));
         const side = new Set(fault.nodes.slice(0, size).map((at) => (nodes[at] as SimNode).id as string));
         for (const [at, client] of clients.entries()) if ((Math.floor(strength * 8) >> at) % 2 === 1) side.add(client);
@@ -161,7 +161,7 @@ export class Injection {
         return this.cutAll((from, to) => (from === first.id && to === other) || (from === other && to === first.id));
       }
       case 'one-way': {
-        // Deaf to everyone, mute to everyone, or one direction of one link.
+        // The node receives nothing, or sends nothing, or one link fails in one direction.
         const { id } = first;
         const other = this.node(fault, 1).id;
         if (strength < 0.4) return this.cutAll((from, to) => to === id && !clients.includes(from));
@@ -171,7 +171,7 @@ export class Injection {
       case 'lost-answers':
         return this.cutAll((_from, to) => clients.includes(to));
       case 'bridge': {
-        // The first node sees everybody, the others only one half of the rest.
+        // The first node reaches all nodes. The others reach only their own half of the rest.
         const side = new Map(
           fault.nodes.map((at, order) => [(nodes[at] as SimNode).id as string, order === 0 ? 0 : 1 + (order % 2)]),
         );
@@ -212,9 +212,9 @@ export class Injection {
         this.parts.onLost(first);
         return () => first.start();
       case 'damaged-value':
-        // Of each value a majority stays good: the next one is damaged when this one is replaced.
+        // A majority of each value stays intact: the next replica is damaged only after this one is replaced.
         if (!this.parts.mayLose(first) || nodes.some(isDamaged) || !first.machine.damageValues()) return undefined;
-        // What is in memory still is not looked for on the disk; what another replica is copied from is.
+        // Cached values are not read from disk, so force disk reads by a snapshot transfer or a restart.
         if (strength >= 0.3)
           this.parts.changeMembership({ ...fault, nodes: fault.nodes.slice(1), strength: strength / 2 });
         else if (first.isUp) {
@@ -231,7 +231,7 @@ export class Injection {
         first.machine.weather.hangsUntilMs = this.parts.world.nowMs + fault.forMs;
         return () => {};
       case 'full-disk':
-        // Somebody else has filled it, into the reserve of the node.
+        // Another program has filled the disk, including part of the node's reserve.
         Object.assign(first.machine.weather, { isFull: true, leftBytes: reserveLeftBytes });
         void first.room?.look();
         return () => {
@@ -245,7 +245,7 @@ export class Injection {
         };
       case 'clock-drift': {
         first.life?.settleClock();
-        // Two clocks may differ by this much and leases still hold: 200 ms of silence against 150 ms of lease.
+        // Leases stay safe under this much drift: votes are withheld for 200 ms, and a lease lasts 150 ms.
         first.clockFault.rate = 0.9 + 0.2 * strength;
         return () => {
           first.life?.settleClock();
@@ -301,7 +301,10 @@ export class Injection {
     }
   }
 
-  /** Cuts every link the rule names; the servers notice at once, later, or not before it is over. */
+  /**
+   * Cuts every link that the predicate selects. The NATS servers notice at once, later, or not before the partition
+   * heals.
+   */
   private cutAll(isCut: (from: string, to: string) => boolean): () => void {
     const { network, nodes, clients, world } = this.parts;
     const everyone = [...nodes.map(({ id }) => id as string), ...clients];

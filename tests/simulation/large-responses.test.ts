@@ -66,7 +66,7 @@ test(
 );
 
 test(
-  'a history that finds no space in a batch does not take the outcomes of writes with it',
+  'a history result that does not fit into a batch response does not drop the outcomes of writes',
   clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
     await s.begin();
     const api = startScenarioService(s);
@@ -82,7 +82,7 @@ test(
 );
 
 test(
-  'a getdel that was done is not called undone when it is repeated in a form that has no space for its value',
+  'a completed getdel is not reported as failed when it is repeated in an encoding too large for its value',
   clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
     await s.begin();
     const api = startScenarioService(s);

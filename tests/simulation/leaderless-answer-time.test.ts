@@ -11,7 +11,7 @@ import type { SimNode } from './sim-node.js';
 
 const maxAnswerMs = 2000;
 
-/** Each takes the node that is asked and the others, and returns what ends the fault. */
+/** Each fault takes the queried node and the other nodes, and returns the function that ends it. */
 const faults: Readonly<Record<string, (s: Scenario, asked: SimNode, others: readonly SimNode[]) => () => void>> = {
   'is cut off alone'(s, asked) {
     s.isolate([asked.id]);
@@ -43,7 +43,7 @@ for (const [name, inject] of Object.entries(faults)) {
         for (const kind of at % 2 === 0 ? [Put, Get, Put] : [Get, Put, Get]) {
           const value = kind === Put ? node.id : '';
           const { result, facts } = await askAt(s, node, { bucket: 'siblings', key: 'k', kind, value }, maxAnswerMs);
-          // A node that reaches no copy says so, and the client takes that for a key that is not there.
+          // A node that reaches no replica reports that, and the client treats the key as missing.
           const reachesNoCopy =
             kind === Get && result.code === codeNumber('NO_QUORUM') && facts?.isQuorumMissed === true;
           t.true(result.code === 0 || reachesNoCopy, `${node.id}, operation ${kind}: code ${result.code}`);

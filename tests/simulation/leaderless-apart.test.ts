@@ -1,6 +1,7 @@
 /**
- * Goal: a node that is cut off does not say that others have a write which changed nothing on it: they may have what was to be removed. Method:
- * simulated nodes, one of which is alone.
+ * Goal: a partitioned node does not report a write as replicated because it was a no-op locally: other replicas may
+ * hold what it should remove.
+ * Method: simulated nodes, one of them isolated.
  */
 import test from '#ava';
 import {
@@ -16,7 +17,7 @@ import {
 import { LeaderlessBench } from './leaderless-bench.js';
 import type { SimNode } from './sim-node.js';
 
-test('a removal of what is not here says that others were not asked', async (t) => {
+test('removing a locally missing value reports that other replicas were not reached', async (t) => {
   const bench = await LeaderlessBench.begin({ merge: 'set' });
   const [one, , alone] = bench.nodes as [SimNode, SimNode, SimNode];
   const remove = async (): Promise<{ readonly copies?: number; readonly isQuorumMissed?: boolean }> => {
@@ -31,9 +32,10 @@ test('a removal of what is not here says that others were not asked', async (t) 
   t.like(await remove(), { copies: 1, isQuorumMissed: true });
 });
 
-test('a removal whose read missed its quorum says so, although the partition heals before it is copied', async (t) => {
+test('a removal whose read missed its quorum reports that, although the partition heals before it is replicated', async (t) => {
   const member = { key: Buffer.from('tags'), value: Buffer.from('red') };
-  // The read goes to a replica that has just fallen silent. The other one is away then, and returns while the read waits.
+  // The read goes to a replica that has just gone silent. The other replica is unreachable then, and returns while the
+  // read waits.
   for (let phaseMs = 0; phaseMs < 1000; phaseMs += 50) {
     const bench = await LeaderlessBench.begin({ merge: 'set' });
     const [silent, returning, alone] = bench.nodes as [SimNode, SimNode, SimNode];

@@ -1,4 +1,4 @@
-/** A few simulated nodes with one leaderless bucket, for stories that are told step by step. */
+/** A few simulated nodes with one leaderless bucket, for step-by-step scenarios. */
 import { type BucketId, nodeId } from '../../src/base/index.js';
 import { foundingMap } from '../../src/node/cluster/index.js';
 import { initHash, ringHash } from '../../src/protocol/ring/index.js';
@@ -105,7 +105,7 @@ export class LeaderlessBench {
     if (!isSo()) throw new Error(`not within ${maxMs} ms\n${this.lines.slice(-20).join('\n')}`);
   }
 
-  /** Answers once they are all there. */
+  /** Returns the results once all have arrived. */
   async ask(node: SimNode, asked: readonly Partial<Operation>[]): Promise<readonly OperationResult[]> {
     const results = new Map<number, OperationResult>();
     const operations = asked.map((fields) =>
@@ -132,7 +132,7 @@ export class LeaderlessBench {
     return result?.found === true ? result.value.toString() : undefined;
   }
 
-  /** On how many nodes something is kept of the key. */
+  /** The number of nodes that store anything for the key. */
   holders(key: string): number {
     return this.nodes.filter(({ objects }) => {
       const found = objects?.getNow(benchBucket, Buffer.from(key), 0);
@@ -146,7 +146,7 @@ export class LeaderlessBench {
     return place >= arcStart && place < arcEnd;
   }
 
-  /** From all others; its NATS server notices that it is alone. */
+  /** Partitions the node from all others. Its NATS server notices the partition. */
   cutOff(node: SimNode): void {
     for (const { id } of this.nodes) {
       if (id === node.id) continue;
@@ -155,7 +155,7 @@ export class LeaderlessBench {
     }
   }
 
-  /** Whether the copies of each shard have the same events. */
+  /** Whether the replicas of each shard have seen the same dots. */
   get areEqual(): boolean {
     return this.map.shards.every(({ id }) => {
       const clocks = this.nodes.map((node) => copiesOf(node.host).get(id)?.copy.clock);

@@ -1,4 +1,4 @@
-/** Goal: what a node keeps and sends for watchers and for another site stays within its bounds. Method: `LeaderlessBench`. */
+/** Goal: what a node buffers and sends for watchers and for another site is bounded. Method: `LeaderlessBench`. */
 import test from '#ava';
 import { emptyBytes } from '../../src/base/index.js';
 import type { Found } from '../../src/node/leaderless/watching/watched-copies.js';
@@ -7,7 +7,7 @@ import { benchBucket, LeaderlessBench } from './leaderless-bench.js';
 import { copiesOf, leaderlessOf } from './leaderless-buckets.js';
 import type { SimNode } from './sim-node.js';
 
-test.serial('changes that are more than a message are told as forgotten, and not passed over in silence', async (t) => {
+test.serial('changes that exceed one message are reported as forgotten, not skipped silently', async (t) => {
   const bench = await LeaderlessBench.begin({ nodes: 5 });
   const shard = bench.map.shards[0] as (typeof bench.map.shards)[number];
   const stranger = bench.nodes.find(({ id }) => shard.replicas.every(({ nodeId }) => nodeId !== id)) as SimNode;
@@ -35,7 +35,7 @@ test.serial('changes that are more than a message are told as forgotten, and not
 });
 
 test.serial(
-  'deletions of a bucket that two sites write wait in no list of marks: nothing would take them from it',
+  'deletions in a two-site bucket are not queued for tombstone collection, which would never drain them',
   async (t) => {
     const marksAfterDeletion = async (isShared: boolean): Promise<number> => {
       const bench = await LeaderlessBench.begin({ merge: 'newest', isShared });

@@ -1,4 +1,4 @@
-/** Leaderless buckets in runs of the simulation: which there are, and what nodes hold of them. */
+/** The leaderless buckets of simulation runs, and accessors for the nodes' replicas of them. */
 import { type BucketId, newestFeatureLevel, type ShardId } from '../../src/base/index.js';
 import type { ClusterTime, Leaderless } from '../../src/node/leaderless/index.js';
 import type { StoredReplica } from '../../src/node/leaderless/replicas/stored-replica.js';
@@ -16,7 +16,7 @@ import type { World } from './world.js';
 
 const firstId = 11;
 
-/** With quorums as the seed says, and a bucket of maps with a TTL. */
+/** Draws the quorums from the seed, and adds a bucket of maps with a TTL. */
 export function drawBuckets(world: World): readonly MapBucket[] {
   const [writeQuorum, readQuorum] = [world.pick([1, 2, 2, 3]), world.pick([1, 2, 2])];
   const usual = bucketsWith(writeQuorum, readQuorum);
@@ -25,7 +25,7 @@ export function drawBuckets(world: World): readonly MapBucket[] {
   return [...usual, wholeBucket({ id, name: 'carts', mode: 'leaderless', merging, ttlMs: world.pick([400, 1500]) })];
 }
 
-/** One of each kind of merging, and one that is strict. */
+/** One bucket of each merge kind, and a strict one. */
 export function bucketsWith(writeQuorum: number, readQuorum: number): readonly MapBucket[] {
   const usual = mergeKinds.map((kind) => ({ name: kind, merging: { kind, writeQuorum, readQuorum, isStrict: false } }));
   const strict = {
@@ -37,14 +37,14 @@ export function bucketsWith(writeQuorum: number, readQuorum: number): readonly M
   );
 }
 
-/** Another site writes them as well, since the map of this epoch; they began with the first one. */
+/** Marks the buckets as created in epoch 1 and shared with another site since `epoch`. */
 export const sharedSince = (buckets: readonly MapBucket[], epoch: number): readonly MapBucket[] =>
   buckets.map(({ merging, ...bucket }) => ({
     ...bucket,
     ...(merging && { merging: { ...merging, since: 1, sharedSince: epoch } }),
   }));
 
-/** As an order, or a configuration, asks for them. */
+/** The buckets in the form that an admin command or a configuration uses. */
 export const wishesOf = (
   buckets: readonly MapBucket[],
 ): readonly ({ readonly name: string; readonly id: number } & BucketWish)[] =>
@@ -71,15 +71,15 @@ export const withBuckets = (map: ClusterMap, buckets: readonly MapBucket[]): Clu
   buckets: [...map.buckets, ...buckets],
 });
 
-/** The part of a node that has them; undefined: it is about to begin. */
+/** The node's leaderless subsystem, or undefined if it has not started yet. */
 export const leaderlessOf = (host: Host): Leaderless | undefined =>
   Reflect.get(host, 'leaderless') as Leaderless | undefined;
 
-/** The time that a node goes by. */
+/** The node's cluster time. */
 export const timeOf = (host: Host): ClusterTime =>
   (Reflect.get(host, 'parts') as { readonly clock: ClusterTime }).clock;
 
-/** The copies that a node holds, by shard. */
+/** The node's leaderless replicas, by shard. */
 export function copiesOf(host: Host | undefined): ReadonlyMap<ShardId, StoredReplica> {
   const part = host === undefined ? undefined : leaderlessOf(host);
   if (part === undefined) return new Map();
@@ -90,7 +90,9 @@ export function copiesOf(host: Host | undefined): ReadonlyMap<ShardId, StoredRep
 export const replicasAmong = (nodes: readonly SimNode[], shard: MapShard): readonly SimNode[] =>
   nodes.filter(({ id }) => shard.replicas.some(({ nodeId }) => nodeId === id));
 
-/** What copies have still to do until each is where it belongs, and all of a shard have had the same; undefined: nothing. */
+/**
+ * Describes what remains until every replica is on its node and each shard has converged. Undefined if nothing does.
+ */
 export function leftOfCopies({ shards }: ClusterMap, nodes: readonly SimNode[]): string | undefined {
   for (const shard of shards) {
     const homes = replicasAmong(nodes, shard);

@@ -1,6 +1,7 @@
 /**
- * Goal: where every node takes its time, as on a machine that has too much to do, answers come when the copies are there, and not once nobody
- * is left to be asked. Method: the simulated world, with messages that take long.
+ * Goal: when every node is slow, as on an overloaded machine, a request completes as soon as its quorum responds, not
+ * after all nodes were tried.
+ * Method: a simulated network with high latency.
  */
 import test from '#ava';
 import { OperationKind as K } from '../../src/protocol/wire/index.js';
@@ -9,11 +10,11 @@ import { scenario } from './scenario.js';
 
 const rounds = 30;
 const hopMs = 500;
-/** There and back. */
+/** One round trip. */
 const maxMs = 2 * hopMs;
 
 test(
-  'writes and reads take two messages, however slow these are',
+  'writes and reads take one round trip, however slow it is',
   scenario({ isLeaderless: true, nodes: 5, replicas: 3, level: 5, timeoutMs: 20_000 }, async (t, s) => {
     for (const node of s.nodes) await askAt(s, node, { bucket: 'siblings', key: 'k', kind: K.Put, value: 'first' });
     await copiesRest(s);

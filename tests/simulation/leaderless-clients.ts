@@ -1,6 +1,7 @@
 /**
- * Clients of leaderless buckets: a few hot keys, any node that runs, contexts that were read at one node and are given at another. Each read is
- * judged by what its context says it has seen (`leaderless-judge.ts`); each write is remembered, for the end of the run.
+ * The clients of leaderless buckets. They use a few hot keys and any running node, and pass causal contexts from one
+ * node to another. Each read is checked against its context (`leaderless-judge.ts`). Each write is recorded for the
+ * final checks.
  */
 import { type Random, randomBetween } from '../../src/base/index.js';
 import { type CausalContext, decodeCausalContext } from '../../src/node/leaderless/crdt/causal-context.js';
@@ -32,7 +33,7 @@ export type LoadOptions = {
   readonly clients: number;
   readonly keys: number;
   readonly thinkMs: number;
-  /** Nothing has a time to live: those who watch are not told of its end. */
+  /** No write has a TTL, because watchers get no expiry events. */
   readonly areLasting?: boolean;
 };
 
@@ -42,15 +43,15 @@ export type ClientsParts = {
   readonly ledger: Ledger;
   readonly buckets: readonly MapBucket[];
   readonly trace: (node: string, what: string, fields?: Readonly<Record<string, unknown>>) => void;
-  /** Times between which all nodes' clocks have been. */
+  /** The range of all nodes' wall clocks. */
   readonly wall: () => { readonly earliestMs: number; readonly latestMs: number };
-  /** Whether every copy has had everything. */
+  /** Whether every replica has received every write. */
   readonly isSettled: () => boolean;
-  /** Whether nothing was wrong with the node since then. */
+  /** Whether the node has had no fault since that time. */
   readonly wasWell: (node: SimNode, sinceMs: number) => boolean;
 };
 
-/** A write that was answered. */
+/** An acknowledged write. */
 export type Acknowledged = { readonly deed: Deed; readonly atMs: number; readonly copies: number };
 
 type Wish = {
@@ -64,7 +65,7 @@ type Wish = {
 
 type Answer = { readonly result: OperationResult; readonly facts: MergeFacts; readonly node: SimNode };
 
-/** Whoever reaches a node that is well has an answer by then: it may ask others four times in a row, and wait for each a second. */
+/** A healthy node responds within this time: it may query peers four times in a row, for one second each. */
 const maxAnswerMs = 4500;
 const attemptMs = 600;
 const maxAttempts = 4;
@@ -86,7 +87,7 @@ const mapWrites: Writes = [
   [K.Edit],
   [K.Edit],
 ];
-/** What clients do to a bucket of each kind, the usual more often. */
+/** The write operations for each kind of bucket. Common ones are drawn more often. */
 const writes: Readonly<Record<string, Writes>> = {
   siblings: [[K.Put], [K.Put], [K.Put], [K.Delete], [K.Touch]],
   strict: [[K.Put], [K.Put], [K.Delete]],
@@ -102,18 +103,18 @@ const members = ['red', 'green', 'blue'];
 
 const takesTtl: ReadonlySet<OperationKind> = new Set([K.Put, K.Touch, K.Add, K.Enable, K.Edit]);
 
-/** What another node may do. */
+/** Whether the error can be retried at another node. */
 const isPassing = ({ code, maybeHappened }: OperationResult): boolean =>
   !maybeHappened && ['NOT_LEADER', 'BUSY', 'NO_LEADER'].includes(codeOf(code) ?? '');
 
 export class LeaderlessClients {
   readonly acknowledged: Acknowledged[] = [];
-  /** Judged. */
+  /** The number of checked reads. */
   reads = 0;
   private readonly random: Random;
-  /** What was read last of a key, by whoever it was. */
+  /** The context of the last read of each key, by any client. */
   private readonly contexts = new Map<string, Buffer>();
-  /** Attempts that a node owes an answer to. */
+  /** Attempts that are waiting for a node's response. */
   private readonly owed = new Set<{ readonly node: SimNode; readonly life: SimNode['life'] }>();
   private isStopped = false;
   private running = 0;
@@ -139,7 +140,7 @@ export class LeaderlessClients {
     return this.running === 0;
   }
 
-  /** Whether some node may yet answer, or fail to. */
+  /** Whether any attempt is still waiting for a response. */
   get isOwed(): boolean {
     return [...this.owed].some(({ node, life }) => node.life === life);
   }
@@ -196,7 +197,7 @@ export class LeaderlessClients {
     const deed = news.filter(({ node }) => node === answer.node.id).at(-1);
     const isIt =
       kind === K.Edit ? deed?.change.edits !== undefined : deed?.change.kind === kind && deed.change.field === field;
-    // An increment has seen all that its counter comes to.
+    // The context of an increment covers all counts in its total.
     const hasOthers = news.some(({ actor, number }) => actor !== deed?.actor || number !== deed.number);
     if ((hasOthers && !isTotal) || deed === undefined || !isIt) {
       throw new Violation('answer', `${answer.node.id} answered a write of ${name} with the context of something else`);
@@ -244,11 +245,12 @@ export class LeaderlessClients {
     return `v${++this.values}`.padEnd(this.chance(0.1) ? 1500 : 1, 'x');
   }
 
-  /** Reads, and judges what was found. `node`: that one alone. */
+  /** Reads a key and checks the result. If `node` is given, only that node is tried. */
   async read(bucket: MapBucket, key: string, level: ConsistencyLevel | undefined, node?: SimNode): Promise<void> {
     const name = this.nameOf(bucket, key);
     const before = this.acknowledged.length;
-    // What is over by now was not while the node looked.
+    // Take the time before the read: a value that has expired afterwards may still have been live when the node read
+    // it.
     const { earliestMs } = this.parts.wall();
     const answer = await this.ask(bucket, key, { kind: K.Get, ...(level === undefined ? {} : { level }) }, node);
     if (answer === undefined) return;
@@ -290,7 +292,7 @@ export class LeaderlessClients {
     if (fault !== undefined) throw new Violation('read', `${bucket.name} ${key} at ${node.id}: ${fault}`);
   }
 
-  /** Asks one node after the other, as clients do; undefined: nobody said that it was done. */
+  /** Tries one node after another, as clients do. Returns undefined if none reported success. */
   private async ask(bucket: MapBucket, key: string, wish: Wish, only?: SimNode): Promise<Answer | undefined> {
     for (let attempt = 0; attempt < maxAttempts; attempt++) {
       const there = this.parts.nodes().filter(({ isServing }) => isServing);
@@ -301,7 +303,7 @@ export class LeaderlessClients {
         continue;
       }
       if (result === undefined) {
-        // It may have counted.
+        // The write may have been counted already.
         if (wish.kind === K.Increment || (Buffer.isBuffer(wish.value) && !isEditRepeatable(wish.value))) break;
         continue;
       }
@@ -312,7 +314,7 @@ export class LeaderlessClients {
         return { result, facts, node };
       }
       if (code === 'CONFLICT' || code === 'NO_QUORUM' || code === 'DISK_FULL') return undefined;
-      // The ledger judges that.
+      // The ledger checks this refusal.
       if (code === 'TOO_LARGE' && bucket.merging?.kind === 'map') return undefined;
       throw new Violation('answer', `${node.id} answered ${code}: ${result.message}`);
     }
@@ -365,7 +367,7 @@ export class LeaderlessClients {
 const contextFrom = ({ id: bucketId }: MapBucket, key: string, context: Buffer): CausalContext =>
   decodeCausalContext(context, { bucketId, key: Buffer.from(key) });
 
-/** As the judge reads it. */
+/** Converts a result into the checker's `View`. */
 function viewOf({ name, merging }: MapBucket, { found, value }: OperationResult, { values }: MergeFacts): View {
   const merge = merging?.kind;
   if (!found || (merge === 'flag' && value.toString() === 'false')) return new Map();

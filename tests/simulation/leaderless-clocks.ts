@@ -1,6 +1,6 @@
 /**
- * Wall clocks in a run with leaderless buckets: one of them is set wrong, and the times that nodes use are judged. While only one node has ever
- * had a wrong clock, it must not matter which: writes are stamped by the true time, and nothing expires before it.
+ * Clock faults and time checks for runs with leaderless buckets. While only one node has ever had a wrong wall clock,
+ * writes must be stamped with the true time and nothing may expire early, whichever node that is.
  */
 import { toleranceMs } from '../../src/node/leaderless/nodes/cluster-time.js';
 import { Violation } from './checks.js';
@@ -12,7 +12,7 @@ import type { World } from './world.js';
 const errorsMs = [8000, 50_000, 3_600_000, 2 * 365 * 86_400_000];
 /** Every run has faults for at least this long, and sets all clocks right when they end. */
 const faultyMs = 1900;
-/** The share by which a simulated monotonic clock drifts at most. */
+/** The maximum drift of a simulated monotonic clock, as a fraction. */
 const maxDrift = 0.1;
 
 export class LeaderlessClocks {
@@ -43,7 +43,7 @@ export class LeaderlessClocks {
     });
   }
 
-  /** After every event of the node. */
+  /** Call after every event of the node. */
   observe(node: SimNode): void {
     const { life, host, clockFault } = node;
     if (life === undefined) return;
@@ -62,12 +62,12 @@ export class LeaderlessClocks {
     return 2 * toleranceMs + (this.drifted.size > 0 ? maxDrift * this.world.nowMs : 0);
   }
 
-  /** A value that ends before this time may be hidden from a read. */
+  /** A value that expires before this time may be hidden from a read. */
   get hiddenUpToMs(): number {
     return this.latestSeenMs;
   }
 
-  /** A value that ends before this time may have been removed. */
+  /** A value that expires before this time may have been removed. */
   get removedUpToMs(): number {
     return this.wrong.size > 1 ? this.latestSeenMs : Math.min(this.latestSeenMs, this.trueMs + this.slackMs);
   }

@@ -1,4 +1,7 @@
-/** Goal: in leaderless buckets a strict delete deletes, and what was deleted takes no space from a map. Method: stories in the simulated world. */
+/**
+ * Goal: in leaderless buckets a strict delete is effective, and deleted fields take no space in a map. Method:
+ * simulated scenarios.
+ */
 import test from '#ava';
 import { codeOf, OperationKind } from '../../src/protocol/wire/index.js';
 import { type Asked, askAt, copiesRest } from './leaderless-scenario.js';
@@ -17,11 +20,11 @@ const removals: readonly (readonly [string, OperationKind, OperationKind, string
 ];
 
 test(
-  'a strict removal takes what its node had not received',
+  'a strict removal also removes values that its node had not received',
   scenario({ isLeaderless: true }, async (t, s) => {
     const [first, second, third] = three(s);
     await copiesRest(s);
-    // The third node gets only the second one's responses: no write, and no word of what it lacks.
+    // The third node gets only the second node's responses: no write and no anti-entropy message.
     s.network.watch = ({ from, to, message: { subject } }) =>
       to !== third.id || (from === second.id && !subject.includes('.copies.'));
     for (const [bucket, write, removal, field] of removals) {
@@ -40,7 +43,7 @@ test(
 );
 
 test(
-  'a strict delete that cannot read its quorum says that nothing happened',
+  'a strict delete that cannot read its quorum reports that nothing happened',
   scenario({ isLeaderless: true }, async (t, s) => {
     const [first, , third] = three(s);
     await askAt(s, first, { bucket: 'strict', key: 'k', kind: K.Put, value: 'v' });
@@ -55,7 +58,7 @@ test(
 );
 
 test(
-  'a map takes new fields however many were deleted while a node was away, and the copies agree afterwards',
+  'a map accepts new fields however many were deleted while a node was away, and the replicas converge',
   scenario({ isLeaderless: true, segmentBytes: 4 * 1024 * 1024 }, async (t, s) => {
     const [first, second, third] = three(s);
     const ask = async (node: SimNode, kind: OperationKind, more: Partial<Asked> = {}): Promise<string> => {

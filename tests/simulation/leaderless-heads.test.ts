@@ -1,6 +1,6 @@
 /**
- * Goal: listings of a leaderless bucket read no large object, `exists` sends none between nodes, and both stay right.
- * Method: stories in the simulated world, at the newest feature level and at that of release 0.2.
+ * Goal: listings of a leaderless bucket read no large object, `exists` sends none between nodes, and both stay correct.
+ * Method: simulated scenarios, at the newest feature level and at that of release 0.2.
  */
 import test from '#ava';
 import { type BucketId, emptyBytes, levelFor, newestFeatureLevel } from '../../src/base/index.js';
@@ -142,7 +142,7 @@ for (const [name, each, isSent] of [
 }
 
 test(
-  'exists at a replica that is behind sees what the others have, and read repair stores no outline',
+  'exists at a lagging replica sees what the other replicas have, and read repair stores no outline',
   scenario(options, async (t, s) => {
     const [node, behind] = s.nodes as [SimNode, SimNode];
     await askAt(s, node, { kind: K.Put, bucket: 'siblings', key: 'deleted', value: large });

@@ -1,6 +1,6 @@
 /**
- * Goal: the judge of leaderless buckets takes no true answer for a wrong one, in the cases that once misled it. Method: stories in the simulated
- * world, whose reads it judges.
+ * Goal: the checker of leaderless buckets accepts correct responses in tricky cases. Method: it checks the reads of
+ * simulated scenarios.
  */
 import test from '#ava';
 import { ConsistencyLevel, OperationKind } from '../../src/protocol/wire/index.js';
@@ -13,7 +13,10 @@ import type { SimNode } from './sim-node.js';
 
 const K = OperationKind;
 
-/** The judge, one at a time, without clients of its own. Every write from now on is known to it, and it throws what is wrong with a read. */
+/**
+ * The checker without its workload; only one can be open at a time. It records every later write, and throws if a read
+ * is wrong.
+ */
 function judgeOf(s: Scenario): {
   readonly read: (bucket: string, key: string, node: SimNode) => Promise<void>;
   readonly close: () => void;
@@ -22,7 +25,7 @@ function judgeOf(s: Scenario): {
   const buckets = map.buckets.filter(({ merging }) => merging !== undefined);
   const trace = (node: string, what: string): void => void s.lines.push(`${node} ${what}`);
   const ledger = new Ledger(() => world.running ?? '?', trace);
-  // All have the same time here.
+  // All nodes have the same time here.
   const wallMs = (): number => nodes[0]?.life?.clock.wallMs() ?? 0;
   const clients = new LeaderlessClients(
     {
@@ -49,7 +52,7 @@ function judgeOf(s: Scenario): {
 }
 
 test.serial(
-  'a copy that doubts its clock shows what it has, and not what a write had replaced which it no longer knows',
+  'a replica that distrusts its node clock shows its data, and not a value replaced by a write that it has forgotten',
   scenario({ isLeaderless: true }, async (t, s) => {
     const [first, second, third] = s.nodes;
     if (first === undefined || second === undefined || third === undefined) throw new Error('there are three nodes');
@@ -58,7 +61,7 @@ test.serial(
       askAt(s, node, { bucket: 'set', key: 'k', kind, value });
     await ask(first, K.Add, 'red');
     await s.run(1000);
-    // This one is known to the third by the word of the second alone, which removes it.
+    // The third node learns of this member only from the second node, which removes it.
     s.network.watch = ({ to, from }) => to !== third.id || from !== first.id;
     await ask(first, K.Add, 'green');
     await ask(second, K.Remove, 'green');
@@ -75,7 +78,7 @@ test.serial(
 );
 
 test.serial(
-  'a value may be over when its reader is answered',
+  'a value may have expired by the time its reader gets the response',
   scenario({ isLeaderless: true }, async (t, s) => {
     const [first] = s.nodes;
     if (first === undefined) throw new Error('there are three nodes');

@@ -1,24 +1,24 @@
 /**
- * What a read of a leaderless key must show: exactly what follows from the events that the copies had seen which it asked. Nothing that was
- * replaced by one of them, and everything else; and its context has what it shows.
+ * The checker for leaderless reads. A read must show exactly what follows from the dots that the queried replicas had
+ * seen: no value that one of those writes replaced, and every other value. Its causal context must cover what it shows.
  */
 import { type Entry, EntryKind } from '../../src/node/leaderless/crdt/entry.js';
 import type { MergeKind } from '../../src/protocol/wire/index.js';
 import type { Deed } from './leaderless-ledger.js';
 
-/** What a read found, by field: texts, or of a counter its number. Without fields there is one, called ''. */
+/** The result of a read, by field: texts, or a counter's number. A key without fields has the single field ''. */
 export type View = ReadonlyMap<string, readonly string[] | number>;
 
 export type Sight = {
   readonly deeds: readonly Deed[];
   readonly isSeen: (deed: Deed) => boolean;
-  /** Whether the context that goes with the answer has it: a write that is given that replaces it. */
+  /** Whether the response's context covers the write, so that a later write with that context replaces it. */
   readonly isTold: (deed: Deed) => boolean;
-  /** Every copy has had everything. */
+  /** Whether every replica has received every write. */
   readonly isSettled: boolean;
-  /** Some node's clock has been there: what ends before it may be over. */
+  /** The latest time on any node's clock. A value that expires before it may be gone. */
   readonly latestMs: number;
-  /** All nodes' clocks have been there: what ends before it is over. */
+  /** A time that every node's clock has passed. A value that expires before it must be gone. */
   readonly earliestMs: number;
 };
 
@@ -51,7 +51,7 @@ function textOf({ kind, member, value }: Entry): string {
   return kind === EntryKind.On ? 'true' : value.toString('latin1');
 }
 
-/** What is wrong with what a read showed; undefined: nothing. */
+/** Describes what is wrong with a read, or returns undefined. */
 export function faultIn(merge: MergeKind, view: View, sight: Sight): string | undefined {
   for (const [field, kind] of fieldsOf(merge)) {
     const fault = kind === EntryKind.Count ? faultInCount(field, view, sight) : faultInTexts(field, kind, view, sight);
@@ -69,8 +69,8 @@ const entriesSeen = (field: string, kind: EntryKind, { deeds, isSeen }: Sight): 
   });
 
 /**
- * What was written, and by nobody replaced. Not certain: by somebody of whom the copies may know no more than that, or whom one of them may have
- * forgotten.
+ * The written values that no seen write has replaced. A value is uncertain if the replicas may know its replacement
+ * only from a context, or if one of them may have forgotten the replacement.
  */
 const notReplaced = (seen: readonly Omit<Left, 'isCertain'>[], { isSeen, isSettled }: Sight): readonly Left[] =>
   seen.flatMap(({ deed, entry }) => {
@@ -80,7 +80,10 @@ const notReplaced = (seen: readonly Omit<Left, 'isCertain'>[], { isSeen, isSettl
     return mayBeLeft ? [{ deed, entry, isCertain: !mayBeGone }] : [];
   });
 
-/** Then a write that its deletion had not seen may have lost to it, or not. */
+/**
+ * Whether the field's tombstone was evicted. If so, a write concurrent with the deletion may or may not have lost to
+ * it.
+ */
 const wasEvicted = (field: string, { deeds }: Sight): boolean => deeds.some(({ evicted }) => evicted.includes(field));
 
 function faultInCount(field: string, view: View, sight: Sight): string | undefined {
@@ -102,7 +105,7 @@ function faultInTexts(field: string, kind: EntryKind, view: View, sight: Sight):
   const { latestMs, earliestMs, isTold } = sight;
   const seen = entriesSeen(field, kind, sight);
   const shown = (view.get(field) ?? []) as readonly string[];
-  // Of registers the newest counts alone: what is older is not back when that one is deleted.
+  // Only the newest register counts: deleting it does not bring older ones back.
   const newest =
     kind === EntryKind.Register ? seen.filter((one) => seen.every((other) => !isNewer(other.entry, one.entry))) : seen;
   const there = notReplaced(newest, sight).filter(({ entry }) => !entry.isDeleted);

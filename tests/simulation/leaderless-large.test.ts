@@ -1,4 +1,7 @@
-/** Goal: requests for large leaderless keys take turns, keep their order, and end with their deadline. Method: stories in the simulated world. */
+/**
+ * Goal: requests for large leaderless keys take turns, keep their order, and respect their deadline. Method: simulated
+ * scenarios.
+ */
 import test from '#ava';
 import { newestFeatureLevel } from '../../src/base/index.js';
 import { LargeObjects, largeObjectLimits } from '../../src/node/leaderless/coordinator/large-objects.js';
@@ -81,7 +84,7 @@ test(
 );
 
 test(
-  'writes that wait past their deadline are not done, and say so',
+  'writes that wait past their deadline are not applied, and report that',
   scenario(options, async (t, s) => {
     const [node] = s.nodes as [SimNode];
     await askAll(s, node, [[K.Edit, 'set', 'large', members]]);
@@ -137,7 +140,7 @@ test(
 );
 
 test(
-  'a turn for a set that is barely large is followed by a rest as short as its work',
+  'a turn for a barely large set is followed by a pause as short as its work',
   scenario(options, async (t, s) => {
     const [node] = s.nodes as [SimNode];
     await askAll(s, node, [[K.Edit, 'set', 'large', members]]);

@@ -1,6 +1,6 @@
 /**
- * What writes to leaderless buckets did, as the nodes that took them carried them out: each is one event, which had seen some others. From
- * that follows what a key holds for whoever has seen a given set of events. The judge compares answers with it.
+ * The oracle for leaderless buckets. It records each write as its coordinator executed it: a dot, and the dots that it
+ * had seen. From that follows what a key holds for any set of seen dots. The checker compares responses with it.
  */
 
 import type { Asked } from '../../src/node/leaderless/coordinator/asked.js';
@@ -25,7 +25,7 @@ import { isRefusal, ReplicaState } from '../../src/node/leaderless/replicas/repl
 import { type MergeKind, OperationKind, type OperationResult } from '../../src/protocol/wire/index.js';
 import { Violation } from './checks.js';
 
-/** One write, or one change of an edit: those of an edit share their event. */
+/** One write, or one change of an edit. The changes of an edit share their dot. */
 export type Deed = {
   readonly node: string;
   readonly name: string;
@@ -33,7 +33,7 @@ export type Deed = {
   readonly change: Change;
   readonly actor: number;
   readonly number: number;
-  /** What it wrote; undefined: it only took something away. */
+  /** The written entry, or undefined if the write only removed something. */
   readonly entry: Entry | undefined;
   /** The time by which its node hid expired values. */
   readonly wallMs: number;
@@ -41,9 +41,15 @@ export type Deed = {
   readonly evicted: readonly string[];
   /** Writes that had seen this one, and replaced what it wrote. */
   readonly replacedBy: Deed[];
-  /** Some node was told in a context that it was seen, and did not have it: that node's copy counts it as seen without what it replaced. */
+  /**
+   * Some node saw this dot in a context before it had the write. That replica counts the write as seen, without knowing
+   * what it replaced.
+   */
   isForetold: boolean;
-  /** Nodes whose copy had it, and doubts its clock since: what it replaced there stays away, although the copy no longer counts it as seen. */
+  /**
+   * Nodes whose replica had this write and has since distrusted its node clock. What the write replaced there stays
+   * gone, although the replica no longer counts it as seen.
+   */
   readonly forgottenBy: Set<string>;
 };
 
@@ -56,21 +62,21 @@ type Written = {
   readonly before: CrdtObject;
   readonly after: CrdtObject;
   readonly clock: NodeClock;
-  /** What the node had seen of the key, beside that. */
+  /** The other dots that the node had seen of the key. */
   readonly seen: VersionVector;
   readonly actor: number;
   readonly number: number;
 };
 
-/** Of the run that is under way in this process. */
+/** The hook of the current run in this process. */
 let onWrite: ((copy: ReplicaState, written: Omit<Written, 'node'>) => void) | undefined;
 
 /** So small that the tombstones of a few fields reach it. */
 const maxMapBytes = 200;
-/** More than any entry takes that clients write to a map, but for their long values. */
+/** An upper bound for the size of a map entry that clients write, except for long values. */
 const maxEntryBytes = 45;
 
-/** An edit as the single writes that it stands for. */
+/** Expands an edit into single writes. */
 function singleChanges(change: Change): readonly Change[] {
   const { Add, Remove } = OperationKind;
   const changes = change.edits?.flatMap(({ kind, field, value, members }) => {
@@ -85,7 +91,7 @@ function singleChanges(change: Change): readonly Change[] {
   return changes ?? [change];
 }
 
-/** A map is too large only for what it holds. */
+/** Checks that only a map's live content can make it too large. */
 function judgeExcess({ entries }: CrdtObject, change: Change): void {
   const held = entries.filter((one) => !one.isDeleted || (isCountMark(one) && countOf(one, entries) !== undefined));
   const addedBytes = singleChanges(change).reduce((sum, { value }) => sum + maxEntryBytes + value.length, 0);
@@ -125,7 +131,10 @@ Object.defineProperty(LargeObjects.prototype, 'isLarge', {
     onWrite === undefined ? isLarge(bytes, entries) : bytes > 1000 || entries > 2,
 });
 
-/** A copy lost some of its objects, and begins to count anew. Its other objects are as all events before made them. */
+/**
+ * Called when a replica lost some objects and resets its node clock. Its other objects still reflect all earlier
+ * writes.
+ */
 let onDoubt: ((clock: NodeClock) => void) | undefined;
 
 const { doubt } = ReplicaState.prototype;
@@ -134,7 +143,7 @@ ReplicaState.prototype.doubt = function (this: ReplicaState, actor) {
   doubt.call(this, actor);
 };
 
-/** What the copies that a read asked had seen of its key, by the request. */
+/** Reports, for each read request, the dots that the queried replicas had seen of its key. */
 let onRead: ((requestId: number, seen: VersionVector) => void) | undefined;
 
 type Found = { readonly object: CrdtObject; readonly seen: VersionVector };
@@ -153,10 +162,10 @@ Object.defineProperty(ReadCoordinator.prototype, 'answerTo', {
 });
 
 const eventName = (actor: number, number: number): string => `${actor}:${number}`;
-/** For people: an actor's first digits do. */
+/** A readable dot. The first digits of the actor are enough. */
 const shortName = (actor: number, number: number): string => `${actor.toString(36).slice(0, 4)}:${number}`;
 
-/** Whether the write is about what the entry stands for. */
+/** Whether the change targets this entry. */
 function isMeant({ kind, field, value }: Change, entry: Entry): boolean {
   const isField = entry.field === field;
   switch (kind) {
@@ -181,14 +190,14 @@ export class Ledger {
 
   private readonly readBy = new Map<number, VersionVector>();
 
-  /** `running`: the node whose code runs. */
+  /** `running` returns the node whose code is running. */
   constructor(
     private readonly running: () => string,
     private readonly trace: (node: string, what: string) => void,
     private readonly onDeed: (deed: Deed) => void = () => {},
   ) {}
 
-  /** Until `close` every write in this process is noted here. */
+  /** Records every write in this process until `close`. */
   open(): void {
     onWrite = (_, written) => this.note({ ...written, node: this.running() });
     onDoubt = (clock) => this.noteForgotten(clock);
@@ -201,7 +210,7 @@ export class Ledger {
     onRead = undefined;
   }
 
-  /** What the copies had seen that this read asked: more than its answer tells. */
+  /** The dots that this read's replicas had seen. That is more than its response shows. */
   seenByRead(requestId: number): VersionVector {
     const seen = this.readBy.get(requestId) ?? noContext;
     this.readBy.delete(requestId);
@@ -285,9 +294,9 @@ export function describe({ node, change, actor, number, name }: Deed): string {
 export const showContext = ({ events }: CausalContext): string =>
   `{${[...events.stretches()].map(([actor, , last]) => shortName(actor, last)).join(' ')}}`;
 
-/** Whether a write replaces what another one wrote: it is about that, and whoever wrote had seen it. */
+/** Whether a write replaces an earlier one: it targets that entry, and its writer had seen it. */
 function isReplacedBy({ change, before, after, seen }: Written, { actor, number, entry }: Deed): boolean {
-  // What was deleted stays so.
+  // A tombstone is never replaced.
   if (entry === undefined || entry.isDeleted || !isMeant(change, entry)) return false;
   if (entry.kind === EntryKind.Count && change.context !== undefined) {
     const { counts } = change.context;
@@ -297,15 +306,15 @@ function isReplacedBy({ change, before, after, seen }: Written, { actor, number,
   const isHere = before.entries.some((one) => {
     if (one.actor !== actor || one.isDeleted !== entry.isDeleted || !hadSeen(one.number)) return false;
     if (one.field !== entry.field || one.member !== entry.member) return false;
-    // A count has all that its actor counted before.
+    // A count includes all earlier counts of its actor.
     return one.number === number || (one.kind === EntryKind.Count && one.number > number);
   });
   if (isHere || change.context === undefined) return isHere;
-  // It may come yet: the node knows that it was replaced.
+  // The entry may still arrive, but the node knows that it was replaced.
   return hadSeen(number) && (covers(after.context, actor, number) || covers(seen, actor, number));
 }
 
-/** What somebody has seen. */
+/** Whether a causal context covers a write. */
 export const seenBy =
   ({ events }: CausalContext) =>
   ({ actor, number }: Deed): boolean =>

@@ -1,6 +1,6 @@
 /**
- * Leaderless buckets in a run: clients that use them while things go wrong, and what must hold once nothing is wrong any more. Copies are
- * equal, no acknowledged write is lost, every node answers the same, guests hold nothing, and nothing is left of what was deleted.
+ * The leaderless workload and its final checks. After the faults end, replicas are equal, no acknowledged write is
+ * lost, every node gives the same response, fallback replicas hold nothing, and nothing remains of deleted keys.
  */
 import { type ShardId, supports } from '../../src/base/index.js';
 import type { CrdtObject } from '../../src/node/leaderless/crdt/crdt-object.js';
@@ -26,7 +26,7 @@ import type { World } from './world.js';
 export type LoadParts = {
   readonly world: World;
   readonly nodes: () => readonly SimNode[];
-  /** Those of the cluster, where it changes. */
+  /** The current nodes, for a cluster whose membership changes. */
   readonly members?: () => readonly SimNode[];
   readonly map: () => ClusterMap;
   readonly buckets: readonly MapBucket[];
@@ -34,9 +34,9 @@ export type LoadParts = {
 };
 
 const lookEveryMs = 25;
-/** A disk that takes longer is not well. */
+/** A disk with slower writes counts as faulty. */
 const maxWriteMs = 20;
-/** What leaderless buckets have in the engine begins with it, and then as other data do. */
+/** The prefix of leaderless keys in the engine. The rest of such a key has the usual layout. */
 const leaderlessTag = 0x4c;
 const dataTag = 0x64;
 const systemTag = 0x73;
@@ -88,13 +88,13 @@ export class LeaderlessLoad {
     this.clients.start();
   }
 
-  /** The run is over, however it ended. */
+  /** Call when the run ends, however it ends. */
   close(): void {
     this.ledger.close();
     this.told.close();
   }
 
-  /** After every event of the node. */
+  /** Call after every event of the node. */
   observe(node: SimNode): void {
     this.told.observe(node);
     this.clocks.observe(node);
@@ -128,7 +128,7 @@ export class LeaderlessLoad {
     return replicasAmong(this.parts.nodes(), shard);
   }
 
-  /** Whether each of the node's copies may be lost: another whole one has all that is in it. */
+  /** Whether each of the node's replicas may be lost, because another complete replica has all its data. */
   maySpare(node: SimNode): boolean {
     const others = this.parts.nodes().filter((other) => other !== node);
     return [...copiesOf(node.host)].every(([shardId, { copy }]) =>
@@ -139,7 +139,7 @@ export class LeaderlessLoad {
     );
   }
 
-  /** Everything is there and equal. */
+  /** Checks that no write is lost and that the replicas are equal. */
   async judge(untilMs: number): Promise<void> {
     const { world, buckets, nodes, members = nodes } = this.parts;
     let nextLookMs = 0;
@@ -179,7 +179,7 @@ export class LeaderlessLoad {
   }
 
   private judgeAcknowledged({ deed, copies, atMs }: Acknowledged): void {
-    // The disks of all that had it were damaged.
+    // Every disk that held the write was damaged.
     if (deed.forgottenBy.size >= copies) return;
     const shard = this.shardOf(deed.name);
     for (const node of this.replicasOf(shard)) {
@@ -198,7 +198,7 @@ export class LeaderlessLoad {
     return shards[at] as MapShard;
   }
 
-  /** Of every key its replicas have the same entries. */
+  /** Checks that the replicas of each key have the same entries. */
   private async compareCopies(): Promise<void> {
     for (const name of this.ledger.names) {
       const shard = this.shardOf(name);
@@ -227,7 +227,7 @@ export class LeaderlessLoad {
     return found;
   }
 
-  /** But for what is over, or may be by some node's clock, and marks of it. */
+  /** Ignores entries, and their tombstones, that may have expired by some node's clock. */
   private stateOf({ entries }: CrdtObject): string {
     const there = entries.filter(
       ({ expiresAtMs, isDeleted }) => !isDeleted && (expiresAtMs === 0 || expiresAtMs > this.clocks.removedUpToMs),
@@ -235,7 +235,7 @@ export class LeaderlessLoad {
     return JSON.stringify(there.map(({ value, ...entry }) => ({ ...entry, value: value.toString('latin1') })));
   }
 
-  /** What deleted keys, and shards that were given back, left in the engines. */
+  /** Checks what deleted keys and handed-off shards left in the engines. */
   judgeRemains(): void {
     for (const node of this.parts.nodes()) {
       for (const [key] of node.machine.engine.dump()) {

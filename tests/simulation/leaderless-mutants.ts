@@ -1,4 +1,4 @@
-/** Bugs that leaderless buckets could have, switched on by name; see `mutants.ts`. */
+/** Mutants of leaderless buckets; see `mutants.ts`. */
 import type { ShardId } from '../../src/base/index.js';
 import { ClockExchange } from '../../src/node/leaderless/anti-entropy/clock-exchange.js';
 import { Upkeep, type UpkeepParts } from '../../src/node/leaderless/anti-entropy/upkeep.js';
@@ -20,16 +20,19 @@ import { OperationKind } from '../../src/protocol/wire/index.js';
 
 import { mergingWatchMutants } from './watch-mutants.js';
 
-/** Replaces a method that the type system hides; gives what it was. */
+/** Replaces a private method. `make` receives the original. */
 function replace<T>(prototype: object, name: string, make: (before: T) => T): void {
   const before = Reflect.get(prototype, name) as T;
   Object.defineProperty(prototype, name, { value: make(before), configurable: true, writable: true });
 }
 
-/** More than there are nodes: by the rest of an actor the mutant knows whose it is. */
+/** More than the number of nodes, so that an actor modulo this number identifies its node. */
 const mostNodes = 32;
 
-/** A node goes on under the actor of its earlier life, from the last number that is on its disk: others may have had a later one. */
+/**
+ * A restarted node reuses its previous actor from the last counter on its disk, although peers may have seen a higher
+ * one.
+ */
 function actorKeptOverRestart(): void {
   const nodes = new WeakMap<object, number>();
   const { start } = Leaderless;
@@ -55,7 +58,7 @@ function actorKeptOverRestart(): void {
   );
 }
 
-/** A copy tells what it has before that is on its disk: others let go of it. */
+/** A replica advertises its node clock before the data is durable, so peers discard their copies. */
 function clockBeforeDisk(): void {
   const { start } = ClockExchange.prototype;
   ClockExchange.prototype.start = function (this: ClockExchange) {
@@ -66,7 +69,7 @@ function clockBeforeDisk(): void {
   };
 }
 
-/** What a copy has seen of a key is not kept with it, although its clock does not say it yet. */
+/** A key's causal context is stripped before the node clock covers it. */
 function contextStrippedTooEarly(): void {
   replace<(this: ReplicaState, key: ObjectKey, object: CrdtObject) => CrdtObject>(
     ReplicaState.prototype,
@@ -78,7 +81,7 @@ function contextStrippedTooEarly(): void {
   );
 }
 
-/** With every parcel a copy takes over the clock of its sender, whose other objects it has not. */
+/** With every parcel, a replica adopts its sender's node clock without having the sender's other objects. */
 function clockWithoutObjects(): void {
   const { receive } = ReplicaState.prototype;
   ReplicaState.prototype.receive = function (this: ReplicaState, parcel) {
@@ -88,7 +91,7 @@ function clockWithoutObjects(): void {
   };
 }
 
-/** A guest lets go of its copy once a replica has answered it, whatever that has by then. */
+/** A fallback replica deletes its data at the first response of a replica, whether or not the handoff is complete. */
 function removedBeforeGiven(): void {
   replace<(this: ClockExchange, copy: StoredReplica) => void>(
     ClockExchange.prototype,
@@ -105,7 +108,7 @@ function removedBeforeGiven(): void {
   );
 }
 
-/** Of two registers of the same moment each side keeps its own. */
+/** When two registers have the same timestamp, each side keeps its own. */
 function tieKeptLocally(): void {
   replace<(this: ReplicaState, item: UpdateBatchItem, seen: UpdateBatch['seen']) => CrdtObject | undefined>(
     ReplicaState.prototype,

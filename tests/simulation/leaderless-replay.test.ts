@@ -1,4 +1,7 @@
-/** Goal: the log of a leaderless copy gives back every write that its clock covers. Method: a clock is logged in the turn of a write, and the node is killed. */
+/**
+ * Goal: replaying the log of a leaderless replica restores every write that its node clock covers.
+ * Method: a node clock is logged in the same turn as a write, and the node is killed.
+ */
 import test from '#ava';
 import type { Leaderless } from '../../src/node/leaderless/index.js';
 import type { StoredReplica } from '../../src/node/leaderless/replicas/stored-replica.js';

@@ -1,4 +1,7 @@
-/** Stories about leaderless buckets, in a cluster of `scenario.ts`: requests at a node of one's choice, and copies that come to rest. */
+/**
+ * Helpers for leaderless scenarios on `scenario.ts`: send a request to a chosen node, and wait for replicas to
+ * converge.
+ */
 import {
   decodeMergeFacts,
   encodeMergeRequest,
@@ -25,7 +28,7 @@ export type Asked = {
 
 export type Answer = { readonly result: OperationResult; readonly facts: MergeFacts | undefined };
 
-/** Asks this node, as a client in its process does, and waits for the answer. */
+/** Sends a request to this node as an in-process client does, and waits for the response. */
 export async function askAt(s: Scenario, node: SimNode, asked: Asked, maxMs = 2000): Promise<Answer> {
   const bucket = s.map.buckets.find(({ name }) => name === asked.bucket);
   if (bucket === undefined) throw new Error(`there is no bucket ${asked.bucket}`);
@@ -44,6 +47,6 @@ export async function askAt(s: Scenario, node: SimNode, asked: Asked, maxMs = 20
   return { result: told, facts: decodeMergeFacts(told.merged) };
 }
 
-/** Until all copies are where they belong, and equal. */
+/** Waits until all replicas are on their nodes and equal. */
 export const copiesRest = (s: Scenario, maxMs = 10_000): Promise<number> =>
   s.until(() => leftOfCopies(s.map, s.nodes) === undefined, maxMs, 'leaderless copies come to rest');

@@ -1,4 +1,7 @@
-/** Goal: in leaderless buckets one wrong clock destroys nothing, and what has a TTL ends. Method: stories in the simulated world. */
+/**
+ * Goal: in leaderless buckets one wrong clock destroys no data, and values with a TTL expire. Method: simulated
+ * scenarios.
+ */
 import test from '#ava';
 import { codeOf, OperationKind } from '../../src/protocol/wire/index.js';
 import { type Asked, askAt, copiesRest } from './leaderless-scenario.js';
@@ -86,7 +89,7 @@ for (const end of ['corrected', 'stopped'] as const) {
 }
 
 test(
-  'a node on another continent finds out that its clock is wrong',
+  'a node on another continent detects that its clock is wrong',
   scenario({ isLeaderless: true }, async (t, s) => {
     const [, , third] = three(s);
     s.network.distanceMs = (from, to) => ((from === third.id) !== (to === third.id) ? 210 : 0);
@@ -99,7 +102,7 @@ test(
 );
 
 test(
-  'a node that starts cut off removes nothing by a clock that is ahead, and refuses a TTL by one that is behind',
+  'a node that starts partitioned removes nothing if its clock is ahead, and refuses a TTL if it is behind',
   scenario({ isLeaderless: true }, async (t, s) => {
     const [first, , third] = three(s);
     await s.run(2000);
@@ -121,7 +124,7 @@ test(
 );
 
 test(
-  'a counter that several nodes count in ends as a whole, and is removed',
+  'a counter incremented on several nodes expires as a whole, and is removed',
   scenario({ isLeaderless: true }, async (t, s) => {
     const [first, second] = three(s);
     const count = async (node: SimNode, ttlMs: number): Promise<number> =>
@@ -141,7 +144,7 @@ test(
 );
 
 test(
-  'a counter that expires on one side while the other side renews it ends up the same everywhere',
+  'a counter that expires on one side while the other side renews it converges',
   scenario({ isLeaderless: true }, async (t, s) => {
     const [first, , third] = three(s);
     const increment = { bucket: 'counter', key: 'k', kind: K.Increment } as const;

@@ -1,6 +1,6 @@
 /**
- * What a node tells others of its leaderless copies is on its disk: they let go of what it has. So after every crash its copies have all that it
- * had told last, but for those that know that they lost something.
+ * Checks that the node clocks which a node advertises are durable, since peers discard data that those cover. After
+ * every crash, its leaderless replicas must have all that it last advertised, unless they know that they lost data.
  */
 import type { ShardId } from '../../src/base/index.js';
 import { ClockExchange } from '../../src/node/leaderless/anti-entropy/clock-exchange.js';
@@ -11,7 +11,7 @@ import type { SimNode } from './sim-node.js';
 
 type ToldClock = { readonly shardId: ShardId; readonly clock: NodeClock };
 
-/** Of the run that is under way in this process. */
+/** The hook of the current run in this process. */
 let onTold: ((clocks: readonly ToldClock[]) => void) | undefined;
 
 type Write = (writer: unknown, clocks: readonly ToldClock[]) => void;
@@ -24,11 +24,11 @@ Object.defineProperty(ClockExchange.prototype, 'write', {
 });
 
 export class ToldClocks {
-  /** By node and shard: what was told last. */
+  /** The last advertised node clock, by node and shard. */
   private readonly told = new Map<string, Map<ShardId, NodeClock>>();
   private readonly lives = new WeakMap<SimNode, SimNode['life']>();
 
-  /** `running`: the node whose code runs. */
+  /** `running` returns the node whose code is running. */
   constructor(private readonly running: () => string) {}
 
   open(): void {
@@ -44,7 +44,7 @@ export class ToldClocks {
     onTold = undefined;
   }
 
-  /** After every event of a node: looks once in each of its lives, when its copies are back. */
+  /** Call after every event of a node. Checks once per incarnation, when its replicas are loaded. */
   observe(node: SimNode): void {
     if (this.lives.get(node) === node.life) return;
     const copies = copiesOf(node.host);

@@ -1,6 +1,6 @@
 /**
- * Watchers of leaderless buckets: each keeps a copy by what any node tells him, with the clocks of the last answer alone. Once nothing is wrong
- * any more, and all copies are equal, his is as well.
+ * Watchers of leaderless buckets. Each maintains a local copy from any node's responses, using only the clocks of the
+ * last response. Once the faults end and the replicas converge, each local copy must match them.
  */
 import { isRingraftError, type Random, randomBetween } from '../../src/base/index.js';
 import type { WatchAnswer, WatchEvent } from '../../src/node/watch/index.js';
@@ -35,7 +35,7 @@ class Watcher {
     if (answer.isReset) this.held = new Map();
     for (const { op, key, value, siblings, expiresAtMs } of events) {
       const name = key.toString('latin1');
-      // That its time is over nobody says.
+      // Watchers get no expiry events, so values with a TTL are not kept.
       if (op === 'put' && expiresAtMs === 0) this.held.set(name, textOf(siblings ?? [value as Buffer]));
       else this.held.delete(name);
     }
@@ -102,7 +102,7 @@ export class LeaderlessWatchers {
       life.run(() => {
         watches.answer(question).then(
           (answer) => {
-            // Some answers get lost.
+            // Some responses get lost.
             if (isOver || this.between(0, 19) === 0) return;
             this.answers++;
             trace(id, 'told a watcher', {
@@ -123,7 +123,7 @@ export class LeaderlessWatchers {
     });
   }
 
-  /** Copies are equal by now. */
+  /** Call after the replicas have converged. */
   async judge(): Promise<void> {
     const { world, serving } = this.parts;
     const there = new Map<MapBucket, string>();

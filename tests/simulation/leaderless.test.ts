@@ -1,6 +1,6 @@
 /**
- * Goal: leaderless buckets answer, and come to hold the same everywhere, in the cases that once went wrong. Method: stories in the simulated
- * world; `npm run sim -- --leaderless` tells any others.
+ * Goal: leaderless buckets respond and converge in known edge cases.
+ * Method: simulated scenarios. `npm run sim -- --leaderless` explores random ones.
  */
 import test from '#ava';
 import { OperationKind } from '../../src/protocol/wire/index.js';
@@ -10,7 +10,7 @@ import { type Scenario, scenario } from './scenario.js';
 
 const K = OperationKind;
 
-/** The third node is cut off, and the others have got another value of the key since. */
+/** Partitions the third node, and then gives the key a new value on the other two. */
 async function withOneBehind(s: Scenario, value: string) {
   const [first, , third] = s.nodes;
   if (first === undefined || third === undefined) throw new Error('there are three nodes');
@@ -24,7 +24,7 @@ async function withOneBehind(s: Scenario, value: string) {
 }
 
 test(
-  'a copy takes more objects at a time than its memory holds',
+  'a replica accepts more objects at once than its cache holds',
   scenario({ isLeaderless: true, cacheBytes: 2000 }, async (t, s) => {
     const [first, , third] = s.nodes;
     if (first === undefined || third === undefined) throw new Error('there are three nodes');
@@ -47,7 +47,7 @@ test(
 );
 
 test(
-  'values that do not read any more are given back by the other copies',
+  'unreadable values are repaired from the other replicas',
   scenario({ isLeaderless: true }, async (t, s) => {
     const [first, , third] = s.nodes;
     if (first === undefined || third === undefined) throw new Error('there are three nodes');
@@ -70,10 +70,10 @@ test(
 );
 
 test(
-  'what a copy was given and lost in a crash is given to it again',
+  'data that a replica received and lost in a crash is sent to it again',
   scenario({ isLeaderless: true }, async (t, s) => {
     const { first, third } = await withOneBehind(s, 'new');
-    // It is given the value, and dies before that is on its disk.
+    // The node receives the value and crashes before it is durable.
     s.hang(third, 5000);
     s.mend();
     const hasNew = (): boolean =>
@@ -88,14 +88,14 @@ test(
     await copiesRest(s);
     const { result } = await askAt(s, third, { bucket: 'siblings', key: 'k', kind: K.Get });
     t.is(String(result.value), 'new');
-    // By what it knows the value would be replaced, unseen.
+    // Judging by that node's clock alone, the value would count as replaced without ever being seen.
     const answer = await askAt(s, first, { bucket: 'siblings', key: 'k', kind: K.Get });
     t.is(String(answer.result.value), 'new');
   }),
 );
 
 test(
-  'a value that does not read when its log is applied again takes nothing from the others',
+  'a value that is unreadable during log replay removes nothing from the other replicas',
   scenario({ isLeaderless: true, segmentBytes: 1024 * 1024 }, async (t, s) => {
     const [first, , third] = s.nodes;
     if (first === undefined || third === undefined) throw new Error('there are three nodes');
@@ -117,7 +117,7 @@ test(
 );
 
 test(
-  'whoever has read a value that a wrong clock put far ahead can replace it',
+  'a client that has read a value stamped far in the future can replace it',
   scenario({ isLeaderless: true }, async (t, s) => {
     const [first, second, third] = s.nodes;
     if (first === undefined || second === undefined || third === undefined) throw new Error('there are three nodes');
@@ -127,7 +127,7 @@ test(
     third.clockFault.wallOffsetMs += aheadMs;
     third.start();
     await s.until(() => third.isServing, 2000, 'it starts');
-    // It has not heard what time it is for the others.
+    // This node has not yet learned the time of its peers.
     await askAt(s, third, { bucket: 'newest', key: 'k', kind: K.Put, value: 'ahead' });
     third.clockFault.wallOffsetMs -= aheadMs;
     s.mend();
@@ -146,7 +146,7 @@ test(
 );
 
 test(
-  'a node that is long in letting go of a copy leaves the next write to others',
+  'a node that is slow to remove a replica leaves the next write to other nodes',
   scenario({ isLeaderless: true, nodes: 4, replicas: 3 }, async (t, s) => {
     const [shard] = s.map.shards;
     const guest = s.nodes.find(({ id }) => !shard?.replicas.some(({ nodeId }) => nodeId === id));
@@ -154,14 +154,14 @@ test(
     const put = (): ReturnType<typeof askAt> =>
       askAt(s, guest, { bucket: 'siblings', key: 'k', kind: K.Put, value: 'v' });
     const hasCopy = (): boolean => copiesOf(guest.host).size > 0;
-    // Its replicas are cut off, so that it keeps the copy until that is on its disk.
+    // The home replicas are unreachable, so the fallback node keeps its data until that is on its disk.
     s.isolate([guest.id]);
     await put();
     await s.run(5000);
     s.mend();
     guest.machine.weather.engineMs = 3000;
     await s.until(() => !hasCopy(), 30_000, 'it gives the copy back');
-    // By now it takes out what it had of it.
+    // The node is now deleting the replica's data.
     const { result } = await put();
     t.is(result.code === 0 ? undefined : result.message, 'this node has no copy of the key yet');
     t.false(result.maybeHappened);
@@ -172,7 +172,7 @@ test(
 );
 
 test(
-  'a node whose clock was set back answers writes at once',
+  'a node whose clock was set back responds to writes at once',
   scenario({ isLeaderless: true, nodes: 5, replicas: 3 }, async (t, s) => {
     const [first] = s.nodes;
     if (first === undefined) throw new Error('there are five nodes');
@@ -183,7 +183,7 @@ test(
     t.false(await isMissed());
     await s.run(2000);
     first.clockFault.wallOffsetMs -= 10 * 3_600_000;
-    // It tells the others its time first, or they would take what it sends for hours old.
+    // The node must announce its time first, or its peers would treat its messages as hours old.
     t.false(await isMissed());
     await s.run(2000);
     t.false(await isMissed());
@@ -191,13 +191,13 @@ test(
 );
 
 test(
-  'a question that comes twice, and is answered once, costs no value',
+  'a duplicated request with a single response loses no value',
   scenario({ isLeaderless: true }, async (t, s) => {
     const { third } = await withOneBehind(s, 'new value');
     s.mend();
     s.network.weather.duplication = 1;
     let lost = 0;
-    // The first answer that has it.
+    // Drop the first response that carries the value.
     s.network.watch = ({ to, message }) => to !== third.id || !message.payload.includes('new value') || lost++ > 0;
     await copiesRest(s, 20_000);
     t.true(lost > 0);

@@ -1,4 +1,6 @@
-/** Mistakes that leases could have, and others' have had, switched on by name; see `mutants.ts`. Each gives what switches it off again. */
+/**
+ * Mutants of leases, some modelled on bugs of other systems; see `mutants.ts`. Each returns a function that undoes it.
+ */
 import type { ShardId } from '../../src/base/index.js';
 import type { ClusterTime } from '../../src/node/leaderless/index.js';
 import { LeaseKeeper } from '../../src/node/multiraft/leases/lease-keeper.js';
@@ -7,7 +9,7 @@ import { LeaseRules } from '../../src/node/multiraft/operations/lease-rules.js';
 import { type HangingKey, LeaseTable } from '../../src/storage/state-machine/leases/lease-table.js';
 import { SystemKind, systemKey } from '../../src/storage/state-machine/records/keys.js';
 
-/** How long a lease has left goes by the time of day of whoever leads. */
+/** A lease's remaining time follows the wall clock of the current leader. */
 function leaseByLocalClock(): () => void {
   const { now } = LeaseKeeper.prototype as unknown as { now: () => number };
   Reflect.set(LeaseKeeper.prototype, 'now', function (this: LeaseKeeper) {
@@ -16,7 +18,7 @@ function leaseByLocalClock(): () => void {
   return () => void Reflect.set(LeaseKeeper.prototype, 'now', now);
 }
 
-/** Whoever renews is told so, and his time goes on from the grant. */
+/** A renewal is acknowledged, but the TTL still runs from the grant. */
 function renewalForgotten(): () => void {
   const { renew } = LedLeases.prototype;
   LedLeases.prototype.renew = () => {};
@@ -43,7 +45,10 @@ function ttlEndsLeasedKey(): () => void {
   return replaced(LeaseRules.prototype, 'defaultTtlMs', defaultTtlMs);
 }
 
-/** The record of a leased key is under its revision alone, so a restored key overwrites that of a live one. A reload shows it. */
+/**
+ * A leased key's record is keyed by its revision alone, so a restored key overwrites the record of a live one. A reload
+ * exposes it.
+ */
 function restoreDropsLeases(): () => void {
   function keyRecordKey(this: LeaseTable, { revision }: HangingKey): Buffer {
     return systemKey(Reflect.get(this, 'shardId') as ShardId, SystemKind.LeasedKeys, revision);
@@ -57,7 +62,7 @@ function restoreDropsLeases(): () => void {
   };
 }
 
-/** A bucket that replaced another one gives out locks that clients still hold there. */
+/** A bucket that replaced another one grants locks that clients still hold in the old bucket. */
 const restoreGivesHeldLock = (): (() => void) => replaced(LeaseRules.prototype, 'whyWaits', () => undefined);
 
 /** These show only where leases meet a bucket's TTL or a restore. */

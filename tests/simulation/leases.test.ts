@@ -1,6 +1,6 @@
 /**
- * Goal: a lease that is renewed in time stays, and one that nobody renews ends soon, whatever becomes of its leader. Method: stories in the
- * simulated world.
+ * Goal: a lease that is renewed in time stays, and an unrenewed one expires soon, whatever happens to its leader.
+ * Method: simulated scenarios.
  */
 import test from '#ava';
 import { isRingraftError, newestFeatureLevel } from '../../src/base/index.js';
@@ -29,7 +29,7 @@ async function renewFor(s: Scenario, ms: number): Promise<void> {
 }
 
 test(
-  'leaders die one after the other: what is renewed stays, and ends once it is not',
+  'a lease survives successive leader crashes while it is renewed, and expires afterwards',
   scenario({ level, seeds: [1, 2, 3], timeoutMs: 10_000 }, async (t, s) => {
     await hold(s);
     for (let round = 0; round < 3; round++) {
@@ -59,7 +59,7 @@ test(
 );
 
 test(
-  'a leader that is cut off renews nothing, and ends nothing',
+  'a partitioned leader neither renews nor expires a lease',
   scenario({ level, seeds: [1, 2], timeoutMs: 10_000 }, async (t, s) => {
     await hold(s);
     const old = s.leader();
@@ -86,7 +86,7 @@ test(
 );
 
 test(
-  'everybody stops and starts again: the lease has its whole time anew, and then ends',
+  'after a restart of all nodes a lease gets its full TTL again, and then expires',
   scenario({ level, seeds: [1, 2], timeoutMs: 10_000 }, async (t, s) => {
     await hold(s);
     for (const node of s.nodes) node.crash(true);

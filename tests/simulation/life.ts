@@ -1,6 +1,6 @@
 /**
- * One life of a simulated process: everything that reaches its code goes through here, so that a crash ends it between
- * two events, and a pause holds back what comes meanwhile.
+ * One incarnation of a simulated process. Every event for the process goes through here, so that a crash ends it
+ * between two events and a pause queues the events that arrive meanwhile.
  */
 import type { Clock, Timer } from '../../src/base/index.js';
 import type { World } from './world.js';
@@ -10,9 +10,9 @@ const minDelayMs = 0.000_01;
 
 /** A node's clocks; they outlive the process. */
 export type ClockFault = {
-  /** Monotonic milliseconds for one of the world. */
+  /** Monotonic milliseconds per millisecond of world time. */
   rate: number;
-  /** What the wall clock is off by. */
+  /** The error of the wall clock. */
   wallOffsetMs: number;
 };
 
@@ -32,7 +32,7 @@ export class Life {
   ) {
     this.startedAtMs = world.nowMs;
     this.lastWorldMs = world.nowMs;
-    // A monotonic clock says nothing across restarts.
+    // A monotonic clock has no meaning across restarts.
     this.monotonicMs = 1000 + world.between(0, 1_000_000);
     this.clock = {
       nowMs: () => this.now(),
@@ -60,14 +60,14 @@ export class Life {
     return this.monotonicMs;
   }
 
-  /** The rate changes: what has passed so far passed at the old one. */
+  /** Call before the rate changes, to account for the elapsed time at the old rate. */
   settleClock(): void {
     this.now();
   }
 
   private after(delayMs: number, action: () => void): Timer {
     let cancelled = false;
-    // A delay that rounding makes nothing of would come before what it waits for, for ever.
+    // A delay that rounds to zero would fire before its deadline, again and again.
     const worldMs = delayMs > 0 ? Math.max(minDelayMs, delayMs / this.fault.rate) : 0;
     const event = this.schedule(worldMs, () => {
       if (!cancelled) action();
@@ -80,12 +80,12 @@ export class Life {
     };
   }
 
-  /** Something outside of the process will happen to it, unless it is dead by then. */
+  /** Schedules an external event for the process. It is dropped if the process is dead by then. */
   schedule(delayMs: number, action: () => void): { cancel(): void } {
     return this.world.at(delayMs, () => this.run(action));
   }
 
-  /** Runs code of the process: never after its death, and later while it is paused. */
+  /** Runs code of the process: never after its death, and deferred while it is paused. */
   run(action: () => void): void {
     if (this.dead) return;
     if (this.paused) {
@@ -105,7 +105,7 @@ export class Life {
     this.paused = false;
     const { held } = this;
     this.held = [];
-    // One after another, as events of their own: promises settle in between as they would.
+    // Each action is a separate event, so that promises settle in between as usual.
     for (const action of held) this.schedule(0, action);
   }
 

@@ -1,4 +1,7 @@
-/** Mistakes in judging which history a watch token belongs to, switched on by name. `lineage-stories.ts` has a story that shows each. */
+/**
+ * Mutants of the check of which history a watch token belongs to. `lineage-stories.ts` has a scenario that exposes
+ * each.
+ */
 
 import { LostEvents } from '../../src/node/leaderless/watching/lost-events.js';
 import { SpanOpener } from '../../src/node/multiraft/groups/span-opener.js';
@@ -31,7 +34,7 @@ function termsForNumbers(): void {
   SpanOpener.prototype.draw = (term) => term;
 }
 
-/** A shard that has a number goes on under it. */
+/** A shard keeps its span number across a restart. */
 function numberKeptOverRestart(): void {
   const { opened } = FailoverLog.prototype;
   FailoverLog.prototype.opened = function (this: FailoverLog, number, revision) {
@@ -47,7 +50,7 @@ function newestNumberInToken(): void {
   };
 }
 
-/** A leaderless copy that lacks what a token has seen is always taken to lag. */
+/** A leaderless replica that lacks dots of a token is always assumed to lag. */
 function lostEventsOverlooked(): void {
   LostEvents.prototype.areAmong = async () => false;
 }
@@ -61,7 +64,7 @@ export const lineageMutants = {
   'lost-events-overlooked': lostEventsOverlooked,
 } as const;
 
-/** Runs with the mutant, and takes it out again. */
+/** Runs the function with the mutant enabled, and then undoes the mutant. */
 export async function withLineageMutant(name: keyof typeof lineageMutants, run: () => Promise<void>): Promise<void> {
   const classes = [Watches, IdentityJudge, TokenProof, SpanOpener, FailoverLog, LostEvents];
   const before = classes.map(({ prototype }) => [prototype, Object.getOwnPropertyDescriptors(prototype)] as const);

@@ -1,6 +1,6 @@
 /**
- * Stories in which watchers return with their tokens after the cluster's history was lost, or merely went on. Each throws a `Violation` unless
- * the watchers are reset for the right reasons and end up with the cluster's data.
+ * Scenarios in which watchers resume with their tokens after the cluster's history was lost, or merely continued. Each
+ * throws a `Violation` unless the watchers are reset for the right reasons and end up with the cluster's data.
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { GetResult, RingraftClient } from '../../src/client/direct/index.js';
@@ -18,7 +18,7 @@ import { type Serving, ServingWatches } from './serving-watches.js';
 import { pagesOf } from './watch-load.js';
 
 const keyCount = 12;
-/** Of the requests of a watcher that returns. */
+/** The maximum number of requests for a resuming watcher. */
 const maxRequests = 40;
 
 class Site {
@@ -30,7 +30,7 @@ class Site {
     this.serving = new ServingWatches(this.s.world);
   }
 
-  /** The cluster is at rest, and each node serves watches. */
+  /** Waits until the cluster has settled and each node serves watches. */
   async settle(): Promise<void> {
     const { s, serving } = this;
     await s.rest('the cluster is at rest');
@@ -38,7 +38,7 @@ class Site {
     await s.until(() => serving.there.length === s.cluster.members.length, 5000, 'the nodes serve watches');
   }
 
-  /** Each node in turn. */
+  /** Picks the nodes round-robin. */
   nodeFor(turn: number): Serving {
     return this.serving.there[turn % this.serving.there.length] as Serving;
   }
@@ -85,7 +85,7 @@ class Copy {
     private readonly name: string,
   ) {}
 
-  /** One request, to the next node. True: the copy is caught up. */
+  /** Sends one request to the next node. Returns true if the watcher has caught up. */
   async ask(maxEvents = 100): Promise<boolean> {
     const { site, since, name } = this;
     const bucket = liveBucket(site.s.map.buckets, name) as MapBucket;
@@ -119,7 +119,7 @@ class Copy {
 
 const leaderless = { op: 'createBucket', name: 'merging', mode: 'leaderless', merge: 'newest' } as const;
 
-/** Gives what puts empty disks back in. */
+/** Bootstraps the cluster. Returns a function that restores the empty disks. */
 async function found(site: Site): Promise<() => void> {
   const emptyDisks = site.s.cluster.takeImages();
   for (const node of site.s.cluster.founders) node.start();
@@ -181,7 +181,7 @@ async function rolledBack(site: Site): Promise<void> {
   await site.settle();
   await ahead.expect('diverged');
   await write('new');
-  // The shards are exactly as far as the token.
+  // The shards are at exactly the token's revisions.
   await overtaken.expect('diverged');
   await write('newer');
   await merging.expect('diverged');

@@ -1,6 +1,7 @@
 /**
- * Goal: a watcher whose token is of a lost history is reset with the right reason, and one whose history is intact is not.
- * Method: the stories of `lineage-stories.ts`, in a simulated cluster that manages itself.
+ * Goal: a watcher whose token is from a lost history is reset with the right reason, and one whose history is intact is
+ * not.
+ * Method: the scenarios of `lineage-stories.ts`, in a simulated self-managed cluster.
  */
 import test from '#ava';
 import { tellLineageStory } from './lineage-stories.js';

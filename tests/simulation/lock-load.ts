@@ -1,9 +1,12 @@
 /**
- * Clients that want one lock, under faults, with the code that programs use. Some hold it and let go, some die with it.
+ * Clients that compete for one lock under faults, using the product's lock code. Some holders release it, and some
+ * crash.
  *
- * What must hold: nobody gets the lock while another one can still take it for its own; numbers rise from holder to holder, so that what is
- * guarded by them takes nothing from one who was replaced; a lease that is renewed in time is never over; one that nobody renews ends, and the
- * next in line comes soon.
+ * Invariants:
+ * 1. No client gets the lock while another may still believe that it holds it.
+ * 2. Fencing tokens increase from holder to holder, so a guarded resource rejects a replaced holder.
+ * 3. A lease that is renewed in time never expires.
+ * 4. An unrenewed lease expires, and the next waiter gets the lock soon.
  */
 import { isRingraftError, pause, type Random, randomBetween } from '../../src/base/index.js';
 import type { ChangePage, Watched } from '../../src/client/api/index.js';
@@ -14,10 +17,10 @@ import { type ScenarioClient, scenarioBucket } from './scenario-client.js';
 
 export const lockTtlMs = 2000;
 const name = 'resource';
-/** With three that wait and an election in between. */
+/** The maximum time between two holders. It allows for three waiters and an election. */
 const maxBetweenMs = 15_000;
 
-/** Changes as a watch tells them, from lists: nodes of a scenario answer none. */
+/** Emulates a watch by listing keys, because the nodes of a scenario serve no watches. */
 async function* changesOf(
   { raw, life }: ScenarioClient,
   watched: Watched,
@@ -67,7 +70,7 @@ export class LockLoad {
     this.lastMs = this.scenario.world.nowMs;
   }
 
-  /** Nobody begins anew. */
+  /** Clients start no new attempt. */
   stop(): void {
     this.isStopped = true;
   }
@@ -80,7 +83,7 @@ export class LockLoad {
     };
     while (!this.isStopped) {
       const held = await lock(parts, name, { ttlMs: lockTtlMs }).catch((error: unknown) => {
-        // It was cut off for longer than its place in line lasts.
+        // The client was partitioned for longer than its place in the queue lasts.
         if (!isRingraftError(error)) throw error;
         return undefined;
       });
@@ -110,14 +113,14 @@ export class LockLoad {
     held.signal.addEventListener('abort', () => this.judgeLoss(held));
   }
 
-  /** A node said that it is over, and by the holder's own clock it was renewed in time. */
+  /** Fails if a node reported the lease as expired although the holder, by its own clock, renewed it in time. */
   private judgeLoss({ signal, fencing }: Held): void {
     const { cause } = signal.reason as Error;
     if (!isRingraftError(cause, 'LEASE_OVER')) return;
     this.scenario.world.fail(new Violation('lease', `that of ${fencing} was renewed in time, and is over`));
   }
 
-  /** Whoever died with it: the next one has it by now. */
+  /** Checks that the lock has passed to a new holder recently, even if a holder crashed. */
   judgeProgress(): void {
     const sinceMs = this.scenario.world.nowMs - this.lastMs;
     if (sinceMs > maxBetweenMs) throw new Violation('liveness', `nobody got the lock for ${Math.round(sinceMs)} ms`);
@@ -125,10 +128,10 @@ export class LockLoad {
 }
 
 const hourMs = 3_600_000;
-/** Faults of one run. */
+/** The number of faults in one run. */
 export const lockRounds = 12;
 
-/** Half a minute with a fault at a time: leaders die, are cut off or sleep, and clocks jump. */
+/** Runs half a minute with one fault at a time: leaders crash, are partitioned or pause, and clocks jump. */
 export async function underFaults(s: Scenario, load: LockLoad, rounds: number): Promise<void> {
   const random = s.world.fork();
   const between = (min: number, max: number): number => randomBetween(random, min, max);

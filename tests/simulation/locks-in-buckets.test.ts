@@ -1,4 +1,7 @@
-/** Goal: locks do not wear out a bucket, whatever its settings are. Method: the product's locks on a simulated cluster. */
+/**
+ * Goal: locks do not use up a bucket's space, whatever its settings are. Method: the product's locks on a simulated
+ * cluster.
+ */
 import test from '#ava';
 import { elect, type LockParts, lock, semaphore } from '../../src/client/locks/index.js';
 import type { BucketWish } from '../../src/protocol/wire/index.js';

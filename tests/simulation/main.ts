@@ -16,7 +16,7 @@ import { PairTable } from './store/features.js';
 
 type Failure = { readonly seed: number; readonly check: string };
 
-/** Of how many seeds one is run twice, to see that it is the same run. */
+/** One in this many seeds runs twice, to check determinism. */
 const checkEvery = 50;
 const keptFailures = 20;
 const noSums = { mapChanges: 0, splits: 0, valueFiles: 0, events: 0, virtualMs: 0 };
@@ -45,7 +45,7 @@ async function oneSeed(given: Options, seed: number): Promise<boolean> {
   return result.failure === undefined;
 }
 
-/** Writes what happened in a failing run to a directory; returns its path. */
+/** Writes the details of a failing run to a directory. */
 async function explain(seed: number, given: Options): Promise<void> {
   const { mutant, mode } = given;
   if (mutant !== undefined) applyMutant(mutant);
@@ -102,7 +102,7 @@ async function manySeeds(given: Options): Promise<boolean> {
       if (result.failure !== undefined) {
         const { check } = result.failure;
         failures.push({ seed: result.seed, check });
-        // At once: a long run may be ended before its summary.
+        // Report at once, because a long run may be stopped before its summary.
         say(`seed ${result.seed} fails: ${check}`);
       }
       if (result.isUnstable) unstable.push(result.seed);
@@ -152,7 +152,7 @@ async function allMutants(given: Options): Promise<boolean> {
       checkEvery: 0,
       onResult: (result) => {
         seeds++;
-        // Some of these bugs also stop a cluster; what they are here for is that they break a promise.
+        // Some mutants also stall the cluster, but only a safety violation counts as finding them.
         const isBroken = result.failure !== undefined && result.failure.check !== 'liveness';
         if (isBroken && (seen === undefined || result.seed < seen.seed)) seen = result;
         return seen === undefined;

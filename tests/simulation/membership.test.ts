@@ -1,6 +1,7 @@
 /**
- * Goal: the members of a group change one step after the other, with somebody to lead it at every moment, whoever dies in
- * the middle. Method: stories in the simulated world (`scenario.ts`); changes are asked of the leader's core.
+ * Goal: group membership changes one step at a time and the group can always have a leader, whichever node crashes
+ * meanwhile.
+ * Method: simulated scenarios (`scenario.ts`) that request changes directly from the leader's Raft core.
  */
 import test from '#ava';
 import type { ReplicaId } from '../../src/base/index.js';
@@ -38,10 +39,10 @@ const isSettledAs = (s: Scenario, learners: readonly ReplicaId[]): boolean => {
 };
 
 test(
-  'a learner is promoted under load: it votes from then on, and nobody notices',
+  'a learner promoted under load votes from then on, and clients notice nothing',
   scenario({}, async (t, s) => {
     const work = s.startWorkload({ thinkMs: 5 });
-    // Once a second a leader looks after its members, and would put right what is done here: just after that.
+    // A leader reconciles its membership once a second and would undo this change, so start just after that.
     await s.run(1050 - (s.world.nowMs % 1000));
     const node = s.follower();
     await demote(s, node);
@@ -69,7 +70,7 @@ test(
     await demote(s, node);
     node.crash(true);
     t.true((await s.put('a', '1')) < 50);
-    // Two voters are a majority of two; one of them is none, and the learner's promise would not help.
+    // Both voters are needed for a majority. The learner's acknowledgement does not count.
     node.start();
     s.leader().crash(true);
     await s.run(5000);
@@ -78,7 +79,7 @@ test(
 );
 
 test(
-  'the leader is removed from the voters: it hands over first, and a write waits for less than 100 ms',
+  'a leader that is removed from the voters transfers leadership first, and a write waits less than 100 ms',
   scenario({ seeds: [1, 2, 3, 4, 5, 6] }, async (t, s) => {
     await s.put('a', '1');
     const old = s.leader();
@@ -135,7 +136,7 @@ for (const ms of [0.1, 0.5, 1, 1.5, 2, 3, 5]) {
 }
 
 test(
-  'the leader dies in the joint state, which nobody else left: the next leader leaves it by itself',
+  'the leader dies during joint consensus: the next leader leaves the joint configuration by itself',
   scenario({ nodes: 5 }, async (t, s) => {
     await s.put('a', '1');
     const old = s.leader();
@@ -146,7 +147,7 @@ test(
     const inJoint = (): readonly SimNode[] =>
       s.nodes.filter((node) => (s.groupOf(node, s.shard)?.raft.configuration.outgoing.length ?? 0) > 0);
     change(s, { voters: configurationOf(s).voters.filter((id) => !ids.includes(id)), learners: ids });
-    // What would tell the others to leave it never arrives.
+    // The entry that ends the joint configuration never reaches the followers.
     await s.until(() => inJoint().length >= 3, 100, 'a majority is in the joint state');
     s.isolate([old.id]);
     await s.run(1.5);
@@ -161,7 +162,7 @@ test(
 );
 
 test(
-  'a partition 2-3 in the joint state, the old leader alone with one follower: it commits nothing more',
+  'in a 2-3 partition during joint consensus, the old leader with one follower commits nothing more',
   scenario({ nodes: 5 }, async (t, s) => {
     await s.put('a', '1');
     const old = s.leader();

@@ -5,7 +5,7 @@ import type { RunResult } from './run.js';
 /** Runs the seed with exactly these faults. */
 export type Rerun = (faults: readonly Fault[]) => Promise<RunResult>;
 
-/** Leaves out one fault after another for as long as the run fails; at most `maxRuns` runs. */
+/** Removes one fault after another while the run still fails, in at most `maxRuns` runs. */
 export async function minimizeFaults(failed: RunResult, rerun: Rerun, maxRuns = 60): Promise<readonly Fault[]> {
   let faults = failed.faults;
   let runs = 0;

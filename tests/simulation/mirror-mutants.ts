@@ -1,4 +1,4 @@
-/** Mistakes that mirrors have had, switched on by name; see `mutants.ts`. Only a simulation with two clusters can find them. */
+/** Mutants of mirrors; see `mutants.ts`. Only a simulation with two clusters can find them. */
 import { Follower } from '../../src/client/mirror/follower.js';
 
 /** A key on a lease is copied without its lease, and is permanent once the mirror is promoted. */

@@ -6,7 +6,7 @@ import { createBucket } from './bound-load.js';
 import { clusterScenario } from './cluster-scenario.js';
 
 test(
-  'a mirror gives up the rules that an earlier follower adopted without recording it',
+  'a mirror drops the rules that an earlier follower adopted without recording it',
   clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
     await s.begin();
     await createBucket(s, mirrorsBucket, {});

@@ -22,7 +22,7 @@ const counter = async (s: Scenario): Promise<string | undefined> => {
 
 for (const hours of [1, 24]) {
   test(
-    `all clocks jump ${hours} h forward while a client waits for an answer: its retry takes effect once`,
+    `all clocks jump ${hours} h forward while a client waits for a response: its retry takes effect once`,
     scenario({ timeoutMs: 20_000 }, async (t, s) => {
       const other = s.newClient('c2');
       await s.wait(other.connect());
@@ -67,7 +67,7 @@ test(
 
 for (const byMs of [hourMs, -hourMs]) {
   test(
-    `a leader whose clock alone jumps by ${byMs} ms ends no time to live early or late`,
+    `a leader whose clock alone jumps by ${byMs} ms ends no TTL early or late`,
     scenario({}, async (t, s) => {
       const put = (key: string, ttlMs: number) =>
         s.wait(s.client.raw.put(scenarioBucket, key, Buffer.from('v'), { ttlMs }));

@@ -39,7 +39,7 @@ test(
 for (const isFoundAgain of [true, false]) {
   const what = isFoundAgain ? 'and finds the damage again' : 'and does not come across the damage again';
   test(
-    `a node that dies between asking for a successor and giving way to it, ${what}, gives way all the same`,
+    `a node that dies between requesting a successor and yielding to it, ${what}, still yields`,
     clusterScenario({ founders: 3, shards: 1 }, async (t, s) => {
       await s.begin();
       await s.fill(10);

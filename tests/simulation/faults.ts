@@ -79,7 +79,7 @@ export type Fault = {
   readonly forMs: number;
   /** The affected nodes, by position. `injection.ts` defines how each kind uses them. */
   readonly nodes: readonly number[];
-  /** Whether a current leader takes the place of the first node. */
+  /** Whether the fault targets a current leader among `nodes` instead of the first node. */
   readonly atLeader: boolean;
   /** A random number in [0, 1) that each kind interprets in its own way. */
   readonly strength: number;

@@ -19,7 +19,7 @@ const waysToLogClock = {
 
 for (const [when, logClock] of Object.entries(waysToLogClock)) {
   test(
-    `a write outlasts a crash if ${when} in the same turn`,
+    `a write survives a crash if ${when} in the same turn`,
     clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
       await s.begin();
       await s.ask({ op: 'createBucket', name: 'carts', mode: 'leaderless', merge: 'newest' });

@@ -154,7 +154,7 @@ test(
     const put = (): ReturnType<typeof askAt> =>
       askAt(s, guest, { bucket: 'siblings', key: 'k', kind: K.Put, value: 'v' });
     const hasCopy = (): boolean => copiesOf(guest.host).size > 0;
-    // The home replicas are unreachable, so the fallback node keeps its data until that is on its disk.
+    // The fallback node is partitioned from the replicas, so it keeps the data long enough to flush it.
     s.isolate([guest.id]);
     await put();
     await s.run(5000);

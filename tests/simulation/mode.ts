@@ -13,13 +13,13 @@ import { isTransactionMutant } from './transaction-mutants.js';
 import { isWatchMutant } from './watch-mutants.js';
 
 export type Mode = RunOptions & {
-  /** Whole nodes of a cluster that manages itself, instead of bare hosts. */
+  /** Runs whole nodes of a self-managed cluster instead of bare hosts. */
   readonly isCluster?: boolean;
 };
 
-/** A result without its history, which only the explanation of a failure needs. */
+/** A result without its history, which is needed only to explain a failure. */
 export type SeedResult = Omit<RunResult, 'history'> & {
-  /** A second run of the same seed differed from the first. */
+  /** Whether a second run of the same seed differed from the first. */
   readonly isUnstable: boolean;
 };
 

@@ -1,8 +1,8 @@
 /**
- * Known bugs of real systems, switched on by name, to see that the simulation finds them. They live here alone: each
- * replaces a method of the real code in this process.
+ * Mutation testing: known bugs of real systems, enabled by name, to show that the simulation finds them. They exist
+ * only in the tests: each replaces a method of the product in this process.
  *
- * A mutant stays on until the process ends.
+ * A mutant stays enabled until the process ends.
  */
 import { noReplica, type ShardId } from '../../src/base/index.js';
 import { DiskRoom } from '../../src/node/multiraft/disks/disk-room.js';
@@ -36,21 +36,21 @@ import { storeMutants } from './store/mutants.js';
 import { transactionMutants } from './transaction-mutants.js';
 import { mergingWatchMutants, watchMutants } from './watch-mutants.js';
 
-/** Where a mutant stands between the host and its adapters. */
+/** The hooks by which a mutant wraps the host's log and engine. */
 export const mutation: { wal: (wal: Wal) => Wal; engine: (engine: Engine) => Engine } = {
   wal: (wal) => wal,
   engine: (engine) => engine,
 };
 
-/** What a method needs of its object, which the type system hides from us. */
+/** Gives a replaced method access to the private members of its object. */
 type Private<T> = T & Record<string, unknown>;
 
-/** Of a `Raft`, or of any part of a replica that knows the others. */
+/** The replica of a `Raft` or of one of its parts. */
 const replicaOf = (part: object): RaftReplica => Reflect.get(part, 'replica') as RaftReplica;
 
 /**
- * The current term's entries alone may be counted (Raft §5.4.2); this counts any. And no entry at the beginning of a
- * term, which would hide it nearly always: the paper's figure 8 has none either.
+ * Commits entries of any term by counting replicas, which Raft §5.4.2 allows only for the current term. It also omits
+ * the no-op entry at the start of a term, which would nearly always hide the bug. The paper's Figure 8 has none either.
  */
 function commitOldTerms(): void {
   const { begin } = Proposals.prototype;
@@ -58,7 +58,7 @@ function commitOldTerms(): void {
     begin.call(this);
     const { log } = replicaOf(this);
     log.truncateFrom(log.lastIndex);
-    // What is committed counts as of this term, or nothing could be read before the next write.
+    // Treat committed entries as being of this term. Otherwise no read could be served before the next write.
     Reflect.set(this, 'termStartIndex', log.committed);
   };
   Proposals.prototype.maybeCommit = function (this: Proposals) {
@@ -139,7 +139,7 @@ function readIndexBeforeNoOp(): void {
   });
 }
 
-/** A snapshot is installed when it arrives, whoever sent it and whatever is there. */
+/** A snapshot is installed on arrival, regardless of its sender and of the local state. */
 function snapshotOverNewerState(): void {
   const step = Raft.prototype.step;
   Raft.prototype.step = function (this: Raft, message: Message, nowMs: number) {
@@ -160,7 +160,7 @@ function snapshotOverNewerState(): void {
   };
 }
 
-/** Neither the joint step nor the wait for the change before: two majorities that do not meet. */
+/** Skips joint consensus and the wait for the previous change, which allows two disjoint majorities. */
 function twoChangesInFlight(): void {
   Raft.prototype.proposeConfiguration = function (this: Raft, target) {
     const { configuration, proposals, standing } = replicaOf(this);
@@ -189,7 +189,7 @@ function duplicateAppliedTwice(): void {
   Session.prototype.recall = () => undefined;
 }
 
-/** What a write came to is known while it is in memory, and nobody looks on the disk. */
+/** The outcome of a write is looked up only in memory, never on disk. */
 function idForgotten(): void {
   const { fetch } = Prefetch.prototype;
   Prefetch.prototype.fetch = function (this: Prefetch, engine, reader, done) {
@@ -198,13 +198,13 @@ function idForgotten(): void {
   };
 }
 
-/** What is read in order is sent, and installed, as the disk has it. */
+/** Values that an iterator reads are sent and installed without verification. */
 function iteratorUnverified(): void {
   PairCheck.prototype.check = async () => {};
   Object.defineProperty(SnapshotParser.prototype, 'checkPair', { value: () => {} });
 }
 
-/** Sessions age by the time stamps of the leaders, however wrong their clocks. */
+/** Sessions age by the leaders' timestamps, however wrong their clocks are. */
 function sessionsAgeByStamps(): void {
   const { advanceTime } = ShardState.prototype;
   ShardState.prototype.advanceTime = function (this: ShardState, stampMs: number) {
@@ -215,7 +215,7 @@ function sessionsAgeByStamps(): void {
 
 const isPosition = (key: Buffer): boolean => key[0] === 0x73 && key[3] === SystemKind.Position;
 
-/** What was applied is written in one batch, how far that is in another, before it. */
+/** The applied index is written in a separate batch, before the applied data. */
 function appliedIndexNotAtomic(): void {
   mutation.engine = (engine) => ({
     ...engine,
@@ -250,19 +250,19 @@ function damageTakenForTornTail(): void {
   };
 }
 
-/** A quorum read asks nobody whether its log holds a newer write of the key than what is applied. */
+/** A quorum read does not check whether a replica's log holds an unapplied write of the key. */
 function touchingEntriesIgnored(): void {
   LocalReplicaReads.prototype.newestTouching = () => 0;
 }
 
-/** A replica serves a scan once its leader has told the read index, however far it is itself. */
+/** A replica serves a scan as soon as it has the read index, without waiting to apply up to it. */
 function scanNotWaitedFor(): void {
   Object.defineProperty(ReadIndexes.prototype, 'awaitApplied', {
     value: (question: { answer(confirmed: boolean): void }) => question.answer(true),
   });
 }
 
-/** A node that leads answers how far it is, and asks no majority whether it still does. */
+/** A leader returns its read index without confirming its leadership with a quorum. */
 function readIndexNotAskedFor(): void {
   Object.defineProperty(ReadIndexes.prototype, 'onRequest', {
     value(this: ReadIndexes, { payload, replyTo }: { payload: Buffer; replyTo: string }) {
@@ -279,13 +279,13 @@ function readIndexNotAskedFor(): void {
   });
 }
 
-/** Writes are taken, and the engine writes, for as long as the disk lets them. */
+/** The disk reserve is ignored: writes are accepted, and the engine writes, until the disk is full. */
 function reserveIgnored(): void {
   getter(DiskRoom.prototype, 'isFull', () => false);
   getter(DiskRoom.prototype, 'hasEngineRoom', () => true);
 }
 
-/** What follows from data in indexes of users is written in a batch of its own, after them. */
+/** Secondary index entries are written in a separate batch, after their data. */
 const indexAfterData = (): void => {
   mutation.engine = entriesLater;
 };
@@ -335,5 +335,5 @@ const scriptedMutants: readonly MutantName[] = [
 ];
 export const seededMutantNames = mutantNames.filter((name) => !scriptedMutants.includes(name));
 
-/** Switches the bug on in this process. */
+/** Enables the mutant in this process. */
 export const applyMutant = (name: MutantName): void => void mutants[name]();

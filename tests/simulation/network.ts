@@ -1,9 +1,9 @@
 /**
- * The network of a run: every process has a NATS server of its own beside it, and the servers are joined by links that
- * lose, delay, double and reorder messages, one direction at a time.
+ * The simulated network. Every process has its own NATS server, and the servers are joined by links that drop, delay,
+ * duplicate and reorder messages, in each direction separately.
  *
- * A cut link is noticed by the servers only after a while: until then messages vanish, later the sender is told that
- * nobody listens, although the listener may be alive on the other side (docs/guarantees.md, "Faults").
+ * The servers notice a cut link only after a while. Until then messages vanish. Afterwards the sender gets "no
+ * responders", although the subscriber may be alive on the other side (docs/guarantees.md, "Faults").
  */
 import { emptyBytes, RingraftError } from '../../src/base/index.js';
 import type { Bus, BusMessage, BusSubscription, Lane, PublishOptions } from '../../src/protocol/transport/index.js';
@@ -19,20 +19,20 @@ type Listener = {
   readonly queue: string | undefined;
 };
 
-/** What is wrong with the network at the moment; rates are probabilities a message. */
+/** The current network faults. Rates are probabilities per message. */
 export type NetworkWeather = {
   loss: number;
   duplication: number;
   reorder: number;
-  /** Largest extra delay of a message. */
+  /** The maximum extra delay of a message. */
   jitterMs: number;
-  /** A bit of the payload changes, on the lanes between nodes. */
+  /** The rate of bit flips in payloads, on the lanes between nodes. */
   damage: number;
 };
 
 const lanesWithChecksums: ReadonlySet<Lane> = new Set<Lane>(['raft', 'snapshot']);
 
-/** A message on its way to one listener. */
+/** A message in flight to one listener. */
 export type Passage = {
   readonly from: string;
   readonly to: string;
@@ -46,19 +46,19 @@ const usualDelayMs = 0.4;
 export class Network {
   readonly weather: NetworkWeather = { loss: 0, duplication: 0, reorder: 0, jitterMs: 0, damage: 0 };
   private readonly listeners = new Set<Listener>();
-  /** By subject, until one comes or goes. */
+  /** A cache of listeners by subject, valid until a subscription changes. */
   private readonly found = new Map<string, readonly Listener[]>();
-  /** `from>to` of links that are cut, and since when. */
+  /** The cut links, as `from>to`, with the time at which the servers notice. */
   private readonly cuts = new Map<string, { readonly noticedAtMs: number }>();
   private readonly lastArrivalMs = new Map<string, number>();
   private inboxes = 0;
-  /** Sees every message before the weather does; false: it is lost. */
+  /** Sees every message before random faults apply. Returning false drops it. */
   watch: (passage: Passage) => boolean = () => true;
-  /** Whether the weather may deliver a message with this subject twice. */
+  /** Whether a message with this subject may be duplicated. */
   mayDouble: (subject: string) => boolean = () => true;
-  /** What clients are told of the servers; undefined: nothing. */
+  /** What clients learn about the number of servers. Undefined means unknown. */
   hasSingleServer: boolean | undefined;
-  /** What a message takes beyond the usual, one way. */
+  /** The extra one-way latency between two processes. */
   distanceMs: (from: string, to: string) => number = () => 0;
   readonly counts = { messages: 0, lost: 0, doubled: 0, reordered: 0, refused: 0, damaged: 0 };
 
@@ -72,7 +72,7 @@ export class Network {
     return `_INBOX.${this.inboxes++}`;
   }
 
-  /** Nothing passes from one to the other until `mend`. */
+  /** Drops all messages in this direction until `mend`. */
   cut(from: string, to: string, noticedAfterMs: number): void {
     const key = `${from}>${to}`;
     if (!this.cuts.has(key)) this.cuts.set(key, { noticedAtMs: this.world.nowMs + noticedAfterMs });
@@ -115,7 +115,7 @@ export class Network {
     return listeners;
   }
 
-  /** The process is gone, and so are its subscriptions. */
+  /** Removes a dead process and its subscriptions. */
   disconnect(endpoint: Endpoint): void {
     this.found.clear();
     for (const listener of this.listeners) if (listener.owner === endpoint) this.listeners.delete(listener);
@@ -179,7 +179,7 @@ export class Network {
       let arrivalMs = world.nowMs + delayMs;
       if (world.chance(weather.reorder)) counts.reordered++;
       else {
-        // A connection is a queue: nothing overtakes.
+        // A connection is FIFO.
         arrivalMs = Math.max(arrivalMs, earliest);
         this.lastArrivalMs.set(key, arrivalMs);
       }
@@ -206,7 +206,7 @@ export class Network {
   private deliver(listener: Listener, message: BusMessage): void {
     if (!this.listeners.has(listener) || !listener.owner.connected) return;
     this.world.note(message.payload.length);
-    // A handler may keep or change what it gets: nobody else shares it.
+    // Each handler gets its own copy, which it may keep or change.
     listener.handler({ ...message, payload: Buffer.from(message.payload) });
   }
 }
@@ -216,7 +216,7 @@ export class Endpoint implements Bus {
   readonly maxPayloadBytes = 64 * 1024;
   readonly hasSingleServer?: boolean;
   connected = true;
-  /** The process died with what it had sent still in its own buffers. */
+  /** Whether the process died with sent messages still in its buffers. */
   lostUnsent = false;
   private readonly onChange: ((lane: Lane, connected: boolean) => void)[] = [];
 
@@ -253,7 +253,7 @@ export class Endpoint implements Bus {
     this.onChange.push(listener);
   }
 
-  /** The connections to the server beside the process go, or come back. */
+  /** Drops or restores the connections to the process's own server. */
   setConnected(connected: boolean): void {
     if (this.connected === connected) return;
     this.connected = connected;

@@ -1,6 +1,7 @@
 /**
- * Goal: a client in the process of a node, which asks that node in memory, is told what any other client would be told, whatever happens
- * to the node. Method: stories in the simulated world (`scenario.ts`), and runs from seeds in which each node has such a client.
+ * Goal: an in-process client, which calls its node in memory, gets the same responses as any other client, whatever
+ * happens to the node.
+ * Method: simulated scenarios (`scenario.ts`), and seeded runs in which each node has such a client.
  */
 import test from '#ava';
 import { isRingraftError, newestFeatureLevel } from '../../src/base/index.js';
@@ -9,7 +10,7 @@ import { type OperationDescription, operations } from '../../src/protocol/operat
 import { scenario } from './scenario.js';
 import { scenarioBucket as bucket } from './scenario-client.js';
 
-/** Two clients get different numbers for these. */
+/** The result fields that legitimately differ between two clients. */
 const ownNumbers = new Set(['revision', 'expiresAtMs', 'stalenessMs']);
 const comparable = (answer: unknown): string =>
   JSON.stringify(answer, (name, value) => (ownNumbers.has(name) && typeof value === 'number' ? value > 0 : value));
@@ -24,14 +25,14 @@ async function outcomeOf(asked: Promise<unknown>): Promise<string> {
   }
 }
 
-/** The operation as data, with something to take where it takes something. */
+/** The operation as data, with a sample argument if it takes one. */
 function operationOf({ method, takes, access }: OperationDescription, key: string, options: object): BatchOperation {
   const taken = takes === 'value' ? { value: 'new' } : takes === 'amount' ? { by: 5 } : {};
   const asked = { op: method, key, ...taken, options: access === 'read' ? {} : options };
   return asked as unknown as BatchOperation;
 }
 
-/** Everything that operations can be asked, of keys whose names begin so; with what became of it. */
+/** Runs every operation variant on keys with this prefix, and returns the outcomes. */
 async function askAll(client: RingraftClient, name: string): Promise<readonly string[]> {
   const outcomes: string[] = [];
   let keys = 0;
@@ -58,7 +59,7 @@ async function askAll(client: RingraftClient, name: string): Promise<readonly st
 }
 
 test(
-  'what becomes of each operation is the same through the door and through NATS',
+  'each operation has the same outcome in process and through NATS',
   scenario({ seeds: [1], level: newestFeatureLevel, limits: { maxValueBytes: 100_000 } }, async (t, s) => {
     const near = await s.clientIn(s.leader());
     const { batches, results, resultMessages } = s.leader().host?.status.counters ?? {};
@@ -73,7 +74,7 @@ test(
 );
 
 test(
-  'a leader is cut off with the client of its process: a write under way takes effect once, and its own node is left for the new leader',
+  'a leader is partitioned with its in-process client: a write in flight takes effect once, and the client moves to the new leader',
   scenario({ seeds: [1, 2, 3, 4] }, async (t, s) => {
     const old = s.leader();
     const near = await s.clientIn(old);
@@ -93,7 +94,7 @@ test(
 );
 
 test(
-  'leadership goes from node to node while the clients of all of them count: each increment takes effect once',
+  'leadership moves between nodes while their in-process clients increment: each increment takes effect once',
   scenario({ seeds: [1, 2] }, async (t, s) => {
     const clients = [];
     for (const node of s.nodes) clients.push(await s.clientIn(node));
@@ -118,7 +119,7 @@ test(
 );
 
 test(
-  'a node stops while the client of its process writes: what it was given is answered, the rest goes to others',
+  'a node stops while its in-process client writes: accepted requests get responses, and the rest go to other nodes',
   scenario({ seeds: [1, 2, 3] }, async (t, s) => {
     const node = s.leader();
     const near = await s.clientIn(node);
@@ -150,7 +151,7 @@ test(
 );
 
 test(
-  'who asks for many large values through the door gets them in turns, and a small one before the last of them',
+  'an in-process client gets many large values in turns, and a small one before the last of them',
   scenario({ seeds: [1] }, async (t, s) => {
     const node = s.leader();
     const near = await s.clientIn(node);

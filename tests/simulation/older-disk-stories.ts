@@ -1,6 +1,7 @@
 /**
- * Stories in which single nodes start from older copies of their disks. The judges are those of `cluster-scenario.ts`: every leader has all
- * committed entries, every key reads as its last acknowledged write, and the replicas end up equal.
+ * Scenarios in which single nodes start from older copies of their disks. The checks are those of
+ * `cluster-scenario.ts`: every leader has all committed entries, every key reads as its last acknowledged write, and
+ * the replicas converge.
  */
 import type { ShardId } from '../../src/base/index.js';
 import type { ManagerRequest, MapShard } from '../../src/protocol/wire/index.js';
@@ -8,7 +9,7 @@ import { Violation } from './checks.js';
 import { type ClusterScenario, type ClusterScenarioOptions, clusterScenario } from './cluster-scenario.js';
 import type { SimNode } from './sim-node.js';
 
-/** One test, in a cluster that has some data and replaces no node of its own accord. */
+/** Builds a test on a cluster that has some data and replaces no node automatically. */
 export const story = (options: ClusterScenarioOptions, body: Parameters<typeof clusterScenario>[1]) =>
   clusterScenario({ shards: 2, seeds: [1], management: { downAfterMs: 600_000 }, ...options }, async (t, s) => {
     await s.begin();
@@ -18,13 +19,15 @@ export const story = (options: ClusterScenarioOptions, body: Parameters<typeof c
 
 export const threeOf = (s: ClusterScenario) => s.cluster.founders as readonly [SimNode, SimNode, SimNode];
 export const shard1 = 1 as ShardId;
-/** How many keys a story writes after the copy. */
+/** The number of keys that a scenario writes after the copy. */
 export const keys = 8;
 export const damagedOf = ({ host }: SimNode) => host?.status.shards.filter(({ role }) => role === 'damaged') ?? [];
 
 export type DiskPart = 'disk' | 'log' | 'engine';
 
-/** Copies a part of the node's disk, whether or not the node runs. The result kills the node and puts the copy back. */
+/**
+ * Copies a part of the node's disk, even while it runs. Returns a function that kills the node and restores the copy.
+ */
 export function copyOf(s: ClusterScenario, node: SimNode, part: DiskPart = 'disk'): () => void {
   const { machine } = node;
   const putBack = part === 'log' ? machine.logImage() : machine.image();
@@ -45,7 +48,7 @@ export const rollbacksFound = ({ host }: SimNode): number => host?.status.counte
 export const replicasOf = ({ host }: SimNode): readonly string[] =>
   [...(host?.replicas() ?? [])].map(({ shardId, replicaId }) => `${shardId}:${replicaId}`);
 
-/** Starts the node, and waits until it has said so once and none of these replicas is left. */
+/** Starts the node, and waits until it has reported the older disk once and none of these replicas is left. */
 export async function startAndRebuild(s: ClusterScenario, node: SimNode, old: readonly string[]): Promise<void> {
   node.start();
   await s.until(() => rollbacksFound(node) > 0, 10_000, `${node.id} finds that its disk is older`);
@@ -61,7 +64,7 @@ export async function restart(s: ClusterScenario, node: SimNode): Promise<void> 
   await s.rest(`${node.id} is back`);
 }
 
-/** As `kvctl shard rebuild` does it, which gives up a voter. */
+/** Discards a voter, as `kvctl shard rebuild` does. */
 export function rebuild(s: ClusterScenario, node: SimNode, shardId: ShardId): void {
   s.cluster.truth.olderDisks.add(node.id);
   node.life?.run(() => node.host?.rebuildReplica(shardId, 'asked for'));

@@ -1,6 +1,7 @@
 /**
- * Goal: a node that starts from an older copy of its disk is rebuilt from the others, says so, and loses no acknowledged write.
- * Method: stories in the simulated world (`older-disk-stories.ts`). tests/long/simulation/older-disk.test.ts has the rarer cases.
+ * Goal: a node that starts from an older copy of its disk reports that, is rebuilt from its peers, and loses no
+ * acknowledged write.
+ * Method: simulated scenarios (`older-disk-stories.ts`). tests/long/simulation/older-disk.test.ts has the rarer cases.
  */
 import type { ExecutionContext } from 'ava';
 import test from '#ava';
@@ -50,7 +51,7 @@ for (const [part, pauseMs] of [
 }
 
 test(
-  'it is found although every leader has changed, and again when the same copy comes back',
+  'an older disk is detected although every leader has changed, and again when the same copy returns',
   story({}, async (t, s) => {
     const [n1, , node] = threeOf(s);
     const old = replicasOf(node);
@@ -68,7 +69,7 @@ test(
 );
 
 test.serial(
-  'without log marks, as below feature level 15, a heartbeat of one shard condemns the replicas of all',
+  "without log marks, as below feature level 15, one shard's heartbeat invalidates the node's replicas of all shards",
   story({}, async (t, s) => {
     ignoreLogMarks(t);
     const node = threeOf(s).find((each) => s.map.shards.every(({ id }) => s.cluster.leaderOf(id) !== each)) as SimNode;
@@ -87,7 +88,7 @@ test(
   story({ shards: 1 }, (_, s) => rollbackBesideLaggingReplica(s)),
 );
 
-test.serial('without log marks that vote elects such a replica, and the judge finds it', async (t) => {
+test.serial('without log marks that vote elects such a replica, and the checker detects it', async (t) => {
   ignoreLogMarks(t);
   const told = story({ shards: 1 }, (_, s) => rollbackBesideLaggingReplica(s));
   await t.throwsAsync(told(t), { message: /^leader completeness/ });
@@ -100,7 +101,7 @@ test('two of three nodes from older copies elect no leader and keep running, als
     const copies = two.map((node) => copyOf(s, node));
     await s.fill(keys);
     for (const putBack of copies) putBack();
-    // The proof comes later than the two could have elected each other.
+    // The evidence of the rollback arrives after the two could have elected each other.
     s.cluster.network.distanceMs = (from) => (from === n1.id ? 600 : 0);
     for (const found of [1, 0]) {
       for (const node of two) node.start();

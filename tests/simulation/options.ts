@@ -43,7 +43,7 @@ Features of --store: ${features.join(', ')}
 A flag that cannot take effect is an error. Exit code 1 when a seed fails, or a mutant escapes.
 `;
 
-/** The feature of the whole store that each flag switches on. */
+/** The whole-store feature that each flag enables. */
 const presets = {
   cluster: 'move',
   splits: 'split',

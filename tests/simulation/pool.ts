@@ -1,4 +1,4 @@
-/** Runs seeds in several processes at once and hands the results over as they come, in no particular order. */
+/** Runs seeds in parallel processes and delivers the results as they arrive, in no particular order. */
 import { fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import type { Mode, SeedResult } from './mode.js';
@@ -11,9 +11,9 @@ export type PoolOptions = {
   readonly jobs: number;
   readonly mode: Mode;
   readonly mutant: MutantName | undefined;
-  /** Every so many seeds one is run twice, to see that it is the same run. */
+  /** One in this many seeds runs twice, to check determinism. */
   readonly checkEvery: number;
-  /** false: no further seeds are begun. */
+  /** Returning false stops new seeds from starting. */
   readonly onResult: (result: SeedResult) => boolean;
 };
 

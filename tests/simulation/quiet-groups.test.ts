@@ -1,6 +1,6 @@
 /**
- * Goal: a group nothing is asked of costs nothing and is there again when it is needed, whatever happened meanwhile.
- * Method: stories in the simulated world (`scenario.ts`), three replicas unless said otherwise.
+ * Goal: an idle Raft group goes quiet and costs nothing, and wakes when it is needed, whatever happened meanwhile.
+ * Method: simulated scenarios (`scenario.ts`), with three replicas by default.
  */
 import test from '#ava';
 import type { ShardId } from '../../src/base/index.js';
@@ -25,13 +25,13 @@ test(
     t.is(s.traffic.raftMessages - before.messages, 0);
     t.is(s.checks.elections - before.terms, 0);
     const keepalives = s.traffic.keepalives - before.keepalives;
-    // Six links, one envelope at most every two heartbeat intervals, and not so few that a dead peer goes unnoticed.
+    // Six links, each with at most one envelope per two heartbeat intervals, and enough of them to detect a dead peer.
     t.true(keepalives <= 6 * 55 && keepalives >= 6 * 25, `${keepalives} keepalives`);
   }),
 );
 
 test(
-  'a follower of a quiet group is out of reach for a moment: afterwards it may be asked to lead, and the group is quiet',
+  'a follower of a quiet group that was briefly unreachable can take over leadership, and the group goes quiet',
   scenario(options, async (t, s) => {
     await s.put('a', '1');
     await untilQuiet(s);
@@ -71,7 +71,7 @@ test(
 );
 
 test(
-  'a lease read after the quiet asks a quorum first, the next one does not',
+  'the first lease read after a quiet period contacts a quorum, and the next does not',
   scenario(options, async (t, s) => {
     await s.put('a', '1');
     await untilQuiet(s);
@@ -86,7 +86,7 @@ test(
 );
 
 test(
-  "a quiet group's leader cut off from both followers serves no lease read of its past",
+  "a quiet group's leader partitioned from both followers serves no stale lease read",
   scenario(options, async (t, s) => {
     await s.put('a', 'old');
     await untilQuiet(s);
@@ -106,7 +106,7 @@ for (const [fault, power] of [
   ['machine loses power', true],
 ] as const) {
   test(
-    `the ${fault} of a quiet group's leader: a new leader within 600 ms, nothing asked of it`,
+    `the ${fault} of a quiet group's leader: a new leader within 600 ms, without any request`,
     scenario(options, async (t, s) => {
       await s.put('a', '1');
       await untilQuiet(s);
@@ -120,7 +120,7 @@ for (const [fault, power] of [
 }
 
 test(
-  "a quiet group's leader replica is given up while its node lives: another leads and brings it back",
+  "a quiet group's leader replica is discarded while its node runs: another replica leads and rebuilds it",
   scenario({ ...options, shards: 2 }, async (t, s) => {
     await s.put(s.keyOf(s.shard), '1');
     await untilQuiet(s);
@@ -135,7 +135,7 @@ test(
 );
 
 test(
-  'a follower of a quiet group restarts: the group takes it in, keeps its leader and goes quiet again',
+  'a restarted follower rejoins its quiet group, which keeps its leader and goes quiet again',
   scenario(options, async (t, s) => {
     await s.put('a', '1');
     await untilQuiet(s);
@@ -154,7 +154,7 @@ test(
 );
 
 test(
-  'all nodes of a quiet group restart at once: it leads and answers again',
+  'a quiet group elects a leader and serves again after all its nodes restart at once',
   scenario(options, async (t, s) => {
     await s.put('a', '1');
     await untilQuiet(s);
@@ -166,7 +166,7 @@ test(
 );
 
 test(
-  "a quiet group's leader cut off from one of two followers keeps leading, before and after the cut is noticed",
+  "a quiet group's leader partitioned from one of two followers keeps leading, before and after NATS notices",
   scenario(options, async (t, s) => {
     await s.put('a', '1');
     await untilQuiet(s);

@@ -1,15 +1,15 @@
-/** Leaders that ask nobody, switched on by name; see `mutants.ts`. Real processes can have these, too (`tests/chaos`). */
+/** Mutants in which a leader skips its quorum; see `mutants.ts`. Real processes can run these too (`tests/chaos`). */
 import { Raft } from '../../src/raft/index.js';
 import { Proposals } from '../../src/raft/proposals.js';
 import type { RaftReplica } from '../../src/raft/replica.js';
 import type { AppendRequest, Message, ReadState } from '../../src/raft/types.js';
 
-/** Of a `Raft`, or of any part of a replica that knows the others. */
+/** The replica of a `Raft` or of one of its parts. */
 const replicaOf = (part: object): RaftReplica => Reflect.get(part, 'replica') as RaftReplica;
 
 /**
- * Whoever takes itself for the leader answers reads at once. And it goes on doing so for as long as it hears of no other
- * leader: the check of the quorum would end that soon, and hide the bug nearly always. Returns what switches it off.
+ * A node that believes it leads serves reads at once, until it hears of another leader. CheckQuorum is disabled too,
+ * since it would nearly always hide the bug. Returns a function that undoes the mutant.
  */
 function readWithoutQuorum(): () => void {
   const { readIndex, tick } = Raft.prototype;
@@ -28,8 +28,8 @@ function readWithoutQuorum(): () => void {
 }
 
 /**
- * Whether the message shows that an entry which is committed here is another one there; or could only be answered by
- * claiming more than its sender has.
+ * Whether the message conflicts with a locally committed entry, or the response would have to claim more entries than
+ * the sender has.
  */
 function contradicts({ log }: RaftReplica, { prevIndex, prevTerm, entries }: AppendRequest): boolean {
   if (prevIndex + entries.length < log.committed) return true;
@@ -38,8 +38,8 @@ function contradicts({ log }: RaftReplica, { prevIndex, prevTerm, entries }: App
 }
 
 /**
- * What is on the leader's own disk counts as committed, and is acknowledged. A replica that has committed so what nobody
- * else has stays silent afterwards: any answer would stop its leader, and with it whoever looks for the lost write.
+ * An entry on the leader's own disk counts as committed and is acknowledged. A replica that committed such an entry
+ * alone stays silent afterwards: any response would stop its new leader, and with it the search for the lost write.
  */
 function acknowledgedAfterOne(): void {
   Proposals.prototype.maybeCommit = function (this: Proposals) {
@@ -53,7 +53,7 @@ function acknowledgedAfterOne(): void {
     const replica = replicaOf(this);
     const isForUs = message.to === replica.id && message.term >= replica.standing.currentTerm;
     if (message.type === 'AppendRequest' && isForUs && contradicts(replica, message)) {
-      // Its leader is heard all the same, and nobody else is elected meanwhile.
+      // The message still counts as a heartbeat, so that no election starts.
       step.call(this, heartbeatOf(message), nowMs, leaderHeardMs);
       return;
     }

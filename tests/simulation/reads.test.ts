@@ -1,6 +1,6 @@
 /**
- * Goal: reads that need no leader say what they are worth, and it is true. Method: stories in the simulated world; what is
- * said to be no older than its question is checked with the rest of the history.
+ * Goal: reads that need no leader report their guarantee truthfully.
+ * Method: simulated scenarios. A read that claims to be current is checked with the rest of the history.
  */
 import test from '#ava';
 import type { LookUpResult, ReadOptions } from '../../src/client/direct/index.js';
@@ -16,7 +16,7 @@ for (const [nodes, gone] of [
   [5, 2],
 ] as const) {
   test(
-    `the leader of ${nodes} and ${gone - 1} other(s) are killed: a quorum read is proven before anybody leads again`,
+    `the leader of ${nodes} and ${gone - 1} other(s) are killed: a quorum read is proven before a new leader is elected`,
     scenario({ nodes, seeds: [1, 2, 3, 4] }, async (t, s) => {
       await s.put('a', '1');
       // Followers learn of the commit with the next heartbeat.
@@ -36,13 +36,13 @@ for (const [nodes, gone] of [
 }
 
 test(
-  'a write that only the log knows: a quorum read waits for it, and calls itself stale when it may not',
+  'a quorum read waits for a write that is only in the log, and reports itself as stale if it may not wait',
   scenario({ seeds: [1, 2, 3, 4] }, async (t, s) => {
     await s.put('a', 'old');
     await s.run(200);
     const leader = s.leader();
     const [one, other] = s.followers();
-    // The followers have the entry, the leader has told its client, and nobody else knows that it is committed.
+    // The followers have the entry and the leader has acknowledged it, but no follower knows that it is committed.
     const written = s.client.put('a', 'new');
     await s.wait(written);
     s.cut([leader.id], [one?.id ?? '', other?.id ?? '', s.client.name]);
@@ -56,7 +56,7 @@ test(
 );
 
 test(
-  'a quorum of 1 of 3 is answered at once, proves nothing, and says so; one of 3 of 3 waits for all',
+  'a read quorum of 1 of 3 responds at once and reports that it proves nothing; 3 of 3 waits for all',
   scenario({}, async (t, s) => {
     await s.put('a', '1');
     await s.run(200);
@@ -75,7 +75,7 @@ test(
 );
 
 test(
-  'available, with one replica of three left: it answers with what it has, says so, and soon without trying better ways',
+  'an available read with one of three replicas left returns local data, reports that, and soon skips the stronger levels',
   scenario({ seeds: [1, 2, 3] }, async (t, s) => {
     await s.put('a', '1');
     await s.run(200);
@@ -100,7 +100,7 @@ test(
 );
 
 test(
-  'available, with two replicas of three left and no leader among them yet: the answer is proven by both',
+  'an available read with two of three replicas left and no leader yet is proven by both',
   scenario({ seeds: [1, 2, 3] }, async (t, s) => {
     await s.put('a', '1');
     await s.run(200);
@@ -115,12 +115,12 @@ test(
 );
 
 test(
-  'a read of one replica with a bound of staleness: followers vouch for it while a leader is followed, nobody after',
+  'followers serve a bounded-staleness read while they follow a leader, and none does afterwards',
   scenario({ seeds: [1, 2, 3] }, async (t, s) => {
     await s.put('a', '1');
     const levels = new Set<string>();
     for (let n = 0; n < 12; n++) {
-      // Something is going on: the group is not quiet.
+      // Keep the group from going quiet.
       await s.put('b', `${n}`);
       const found = await lookUp(s, 'a', { consistency: 'one', maxStalenessMs: 400 });
       t.is(text(found), '1');
@@ -142,7 +142,7 @@ test(
 );
 
 test(
-  'two of three replicas are cut off without a word: the first reads of one replica wait for them, the next ask the third',
+  'two of three replicas are silently partitioned: the first reads at level one wait for them, later ones go to the third',
   scenario({}, async (t, s) => {
     await s.put('a', '1');
     await s.run(200);
@@ -159,7 +159,7 @@ test(
 );
 
 test(
-  'reads of one replica never go back, though one of the replicas lags behind',
+  'reads at level one are monotonic although a replica lags',
   scenario({ seeds: [1, 2, 3, 4] }, async (t, s) => {
     const slow = s.follower();
     await s.put('a', '0');
@@ -178,7 +178,7 @@ test(
 );
 
 test(
-  'expired keys are invisible at once at every level, and their room is given back on every replica',
+  'expired keys are invisible at once at every level, and every replica frees their space',
   scenario({ seeds: [1, 2] }, async (t, s) => {
     for (let n = 0; n < 40; n++) await s.wait(s.client.raw.put('default', `brief-${n}`, 'x', { ttlMs: 1500 }));
     await s.wait(s.client.raw.put('default', 'long', 'x', { ttlMs: 3_600_000 }));
@@ -196,7 +196,7 @@ test(
 );
 
 test(
-  'available, with one replica of three left: a scan goes on with what it has, says so, and gives every key once',
+  'an available scan with one of three replicas left continues on local data, reports that, and returns every key once',
   scenario({ shards: 4, seeds: [1, 2] }, async (t, s) => {
     const keys = Array.from({ length: 30 }, (_, n) => `k-${String(n).padStart(2, '0')}`);
     for (const key of keys) await s.put(key, 'x');
@@ -220,7 +220,7 @@ test(
 );
 
 test(
-  'partition 2-3 (leader with a follower and a client): its heartbeats alone vouch for no age of data',
+  "in a 2-3 partition, the heartbeats of the minority's leader do not bound the staleness of data",
   scenario({ nodes: 5, seeds: [1, 2, 3] }, async (t, s) => {
     const beside = s.newClient('c2');
     await s.wait(beside.connect());

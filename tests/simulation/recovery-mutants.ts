@@ -1,4 +1,4 @@
-/** Known mistakes of a forced recovery; see `mutants.ts`. */
+/** Mutants of forced recovery; see `mutants.ts`. */
 import { GenerationCheck } from '../../src/node/cluster/generations.js';
 import { NextMap } from '../../src/tools/recovery/next-map.js';
 import { Planner } from '../../src/tools/recovery/plan.js';

@@ -33,7 +33,7 @@ test(
 );
 
 test(
-  'the last node was rolled back and has given up its replicas: the recovery goes on from their state',
+  'the last node was rolled back and has discarded its replicas: the recovery continues from their state',
   clusterScenario({ shards: 2, seeds }, async (t, s) => {
     await s.begin();
     const kept = await fill(s, 'kept');
@@ -65,7 +65,7 @@ test(
 );
 
 test(
-  'a state without a log wins against an older log, and outlasts a power cut during the recovery',
+  'a state without a log wins against an older log, and survives a power loss during the recovery',
   clusterScenario({ shards: 1, seeds }, async (t, s) => {
     await s.begin();
     s.isolate(['n3']);
@@ -111,7 +111,7 @@ for (const [when, isCopied] of [
 }
 
 test(
-  'a state that is chosen repeats a split whose half the replica of before had agreed to',
+  'a chosen state repeats a split whose half the previous replica had agreed to',
   clusterScenario({ shards: 1, seeds }, async (t, s) => {
     await s.begin();
     const keys = await fill(s, 'key');

@@ -61,7 +61,7 @@ export function returnEmpty(s: ClusterScenario, lost: readonly NodeId[]): Promis
   return s.rest('every shard has its replicas again');
 }
 
-/** Not through the scenario's client, whose history must be linearizable. */
+/** Bypasses the scenario's client, whose history must be linearizable. */
 export async function fill(s: ClusterScenario, prefix: string): Promise<ReadonlyMap<string, number>> {
   const keys = Array.from({ length: 24 }, (_, at) => `${prefix}-${at}`);
   const done = await s.wait(Promise.all(keys.map((key) => s.client.raw.put('default', key, key))));

@@ -1,6 +1,7 @@
 /**
- * Takes the judges of a cluster through a forced recovery. What the survivors' logs hold of the committed entries is read from the nodes, not from
- * the plan, and stays committed: a recovery that loses one of these fails the checks of `checks.ts`.
+ * Updates a cluster's checkers for a forced recovery. The committed entries in the survivors' logs are read from the
+ * nodes, not from the recovery plan, and must stay committed: a recovery that loses one fails the checks of
+ * `checks.ts`.
  */
 import type { NodeId, ShardId } from '../../src/base/index.js';
 import { allShards, type Host } from '../../src/node/multiraft/index.js';
@@ -12,7 +13,10 @@ import type { SimCluster } from './sim-cluster.js';
 /** The greatest index that is still committed in the shard of a key. */
 export type KeptIndex = (key: Buffer) => number;
 
-/** How much of the shard's committed log a survivor has durably, in a log or in a state alone; undefined: none has a replica with entries. */
+/**
+ * The highest committed index of the shard that a survivor holds durably, in a log or only in its state. Undefined if
+ * no survivor has a replica with entries.
+ */
 function heldIndex(
   { checks }: SimCluster,
   hosts: ReadonlyMap<NodeId, Host>,
@@ -26,7 +30,7 @@ function heldIndex(
     const durable = Math.max(raft.status.persistedIndex, raft.appliedIndex);
     let index = Math.min(durable, checks.committedIndex(shardId));
     while (index > raft.appliedIndex && raft.term(index) !== checks.committedTerm(shardId, index)) index--;
-    // The recovery takes a split out of the log that no surviving map has.
+    // The recovery drops a split from the log if no surviving map has it.
     const lostSplit = raft.isRestoring
       ? undefined
       : raft.unapplied.find((entry) => (splitOrderOf(entry)?.into ?? 0) > shardCount);
@@ -41,7 +45,7 @@ function heldIndex(
   return held.length === 0 ? undefined : Math.max(...held);
 }
 
-/** Call when the first survivor saves `next`. `hosts`: the survivors as they were frozen. */
+/** Call when the first survivor saves `next`. `hosts` are the survivors as they were frozen. */
 export function enterGeneration(cluster: SimCluster, hosts: ReadonlyMap<NodeId, Host>, next: ClusterMap): KeptIndex {
   const { checks, truth } = cluster;
   const old = cluster.map;

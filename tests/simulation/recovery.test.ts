@@ -59,7 +59,7 @@ test(
 );
 
 test(
-  'of five nodes three are lost: shards keep their majority, are forced, or wait for --empty',
+  'three of five nodes are lost: each shard keeps its majority, is recovered by force, or waits for --empty',
   clusterScenario({ founders: 5, shards: 10, seeds }, async (t, s) => {
     await s.begin();
     const keys = [...(await fill(s, 'key')).keys()];
@@ -77,7 +77,7 @@ test(
     );
     const gone = keys.find(isGone) as string;
     await t.throwsAsync(s.wait(s.client.raw.get('default', gone, { timeoutMs: 500 })));
-    // Its home neither founds it nor asks for it.
+    // The node that the map assigns it to neither bootstraps nor requests it.
     const home = s.node(s.cluster.shardOf(doomed.id).replicas[0]?.nodeId as NodeId).host as Host;
     t.false(home.status.shards.some(({ shardId }) => shardId === doomed.id));
     await recover(s, [], true);
@@ -116,7 +116,7 @@ test(
 );
 
 test(
-  'a split in the log of a survivor that no surviving map has is taken back, and the writes behind it stay',
+  "a split that is in a survivor's log but in no surviving map is undone, and later writes stay",
   clusterScenario({ founders: 5, shards: 5, seeds }, async (t, s) => {
     await s.begin();
     const ofSystem = s.map.system.replicas.map((replica) => replica.nodeId);
@@ -144,7 +144,7 @@ test(
 );
 
 test(
-  'a half that survives on one node is kept when the whole, which lagged on another, splits again',
+  'a half that survives on one node is kept when its parent, which lagged on another, splits again',
   clusterScenario({ spares: 1, shards: 1, management: { rebalance: false }, seeds }, async (t, s) => {
     await s.begin();
     s.node('n4').start();
@@ -172,7 +172,7 @@ test(
 );
 
 test(
-  'no lock is granted or renewed after a recovery until the operator says so',
+  'no lock is granted or renewed after a recovery until the operator allows it',
   clusterScenario({ shards: 1, seeds }, async (t, s) => {
     await s.begin();
     const { raw } = s.client;
@@ -234,7 +234,7 @@ test(
 );
 
 test(
-  'a recovery is refused while a named node answers or another one is silent, and an abandoned one thaws',
+  'a recovery is refused while a named node responds or another one is silent, and an abandoned one unfreezes',
   clusterScenario({ shards: 1, seeds }, async (t, s) => {
     await s.begin();
     await s.fill(4);
@@ -254,7 +254,7 @@ test(
 );
 
 test(
-  'the survivor starts from a copy of before the recovery: it is rebuilt, and does not lead alone again',
+  'a survivor that starts from a disk copy older than the recovery is rebuilt, and does not lead alone again',
   clusterScenario({ shards: 1, seeds }, async (t, s) => {
     await s.begin();
     const lost = ids('n2', 'n3');
@@ -280,7 +280,7 @@ test(
 );
 
 test(
-  'a read of the last copy of a strict leaderless bucket does not claim to overlap every write',
+  'a read of the last replica of a strict leaderless bucket does not claim to overlap every write',
   clusterScenario({ shards: 1, seeds }, async (t, s) => {
     await s.begin();
     const { raw } = s.client;
@@ -301,7 +301,7 @@ test(
 );
 
 test(
-  'a unique value that a lost write gave up, and a surviving one took, is listed',
+  'a unique value that a lost write released and a surviving write took is listed',
   clusterScenario({ shards: 2, seeds }, async (t, s) => {
     await s.begin();
     const { raw: client, life } = s.client;
@@ -331,7 +331,7 @@ test(
 );
 
 test(
-  'a named node that answers after the plan was shown stops the recovery, and so does a later attempt',
+  'a named node that responds after the plan was shown stops the recovery, and so does a later attempt',
   clusterScenario({ shards: 1, seeds }, async (t, s) => {
     await s.begin();
     await s.fill(4);

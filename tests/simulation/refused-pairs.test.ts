@@ -9,7 +9,10 @@ import type { BucketOrder, BucketWish, MapShard } from '../../src/protocol/wire/
 import { middleOf } from '../../src/protocol/wire/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 
-/** In this order: three in `robustness/mirrors.test.ts`, the tests of `ringraft/kv`, `robustness/salvage.test.ts`, `unit/tools/backup/damage.test.ts`. */
+/**
+ * Tested, in this order, by `robustness/mirrors.test.ts` (three pairs), the tests of `ringraft/kv`,
+ * `robustness/salvage.test.ts` and `unit/tools/backup/damage.test.ts`.
+ */
 const testedElsewhere = [
   'leaderless bucket + third site',
   'mirror + itself, or a cycle',

@@ -1,6 +1,6 @@
 /**
- * Goal: an order about a bucket that the client repeats gets its first response, also from the next manager.
- * Method: a simulated cluster, in which the manager's responses do not reach the client for a while.
+ * Goal: bucket commands are idempotent: a retry gets the first response, even from the next manager.
+ * Method: a simulated cluster in which the manager's responses do not reach the client for a while.
  */
 import test from '#ava';
 import { systemShardId } from '../../src/base/index.js';
@@ -21,7 +21,7 @@ for (const [what, isKilled] of [
   ['the next manager', true],
 ] as const) {
   test(
-    `${what} repeats the first response to an order whose response was lost`,
+    `${what} repeats the first response to an admin command whose response was lost`,
     clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
       await s.begin();
       for (const order of orders) {

@@ -1,4 +1,7 @@
-/** Goal: a node keeps no data of a shard that has moved away. Method: scripted scenarios in which the removal is passed over or interrupted. */
+/**
+ * Goal: a node keeps no data of a shard that has moved away. Method: scripted scenarios in which the removal is skipped
+ * or interrupted.
+ */
 import test from '#ava';
 import { ringHash } from '../../src/protocol/ring/index.js';
 import type { MapShard } from '../../src/protocol/wire/index.js';
@@ -11,7 +14,10 @@ import type { SimNode } from './sim-node.js';
 type Move = { readonly shard: MapShard['id']; readonly from: string; readonly to: string };
 type Scenario = Parameters<Parameters<typeof clusterScenario>[1]>[1];
 
-/** Fills a cluster of one shard, lets the story move a replica to the free node, and checks that no data are left or lost. */
+/**
+ * Fills a cluster of one shard, lets the scenario move a replica to the free node, and checks that no data is left
+ * behind or lost.
+ */
 const movedAway = (story: (s: Scenario, move: Move) => Promise<void>) =>
   clusterScenario({ founders: 4, shards: 1, management: { downAfterMs: 600_000 }, seeds: [1] }, async (t, s) => {
     await s.begin();
@@ -32,7 +38,7 @@ test(
   'a replica that waits to be rebuilt leaves no data when its shard moves away',
   movedAway(async (s, { shard, from, to }) => {
     s.cluster.network.watch = (passage) => passage.from !== from || !passage.message.payload.includes('replaceReplica');
-    // The node misses that the shard has left, and finds it on its way back.
+    // The node misses that the shard has left, and next sees it moving back.
     s.isolate([from]);
     await s.ask({ op: 'move', shard, from, to });
     await s.until(() => s.movingShards().length === 0, 20_000, 'the shard has left');
@@ -50,7 +56,7 @@ test(
     const node = s.node(move.from);
     const position = systemKey(move.shard, SystemKind.Position);
     s.order({ op: 'move', ...move });
-    // The position goes before the data.
+    // The applied position is removed before the data.
     await s.world.runUntil(
       s.world.nowMs + 20_000,
       () => !node.machine.engine.dump().some(([key]) => key.equals(position)),
@@ -60,7 +66,7 @@ test(
   }),
 );
 
-test('a guest that dies while it removes its leaderless copy finishes that at its next start', async (t) => {
+test('a fallback node that dies while it removes its leaderless replica finishes that at its next start', async (t) => {
   const bench = await LeaderlessBench.begin({ nodes: 4 });
   const shard = bench.map.shards.find((each) => bench.isOn(each, 'k')) as MapShard;
   const guest = bench.nodes.find(({ id }) => shard.replicas.every(({ nodeId }) => nodeId !== id)) as SimNode;

@@ -1,6 +1,6 @@
 /**
  * Goal: a repeated request id gets its first response, whatever has changed in between.
- * Method: stories in a simulated cluster. Each request is sent, something changes, and the request is sent again.
+ * Method: simulated scenarios. Each request is sent, something changes, and the request is sent again.
  */
 import test from '#ava';
 import { isRingraftError } from '../../src/base/index.js';
@@ -12,7 +12,7 @@ import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 
 const options = { shards: 4, seeds: [1] };
 const name = 'default';
-/** Of virtual time: for every shard to learn of a change of the map. */
+/** The virtual time for every shard to learn of a map change. */
 const spreadMs = 2000;
 
 /** The result, or the error as plain data. */

@@ -1,4 +1,7 @@
-/** Goal: every shard gets the number of replicas that was ordered. Method: a scripted scenario with a second order meanwhile. */
+/**
+ * Goal: every shard gets the requested number of replicas. Method: a scripted scenario with a second admin command
+ * meanwhile.
+ */
 import test from '#ava';
 import { homesOf, isMoving } from '../../src/node/cluster/planning.js';
 import { allShards } from '../../src/node/multiraft/index.js';
@@ -6,7 +9,7 @@ import type { MapShard } from '../../src/protocol/wire/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 
 test(
-  'a shard that is moved by order while it waits for more replicas still gets them',
+  'a shard that the operator moves while it waits for more replicas still gets them',
   clusterScenario({ founders: 3, shards: 3, replication: 1, management: { maxMoves: 1 }, seeds: [1] }, async (t, s) => {
     await s.begin();
     await s.ask({ op: 'settings', set: { replication: 3 } });

@@ -1,6 +1,6 @@
 import type { HostLimits } from '../../src/node/multiraft/groups/options.js';
 
-/** What stays of the log where members lag, and less of it where none does. */
+/** The log retention limits: one for when members lag, and a smaller one for when none does. */
 export const retention = (
   retainedLogBytes: number,
 ): Pick<HostLimits, 'retainedLogBytes' | 'trailingLogBytes' | 'restoringLogBytes'> => ({
@@ -9,7 +9,7 @@ export const retention = (
   restoringLogBytes: retainedLogBytes * 4,
 });
 
-/** Memory is let go of ten times as often as the disk. */
+/** Memory is trimmed ten times as often as the disk. */
 export const trimming = (trimEveryBytes: number): Pick<HostLimits, 'trimEveryBytes' | 'packEveryBytes'> => ({
   trimEveryBytes,
   packEveryBytes: trimEveryBytes / 10,

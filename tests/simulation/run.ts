@@ -1,4 +1,4 @@
-/** What a run from one seed is asked for, and what comes of it. */
+/** The options and the result of one seeded run. */
 import type { OperationRecord } from '../../src/harness/checker/index.js';
 import type { Fault, FaultKind } from './faults.js';
 import type { Preset } from './store/features.js';
@@ -7,27 +7,27 @@ import type { WatchLoad } from './watch-load.js';
 
 export type RunOptions = {
   readonly kinds?: readonly FaultKind[];
-  /** Instead of those the seed would draw. */
+  /** Replaces the faults that the seed would draw. */
   readonly faults?: readonly Fault[];
-  /** Each node has a client in its own process, which dies with it, as the one behind the public API. */
+  /** Gives each node an in-process client that dies with it, like the one behind the public API. */
   readonly hasResidents?: boolean;
-  /** Leaderless buckets beside the other one; of bare hosts there are five then, and three replicas of each shard. */
+  /** Adds leaderless buckets. A run of bare hosts then has five nodes and three replicas per shard. */
   readonly isLeaderless?: boolean;
-  /** With that: another site writes the buckets as well, since the map of this epoch. */
+  /** With `isLeaderless`: another site has also written the buckets since this map epoch. */
   readonly sharedSince?: number;
-  /** Watchers of a bucket of their own. */
+  /** Adds watchers, on a separate bucket. */
   readonly isWatched?: boolean;
-  /** The bucket has indexes: one that stays, one that comes, one that goes. */
+  /** Adds three indexes to the bucket: one stays, one is created and one is dropped. */
   readonly isIndexed?: boolean;
-  /** Transactions over several shards, in a bucket of their own. */
+  /** Adds cross-shard transactions, in a separate bucket. */
   readonly hasTransactions?: boolean;
-  /** Of a cluster that manages itself: shards are split, beside watchers, transactions or leaderless buckets by turns. */
+  /** For a self-managed cluster: splits shards, with watchers, transactions or leaderless buckets in turn. */
   readonly hasSplits?: boolean;
-  /** Of a cluster that manages itself: values lie in value files. */
+  /** For a self-managed cluster: stores values in value files. */
   readonly hasValueFiles?: boolean;
-  /** Chooses the simulation of the whole store, with features that are on, or off, whatever the seed draws. */
+  /** Selects the whole-store simulation, with features forced on or off whatever the seed draws. */
   readonly preset?: Preset;
-  /** Called with every line of what happens. */
+  /** Called with every trace line. */
   readonly onTrace?: (line: string) => void;
 };
 
@@ -49,18 +49,18 @@ export type RunResult = {
   readonly snapshots: number;
   readonly configurations: number;
   readonly repairs: number;
-  /** Of the cluster map, where the cluster manages itself. */
+  /** The number of cluster map changes, in a self-managed cluster. */
   readonly mapChanges: number;
   readonly splits: number;
-  /** Whose space was taken back. */
+  /** The number of value files whose space was reclaimed. */
   readonly valueFiles: number;
-  /** Of leaderless buckets: writes that were carried out, and reads that were judged. */
+  /** The executed writes and checked reads of leaderless buckets. */
   readonly leaderless: { readonly writes: number; readonly reads: number };
   readonly watches: WatchLoad['counts'];
   /** How often an index was compared with its data after an entry. */
   readonly indexChecks: number;
   readonly transactions: TransactionLoad['counts'];
-  /** Of the whole store: the pairs of features that met. */
+  /** For the whole-store simulation: the pairs of features that interacted. */
   readonly pairs?: readonly string[];
   readonly events: number;
   readonly virtualMs: number;

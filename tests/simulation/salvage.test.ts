@@ -1,4 +1,6 @@
-/** Goal: what survivors hold can be saved, also when they lag, are in the midst of a split, or the lost nodes are silent. */
+/**
+ * Goal: the survivors' data can be salvaged, even if they lag, a split is in progress, or the lost nodes are silent.
+ */
 import test from '#ava';
 import { createUniqueIndex, orderBucket } from '../../src/client/admin/index.js';
 import { ringHash } from '../../src/protocol/ring/index.js';
@@ -97,7 +99,7 @@ test(
 );
 
 test(
-  'a backup that has a unique value twice, from shards of different age, is restored and says so',
+  'a backup with a duplicate unique value, from shards of different age, is restored and reports it',
   clusterScenario(fiveNodes, async (t, s) => {
     await s.begin();
     const { raw: client } = s.client;

@@ -1,6 +1,7 @@
 /**
- * Goal: a seed is the same run on every machine and at every time. Method: one story twice, in processes that seem to take very
- * different amounts of memory; nodes tell of it, and what they tell is longer or shorter with it.
+ * Goal: a seed gives the same run on every machine and at any time.
+ * Method: one scenario runs twice, in processes that appear to use very different amounts of memory. Nodes report their
+ * memory use, which would change the length of their messages.
  */
 import test from '#ava';
 import { scenario } from './scenario.js';
@@ -8,7 +9,7 @@ import { scenario } from './scenario.js';
 const amounts = [9_000_000, 20_000_000_000];
 const memoryUsage = process.memoryUsage;
 
-test('what the process takes does not show in what nodes send each other', async (t) => {
+test('the memory use of the process does not affect the messages between nodes', async (t) => {
   t.teardown(() => {
     process.memoryUsage = memoryUsage;
   });

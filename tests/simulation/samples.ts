@@ -26,7 +26,7 @@ export type Sample<Result> = { readonly seeds: number; readonly coverage: Covera
 
 type Implementation = (t: ExecutionContext) => Promise<void>;
 
-/** Only ends a run that hangs. */
+/** This timeout only ends a run that hangs. */
 export const seedTimeoutMs = hangGuardMs;
 const maxExtraSeeds = 40;
 /** The second seed, and one in this many after it, is run twice to prove that a seed is always the same run. */

@@ -1,4 +1,4 @@
-/** A client of a scenario: its operations are awaited in virtual time and become part of the history that is checked. */
+/** A scenario's client. Its operations are awaited in virtual time and recorded in the checked history. */
 import { isRingraftError, type Random } from '../../src/base/index.js';
 import {
   type Consistency,
@@ -23,7 +23,7 @@ export type ScenarioClientParts = {
   readonly number: number;
   readonly timeoutMs: number;
   readonly nextStamp: () => number;
-  /** It is in the process of this node, and dies with it. */
+  /** The node in whose process the client runs. The client dies with it. */
   readonly home?: SimNode;
 };
 
@@ -49,7 +49,7 @@ export class ScenarioClient {
     this.client = await connectClient(bus, { cluster: 'sim', clock, random: this.random, timeoutMs, door });
   }
 
-  /** The real client: what is asked of it directly is not part of the history. */
+  /** The real client. Direct calls to it are not recorded in the history. */
   get raw(): RingraftClient {
     if (this.client === undefined) throw new Error(`${this.name} is not connected`);
     return this.client;
@@ -73,7 +73,7 @@ export class ScenarioClient {
     return value;
   }
 
-  /** Part of the history only where the answer is said to be no older than the question. */
+  /** Recorded in the history only if the response claims to be current. */
   async lookUp(key: string, options: ReadOptions): Promise<LookUpResult> {
     const { number: client, nextStamp } = this.parts;
     const invoked = nextStamp();

@@ -10,7 +10,7 @@ export type ScenarioService = {
   json(subject: string, body: object): Promise<unknown>;
 };
 
-/** The scenario has begun. */
+/** Call after the scenario has begun. */
 export function startScenarioService(s: ClusterScenario): ScenarioService {
   const { network } = s.cluster;
   const { life, raw } = s.client;

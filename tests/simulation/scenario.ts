@@ -1,10 +1,10 @@
 /**
- * A story told step by step in the simulated world: a cluster, clients, and faults at exact moments. The checks of
- * `checks.ts` run after every event; at the end all faults are taken away, and the cluster must come back, hold the same
- * bytes everywhere, and have answered linearizably.
+ * A scripted scenario in the deterministic simulation: a cluster, clients, and faults at exact moments. The checks of
+ * `checks.ts` run after every event. At the end all faults are healed: the cluster must recover, its replicas must hold
+ * the same bytes, and the history must be linearizable.
  *
- * `scenario(options, body)` is the implementation of one test: it tells the story under a few seeds, and when one fails
- * it says which, with the last lines of what happened.
+ * `scenario(options, body)` builds one test. It runs the script under a few seeds, and prints a failing seed with the
+ * last trace lines.
  */
 import type { ExecutionContext } from 'ava';
 import { nodeId, type ShardId } from '../../src/base/index.js';
@@ -43,18 +43,18 @@ export type ScenarioOptions = {
   readonly limits?: Partial<HostLimits>;
   readonly segmentBytes?: number;
   readonly cacheBytes?: number;
-  /** Of each shard; absent: every node has one. */
+  /** Replicas per shard. Default: one on every node. */
   readonly replicas?: number;
-  /** With leaderless buckets, called as their kinds of merging. */
+  /** Adds leaderless buckets, named after their merge kinds. */
   readonly isLeaderless?: boolean;
-  /** The feature level in force; absent: the first. */
+  /** The feature level. Default: the first. */
   readonly level?: number;
-  /** Of each operation, with all its retries. */
+  /** The timeout of each operation, including its retries. */
   readonly timeoutMs?: number;
   readonly seeds?: readonly number[];
 };
 
-/** As a node is configured by default, but for sizes. */
+/** A node's default settings, except for the sizes. */
 export const usualRaft: NodeSettings['raft'] = {
   electionTimeoutMs: 1000,
   heartbeatIntervalMs: 50,
@@ -79,7 +79,7 @@ export const usualLimits: HostLimits = {
   diskStallMs: 2000,
 };
 
-/** How long a cluster may take to come back once nothing is wrong. */
+/** The maximum time for a cluster to recover after the faults end. */
 const recoveryMs = 30_000;
 const shownLines = 40;
 
@@ -91,9 +91,9 @@ export class Scenario {
   readonly map: ClusterMap;
   readonly nodes: readonly SimNode[];
   readonly shards: number;
-  /** What happened, a line an event. */
+  /** The trace, one line per event. */
   readonly lines: string[] = [];
-  /** The client everything is asked through, unless a story needs several. */
+  /** The default client. A scenario may create more. */
   readonly client: ScenarioClient;
   private readonly clients: ScenarioClient[] = [];
   private readonly workloads: Workload[] = [];
@@ -155,7 +155,7 @@ export class Scenario {
     }
   }
 
-  /** Every node runs, every shard is led by its preferred node, and the client is connected. */
+  /** Waits until every node runs, every shard has its preferred leader, and the client is connected. */
   async begin(): Promise<void> {
     for (const node of this.nodes) node.start();
     await this.until(() => this.shardIds.every((shardId) => this.isSettled(shardId)), 10_000, 'the first leaders');
@@ -171,7 +171,7 @@ export class Scenario {
     return this.map.shards.map(({ id }) => id);
   }
 
-  /** The only shard, where there is one. */
+  /** The shard of a single-shard scenario. */
   get shard(): ShardId {
     return this.shardIds[0] as ShardId;
   }
@@ -191,14 +191,14 @@ export class Scenario {
     return undefined;
   }
 
-  /** This node's replica, which must be there. */
+  /** This node's replica, which must exist. */
   group(node: SimNode, shardId: ShardId): Group {
     const group = this.groupOf(node, shardId);
     if (group === undefined) throw new Error(`${node.id} holds no replica of shard ${shardId}`);
     return group;
   }
 
-  /** The leader of the latest term, once it may commit: everything of earlier terms is decided. */
+  /** The leader of the latest term, once all entries of earlier terms are decided and it may commit. */
   leaderOf(shardId: ShardId): SimNode | undefined {
     let leader: SimNode | undefined;
     let term = 0;
@@ -268,7 +268,7 @@ export class Scenario {
     }
   }
 
-  /** A client in the process of a node, as the one behind the public API. */
+  /** Creates an in-process client on this node, like the one behind the public API. */
   async clientIn(home: SimNode): Promise<ScenarioClient> {
     const client = this.newClient(home.id, home);
     await this.wait(client.connect());
@@ -286,7 +286,7 @@ export class Scenario {
     return client;
   }
 
-  /** Many operations at random, until `finish`. */
+  /** Runs random operations until `finish`. */
   startWorkload(options: Partial<WorkloadOptions> = {}): Workload {
     const number = 100 + this.workloads.length;
     const life = new Life(`w${number}`, this.world, { rate: 1, wallOffsetMs: 0 });
@@ -314,7 +314,7 @@ export class Scenario {
     return [...this.nodes.map(({ id }) => id as string), ...this.clients.map(({ name }) => name), ...workloads];
   }
 
-  /** Nothing passes between the two sides; the servers notice after a while, or never. */
+  /** Partitions the two sides. The NATS servers notice after the delay, or never. */
   cut(one: readonly string[], other: readonly string[], noticedAfterMs = Number.POSITIVE_INFINITY): void {
     this.trace('fault', `cut ${one.join(' ')} from ${other.join(' ')}`, { noticedAfterMs });
     for (const a of one) {
@@ -325,7 +325,7 @@ export class Scenario {
     }
   }
 
-  /** Cuts a side off from everyone else. */
+  /** Partitions these processes from all others. */
   isolate(side: readonly string[], noticedAfterMs?: number): void {
     const rest = this.everyone.filter((name) => !side.includes(name));
     this.cut(side, rest, noticedAfterMs);
@@ -336,18 +336,18 @@ export class Scenario {
     this.network.mendAll();
   }
 
-  /** The log's disk of a node answers no write for that long. */
+  /** Hangs the node's log writes for that long. */
   hang(node: SimNode, forMs: number): void {
     this.trace('fault', `the disk of ${node.id} hangs`, { forMs });
     node.machine.weather.hangsUntilMs = this.world.nowMs + forMs;
   }
 
-  /** How often something was logged. */
+  /** How often this text was logged. */
   logged(text: string): number {
     return this.lines.filter((line) => line.includes(text)).length;
   }
 
-  /** The first time a node says this, it happens to that node, as an event of its own. */
+  /** The first time that a node logs this text, runs the action on that node as a separate event. */
   when(text: string, action: (node: SimNode) => void): void {
     this.marks.push({ text, action });
   }
@@ -356,7 +356,7 @@ export class Scenario {
     return [...this.clients.flatMap(({ history }) => history), ...this.workloads.flatMap(({ history }) => history)];
   }
 
-  /** Nothing is wrong any more: everything comes back, agrees, and was answered linearizably. */
+  /** Heals all faults, and checks recovery, convergence and linearizability. */
   async finish(): Promise<void> {
     this.trace('fault', 'all faults end', {});
     this.traffic.rules.clear();
@@ -379,7 +379,7 @@ export class Scenario {
     const keys = new Set(this.history.map(({ key }) => key));
     for (const key of keys) await this.get(key);
     await this.until(isOver, recoveryMs, 'the cluster agrees');
-    // What was applied reaches the engine.
+    // Let the applied entries reach the engine.
     await this.run(engineDelayMs);
     if (this.options.replicas === undefined) compareStates(this.nodes);
     assertLinearizable(this.history);
@@ -388,7 +388,7 @@ export class Scenario {
 
 const usualSeeds = [1, 2, 3];
 
-/** One test: the story under the seeds that `scenarioSeeds` selects, each to a good end. */
+/** Builds a test that runs the scenario, with its final checks, under each seed that `scenarioSeeds` selects. */
 export const scenario =
   (options: ScenarioOptions, body: (t: ExecutionContext, s: Scenario) => Promise<void>) =>
   async (t: ExecutionContext): Promise<void> => {

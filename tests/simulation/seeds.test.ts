@@ -45,6 +45,6 @@ test.serial(
   valueSample({ seeds: 10, coverage: { crashes: (all) => sum(all, ({ counts }) => counts.crashes) > 0 } }),
 );
 
-test.serial('the bounds of buckets hold while leaders die, sleep and are cut off, and a node joins', boundSample(1));
+test.serial('bucket quotas hold while leaders crash, pause and are partitioned, and a node joins', boundSample(1));
 
 test.serial('a lock has one holder at a time while leaders fail and clocks jump by hours', lockSample(1));

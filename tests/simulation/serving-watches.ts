@@ -1,4 +1,4 @@
-/** What answers watchers in each life of a node, as `serve.ts` puts it together. */
+/** The watch service of each node incarnation, assembled as in `serve.ts`. */
 import { type NodeId, type Random, randomBetween } from '../../src/base/index.js';
 import { connectClient, type RingraftClient } from '../../src/client/direct/index.js';
 import { Watches } from '../../src/node/watch/index.js';
@@ -16,7 +16,7 @@ export type Serving = {
 export class ServingWatches {
   private all: Serving[] = [];
   private readonly random: Random;
-  /** So little that some of it is forgotten. */
+  /** So small that some recent changes are dropped. */
   private readonly recentBytes: number;
 
   constructor(world: World) {
@@ -29,7 +29,7 @@ export class ServingWatches {
     return this.all;
   }
 
-  /** A life of the node has begun to serve. */
+  /** Call when an incarnation of the node starts serving. */
   moveIn(node: SimNode): void {
     const { id, life, endpoint, host } = node;
     if (life === undefined || endpoint === undefined || host === undefined) return;

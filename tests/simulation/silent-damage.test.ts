@@ -1,7 +1,7 @@
 /**
- * Goal: a replica that holds something else than the others, though every record of it reads well, is found and replaced while clients go
- * on; nothing is where nobody can say who is right, or where another replica is not well. Method: stories in the simulated world, where the
- * engine of a node is changed behind its back.
+ * Goal: a replica that silently diverges, with valid checksums, is found and replaced while clients continue. Nothing
+ * is replaced if no majority agrees, or if another replica is unhealthy.
+ * Method: simulated scenarios that change a node's engine behind its back.
  */
 import test from '#ava';
 import type { BucketId, ShardId } from '../../src/base/index.js';
@@ -17,7 +17,7 @@ import type { SimNode } from './sim-node.js';
 const level = 5;
 const engineKey = (key: string): Buffer => dataKey(1 as BucketId, ringHash(Buffer.from(key)), Buffer.from(key));
 
-/** On the disk of the node alone; undefined: the key is gone. */
+/** Changes the key on this node's disk only. An undefined value removes it. */
 function change(node: SimNode, key: string, value: string | undefined): void {
   const { engine } = node.machine;
   const stored = engineKey(key);
@@ -37,7 +37,7 @@ function change(node: SimNode, key: string, value: string | undefined): void {
   batch.write(true, () => {});
 }
 
-/** Has the replicas compared; gives what came of it. */
+/** Runs a consistency check of the replicas and returns its result. */
 async function compared(s: Scenario, shardId: ShardId = s.shard): Promise<ShardComparison> {
   const ask = async (order: readonly number[]) => s.wait(s.client.raw.comparisons(s.leader(shardId).id, 5000, order));
   const indexOf = (found: readonly ShardComparison[]): number =>
@@ -53,7 +53,7 @@ async function compared(s: Scenario, shardId: ShardId = s.shard): Promise<ShardC
 const idOf = (s: Scenario, node: SimNode): number | undefined => s.groupOf(node, s.shard)?.replicaId;
 
 test(
-  'replicas that hold the same are equal, whatever is written meanwhile, and nothing is replaced',
+  'identical replicas compare equal under concurrent writes, and nothing is replaced',
   scenario({ level, shards: 3 }, async (t, s) => {
     const workload = s.startWorkload();
     for (const shardId of s.shardIds) {
@@ -67,7 +67,7 @@ test(
 );
 
 test(
-  'a follower that lost a key and has another value for one is found, replaced under load, and equal afterwards',
+  'a follower with a missing key and a wrong value is found, replaced under load, and equal afterwards',
   scenario({ level }, async (t, s) => {
     await s.fill(30, 100);
     await s.put('a', 'as it was written');
@@ -91,7 +91,7 @@ test(
 );
 
 test(
-  'a leader that differs hands over first, and leads again when it has a new replica',
+  'a diverged leader transfers leadership first, and leads again with a new replica',
   scenario({ level }, async (t, s) => {
     await s.put('a', 'good');
     await s.run(1000);
@@ -108,7 +108,7 @@ test(
 );
 
 test(
-  'where no majority holds the same nothing is replaced, and the status says so',
+  'without an agreeing majority nothing is replaced, and the status reports that',
   scenario({ level }, async (t, s) => {
     await s.put('a', 'good');
     await s.run(1000);
@@ -122,14 +122,14 @@ test(
     t.is(status?.difference?.isDecided, false);
     await s.run(10_000);
     t.is(s.logged('began a new replica'), 0);
-    // Written anew they are equal.
+    // Overwriting the key makes the replicas equal.
     await s.put('a', 'good again');
     t.is((await compared(s)).difference, undefined);
   }),
 );
 
 test(
-  'a replica that differs is not replaced while another one is away or damaged, and serves nobody meanwhile',
+  'a diverged replica is not replaced while another is down or damaged, and serves no client meanwhile',
   scenario({ level }, async (t, s) => {
     await s.put('a', 'good');
     await s.run(1000);
@@ -151,7 +151,7 @@ test(
 );
 
 test(
-  'a cluster of an older level has no such entries, and says why it compares nothing',
+  'a cluster at an older feature level logs no comparison entries, and reports why it compares nothing',
   scenario({ level: 4 }, async (t, s) => {
     await s.put('a', 'good');
     const asked = s.client.raw.comparisons(s.leader().id, 5000, [s.shard]);

@@ -1,6 +1,6 @@
 /**
- * A cluster that manages itself, in the simulated world: nodes that found it and nodes that join it, one administrator,
- * and what a whole cluster at rest is.
+ * A simulated self-managed cluster: its founding and joining nodes, one admin client, and the definition of a settled
+ * cluster.
  */
 import { isDeepStrictEqual } from 'node:util';
 import {
@@ -40,23 +40,23 @@ import type { World } from './world.js';
 
 export type SimClusterOptions = {
   readonly founders: number;
-  /** Further machines: those of nodes that may join. */
+  /** The number of spare machines, for nodes that may join. */
   readonly spares: number;
   readonly shards: number;
   readonly replication: number;
   readonly settings: NodeSettings;
   readonly management?: Partial<ClusterSettings>;
-  /** Of founders. */
+  /** The host and region of each founding node. */
   readonly whereaboutsOf?: (id: NodeId) => Pick<MapNode, 'host' | 'region'>;
   readonly gossip?: Partial<FailureDetectorOptions>;
-  /** A life of a node has begun to serve. */
+  /** Called when an incarnation of a node starts serving. */
   readonly onServing?: (node: SimNode) => void;
   /** The network of an earlier cluster, whose clients live on. */
   readonly network?: Network;
   /** Node ids are this letter and a number. Default: `n`. */
   readonly letter?: string;
   readonly onStore?: NodeParts['onStore'];
-  /** Beside the usual one. */
+  /** Buckets in addition to the default one. */
   readonly buckets?: readonly ({ readonly name: string; readonly id: number } & BucketWish)[];
 };
 
@@ -69,11 +69,11 @@ export class SimCluster {
   readonly founders: readonly SimNode[];
   readonly spares: readonly SimNode[];
   readonly founding: ClusterMap;
-  /** Nodes that died for good. */
+  /** The permanently dead nodes. */
   readonly dead = new Set<SimNode>();
-  /** Of these, those that no fault brings back. */
+  /** The dead nodes that no fault brings back. */
   readonly burned = new Set<SimNode>();
-  /** Somebody gave orders about single shards, which the manager does not undo. */
+  /** Whether an admin command placed single shards, which the manager does not undo. */
   wasShardMoved = false;
   private isDestroyed = false;
   onChange: (change: MapChange, map: ClusterMap) => void = () => {};
@@ -142,7 +142,9 @@ export class SimCluster {
     this.truth.afterEvent();
   }
 
-  /** Takes an image of every disk. The result kills all nodes, puts the images back and starts the nodes. */
+  /**
+   * Takes an image of every disk. Returns a function that kills all nodes, restores the images and starts the nodes.
+   */
   takeImages(): () => void {
     const { nodes, dead } = this;
     const wasDead = [...dead];
@@ -166,7 +168,7 @@ export class SimCluster {
     return [...this.founders, ...this.spares];
   }
 
-  /** As the system shard holds it. */
+  /** The cluster map in the system shard. */
   get map(): ClusterMap {
     return this.truth.map ?? this.founding;
   }
@@ -203,7 +205,7 @@ export class SimCluster {
     return leader;
   }
 
-  /** It never comes back, unless somebody starts its machine after all. */
+  /** Kills the node permanently, unless its machine is started explicitly. */
   kill(node: SimNode, power: boolean): void {
     this.dead.add(node);
     node.mayBeLost = true;
@@ -211,7 +213,7 @@ export class SimCluster {
     node.crash(power);
   }
 
-  /** No node runs ever again. */
+  /** Stops all nodes permanently. */
   destroy(): void {
     this.isDestroyed = true;
     for (const node of this.nodes) this.kill(node, true);
@@ -224,12 +226,12 @@ export class SimCluster {
     node.start();
   }
 
-  /** Nodes of the map that are not dead for good. */
+  /** The nodes of the map that are not permanently dead. */
   get members(): readonly SimNode[] {
     return this.nodes.filter((node) => !this.dead.has(node) && this.map.nodes.some(({ id }) => id === node.id));
   }
 
-  /** What is not yet as in a cluster at rest; undefined: nothing. */
+  /** Describes why the cluster has not settled yet, or returns undefined. */
   whatIsLeft(): string | undefined {
     const { map } = this;
     if (this.truth.map === undefined) return 'the cluster is not founded';
@@ -302,7 +304,7 @@ export class SimCluster {
     return indexes.size === 1 ? undefined : `its replicas stand at ${[...indexes]}`;
   }
 
-  /** Every replica of a shard holds the same bytes, and no node holds any of another. */
+  /** Checks that all replicas of a shard hold the same bytes, and that no node holds data of other shards. */
   compareStates(): void {
     for (const shard of allShards(this.map)) {
       const states = new Map<string, NodeId>();

@@ -1,6 +1,6 @@
 /**
- * The machine below a node: the log's disk, the engine's, and the staging files of snapshots. A crash of the machine
- * loses exactly what was not durable; a crash of the process alone keeps what the operating system was given.
+ * The simulated machine of a node: the disks of the log and the engine, and the staging files of snapshots. A machine
+ * crash loses exactly what was not durable. A process crash keeps what was handed to the operating system.
  */
 import { firstFeatureLevel } from '../../src/base/index.js';
 import type { DirectoryLevel, DiskSpace } from '../../src/node/multiraft/index.js';
@@ -13,21 +13,23 @@ import type { Life } from './life.js';
 import { ValueDisk } from './value-disk.js';
 import type { World } from './world.js';
 
-/** `writtenTo`: the end of what was written since the file last began; what a reused one held before stands behind it. */
+/**
+ * `writtenTo` is the end of the data written since the file was last started. In a reused file, old content follows it.
+ */
 type Inode = { current: Buffer; durable: Buffer; isNamed: boolean; writtenTo: number };
-/** A file of the log up to `end`, after which damage cannot be told from a torn write. */
+/** A log file up to `end`, after which damage cannot be distinguished from a torn write. */
 type Sound = { readonly inode: Inode; readonly end: number };
 type WriteUnderway = { readonly inode: Inode; readonly bytes: Buffer; readonly position: number };
 
-/** What is wrong with a machine's disk at the moment. */
+/** The current faults of a machine's disk. */
 export type DiskWeather = {
-  /** Longest time of a write. */
+  /** The maximum duration of a write. */
   slowMs: number;
-  /** What each write to the engine takes. */
+  /** The duration of each engine write. */
   engineMs: number;
-  /** There is no room for new files of the log. */
+  /** Whether there is no free space for new log files. */
   isFull: boolean;
-  /** What the engine can write before it meets the end of the disk, which it must not. */
+  /** The free space left for the engine, which must never run out of it. */
   leftBytes: number;
   /** Writes of the log do not return before this moment. */
   hangsUntilMs: number;
@@ -44,12 +46,12 @@ export const fairWeather: DiskWeather = {
   failNext: false,
 };
 
-/** So small that the least room for the engine is 64 KiB. */
+/** So small that the minimum free space for the engine is 64 KiB. */
 const diskBytes = 1024 * 1024;
 const sectorBytes = 512;
 const dataTag = 0x64;
 const requestTag = 0x71;
-/** What leaderless buckets have begins with it, and then as other data do. */
+/** The prefix of leaderless keys. The rest of such a key has the usual layout. */
 const leaderlessTag = 0x4c;
 
 const failure = (code: string, path: string): NodeJS.ErrnoException =>
@@ -59,7 +61,7 @@ export class Machine {
   readonly weather: DiskWeather = { ...fairWeather };
   private readonly inodes = new Map<string, Inode>();
   private underway: WriteUnderway[] = [];
-  /** The last write of the log that the node was told of as durable, and where it begins. */
+  /** The start of the last log write that was reported to the node as durable. */
   private lastWrite: Sound | undefined;
   readonly engine: MemoryEngine;
   readonly values: ValueDisk;
@@ -75,12 +77,12 @@ export class Machine {
     this.values = new ValueDisk(world, (delayMs, action) => this.after(delayMs, action));
   }
 
-  /** The process that uses the machine from now on. */
+  /** Attaches the process that uses the machine from now on. */
   boot(life: Life): void {
     this.life = life;
   }
 
-  /** Another disk is put in. */
+  /** Replaces the disk with an empty one. */
   wipe(): void {
     this.inodes.clear();
     this.values.inodes.clear();
@@ -90,7 +92,7 @@ export class Machine {
     for (const [key] of this.engine.dump()) this.forget(key);
   }
 
-  /** Takes an image of the disk. The result puts it back, while no process runs. */
+  /** Takes an image of the disk. Returns a function that restores it; call that while no process runs. */
   image(): () => void {
     const { markedLevel, engine } = this;
     const putFilesBack = imageOf([this.inodes, this.values.inodes, this.staged]);
@@ -106,7 +108,7 @@ export class Machine {
     };
   }
 
-  /** The same for the log alone. */
+  /** Like `image`, for the log only. */
   logImage(): () => void {
     const putFilesBack = imageOf([this.inodes]);
     return () => {
@@ -116,14 +118,14 @@ export class Machine {
     };
   }
 
-  /** As the node is told. */
+  /** The disk space as reported to the node. */
   get space(): DiskSpace {
     const { isFull, leftBytes } = this.weather;
     const leftOfFull = Number.isFinite(leftBytes) ? leftBytes : 0;
     return { sizeBytes: diskBytes, freeBytes: isFull ? leftOfFull : diskBytes };
   }
 
-  /** What `identity.json` says; it is replaced whole, or not at all. */
+  /** The level in `identity.json`, which is replaced atomically. */
   get directoryLevel(): DirectoryLevel {
     const machine = this;
     return {
@@ -152,7 +154,7 @@ export class Machine {
     return new Promise((resolve) => this.after(0.02 + this.world.fraction() * this.weather.slowMs, resolve));
   }
 
-  /** The process ends. `power`: the machine with it, and what was not durable is lost. */
+  /** Ends the process. With `power` the machine fails too, and loses what was not durable. */
   crash(power: boolean): void {
     const { world } = this;
     for (const { inode, bytes, position } of this.underway) {
@@ -179,8 +181,8 @@ export class Machine {
   }
 
   /**
-   * Flips one bit of the log, as a bad disk would, but neither in its last write nor after it: damage there cannot be told from a
-   * torn write. Whether there was something to flip. `share`: where in the log, of [0, 1); drawn when absent.
+   * Flips one bit of the log before its last write; later damage cannot be distinguished from a torn write. `share` is
+   * the position in the log, in [0, 1), and random by default. Returns whether there was a bit to flip.
    */
   flipBit(share?: number): boolean {
     const places = this.soundPlaces();
@@ -193,8 +195,8 @@ export class Machine {
   }
 
   /**
-   * Flips a bit in each of some values that the engine has on disk, of keys and of what is remembered of requests. Whether there was
-   * something to flip. `part`: how many of them; drawn when absent.
+   * Flips a bit in some of the engine's stored values, of both keys and remembered requests. `part` is the fraction to
+   * damage, and random by default. Returns whether there was a bit to flip.
    */
   damageValues(part?: number): boolean {
     const { world, engine } = this;
@@ -206,7 +208,7 @@ export class Machine {
     return damaged.filter((key) => engine.flipBit(key, world.between(0, 1e6))).length > 0;
   }
 
-  /** What stands before the last write, in the order of the log. */
+  /** The file ranges before the last write, in log order. */
   private soundPlaces(): readonly Sound[] {
     const last = this.lastWrite;
     if (last === undefined) return [];
@@ -307,11 +309,11 @@ export class Machine {
 
   private noteWritten(inode: Inode, position: number, bytes: number): void {
     inode.writtenTo = position + bytes;
-    // A segment begins with its header, which is no write of the log yet.
+    // A segment's header does not count as a log write.
     if (position > 0) this.lastWrite = { inode, end: position };
   }
 
-  /** The engine as the process sees it: what it wrote without a sync is counted, for a crash to lose. */
+  /** The engine as the process sees it. Unsynced writes are counted, so that a crash can lose them. */
   get store(): Engine {
     const { engine } = this;
     return {
@@ -377,7 +379,7 @@ async function* pieces(bytes: Buffer): AsyncGenerator<Buffer> {
 
 const isSegment = (path: string): boolean => /\/wal-[^/]*\.log$/.test(path);
 
-/** The byte at this share of all files together. */
+/** The byte at this fraction of the concatenated files. */
 function placeAt(files: readonly Sound[], share: number): { readonly inode: Inode; readonly at: number } {
   let at = Math.floor(share * files.reduce((sum, { end }) => sum + end, 0));
   for (const { inode, end } of files) {

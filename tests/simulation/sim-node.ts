@@ -1,4 +1,4 @@
-/** A node of a run: the real host, log, store and transport code on a simulated machine. It may die and be started again. */
+/** A simulated node: the real host, log, store and transport code on a simulated machine. It can crash and restart. */
 import {
   AssertionError,
   firstFeatureLevel,
@@ -48,7 +48,7 @@ export type NodeSettings = {
   readonly sessions?: StateMachineOptions['sessions'];
   readonly changeBytes?: number;
   readonly upkeep?: Pick<StateMachineOptions, 'removals' | 'minHintsPerPass'>;
-  /** Absent: all values stay in the tree. */
+  /** If absent, all values stay in the LSM tree. */
   readonly valueLimits?: ValueLimits;
 };
 
@@ -59,41 +59,41 @@ export type NodeParts = {
   readonly map: ClusterMap;
   readonly settings: NodeSettings;
   readonly trace: (node: string, what: string, fields?: Readonly<Record<string, unknown>>) => void;
-  /** When the feature level rises to 2: each node hears of it a little later, and of a life that begins then as well. */
+  /** When the feature level rises to 2. Each node learns of it a little later, and again after each restart. */
   readonly levelRisesAtMs?: number;
-  /** Maps that follow the first one, with the time from which on nodes hear of them: each life begins with the first. */
+  /** Later maps, each with the time from which nodes learn of it. Every incarnation starts with the first map. */
   readonly laterMaps?: readonly { readonly map: ClusterMap; readonly fromMs: number }[];
   readonly indexes?: IndexJudge;
-  /** A life of the node has begun to serve. */
+  /** Called when an incarnation of the node starts serving. */
   readonly onServing?: (node: SimNode) => void;
-  /** A life of the node has opened its state machine, and has applied nothing yet. */
+  /** Called when an incarnation has opened its state machine, before it applies anything. */
   readonly onStore?: (store: StateMachine, node: SimNode) => void;
-  /** Of a cluster that manages itself; absent: a bare host over `map`, of which nothing but the level changes. */
+  /** The parts of a self-managed node. If absent, the node is a bare host on `map`, in which only the level changes. */
   readonly managed?: ManagedParts;
 };
 
 export type ManagedParts = {
   readonly originOf: (node: NodeId) => Origin;
   readonly gossip: Partial<FailureDetectorOptions>;
-  /** Stands between a node and its log, at each start. */
+  /** Wraps the node's log at each start. */
   readonly watchLog: (node: NodeId, wal: Wal) => Wal;
-  /** The machine is empty from now on. */
+  /** Called when the node's machine is wiped. */
   readonly onWiped: (node: NodeId) => void;
-  /** A node has saved this map durably. */
+  /** Called when a node has saved this map durably. */
   readonly onMapSaved: (map: ClusterMap) => void;
 };
 
-/** What a node tells of its program, which must not differ from run to run. */
+/** The process information that a node reports. It is fixed, to keep runs deterministic. */
 const program = { pid: 1, memory: { residentBytes: 100_000_000, heapBytes: 50_000_000 } };
-/** 2020-01-01, from where lives are numbered by the second (`NodeMetadata.nextIncarnation`). */
+/** 2020-01-01. Incarnations are numbered in seconds since then (`NodeMetadata.nextIncarnation`). */
 const incarnationEpochSeconds = 1_577_836_800;
 
-/** So little that shards are written apart from one another, as large ones are, and seldom all that is applied. */
+/** So small that shards are flushed separately, as large ones are, and seldom with all applied entries. */
 const pending = { bytesOfShard: 2048, bytes: 6144, added: 30, ageMs: 250, recordsATurn: 3 };
 
 const compression = await loadCompression();
 
-/** Whether a node may stop for this: an injected failure of its disk, and nothing else. */
+/** Whether the error is an injected disk failure, the only allowed reason for a node to stop. */
 const isInjected = (error: unknown): boolean => {
   for (let at = error; at instanceof Error; at = at.cause)
     if ('code' in at && (at.code === 'EIO' || at.code === 'ENOSPC')) return true;
@@ -113,18 +113,18 @@ export class SimNode {
   private engine: WaitingEngine | undefined;
   private wal: Wal | undefined;
   private isStopping = false;
-  /** Why it does not start, once it said so. */
+  /** The reason that the node gave for refusing to start. */
   refusal: string | undefined;
-  /** The last one that it has saved. */
+  /** The last map that the node saved. */
   lastMap: ClusterMap | undefined;
   starts = 0;
-  /** Nobody starts it: it does not take part yet, or no more. */
+  /** Whether the node stays down, because it has not joined yet or has left. */
   isRetired = false;
-  /** It was taken for dead, and its disk is of that time. */
+  /** Whether the node was declared dead, and still has its disk from that time. */
   mayBeLost = false;
-  /** Some disk of its cluster was rolled back alone. Otherwise a node that finds a proof of that has found a bug. */
+  /** Whether a single disk of the cluster was rolled back. If not, evidence of a rollback is a bug. */
   expectsOlderDisks = false;
-  /** Of the version that is installed: the greatest feature level that its next life speaks. */
+  /** The highest feature level of the installed version, which the next incarnation runs. */
   highestLevel = newestFeatureLevel;
 
   constructor(
@@ -142,7 +142,7 @@ export class SimNode {
     return this.highestLevel < newestFeatureLevel;
   }
 
-  /** Another version is installed; the node, which is down or not, runs it from its next start on. */
+  /** Installs another version, which the node runs from its next start. */
   install(isOld: boolean): void {
     this.highestLevel = isOld ? firstFeatureLevel : newestFeatureLevel;
   }
@@ -151,7 +151,7 @@ export class SimNode {
     return this.isUp && this.host !== undefined;
   }
 
-  /** Whether a life that begins so much later, knowing nothing of this one, would have no greater number. */
+  /** Whether a wiped node that starts this much later would fail to get a higher incarnation number. */
   isAheadOfClock(laterMs: number): boolean {
     const { life, host } = this;
     if (life === undefined || host === undefined) return true;
@@ -176,7 +176,7 @@ export class SimNode {
     this.trace('refused to start', { error: messageOf(error) });
     if (this.wasTooOld(error) || this.wasLost(error)) return;
     if (isInjected(error)) {
-      // Whoever runs the node tries again.
+      // The operator tries again.
       this.refusal = messageOf(error);
       this.crash(false);
       this.parts.world.at(300, () => this.start());
@@ -185,7 +185,7 @@ export class SimNode {
     this.parts.world.fail(error);
   }
 
-  /** Whoever runs the node reads why it stopped, and installs a newer version. */
+  /** The operator reads why the node stopped, and installs a newer version. */
   private wasTooOld(error: unknown): boolean {
     if (!this.isOld || !isRingraftError(error, 'CONFIG') || !error.message.includes('feature level')) return false;
     this.install(false);
@@ -194,7 +194,7 @@ export class SimNode {
     return true;
   }
 
-  /** A forced recovery has gone on without it. */
+  /** Whether a forced recovery has excluded the node. */
   private wasLost(error: unknown): boolean {
     if (!this.mayBeLost || !isRingraftError(error, 'CONFIG') || !error.message.includes('was recovered without'))
       return false;
@@ -242,7 +242,7 @@ export class SimNode {
       const isSuperseded = this.host !== undefined && generationOf(this.host.maps.current) < checks.generation;
       for (const entry of isSuperseded ? [] : entries) checks.onApply(this.id, shardId, entry);
       if (indexes === undefined) apply(shardId, entries, done);
-      // One after the other: after each of them index and data are to agree.
+      // Apply entries one at a time, to check after each that index and data agree.
       else
         for (const entry of entries)
           apply(shardId, [entry], (applied) => {
@@ -323,7 +323,7 @@ export class SimNode {
     return engine;
   }
 
-  /** Nothing is kept in a file here: another program takes only what it is given. */
+  /** Starts the disk space monitor without a ballast file: simulated faults set the free space directly. */
   private async lookForRoom({ clock }: Life): Promise<DiskRoom> {
     const ballast = { heldBytes: 0, take: () => Promise.resolve(), giveBack: () => Promise.resolve() };
     const space = (): Promise<DiskSpace> => Promise.resolve(this.machine.space);
@@ -333,7 +333,7 @@ export class SimNode {
     return room;
   }
 
-  /** A life begins with the map as it was saved, which may be from before the level rose. */
+  /** An incarnation starts with the saved map, which may predate the rise of the level. */
   private hearOfLevel(life: Life, host: Host): void {
     const { world, map, levelRisesAtMs = Number.POSITIVE_INFINITY } = this.parts;
     if (levelRisesAtMs === Number.POSITIVE_INFINITY) return;
@@ -341,7 +341,7 @@ export class SimNode {
     life.clock.after(afterMs, () => host.adoptMap({ ...map, epoch: map.epoch + 1, level: 2 }));
   }
 
-  /** As `serve.ts` does it; undefined: this is no node of a cluster that manages itself. */
+  /** Starts the cluster services as `serve.ts` does. Returns undefined for a bare host. */
   private async startCluster(
     life: Life,
     parts: Omit<ClusterNodeParts, 'diskUsage' | 'restart'>,
@@ -351,7 +351,7 @@ export class SimNode {
     if (managed === undefined) return undefined;
     const all = { ...options, origin: managed.originOf(this.id), gossip: managed.gossip };
     const beginning = await beginningOf(parts, all);
-    // A save may be durable although the life that began it never heard so.
+    // A save may be durable although the incarnation that started it never saw it complete.
     managed.onMapSaved(beginning.map);
     if (life.isDead) return undefined;
     const diskUsage = (): Promise<DiskUsage> => Promise.resolve({ freeBytes: null, usedBytes: null });
@@ -359,7 +359,7 @@ export class SimNode {
     return ClusterNode.start({ ...parts, diskUsage, restart }, all, beginning);
   }
 
-  /** As a service manager stops it: what can be handed over is, and everything reaches the disk. */
+  /** Shuts down gracefully, as under a service manager: hands over what it can, and flushes everything to disk. */
   async stop(): Promise<void> {
     const { life, cluster, store, objects, wal } = this;
     if (life === undefined || cluster === undefined || this.isStopping) return;
@@ -382,7 +382,7 @@ export class SimNode {
     this.start();
   }
 
-  /** The node, which is down, comes to an empty machine. */
+  /** Gives the stopped node an empty machine. */
   wipe(): void {
     this.trace('its disk was lost');
     this.machine.wipe();
@@ -395,15 +395,15 @@ export class SimNode {
     if (life.isDead) return;
     this.trace('fatal', { error: messageOf(error) });
     if (this.wasTooOld(error)) return;
-    // Who stops does not wait for room.
+    // A stopping node does not wait for free space.
     const isExpected = isInjected(error) || (this.isStopping && isRingraftError(error, 'DISK_FULL'));
     if (error instanceof AssertionError || !isExpected) this.parts.world.fail(error);
     this.crash(false);
-    // Whoever runs the node starts it again.
+    // The operator restarts the node.
     this.parts.world.at(300, () => this.start());
   }
 
-  /** The process dies; with `power` the machine does. */
+  /** Kills the process. With `power`, the machine fails too. */
   crash(power: boolean): void {
     if (this.life === undefined) return;
     this.trace(power ? 'machine crashed' : 'process killed');

@@ -1,6 +1,6 @@
 /**
- * One run from one seed: a cluster of real nodes in a simulated world, clients, faults, and all checks. First faults
- * under load; then everything is put right, and the cluster must come back and agree.
+ * One seeded run of the deterministic simulation: real nodes in a simulated world, clients, faults, and all checks.
+ * Faults are injected under load and then healed, and the cluster must recover and converge.
  */
 import { crc32 } from 'node:zlib';
 import { isRingraftError, messageOf, newestFeatureLevel, nodeId } from '../../src/base/index.js';
@@ -37,13 +37,13 @@ import { Workload } from './workload.js';
 import { World } from './world.js';
 
 const bucket = { name: 'default', id: 1 };
-/** Clocks may drift by 10 % either way: every lease is shorter than the hold by more than that. */
+/** Clocks may drift by 10 % either way. Every lease is shorter than the vote hold by more than that. */
 export const drawnTimings = [
   { electionTimeoutMs: 1000, heartbeatIntervalMs: 50, voteHoldMs: 150, leaseMs: 110 },
   { electionTimeoutMs: 400, heartbeatIntervalMs: 90, voteHoldMs: 200, leaseMs: 150 },
   { electionTimeoutMs: 600, heartbeatIntervalMs: 250, voteHoldMs: 600, leaseMs: 450 },
 ] as const;
-/** How long the cluster may take to come back and agree once nothing is wrong any more. */
+/** The maximum time for the cluster to recover and converge after the faults end. */
 const recoveryMs = 30_000;
 
 export async function runSeed(seed: number, options: RunOptions = {}): Promise<RunResult> {
@@ -57,7 +57,7 @@ class Simulation {
   private readonly checks: Checks;
   private readonly nodes: readonly SimNode[];
   private readonly workloads: Workload[] = [];
-  /** Of every life of a node. */
+  /** The in-process workload of each node incarnation. */
   private readonly residents: Workload[] = [];
   private readonly leaderless: LeaderlessLoad | undefined;
   private readonly watches: WatchLoad | undefined;
@@ -105,7 +105,7 @@ class Simulation {
     const { sharedSince: since } = options;
     const asFounded = since === undefined ? buckets : sharedSince(buckets, since);
     const map = isLeaderless ? withBuckets(founding, asFounded) : founding;
-    // Of the first release for good, from the beginning by the present rules, or risen under load.
+    // The feature level stays that of the first release, rises at the start, or rises under load.
     const drawnRise = world.pick([Number.POSITIVE_INFINITY, 0, 0, 1500]);
     const levelRisesAtMs = isLeaderless ? Number.POSITIVE_INFINITY : drawnRise;
     const settings = {
@@ -127,7 +127,8 @@ class Simulation {
       },
       segmentBytes: world.pick([16 * 1024, 64 * 1024]),
       cacheBytes: world.pick([2000, 100_000]),
-      // By the rules of the first release the shard forgets whom it has no room for.
+      // Under the first release's rules a full session table forgets clients, so it is tiny only if the level rises at
+      // once.
       ...(options.isWatched === true ? { changeBytes: world.pick([2000, 20_000, 1_000_000]) } : {}),
       ...(levelRisesAtMs === 0 ? { sessions: { maxSessions: 1, maxOutcomes: 4096, idleMs: 3_600_000 } } : {}),
     };
@@ -224,7 +225,7 @@ class Simulation {
       untilMs: this.faultsEndMs,
       most: world.pick([2, 6, 16]),
       nodes: ids.length,
-      // Few kinds of trouble often find what many of them hide.
+      // Swarm testing: a few kinds of fault often find bugs that many kinds hide.
       kinds: world.chance(0.5) ? kinds : kinds.filter(() => world.chance(0.3)),
     });
     this.faults = options.faults ?? drawn;
@@ -262,7 +263,7 @@ class Simulation {
     );
   }
 
-  /** The first thing that went wrong. A promise that was broken comes before a cluster that did not come back. */
+  /** The first failure. A safety violation takes precedence over a failure to recover. */
   private async findFailure(): Promise<unknown> {
     let failure: unknown;
     try {
@@ -329,15 +330,15 @@ class Simulation {
     return this.nodes.reduce((sum, node) => sum + (node.host?.status.counters.snapshotsInstalled ?? 0), 0);
   }
 
-  /** Nodes whose replicas may have to be replaced, and have not all been yet. */
+  /** Nodes whose replicas may still have to be replaced. */
   private readonly lost = new Set<SimNode>();
 
   /**
-   * Every node holds a voting replica of every shard, and nothing is changing: one of them may lose its own, or become
-   * a learner. A second loss could leave a shard without a majority for ever.
+   * Whether every node has a voter of every shard and no membership is changing, so that one node may lose its replicas
+   * or become a learner. A second loss could cost a shard its majority permanently.
    */
   private get isSpare(): boolean {
-    // One that is cut off does not know yet that it is a learner now; the others do.
+    // A partitioned node may not know yet that it is a learner, but its peers do.
     const hasLearners = ({ host }: SimNode): boolean =>
       [...(host?.replicas() ?? [])].some(({ raft }) => raft.configuration.learners.length > 0);
     if (this.nodes.some(hasLearners)) return false;
@@ -348,7 +349,7 @@ class Simulation {
   private changeMembership({ nodes, strength }: Fault): boolean {
     const groups = this.nodes.flatMap((node) => [...(node.host?.replicas() ?? [])].map((group) => ({ node, group })));
     if (strength < 0.5) {
-      // A replica is given up and comes back under a new id.
+      // A replica is discarded and returns under a new id.
       const node = this.nodes[nodes[0] as number] as SimNode;
       const mine = groups.filter((one) => one.node === node);
       if (mine.length === 0 || node.life?.isPaused !== false || !this.isSpare) return false;
@@ -395,7 +396,7 @@ class Simulation {
     await this.world.runUntil(this.faultsEndMs);
   }
 
-  /** Faults stop; the cluster must come back, answer, and agree in every byte. */
+  /** Ends the faults. The cluster must recover, serve requests, and converge byte for byte. */
   private async recover(): Promise<void> {
     const { world } = this;
     this.trace('fault', 'all faults end', {});
@@ -431,7 +432,8 @@ class Simulation {
         'liveness',
         `not converged ${recoveryMs} ms after the last fault: ${describeNodes(this.nodes)}`,
       );
-    // What was applied reaches the engine. A write that nobody waits for any more may still arrive: then again, to its end.
+    // Let the applied entries reach the engine. An abandoned write may still arrive; then wait again until it
+    // completes.
     let compared: string;
     do {
       compared = describeNodes(this.nodes);

@@ -1,6 +1,6 @@
 /**
- * Goal: of a slow operation a node says which step took the time.
- * Method: stories in the simulated world (`scenario.ts`), each with one step that takes 200 ms.
+ * Goal: a node reports which step of a slow operation took the time.
+ * Method: simulated scenarios (`scenario.ts`), each with one step that takes 200 ms.
  */
 import test from '#ava';
 import { OperationKind, type OperationStep, type SlowOperation } from '../../src/protocol/wire/index.js';
@@ -15,7 +15,7 @@ function slowest(s: Scenario): SlowOperation {
   return first;
 }
 
-/** The step in which nearly all the time went, where the steps add up to the whole. */
+/** The step that took nearly all the time, provided that the steps add up to the total. */
 function longestStep({ steps = {}, tookMs }: SlowOperation): OperationStep | undefined {
   const entries = Object.entries(steps) as [OperationStep, number][];
   const sum = entries.reduce((all, [, ms]) => all + ms, 0);
@@ -69,7 +69,7 @@ for (const { name, step, isRead = false, harm } of stories) {
 }
 
 test(
-  'figures name the kind of bucket that an operation was for',
+  'metrics name the kind of bucket that an operation was for',
   scenario({ ...options, seeds: [1] }, async (t, s) => {
     await s.put(s.keyOf(s.shard), 'value');
     const { operations = [] } = s.leader().host?.status.latencies ?? {};

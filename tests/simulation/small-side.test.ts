@@ -1,6 +1,7 @@
 /**
- * Goal: on the small side of a partition that the servers never notice, every client is served by the node that it reaches, and no
- * increment counts twice. Method: five nodes with the public service on the virtual clock. The queue groups go on choosing among all five.
+ * Goal: on the minority side of a partition that NATS never notices, every client is served by the node that it
+ * reaches, and no increment counts twice.
+ * Method: five nodes with the NATS API on the virtual clock. The queue groups keep choosing among all five.
  */
 import test from '#ava';
 import { newestFeatureLevel } from '../../src/base/index.js';
@@ -55,7 +56,7 @@ const keys = ['a', 'b', 'c', 'd', 'e', 'f'];
 
 for (const [kind, connect] of Object.entries(kinds)) {
   test(
-    `${kind} clients that connect before and during a silent cut are served on the small side`,
+    `${kind} clients that connect before and during a silent partition are served on the minority side`,
     scenario(options, async (t, s) => {
       await serve(s);
       await s.wait(s.client.put('plain', 'v'));

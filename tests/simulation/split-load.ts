@@ -1,4 +1,4 @@
-/** What runs beside the usual clients where shards are split, and the orders that split them. */
+/** The additional workloads of runs with shard splits, and the admin commands that split. */
 import { type ClusterMap, type ManagerRequest, middleOf } from '../../src/protocol/wire/index.js';
 import { drawFaults, type Fault, type FaultPlan, splitKinds } from './faults.js';
 import { ServingWatches } from './serving-watches.js';
@@ -14,10 +14,10 @@ export type Company = (typeof companies)[number];
 
 export const companyOf = (seed: number): Company => companies[seed % companies.length] as Company;
 
-/** Runs take as much longer as there are shards. */
+/** Run time grows with the number of shards. */
 const maxShards = 9;
 
-/** undefined: there are enough. */
+/** Returns undefined if there are enough shards. */
 export function splitOrderOf({ kind, strength }: Fault, { shards }: ClusterMap): ManagerRequest | undefined {
   if (shards.length >= maxShards) return undefined;
   if (kind === 'grow')
@@ -26,7 +26,7 @@ export function splitOrderOf({ kind, strength }: Fault, { shards }: ClusterMap):
   return shard && { op: 'split', shard: shard.id, at: middleOf(shard) };
 }
 
-/** Most of them right before or after something else. */
+/** Adds splits to the faults, mostly right before or after another fault. */
 export function withSplits(
   world: World,
   others: readonly Fault[],
@@ -36,7 +36,7 @@ export function withSplits(
   const splits = drawFaults(world, { ...plan, most: 6, kinds: splitKinds }).map((split) =>
     others.length > 0 && world.chance(0.7) ? { ...split, atMs: Math.max(0, nearMs()) } : split,
   );
-  // What clients then send again was done by the whole, and comes to a half.
+  // With responses lost, clients retry at a half what the parent shard has already applied.
   const lost = splits
     .filter(({ atLeader }) => atLeader)
     .map((split) => ({ ...split, kind: 'lost-answers', forMs: 200 }) as const);
@@ -79,7 +79,7 @@ export class SplitLoad {
     this.transactions?.start();
   }
 
-  /** What the cluster has to be told yet for this load; undefined: nothing. */
+  /** The next admin command that this workload needs, or undefined. */
   orderFor({ buckets }: ClusterMap): ManagerRequest | undefined {
     if (this.transactions === undefined) return undefined;
     const [index] = buckets.find(({ id }) => id === bankBucket.id)?.indexes ?? [];

@@ -1,4 +1,4 @@
-/** Bugs that splits could have, switched on by name; see `mutants.ts`. */
+/** Mutants of shard splits; see `mutants.ts`. */
 
 import { supports } from '../../src/base/index.js';
 import { Manager } from '../../src/node/cluster/manager.js';
@@ -13,7 +13,7 @@ import { TransactionTable } from '../../src/storage/state-machine/shards/transac
 import { StateReplacer } from '../../src/storage/state-machine/snapshots/state-replacer.js';
 import { Splitter } from '../../src/storage/state-machine/splits/splitter.js';
 
-/** The new half does not know what the whole answered. */
+/** The new half does not inherit the parent's client sessions. */
 function sessionsNotCopied(): void {
   Object.defineProperty(Splitter.prototype, 'copySessions', { value: () => {} });
 }
@@ -25,7 +25,7 @@ function revisionFromZero(): void {
   });
 }
 
-/** A state that is replaced takes with it what the shard had before it was split. */
+/** Installing a snapshot clears the shard's whole range from before the split. */
 function snapshotClearsTheOtherHalf(): void {
   const { install } = StateReplacer.prototype;
   StateReplacer.prototype.install = function (this: StateReplacer, shard, ...rest) {
@@ -37,7 +37,7 @@ function snapshotClearsTheOtherHalf(): void {
   };
 }
 
-/** A shard is split on its way to other nodes, and both halves are taken to be there. */
+/** A shard is split during a move, and both halves are assumed to have arrived. */
 function splitWhileMoving(): void {
   const step = Reflect.get(Manager.prototype, 'step') as (this: Manager) => Promise<void>;
   Object.defineProperty(Manager.prototype, 'step', {
@@ -55,7 +55,7 @@ function splitWhileMoving(): void {
   });
 }
 
-/** Keys of the new half are free, whatever transaction has them. */
+/** The new half does not inherit transaction locks. */
 function lockNotCopied(): void {
   const { giveAway } = TransactionTable.prototype;
   TransactionTable.prototype.giveAway = function (this: TransactionTable, arc) {

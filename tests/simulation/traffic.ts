@@ -1,4 +1,4 @@
-/** Counts what passes between the processes of a run, by lane, by kind of subject, and what the envelopes hold. */
+/** Counts the messages between the processes of a run: by lane, by kind of subject, and by envelope content. */
 
 import type { Lane } from '../../src/protocol/transport/index.js';
 import { decodeEnvelope } from '../../src/protocol/wire/index.js';
@@ -7,7 +7,7 @@ import type { Network, Passage } from './network.js';
 
 export type RaftPassage = { readonly from: string; readonly to: string; readonly message: Message };
 
-/** Messages of one lane whose subject's third token is this: `raft`, `snap`, `node`, `admin`, `map`, `inbox`. */
+/** The kind of a message is the third token of its subject: `raft`, `snap`, `node`, `admin`, `map` or `inbox`. */
 const kindOf = (subject: string): string =>
   subject.startsWith('_INBOX.') ? 'inbox' : (subject.split('.')[2] ?? subject);
 
@@ -15,12 +15,12 @@ export class Traffic {
   readonly byLane: Record<Lane, number> = { raft: 0, snapshot: 0, client: 0 };
   readonly bySubject = new Map<string, number>();
   readonly byType = new Map<MessageType, number>();
-  /** Envelopes between nodes, and those of them that hold nothing. */
+  /** The numbers of all envelopes between nodes, and of empty ones. */
   envelopes = 0;
   keepalives = 0;
   /** Consensus messages in all envelopes. */
   raftMessages = 0;
-  /** Asked of every message in turn; one that says false loses it. */
+  /** Predicates applied to every message. If one returns false, the message is dropped. */
   readonly rules = new Set<(passage: Passage) => boolean>();
   onRaft: (passage: RaftPassage) => void = () => {};
 
@@ -48,7 +48,7 @@ export class Traffic {
     return passes;
   }
 
-  /** Loses every message the rule says false of, until the function it returns is called. */
+  /** Drops every message for which the rule returns false, until the returned function is called. */
   lose(rule: (passage: Passage) => boolean): () => void {
     const passes = (passage: Passage): boolean => !rule(passage);
     this.rules.add(passes);

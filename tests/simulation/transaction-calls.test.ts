@@ -1,6 +1,8 @@
 /**
- * Goal: a transaction honours or refuses all that it is given: conditions on writes, the request id and the signal of a function, and options.
- * Method: stories in a simulated node with four shards, each told through the administrator's client and through an application's.
+ * Goal: a transaction honours or refuses all that it is given: conditions on writes, the request id and the signal of a
+ * function, and options.
+ * Method: scenarios on a simulated node with four shards, each run through both the direct client and the application
+ * client.
  */
 import type { ExecutionContext } from 'ava';
 import test from '#ava';
@@ -248,7 +250,7 @@ async function createUniqueIndex({ s, clock }: Door): Promise<void> {
 }
 
 test(
-  'calls through both clients take each request id once while shards split and their leaders crash',
+  'calls through both clients apply each request id once while shards split and their leaders crash',
   clusterScenario({ shards: 2, seeds: [1, 2, 3, 4, 5, 6, 7, 8] }, async (t, s) => {
     await s.begin();
     const doors = [doorOf(s, s.client.raw), doorOf(s, applicationOf(s))] as const;

@@ -1,6 +1,6 @@
 /**
- * Transactions between accounts, in a bucket of their own, and plain writes beside them, by clients that die and pause in the midst. What they
- * leave is judged as in chaos (`src/harness/chaos/judges/ledger.ts`).
+ * The bank workload: transfers between accounts in a separate bucket, and plain writes beside them, by clients that
+ * crash and pause mid-transaction. The result is checked as in chaos runs (`src/harness/chaos/judges/ledger.ts`).
  */
 import { isRingraftError, pause, type Random, randomBetween } from '../../src/base/index.js';
 import { connectClient, type RingraftClient } from '../../src/client/direct/index.js';
@@ -28,7 +28,7 @@ export type TransactionLoadParts = {
   readonly nodes: () => readonly SimNode[];
 };
 
-/** Once nothing is wrong any more. */
+/** The timeout after the faults end. */
 const patienceMs = 10_000;
 const bank = bankBucket.name;
 const text = (value: Buffer | undefined): string => value?.toString() ?? '';
@@ -36,14 +36,14 @@ const text = (value: Buffer | undefined): string => value?.toString() ?? '';
 export class TransactionLoad {
   private readonly random: Random;
   private readonly ledger: Ledger;
-  /** Nobody asks for them again. */
+  /** Transfers that no client repeats. */
   private readonly askedOnce = new Set<Transfer>();
   private readonly thinkMs: number;
   private readonly members: UniqueMembers;
   private readonly backups: BackupLoad;
   private isStopped = false;
   private isFounded = false;
-  /** Of clients that may be at work. */
+  /** The incarnations of the clients that may still be working. */
   private readonly lives = new Set<Life>();
   private client: RingraftClient | undefined;
   private copies = 0;
@@ -68,7 +68,10 @@ export class TransactionLoad {
   private readonly between = (min: number, max: number): number => randomBetween(this.random, min, max);
   private readonly pick = <T>(list: readonly T[]): T => list[this.between(0, list.length - 1)] as T;
 
-  /** A life of the node has begun to serve: as in `serve.ts` its client finds the other shards of transactions. */
+  /**
+   * Call when an incarnation of the node starts serving. As in `serve.ts`, its client reaches the other shards of
+   * transactions.
+   */
   moveIn({ life, endpoint, host }: SimNode): void {
     if (life === undefined || endpoint === undefined || host === undefined) return;
     const { clock } = life;
@@ -92,7 +95,9 @@ export class TransactionLoad {
     for (let at = 1; at <= count; at++) this.live(`bank-${at}`, at > 1);
   }
 
-  /** A client, and another one after its death. Those that die or pause do so in the midst of what they coordinate. */
+  /**
+   * Starts a client, and a successor after it dies. Mortal clients crash or pause while they coordinate a transaction.
+   */
   private live(name: string, isMortal: boolean): void {
     const { world, network } = this.parts;
     const life = new Life(name, world, { rate: 1, wallOffsetMs: 0 });
@@ -127,13 +132,13 @@ export class TransactionLoad {
     );
   }
 
-  /** Of what a client sends again for want of an answer a copy may come when all is over. Here that happens often. */
+  /** A duplicate of a retried request may arrive after the transaction has ended. This makes that happen often. */
   private sendLateCopies(client: RingraftClient, { clock, name }: Life): void {
     const { coordinator } = Reflect.get(client, 'steps') as { coordinator: Coordinator };
     const parts = Reflect.get(coordinator, 'parts') as { submit: Submit };
     const { submit } = parts;
     parts.submit = async (operation, timeoutMs) => {
-      // Others have given it up by then.
+      // Delay some decisions until other clients have aborted the transaction.
       const isDecision = decodeStep(operation.value).kind === StepKind.Decide;
       if (isDecision && this.between(0, 19) === 0) await pause(clock, this.between(400, 900));
       if (operation.maxOldValueBytes === 0 || this.between(0, 9) > 0) return submit(operation, timeoutMs);
@@ -141,7 +146,7 @@ export class TransactionLoad {
       const named = operation.clientId.length > 0 ? operation : { ...operation, clientId, sequence: 1 };
       const copy = { ...named };
       const answered = submit(named, timeoutMs);
-      // Of one that has not happened there is no copy under way either.
+      // Duplicate only requests that succeeded: a request that did not happen has no duplicate in flight.
       const send = (): void => {
         const delayMs = this.pick([0.1, 1, 3, 10, this.between(1, 1500)]);
         clock.after(delayMs, () => void submit(copy, timeoutMs).catch(() => {}));
@@ -188,7 +193,7 @@ export class TransactionLoad {
 
   private async askAgain(client: RingraftClient): Promise<void> {
     const known = this.ledger.transfers.filter((transfer) => !this.askedOnce.has(transfer));
-    // Those of late may still be under way.
+    // Recent transfers may still be in flight.
     const asked = this.between(0, 1) === 0 ? known : known.slice(-2);
     if (asked.length > 0) await this.transfer(client, this.pick(asked));
   }
@@ -241,13 +246,13 @@ export class TransactionLoad {
     if (what !== undefined) this.parts.world.fail(new Violation(`transactions: ${check}`, what));
   }
 
-  /** Until then nobody is served. */
+  /** Creates the accounts. No client works before that. */
   private async found(client: RingraftClient): Promise<void> {
     await client.transact(bank, this.ledger.founding, { requestId: 'founding' });
     this.isFounded = true;
   }
 
-  /** Once all faults are over and nobody works any more. */
+  /** Call after all faults and all clients have ended. */
   async judge(): Promise<void> {
     const { world } = this.parts;
     let isJudged = false;
@@ -286,7 +291,7 @@ export class TransactionLoad {
     }
   }
 
-  /** Of a transaction that is over nothing stays. */
+  /** Describes what remains of finished transactions, which must be nothing. */
   private get whatIsLeft(): string | undefined {
     for (const { id, host, store } of this.parts.nodes()) {
       for (const { shardId } of host?.replicas() ?? []) {

@@ -1,4 +1,4 @@
-/** Mistakes that transactions could have, and others' have had, switched on by name; see `mutants.ts`. */
+/** Mutants of transactions, some modelled on bugs of other systems; see `mutants.ts`. */
 import { UniqueChecks } from '../../src/client/direct/unique/checks.js';
 import { WriteBarrier } from '../../src/node/multiraft/backups/write-barrier.js';
 import type { Group } from '../../src/node/multiraft/groups/group.js';
@@ -23,17 +23,17 @@ import { replace } from './watch-mutants.js';
 const isStep = ({ kind, value }: Command, step: StepKind): boolean =>
   kind === CommandKind.Transaction && decodeStep(value).kind === step;
 
-/** Home says that an attempt is given up, and does not write it down: a late decision still takes effect. */
+/** The primary shard reports an attempt as aborted without recording it, so a late commit still takes effect. */
 function decideAfterAbort(): void {
   TransactionTable.prototype.isGivenUp = () => false;
 }
 
-/** A read takes what it finds, whatever was decided about the key elsewhere (tikv#8589). */
+/** A read ignores locks, even if the transaction has committed on another shard (tikv#8589). */
 function readPastALock(): void {
   LockResolver.prototype.reveal = (_group, _locks, done) => done(true);
 }
 
-/** Plain writes do not look at locks. */
+/** Plain writes ignore locks. */
 function writeUnderALock(): void {
   type Apply = (this: Applier, shard: ShardState, ...rest: unknown[]) => Outcome;
   replace<Apply>(
@@ -53,7 +53,7 @@ function writeUnderALock(): void {
   );
 }
 
-/** A late copy of a preparation locks its keys once more. */
+/** A late duplicate of a prepare request locks its keys again. */
 function prepareRepeated(): void {
   const { recall } = EntryMemory.prototype;
   EntryMemory.prototype.recall = function (this: EntryMemory, command: Command) {
@@ -62,7 +62,7 @@ function prepareRepeated(): void {
   };
 }
 
-/** What cannot be done is left out, and the rest is done. */
+/** Operations that fail are skipped, and the rest are applied. */
 function partlyApplied(): void {
   type CarryOut = (
     this: TransactionParticipant,
@@ -84,7 +84,7 @@ function partlyApplied(): void {
   );
 }
 
-/** Whoever brings in a value that may exist once does not see that another one came in meanwhile. */
+/** A writer of a unique value does not notice that another key took the value meanwhile. */
 function lookedForOnce(): void {
   const { check } = UniqueChecks.prototype;
   UniqueChecks.prototype.check = async function (this: UniqueChecks, asked, options) {
@@ -92,12 +92,12 @@ function lookedForOnce(): void {
   };
 }
 
-/** A shard that starts anew knows of nothing that may exist once, until a leader tells it. */
+/** A restarted shard forgets its unique indexes until a leader announces them. */
 function uniqueRuleForgotten(): void {
   UniqueFields.decode = () => new UniqueFields();
 }
 
-/** A leader that was deposed and leads again takes the barrier, though others have written meanwhile. */
+/** A deposed and re-elected leader trusts its old write barrier, although other leaders have written meanwhile. */
 function barrierOfAnotherTerm(): void {
   type IsHeldFor = (this: WriteBarrier, group: Group, cut: string, term: number) => boolean;
   replace<IsHeldFor>(
@@ -109,7 +109,10 @@ function barrierOfAnotherTerm(): void {
 
 const isFinish = (command: Command): boolean => isStep(command, StepKind.Finish);
 
-/** What was decided elsewhere is done at once, though the shard is held, and what has gathered with it. */
+/**
+ * A transaction decided on another shard is applied at once, with the commands batched with it, although the shard is
+ * held.
+ */
 function finishDuringHold(): void {
   const { propose } = ShardWrites.prototype;
   ShardWrites.prototype.propose = function (this: ShardWrites, group: Group) {
@@ -134,5 +137,5 @@ export const transactionMutants = {
   'finish-during-hold': finishDuringHold,
 } as const;
 
-/** Whether only transactions show it. */
+/** Whether only transactions expose the mutant. */
 export const isTransactionMutant = (name: string): boolean => name in transactionMutants;

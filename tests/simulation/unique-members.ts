@@ -1,4 +1,4 @@
-/** Keys that want the same few emails, each of which may exist once. Whoever reads all of them at one moment finds none twice. */
+/** Keys that compete for a few unique emails. An atomic read of all keys must find no duplicate. */
 import { isRingraftError, type Random, randomBetween, systemShardId } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/direct/index.js';
 import type { BucketIndex, MapBucket } from '../../src/protocol/wire/index.js';
@@ -26,7 +26,7 @@ export class UniqueMembers {
   private readonly between = (min: number, max: number): number => randomBetween(this.parts.random, min, max);
   private readonly pick = <T>(list: readonly T[]): T => list[this.between(0, list.length - 1)] as T;
 
-  /** Until every shard has heard of it anybody may write anything. */
+  /** Uniqueness is enforced only once every shard knows of the index. */
   private get isKept(): boolean {
     const { bucket, nodes } = this.parts;
     const knows = ({ host, store }: SimNode): boolean =>

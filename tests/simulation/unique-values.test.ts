@@ -1,6 +1,8 @@
 /**
- * Goal: what writes with unique values cost, counted; and that no index is passed unchecked, by a long list or by an old cluster map.
- * Method: stories in a simulated cluster. A client of release 0.2 is today's with the field that it lacks taken out of its steps.
+ * Goal: count the cost of writes with unique values, and show that neither a long list nor a stale cluster map bypasses
+ * an index.
+ * Method: simulated scenarios. A client of release 0.2 is emulated by removing the field that it lacks from the current
+ * client's steps.
  */
 import test from '#ava';
 import { isRingraftError, levelFor } from '../../src/base/index.js';
@@ -47,14 +49,14 @@ async function connect(s: ClusterScenario, name = 'c2'): Promise<RingraftClient>
   return client.raw;
 }
 
-/** After these the client checks the values of a put before it sends it. */
+/** After these puts, the client checks the values of a put before it sends it. */
 async function putNewValues(s: ClusterScenario, prefix: string, client = s.client.raw): Promise<void> {
   for (const at of numbers(8)) await put(s, `${prefix}${at}`, user(`${prefix}${at}`), client);
 }
 
 type Counts = { readonly commands: number; readonly lookUps: number; readonly reads: number };
 
-/** What all nodes were asked for during the work, and until its transactions were finished. */
+/** Counts the requests to all nodes during the work, until its transactions have finished. */
 async function costOf(s: ClusterScenario, work: () => Promise<unknown>): Promise<Counts> {
   const count = async (): Promise<Counts> => {
     await s.run(200);
@@ -78,7 +80,7 @@ async function asRelease02<T>(work: () => Promise<T>): Promise<T> {
     value: Buffer.from(JSON.stringify(JSON.parse(one.value.toString(), first256))),
   });
   UniqueChecks.prototype.check = async function (this: UniqueChecks, asked, options) {
-    // It checks only what the index holds of a list.
+    // The old client checks only the part of a list that the index holds.
     const checked = await check.call(this, { ...asked, thenDo: asked.thenDo.map(cut) }, options);
     const givenAs = ({ place }: TransactionOperation) => asked.thenDo.find((one) => one.place === place);
     return { ...checked, thenDo: checked.thenDo.map((one) => ({ ...strip(one), value: (givenAs(one) ?? one).value })) };
@@ -193,7 +195,7 @@ test(
 );
 
 test(
-  'a key that has too long a list keeps it, or a part of it, in writes that bring in other values',
+  'a key with an overlong list keeps it, or a part of it, in writes that add other values',
   clusterScenario(options, async (t, s) => {
     await s.begin();
     const { raw: client } = s.client;

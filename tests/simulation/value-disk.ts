@@ -1,4 +1,7 @@
-/** The disk of value files on a simulated machine. Files grow; a crash leaves any sectors of a write under way, and any length up to its end. */
+/**
+ * The simulated disk for value files. Files only grow. A crash keeps any sectors of a write in flight, and any file
+ * length up to its end.
+ */
 import { decodePointer, nameOfFile } from '../../src/storage/value-files/format.js';
 import { readingAlone } from '../../src/storage/value-files/index.js';
 import type { Disk, DiskFile } from '../../src/storage/wal/index.js';
@@ -16,12 +19,12 @@ const failure = (code: string, path: string): NodeJS.ErrnoException =>
 export class ValueDisk implements Disk {
   readonly inodes = new Map<string, Inode>();
   private readonly underWay = new Set<Write>();
-  /** Writes and new files fail, the former with a part of their bytes written. */
+  /** Whether writes and file creation fail. A failed write stores a part of its bytes. */
   isFull = false;
   openHandles = 0;
   readonly counts = { writes: 0, torn: 0, removed: 0 };
 
-  /** `after`: an event of the process, which its death cancels. */
+  /** `after` schedules an event of the process, which is cancelled if the process dies. */
   constructor(
     private readonly world: World,
     private readonly after: (delayMs: number, action: () => void) => void,
@@ -31,7 +34,7 @@ export class ValueDisk implements Disk {
     return [...this.inodes.values()].reduce((sum, { bytes }) => sum + bytes.length, 0);
   }
 
-  /** Now and then it takes long: whatever may happen meanwhile does. */
+  /** Occasionally takes long, so that rare interleavings occur. */
   private soon(): Promise<void> {
     const { world } = this;
     return new Promise((resolve) => this.after(0.02 + world.fraction() * (world.chance(0.05) ? 30 : 1), resolve));
@@ -61,7 +64,7 @@ export class ValueDisk implements Disk {
     bytes.copy(inode.bytes, position);
   }
 
-  /** What the tree holds, or the value that it points to. */
+  /** Returns the value in the tree, or the value that its pointer refers to. */
   resolve(stored: Buffer): Buffer {
     const pointer = decodePointer(stored);
     const inode = pointer && this.inodes.get(`${valueDirectory}/${nameOfFile(pointer.file)}`);

@@ -1,4 +1,7 @@
-/** Bugs that value files could have, for `value-simulation.ts`. Each replaces a method of the real code, and gives what puts it back. */
+/**
+ * Mutants of value files, for `value-simulation.ts`. Each replaces a method of the product, and returns a function that
+ * restores it.
+ */
 import type { EngineBatch } from '../../src/storage/engine/index.js';
 import { Appender } from '../../src/storage/value-files/appender.js';
 import { FileTable, type KnownFile } from '../../src/storage/value-files/file-table.js';
@@ -17,7 +20,7 @@ function replace<Method>(prototype: object, name: string, make: (real: Method) =
 
 const partsOf = (mover: Mover): MoverParts => Reflect.get(mover, 'parts');
 
-/** The file goes while the batches that emptied it may still be lost. */
+/** A file is deleted before the batches that emptied it are durable. */
 const spaceTakenTooEarly = (): Undo =>
   replace<Mover['empty']>(
     Mover.prototype,
@@ -34,7 +37,7 @@ const spaceTakenTooEarly = (): Undo =>
       },
   );
 
-/** The tree has the pointer while the value is on its way to the disk. */
+/** The tree gets the pointer before the value is durable. */
 const pointerBeforeValue = (): Undo =>
   replace(Appender.prototype, 'write', () => (handle: DiskFile, pieces: readonly Buffer[], offset: number) => {
     handle.writeDurably([Buffer.concat(pieces)], offset, () => {});
@@ -43,7 +46,7 @@ const pointerBeforeValue = (): Undo =>
 
 const spaceTakenUnderReaders = (): Undo => replace(FileTable.prototype, 'readersOf', () => () => new Set());
 
-/** A file goes because none of its samples is live. */
+/** A file is deleted because none of its samples is live. */
 const estimateTrusted = (): Undo =>
   replace<Mover['empty']>(
     Mover.prototype,
@@ -60,7 +63,7 @@ const estimateTrusted = (): Undo =>
       },
   );
 
-/** Values are moved beside the batches of users, not between them. */
+/** Garbage collection moves values concurrently with user batches, not between them. */
 const moveUndoesWrite = (): Undo =>
   replace<(this: Mover, ...rest: unknown[]) => Promise<void>>(
     Mover.prototype,
@@ -72,7 +75,7 @@ const moveUndoesWrite = (): Undo =>
       },
   );
 
-/** A pointer comes last into its batch, also where its key was written again. */
+/** A pointer is put last in its batch, even if its key was written again. */
 const pointerUndoesDelete = (): Undo =>
   replace(
     ValueBatch.prototype,

@@ -1,10 +1,10 @@
 /**
- * One engine with value files, from a seed: batches, look-ups and iterators that stay open, while its space is taken back; with kills,
- * power cuts, flipped bits and a full disk. It is judged against a map of what was written:
+ * A seeded simulation of one engine with value files: batches, lookups and long-lived iterators during garbage
+ * collection, with kills, power losses, bit flips and a full disk. It is checked against a map of what was written:
  *
- * - `value`: what is read is what was written, at the moment of the look-up or of the iterator.
- * - `prefix`: after a crash the engine is as after one of its batches, and no earlier than the last synced one.
- * - `space`: at rest the files have at most 1.5 times what is live, and the slack.
+ * - `value`: a read returns what was written at the time of the lookup or of the iterator's creation.
+ * - `prefix`: after a crash the engine has the state after one of its batches, no earlier than the last synced one.
+ * - `space`: at rest the files take at most 1.5 times the live data, plus the slack.
  */
 import { crc32 } from 'node:zlib';
 import { messageOf, pause, silentLogger } from '../../src/base/index.js';
@@ -23,9 +23,9 @@ const range = { gte: Buffer.from('d'), lt: Buffer.from('e') };
 const rules = { ranges: [range], isInRanges: (key: Buffer) => key[0] === 0x64, hasChecksum: () => true };
 const uniqueBytes = 12;
 const faultsEndMs = 1500;
-/** Longer than a file rests after a failure. */
+/** Longer than a file's backoff after a failure. */
 const restMs = 130_000;
-/** Of a value in a file beside its bytes, at most: its entry in the directory, and the head of a chunk of its own. */
+/** The maximum overhead of a value in a file: its directory entry, and the header of a chunk of its own. */
 const overheadBytes = 28;
 
 const checksumOf = (key: Buffer, value: Buffer): number => crc32(value.subarray(0, -4), crc32(key));
@@ -46,13 +46,13 @@ class ValueSimulation {
   readonly disk: ValueDisk;
   private readonly limits: ValueLimits;
   private readonly keys: readonly string[];
-  /** After each batch that was handed over; the first is durable. */
+  /** The state after each submitted batch. The first is durable. */
   private states: State[] = [new Map()];
-  /** Of these, the last of which its writer was told. */
+  /** The position of the last acknowledged state. */
   private told = 0;
-  /** Values of which a bit has flipped. */
+  /** Values with a flipped bit. */
   private readonly flipped = new Set<string>();
-  /** Every value that was written, and how a file may have it. */
+  /** Every written value, with the forms in which a file may store it. */
   private readonly storedForms: (readonly [value: Buffer, stored: Buffer])[] = [];
   private isResting = false;
   private users = 0;
@@ -160,7 +160,7 @@ class ValueSimulation {
     this.world.at(5, () => this.boot());
   }
 
-  /** Anywhere in a file: in a value, live or not, or in the head of a chunk. */
+  /** Flips a bit anywhere in a file: in a live or dead value, or in a chunk header. */
   private flip(): void {
     const { world, disk } = this;
     const files = [...disk.inodes].filter(([, { bytes }]) => bytes.length > 0);
@@ -216,7 +216,7 @@ class ValueSimulation {
     const error = await new Promise<Error | undefined>((resolve) => batch.write(sync, resolve));
     if (error !== undefined) {
       if (!isWantOfRoom(error)) throw error;
-      // The node opens its engine anew.
+      // The node reopens its engine.
       this.crash(false);
       return new Promise(() => {});
     }
@@ -274,7 +274,7 @@ class ValueSimulation {
     return pairs.length === state.size && pairs.every(isRight);
   }
 
-  /** From here on the state that is found counts. */
+  /** Checks the whole engine, and continues from the state that it finds. */
   private async checkAll(engine: Engine): Promise<void> {
     const pairs = await this.pairsOf(engine, () => Promise.resolve());
     const state = this.states.findLast((one) => this.isState(pairs, one));
@@ -287,7 +287,7 @@ class ValueSimulation {
     const { disk, tree } = this;
     const pointers = tree.dump().flatMap(([, value]) => decodePointer(value) ?? []);
     const liveBytes = pointers.reduce((sum, { bytes }) => sum + bytes + overheadBytes, 0);
-    // What a write that was torn has left at the end of a file counts for nothing: a batch at most.
+    // Ignore what each torn write left at the end of a file, which is at most one batch.
     const tornBytes = disk.counts.torn * 6000;
     if (disk.bytes > 1.5 * liveBytes + this.limits.slackBytes + tornBytes)
       throw new Violation('space', `${disk.bytes} bytes of files for ${liveBytes} that are live`);

@@ -1,6 +1,7 @@
 /**
- * Goal: under every kind of cut, a watcher hears the next change within 3 s if it reaches a node that hears the leaders, and otherwise knows
- * within 3 s that it is not current. Method: real watchers beside each node's NATS server, on the virtual clock. NATS never notices the cuts.
+ * Goal: under every kind of partition, a watcher gets the next change within 3 s if it reaches a node that hears the
+ * leaders, and otherwise knows within 3 s that it is not current.
+ * Method: real watchers on each node's NATS server, on the virtual clock. NATS never notices the partitions.
  */
 import test from '#ava';
 import { newestFeatureLevel } from '../../src/base/index.js';
@@ -19,7 +20,7 @@ type Roles = { readonly leader: SimNode; readonly one: SimNode; readonly other: 
 type Role = keyof Roles;
 type Fault = {
   readonly begin: (s: Scenario, roles: Roles) => void;
-  /** The servers whose programs reach no node that hears a leader. */
+  /** The servers whose clients reach no node that hears a leader. */
   readonly cutOff?: readonly Role[];
 };
 
@@ -61,7 +62,7 @@ async function serveAll(s: Scenario): Promise<void> {
 }
 
 for (const [name, { begin, cutOff }] of Object.entries(faults)) {
-  // A short run takes the harder layout: where a node is cut off, no other shard then gives the cut away.
+  // A short run uses the harder layout, in which no other shard reveals that a node is partitioned.
   for (const shards of scenarioSeeds(cutOff === undefined ? [3, 1] : [1, 3])) {
     const what = shards === 1 ? 'one quiet shard' : 'a shard led by each node';
     test(
@@ -117,7 +118,7 @@ for (const [name, { begin, cutOff }] of Object.entries(faults)) {
 }
 
 test(
-  'a watch of one key stays where its own shard is heard, and leaves where it is not',
+  'a watch of one key stays on a node that hears its shard, and leaves one that does not',
   scenario({ ...usual, shards: 3 }, async (t, s) => {
     await serveAll(s);
     const [one, other] = s.followers() as [SimNode, SimNode];
@@ -142,7 +143,7 @@ test(
 );
 
 test(
-  'watches that begin during a cut, or whose node always has other changes to tell, find the node that hears all leaders',
+  'watches that start during a partition, or whose node always has other changes, find the node that hears all leaders',
   scenario({ ...usual, shards: 3 }, async (t, s) => {
     await serveAll(s);
     const [one, other] = s.followers() as [SimNode, SimNode];
@@ -240,7 +241,7 @@ test(
       t.true(s.shardIds.every((shardId) => s.group(s.leader(shardId), shardId).raft.isQuiescent));
     }
     t.log(`${messages / seconds} messages a second`);
-    // Each node, each second: a request to both other nodes and their responses, two echoes and two beats.
+    // Per node and second: a request to both other nodes and their responses, two echoes and two heartbeats.
     t.true(messages <= 3 * 8 * seconds, `${messages} messages`);
   }),
 );

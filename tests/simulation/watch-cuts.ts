@@ -1,4 +1,4 @@
-/** Real watchers and the NATS API of every node in a scenario, for stories about watches under partitions. */
+/** Real watchers and the NATS API of every node, for scenarios about watches under partitions. */
 import { emptyBytes } from '../../src/base/index.js';
 import { type Watched, Watcher } from '../../src/client/api/index.js';
 import { connectClient } from '../../src/client/direct/index.js';
@@ -19,7 +19,7 @@ export async function serve(s: Pick<Scenario, 'wait' | 'world'>, { id, life, end
   if (life === undefined || bus === undefined || host === undefined) throw new Error(`${id} is not running`);
   const named = { cluster: 'sim', clock: life.clock };
   const client = await s.wait(connectClient(bus, { ...named, random: s.world.fork(), door: host.door }));
-  // Only a manager gives out identities. Without them a scenario of bare hosts would have the tokens of release 0.2.
+  // Only a manager assigns identities. Without them a scenario of bare hosts would have the tokens of release 0.2.
   const { homes } = host;
   const current = { get: () => ({ lineage: identities, ...homes.current }) };
   const map: typeof homes = Object.create(homes, { current });
@@ -32,7 +32,7 @@ export async function serve(s: Pick<Scenario, 'wait' | 'world'>, { id, life, end
 
 export const everything: Watched = { bucket: scenarioBucket, prefix: emptyBytes, isExact: false };
 
-/** A program that is connected to the NATS server of that name, so it shares the cuts of the node beside it. */
+/** A client that is connected to the named NATS server, so it shares the partitions of that server's node. */
 export function programAt(s: Scenario, server: string, bucketName = scenarioBucket) {
   const life = new Life(`program at ${server}`, s.world, { rate: 1, wallOffsetMs: 0 });
   const bus = s.network.connect(server, life);

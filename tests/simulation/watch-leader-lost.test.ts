@@ -1,6 +1,7 @@
 /**
- * Goal: whoever watches hears of a change within two seconds of its acknowledgement, also while the node that led its shard is cut off, and
- * nobody says so. Method: a watcher at every node but that one, in the simulated world; every shard is written to as soon as it can be.
+ * Goal: a watcher gets a change within two seconds of its acknowledgement, even while the shard's former leader is
+ * silently partitioned.
+ * Method: a simulated watcher on every other node. Every shard is written as soon as it accepts writes.
  */
 import test from '#ava';
 import { newestFeatureLevel } from '../../src/base/index.js';
@@ -14,7 +15,7 @@ const shards = 12;
 const maxBehindMs = 2000;
 const watched = wholeBucket({ id: 1 as never, name: scenarioBucket });
 
-/** Hears all there is, until the run is over: when each value was told first. */
+/** Watches until the run ends. Returns the time at which each value first arrived. */
 function listen(s: Scenario, { watches }: Serving): ReadonlyMap<string, number> {
   const heardMs = new Map<string, number>();
   const selection = { prefix: Buffer.alloc(0), isExact: false };
@@ -32,7 +33,7 @@ function listen(s: Scenario, { watches }: Serving): ReadonlyMap<string, number> 
 }
 
 test(
-  'a watcher hears soon of what other nodes lead now, though the one that led it says nothing',
+  'a watcher soon gets changes from the new leaders although the old leader is silent',
   scenario(
     { nodes: 5, replicas: 3, shards, level: newestFeatureLevel, timeoutMs: 30_000, seeds: [1, 2, 3, 4, 5, 6] },
     async (t, s) => {

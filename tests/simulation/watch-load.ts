@@ -1,10 +1,13 @@
 /**
- * Watchers in a run: each keeps a copy of a bucket from what any node tells it, with nothing but the token of the last answer. The truth
- * beside them is what the shards' state machines applied.
+ * The watch workload and its checker. Each watcher maintains a copy of a bucket from any node's responses, using only
+ * the token of the last response. The oracle is what the shards' state machines applied.
  *
- * What must hold: every event is a change that was made; of a key nothing older comes after something newer; whoever is told that he has
- * caught up has each shard as it was at the revision in his token; who asked for what was committed has it; the only reason for a reset is `expired`; and once nothing is wrong any
- * more everybody has everything soon.
+ * Invariants:
+ * 1. Every event is a real change, and the events of one key never go back in time.
+ * 2. A watcher that is reported as caught up has each shard as of the revision in its token.
+ * 3. A watcher that requested all committed changes has them.
+ * 4. The only reason for a reset is `expired`.
+ * 5. After the faults end, every watcher soon has everything.
  */
 import { isRingraftError, type Random, randomBetween, type ShardId } from '../../src/base/index.js';
 import { connectClient, type RingraftClient } from '../../src/client/direct/index.js';
@@ -47,12 +50,12 @@ type Made = {
 };
 type Held = { readonly value: string; readonly revision: number };
 
-/** What every replica of a shard applied: they must not differ. */
+/** The changes that the replicas of each shard applied. The replicas must agree. */
 class Truth {
   readonly made = new Map<ShardId, Map<number, Made>>();
-  /** The same by key: its revisions go on rising where its shard is split. */
+  /** The changes by key. A key's revisions keep increasing across a split. */
   readonly ofKeys = new Map<string, Map<number, Made>>();
-  /** The newest revision of each shard, whatever bucket it was for. */
+  /** The newest revision of each shard, in any bucket. */
   readonly newest = new Map<ShardId, number>();
   private readonly note = ChangeRing.prototype.note;
 
@@ -121,7 +124,7 @@ class Events implements EventSink<Told> {
   }
 }
 
-/** By how many events an answer has room for, and the form of its token. */
+/** Cached by the maximum number of events in a response, and by the token format. */
 const allPages = new Map<string, Pages<Told>>();
 
 export function pagesOf(max: number, hasLineage = true): Pages<Told> {
@@ -137,7 +140,7 @@ const holds = ({ arcStart, arcEnd }: MapShard, key: string): boolean =>
 
 const opKinds = { put: KeyChange.Put, del: KeyChange.Delete, expire: KeyChange.Expire } as const;
 const maxOverdueMs = 1500;
-/** Once nothing is wrong. */
+/** A watcher's maximum lag after the faults end. */
 const maxBehindMs = 10_000;
 
 class Watcher {
@@ -153,7 +156,7 @@ class Watcher {
     private readonly name: string,
     readonly prefix: string,
     readonly isExact: boolean,
-    /** Until then it asks for the tokens of release 0.2. */
+    /** Until this time the watcher requests the tokens of release 0.2. */
     readonly lineageFromMs: number,
   ) {}
 
@@ -161,7 +164,7 @@ class Watcher {
     throw new Violation('watch', `${this.name}: ${what}`);
   }
 
-  /** Of everything. */
+  /** Whether the watcher covers all keys. */
   get isWhole(): boolean {
     return this.prefix === '';
   }
@@ -174,7 +177,7 @@ class Watcher {
     return this.isExact ? key === this.prefix : key.startsWith(this.prefix);
   }
 
-  /** `asked`: what had been applied when this was asked for, where all of that had to be told. */
+  /** `asked` has the revisions applied at the time of the request, if the response must include all of them. */
   hear(events: readonly WatchEvent[], answer: WatchAnswer, asked: ReadonlyMap<ShardId, number> | undefined): void {
     if (answer.isReset) {
       // No history is lost in these runs.
@@ -209,7 +212,7 @@ class Watcher {
     );
   }
 
-  /** What a token says of the shard at a position of the ring. */
+  /** The token's revision for the shard at this ring position. */
   private revisionAt(token: readonly number[], position: number): number {
     if (this.isExact || token.length === 0) return token[0] ?? 0;
     const starts = this.load.shardsOf(token).map(({ arcStart }) => arcStart);
@@ -225,7 +228,7 @@ class Watcher {
     if (!this.isMine(key)) this.fail(`it was told of ${key}`);
     const made = this.load.truth.ofKeys.get(key)?.get(revision);
     const told = value?.toString('latin1');
-    // Where its value is not known any more because its time is over, that is what is told of a put.
+    // A put whose value has expired and is no longer known is reported as an expiry.
     const isOver = op === 'expire' && made?.kind === KeyChange.Put && made.expiresAtMs > 0;
     const isSame = made?.kind === opKinds[op] && (op !== 'put' || made.value === told);
     if (made?.key !== key || !(isSame || isOver)) {
@@ -268,7 +271,7 @@ export class WatchLoad {
     return this.parts.map().shards;
   }
 
-  /** As they lay when a token was made that has a revision of each. */
+  /** The shard layout at the time of the token, which has one revision per shard. */
   shardsOf(token: readonly number[]): readonly MapShard[] {
     return shardsAtCount(this.parts.map(), token.length);
   }
@@ -293,7 +296,7 @@ export class WatchLoad {
     const { world, network } = this.parts;
     this.truth.open();
     const { removalsSince } = this;
-    // They are kept for an hour, which no run lasts.
+    // Removal records are kept for an hour, longer than any run, so pretend occasionally that they are gone.
     const forgets = (): boolean => this.between(0, 19) === 0;
     StateMachine.prototype.removalsSince = function (this: StateMachine, ...asked) {
       return forgets() ? Promise.resolve(undefined) : removalsSince.apply(this, asked);
@@ -313,7 +316,7 @@ export class WatchLoad {
     connect();
     const selections = [
       ['', false],
-      // Those who wait for the same are answered together.
+      // Watchers that wait for the same changes share a response.
       ['', false],
       ['', false],
       ['a', false],
@@ -333,7 +336,7 @@ export class WatchLoad {
     StateMachine.prototype.removalsSince = this.removalsSince;
   }
 
-  /** Some are too long for the memory of changes. */
+  /** Some values are too long for the in-memory change buffer. */
   private newValue(): string {
     return `v${++this.values}`.padEnd(this.between(0, 5) === 0 ? 1500 : 0, '-');
   }
@@ -347,7 +350,7 @@ export class WatchLoad {
         kind < 6
           ? client.put(watchedBucket.name, key, this.newValue(), kind === 0 ? { ttlMs: this.between(20, 400) } : {})
           : client.delete(watchedBucket.name, key);
-      // Whatever became of it, the truth has it.
+      // The oracle records the outcome, whatever it is.
       await done.catch((error: unknown) => {
         if (!isRingraftError(error)) this.parts.world.fail(error);
       });
@@ -386,7 +389,7 @@ export class WatchLoad {
         watches.answer(question).then(
           (answer) =>
             end(() => {
-              // Some answers get lost.
+              // Some responses get lost.
               if (this.between(0, 19) === 0) return;
               const { events } = answer;
               trace(id, 'told a watcher', {
@@ -413,7 +416,7 @@ export class WatchLoad {
     this.isWriting = false;
   }
 
-  /** Nothing is wrong any more: everybody gets everything. */
+  /** Checks that every watcher gets everything after the faults end. */
   async judge(): Promise<void> {
     const { world } = this.parts;
     this.stopWriting();

@@ -1,4 +1,4 @@
-/** Mistakes that watches could have, and others' have had, switched on by name; see `mutants.ts`. */
+/** Mutants of watches, some modelled on bugs of other systems; see `mutants.ts`. */
 
 import { WatchedCopies } from '../../src/node/leaderless/watching/watched-copies.js';
 import { Backfill } from '../../src/node/watch/backfill.js';
@@ -7,13 +7,13 @@ import { KeyWriter } from '../../src/storage/state-machine/commands/key-writer.j
 import { type Change, ChangeRing, StateMachine } from '../../src/storage/state-machine/index.js';
 import type { ShardState } from '../../src/storage/state-machine/shards/shard-state.js';
 
-/** Replaces a method that is hidden as well; gives what it was. */
+/** Replaces a method, even a private one. `make` receives the original. */
 export function replace<T>(prototype: object, name: string, make: (before: T) => T): void {
   const before = Reflect.get(prototype, name) as T;
   Object.defineProperty(prototype, name, { value: make(before), configurable: true, writable: true });
 }
 
-/** The token is that of the end while there is more to tell (etcd#15220). */
+/** A response has the final token although more events remain (etcd#15220). */
 function progressBeforeEvents(): void {
   replace<(this: Cursor, isCaughtUp: boolean) => unknown>(
     Cursor.prototype,
@@ -27,7 +27,7 @@ function progressBeforeEvents(): void {
   );
 }
 
-/** The first key that went after what the watcher knows is left out (etcd#18089). */
+/** The first deletion after the watcher's revision is omitted (etcd#18089). */
 function deletionAtTheEdge(): void {
   const { removalsSince } = StateMachine.prototype;
   StateMachine.prototype.removalsSince = function (this: StateMachine, shardId, revision, count) {
@@ -35,7 +35,7 @@ function deletionAtTheEdge(): void {
   };
 }
 
-/** What changed while everything was read is taken for told. */
+/** Changes made during a full scan count as delivered. */
 function tokenFromTheScansEnd(): void {
   replace<(this: { readonly standing: Cursor }) => Promise<boolean>>(
     Backfill.prototype,
@@ -51,7 +51,7 @@ function tokenFromTheScansEnd(): void {
   );
 }
 
-/** Keys whose time is over go without a word. */
+/** Expired keys are removed without an event. */
 function expiryWithoutRevision(): void {
   KeyWriter.prototype.expire = function (this: KeyWriter, shard: ShardState, of) {
     this.forget(shard, of);
@@ -59,7 +59,7 @@ function expiryWithoutRevision(): void {
   };
 }
 
-/** What a snapshot has skipped is taken for nothing. */
+/** The revisions that a snapshot skipped are treated as having no changes. */
 function ringKeptOverSnapshot(): void {
   const { since } = ChangeRing.prototype;
   ChangeRing.prototype.since = function (this: ChangeRing, head, revision, ...wanted) {
@@ -69,7 +69,7 @@ function ringKeptOverSnapshot(): void {
   };
 }
 
-/** What a copy does not remember is taken for nothing. */
+/** Changes that a leaderless replica has forgotten are treated as never made. */
 function gapTakenForNothing(): void {
   const { find } = WatchedCopies.prototype;
   WatchedCopies.prototype.find = async function (this: WatchedCopies, ...asked) {
@@ -78,7 +78,7 @@ function gapTakenForNothing(): void {
   };
 }
 
-/** Of watches of leaderless buckets. */
+/** The mutants of watches on leaderless buckets. */
 export const mergingWatchMutants = { 'gap-taken-for-nothing': gapTakenForNothing } as const;
 
 export const watchMutants = {

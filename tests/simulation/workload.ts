@@ -1,5 +1,6 @@
 /**
- * What clients do during a run: few keys, many conflicts, every written value unique, so that a history says a lot.
+ * The client workload of a run: few keys, many conflicts, and a unique value for every write, so that the history
+ * constrains the checker tightly.
  */
 import { type Clock, isRingraftError, pause, type Random, RingraftError, randomBetween } from '../../src/base/index.js';
 import { connectClient, type GetResult, type RingraftClient } from '../../src/client/direct/index.js';
@@ -13,26 +14,26 @@ export type WorkloadOptions = {
   readonly cluster: string;
   readonly bucket: string;
   readonly keys: number;
-  /** Operations each client runs at a time. */
+  /** The number of concurrent operations per client. */
   readonly concurrency: number;
   readonly thinkMs: number;
-  /** Of the reads, how many rely on the leader's lease. */
+  /** The share of reads that rely on the leader's lease. */
   readonly leaseShare: number;
-  /** Of the reads, how many ask replicas: for a majority of them, and for any one. */
+  /** The shares of reads that go to a quorum of replicas, and to any one replica. */
   readonly quorumShare: number;
   readonly oneShare: number;
-  /** Of the values, how many are too large for one message with others. */
+  /** The share of values that are too large to share a message. */
   readonly largeShare: number;
-  /** Values are texts in JSON. */
+  /** Whether values are JSON strings. */
   readonly isJson?: boolean;
   readonly timeoutMs: number;
-  /** Of the node in whose process this client is. */
+  /** The in-memory channel to the node in whose process this client runs. */
   readonly door?: LocalChannel;
 };
 
 /**
- * `proven`: of the reads that were ok, those a majority of replicas vouched for; `aged`: those of one replica that said how
- * old its data can be.
+ * Among successful reads, `proven` counts those that a majority of replicas confirmed, and `aged` those from one
+ * replica that reported a staleness bound.
  */
 export type WorkloadCounts = {
   ok: number;
@@ -45,14 +46,14 @@ export type WorkloadCounts = {
 
 type Stamped = { readonly timeMs: number; readonly stamp: number };
 const counterKey = 'counter';
-/** One operation of so many is a scan. */
+/** One in this many operations is a scan. */
 const scanEvery = 20;
-/** An increment with a request id: anybody may ask for it again. `answer`: what the counter was after it. */
+/** An increment with a request id, which any client may repeat. `answer` is the counter's value after it. */
 type Request = { readonly id: string; answer: number | undefined };
-/** Of all workloads of a world: what increments were answered, and how many may have happened without. */
+/** Shared by all workloads of a world: the responses to increments, and the number with an unknown outcome. */
 type Tally = { readonly answers: Set<number>; open: number; readonly requests: Request[] };
 const tallyOf = new WeakMap<World, Tally>();
-/** When which stamp was given, by all workloads of a world. */
+/** The time at which each stamp was issued, across all workloads of a world. */
 const stampsOf = new WeakMap<World, Stamped[]>();
 
 const text = (value: Buffer | undefined): string | null => (value === undefined ? null : value.toString('latin1'));
@@ -69,9 +70,9 @@ export class Workload {
   private readonly random: Random;
   private readonly stamps: Stamped[];
   private readonly tally: Tally;
-  /** What this client saw last, by key: what a compare-and-swap expects. */
+  /** The last value that this client saw of each key, which its compare-and-swap expects. */
   private readonly seen = new Map<string, string | null>();
-  /** The greatest revision this client was told of, by key. */
+  /** The highest revision that this client has seen of each key. */
   private readonly revisions = new Map<string, number>();
 
   constructor(
@@ -80,7 +81,7 @@ export class Workload {
     private readonly life: Life,
     private readonly bus: Endpoint,
     private readonly options: WorkloadOptions,
-    /** Stamps of the order of events, shared by all clients. */
+    /** Issues the stamps that order events across all clients. */
     private readonly nextStamp: () => number,
   ) {
     this.random = world.fork();
@@ -104,7 +105,7 @@ export class Workload {
     );
   }
 
-  /** Begins nothing new. */
+  /** Starts no new operation. */
   stop(): void {
     this.stopped = true;
   }
@@ -117,7 +118,7 @@ export class Workload {
     return this.running === 0 || this.life.isDead;
   }
 
-  /** Of what a client had asked for when its process died nobody knows what became. */
+  /** Operations that were in flight when the client's process died have an unknown outcome. */
   get history(): readonly OperationRecord[] {
     const open = [...this.underWay].filter(({ input }) => input.op !== 'get');
     return this.life.isDead ? [...this.known, ...open] : this.known;
@@ -157,7 +158,9 @@ export class Workload {
     await this.untilServed(() => this.checkCounter(client));
   }
 
-  /** A disk may have hung to the last moment: its shards elect only then. Whoever judges the run says how long is too long. */
+  /**
+   * A disk may have hung until the faults ended, so its shards elect a leader only then. The caller sets the deadline.
+   */
   private async untilServed(ask: () => Promise<void>): Promise<void> {
     for (;;) {
       try {
@@ -169,7 +172,7 @@ export class Workload {
     }
   }
 
-  /** Every increment takes effect once: however often it was sent, and whoever led. */
+  /** Every increment must take effect once, across retries and leader changes. */
   private async increment(client: RingraftClient): Promise<void> {
     const { tally } = this;
     tally.open++;
@@ -186,7 +189,7 @@ export class Workload {
     }
   }
 
-  /** Takes effect once, however often and by whomever it is asked for; everybody hears the same. */
+  /** A request id must take effect once and get the same response, however often and by whichever client it is sent. */
   private async request(client: RingraftClient): Promise<void> {
     const { tally } = this;
     const { requests } = tally;
@@ -209,12 +212,12 @@ export class Workload {
       tally.open--;
     } catch (error) {
       if (!isRingraftError(error)) throw error;
-      // Whoever else asks for it may have it happen yet.
+      // Another client's repeat may still apply it.
       this.counts[error.happened === 'no' ? 'failed' : 'unknown']++;
     }
   }
 
-  /** Once nobody increments any more. */
+  /** Call after all increments have ended. */
   private async checkCounter(client: RingraftClient): Promise<void> {
     const { answers, open } = this.tally;
     const total = Number(text((await client.get(this.options.bucket, counterKey))?.value) ?? '0');
@@ -282,7 +285,9 @@ export class Workload {
     });
   }
 
-  /** Every page is linearizable for its shards: the scan is a read of each key at some moment between its begin and its end. */
+  /**
+   * Every page is linearizable for its shards, so the scan counts as a read of each key between its start and its end.
+   */
   private async scan(client: RingraftClient): Promise<void> {
     const invoked = this.stampNow();
     const found = new Map<string, string>();
@@ -312,7 +317,7 @@ export class Workload {
     return stamp;
   }
 
-  /** Everything that happened from then on has this stamp or a greater one. */
+  /** Every event since that time has this stamp or a higher one. */
   private firstStampSince(timeMs: number): number {
     const found = this.stamps.findLastIndex((stamped) => stamped.timeMs < timeMs);
     return this.stamps[found + 1]?.stamp ?? this.stampNow();
@@ -323,8 +328,8 @@ export class Workload {
   }
 
   /**
-   * It may be old, but never goes back behind what this client has seen of the key; and where the replica says how old it
-   * can be, it is part of the history as a read that began so much earlier.
+   * A read from one replica may be stale, but never older than what this client has seen of the key. If the replica
+   * reports a staleness bound, the read enters the history as if it had started that much earlier.
    */
   private async getFromOne(client: RingraftClient, key: string): Promise<void> {
     const floor = this.revisions.get(key) ?? 0;
@@ -341,7 +346,7 @@ export class Workload {
       this.noteRevision(key, item);
       this.counts.ok++;
       if (maybeStale && stalenessMs === undefined) return;
-      // Clocks drift by a tenth at most.
+      // Clocks drift by at most 10 %.
       const invoked = this.firstStampSince(begunMs - 1.2 * (stalenessMs ?? 0)) - 0.5;
       const output = { kind: 'ok' as const, value: text(item?.value) };
       this.counts.aged++;

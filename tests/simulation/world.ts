@@ -1,9 +1,9 @@
 /**
- * The simulated world: one queue of events on one virtual clock, and one source of randomness, both from the seed.
+ * The deterministic simulated world: one event queue on one virtual clock, and one seeded source of randomness.
  *
  * Invariants:
- * 1. Events run in the order of their time, then of their scheduling; nothing else makes anything happen.
- * 2. Between two events every promise that can settle has settled, so that a run is the same each time.
+ * 1. Events run in the order of their time, then of their scheduling. Nothing else causes any action.
+ * 2. Between two events every promise that can settle has settled, so that a run is reproducible.
  */
 import { type Random, randomBetween, seededRandom } from '../../src/base/index.js';
 
@@ -18,7 +18,7 @@ export class World {
   private readonly heap: Event[] = [];
   readonly random: Random;
   private stopped = false;
-  /** Runs after every event, with the process it happened to; what it throws ends the run. */
+  /** Runs after every event, with the event's process. An exception ends the run. */
   afterEvent: (process: string | undefined) => void = () => {};
   /** The process whose code runs. */
   running: string | undefined;
@@ -29,12 +29,12 @@ export class World {
     this.random = seededRandom(Math.imul(seed + 1, 0x9e3779b1));
   }
 
-  /** A whole number of [min, max]. */
+  /** An integer in [min, max]. */
   between(min: number, max: number): number {
     return randomBetween(this.random, min, max);
   }
 
-  /** A fraction of [0, 1). */
+  /** A number in [0, 1). */
   fraction(): number {
     return this.random.nextU32() / 0x1_0000_0000;
   }
@@ -49,12 +49,12 @@ export class World {
     return choice;
   }
 
-  /** A source of its own for one part, so that parts do not shift each other's numbers. */
+  /** An independent random source for one component, so that components do not shift each other's numbers. */
   fork(): Random {
     return seededRandom(this.random.nextU32());
   }
 
-  /** What happened becomes part of the run's fingerprint. */
+  /** Adds a value to the run's fingerprint. */
   note(value: number): void {
     this.digestState = Math.imul(this.digestState ^ (value >>> 0), 0x01000193) >>> 0;
   }
@@ -79,7 +79,7 @@ export class World {
     this.stopped = true;
   }
 
-  /** Runs events until `atMs`, or until `isDone` says so; throws what `fail` was told. */
+  /** Runs events until `atMs` or until `isDone` returns true. Throws the error given to `fail`. */
   async runUntil(atMs: number, isDone: () => boolean = () => false): Promise<void> {
     await yieldOnce();
     while (!this.stopped && !isDone()) {
@@ -137,7 +137,7 @@ export class World {
   }
 }
 
-/** Node runs what waits here once no promise is left to settle, and asks the system for nothing meanwhile. */
+/** Resolves once no other promise is left to settle, without a turn of the event loop. */
 const settle = (): Promise<void> => new Promise((resolve) => process.nextTick(resolve));
-/** Others in this process get their turn. */
+/** Lets other work in this process run. */
 const yieldOnce = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));

@@ -1,6 +1,7 @@
 /**
- * Goal: no change is announced twice, whoever dies, is cut off or leads, and each is announced while nothing is wrong. Method: stories in the
- * simulated world (`cluster-scenario.ts`), with a listener beside them.
+ * Goal: a change is announced at most once under crashes, partitions and leader changes, and exactly once without
+ * faults.
+ * Method: simulated scenarios (`cluster-scenario.ts`) with a subscriber.
  */
 import test from '#ava';
 import { homesOf } from '../../../src/node/cluster/planning.js';
@@ -19,12 +20,12 @@ function listen({ world, cluster }: ClusterScenario): string[] {
   return heard;
 }
 
-/** Under steady load the replicas stand at the same index only by chance, so the cluster is never at rest. */
+/** Under steady load the replicas are at the same index only by chance, so the cluster never settles. */
 const isLedAsPlanned = ({ map, cluster }: ClusterScenario): boolean =>
   map.shards.every((shard) => cluster.leaderOf(shard.id)?.id === homesOf(shard)[0]);
 
 test(
-  'leaders die, are cut off and come back: each change is announced once at most, and once where all is well',
+  'each change is announced at most once while leaders crash or are partitioned, and exactly once without faults',
   clusterScenario({ shards: 3 }, async (t, s) => {
     await s.begin();
     await s.ask({ op: 'configureBucket', name: scenarioBucket, announce: true });

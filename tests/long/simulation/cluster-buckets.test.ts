@@ -1,6 +1,6 @@
 /**
- * Goal: buckets come and go under load, on every node alike, whoever dies or joins meanwhile. Method: stories in the
- * simulated world (`cluster-scenario.ts`); what the nodes' engines hold is looked at directly.
+ * Goal: buckets are created and removed under load on every node, whichever nodes crash or join meanwhile.
+ * Method: simulated scenarios (`cluster-scenario.ts`) that inspect the nodes' engines directly.
  */
 import test from '#ava';
 import { isRingraftError, supports } from '../../../src/base/index.js';
@@ -72,7 +72,8 @@ test(
       t.is(await read(s, 'cities', 'cities-7'), '7');
 
       t.is((await remove(s, 'cities')).id, first.id);
-      // The answer comes when the removal is decided; a node that has not heard of it yet still serves the bucket.
+      // The response comes when the removal is committed. A node that has not learned of it yet still serves the
+      // bucket.
       const { epoch } = s.map;
       const hasHeard = (node: SimNode): boolean => (node.host?.maps.current.epoch ?? 0) >= epoch;
       await s.until(() => s.cluster.nodes.every(hasHeard), 100, 'all have heard that it is removed');
@@ -99,7 +100,7 @@ test(
 );
 
 test(
-  'a bucket is removed while it is written to: every write is done or refused, and nothing stays',
+  'a bucket is removed during writes: every write is applied or refused, and no data remains',
   clusterScenario({ shards: 4 }, async (t, s) => {
     await s.begin();
     const { id } = await create(s, 'busy');
@@ -126,7 +127,7 @@ test(
 );
 
 test(
-  'nodes that are down or cut off when a bucket is removed remove it when they are back, and never serve it again',
+  'nodes that are down or partitioned when a bucket is removed remove it on their return, and never serve it again',
   clusterScenario({ shards: 4 }, async (t, s) => {
     await s.begin();
     const { id } = await create(s, 'gone');
@@ -155,7 +156,7 @@ test(
 
 for (const power of [false, true]) {
   test(
-    `every node ${power ? 'loses power' : 'is killed'} again and again while a bucket is removed: it is gone in the end, and they agree`,
+    `every node ${power ? 'loses power' : 'is killed'} again and again while a bucket is removed: it is gone in the end, and the replicas agree`,
     clusterScenario({ shards: 4 }, async (t, s) => {
       await s.begin();
       await s.fill(20);
@@ -177,7 +178,7 @@ for (const power of [false, true]) {
 }
 
 test(
-  'settings of a bucket hold from the answer on: its time to live, its limit, and what they are changed to',
+  "a bucket's TTL and limit, and changes to them, apply as soon as the command returns",
   clusterScenario({ shards: 2 }, async (t, s) => {
     await s.begin();
     await create(s, 'sessions', { ttlMs: 2000, maxValueBytes: 10 });
@@ -202,13 +203,13 @@ test(
 );
 
 test(
-  'a node that has not heard of a bucket says BUSY, not that there is none',
+  'a node that has not learned of a bucket returns BUSY, not that the bucket is missing',
   clusterScenario({ shards: 2 }, async (t, s) => {
     await s.begin();
     const deaf = s.cluster.nodes.find((node) => node !== s.cluster.manager) as SimNode;
     s.cluster.network.watch = ({ message, to }) => to !== deaf.id || !message.payload.includes('"buckets"');
     await create(s, 'fresh');
-    // The client has heard of it, from whichever node has.
+    // Wait until the client has learned of the bucket from some node.
     for (let isKnown = false; !isKnown; ) {
       const { map } = await s.wait(s.client.raw.map());
       isKnown = map.buckets.some(({ name }) => name === 'fresh');
@@ -225,7 +226,7 @@ test(
 );
 
 test(
-  'buckets removed before and after the cluster is updated make room, whoever dies or joins, and none of them is back',
+  'buckets removed before and after an upgrade free their capacity and never return, whichever nodes crash or join',
   clusterScenario(
     { shards: 4, spares: 1, limits: { retainedLogBytes: 1000, trimEveryBytes: 20_000 } },
     async (t, s) => {

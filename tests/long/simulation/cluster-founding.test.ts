@@ -1,7 +1,7 @@
 /**
- * Goal: a cluster is founded once, by all of its founding nodes, whoever dies meanwhile; what was lost later never speaks
- * again under an old name. Method: stories in the simulated world (`cluster-scenario.ts`); nodes die at many moments of
- * the founding.
+ * Goal: a cluster is bootstrapped once, by all its founding nodes, whichever of them crash meanwhile. A replica that is
+ * lost later never returns under its old id.
+ * Method: simulated scenarios (`cluster-scenario.ts`) that crash nodes at many points of the bootstrap.
  */
 import type { ExecutionContext } from 'ava';
 import test from '#ava';
@@ -9,7 +9,7 @@ import { homesOf } from '../../../src/node/cluster/planning.js';
 import { type ClusterScenario, clusterScenario } from '../../simulation/cluster-scenario.js';
 import type { SimNode } from '../../simulation/sim-node.js';
 
-/** A founding is over after about a second: a moment a seed, most of them early. */
+/** A bootstrap takes about a second. Each seed picks one moment, mostly an early one. */
 const everyMoment = Array.from({ length: 14 }, (_, at) => at);
 const momentOf = ({ seed }: ClusterScenario): number => 8 * seed ** 2;
 
@@ -25,7 +25,7 @@ async function expectFounded(t: ExecutionContext, s: ClusterScenario): Promise<v
 for (const power of [false, true]) {
   const how = power ? 'loses power' : 'is killed';
   test(
-    `a founding node ${how} at any of ${everyMoment.length} moments of the founding: it is completed, once`,
+    `a founding node ${how} at any of ${everyMoment.length} moments of the bootstrap: it completes, once`,
     clusterScenario({ seeds: everyMoment }, async (t, s) => {
       for (const node of s.cluster.founders) node.start();
       await s.run(momentOf(s));
@@ -38,7 +38,7 @@ for (const power of [false, true]) {
   );
 
   test(
-    `all founding nodes ${power ? 'lose power' : 'are killed'} at any of ${everyMoment.length} moments of the founding: it is completed, once`,
+    `all founding nodes ${power ? 'lose power' : 'are killed'} at any of ${everyMoment.length} moments of the bootstrap: it completes, once`,
     clusterScenario({ founders: 5, seeds: everyMoment }, async (t, s) => {
       for (const node of s.cluster.founders) node.start();
       await s.run(momentOf(s));
@@ -69,11 +69,11 @@ test(
 );
 
 test(
-  'two founding nodes die between their answer and their beginning: the others found nothing without them',
+  'two founding nodes die between their response and their start: the others do not bootstrap without them',
   clusterScenario({ founders: 5, shards: 8 }, async (t, s) => {
     for (const node of s.cluster.founders) node.start();
     const [one, two] = s.cluster.founders as [SimNode, SimNode];
-    // Whoever has begun serves; these two never come so far.
+    // A node that has started serves. These two never get that far.
     await s.until(() => s.cluster.founders.some(({ host }) => host !== undefined), 2000, 'somebody has begun');
     for (const node of [one, two]) node.crash(true);
     await s.run(6000);
@@ -84,7 +84,7 @@ test(
 );
 
 test(
-  'a founding node that comes back with an empty disk takes no vote back: it gets new replicas from the others',
+  'a founding node that returns with an empty disk does not vote again: it gets new replicas from its peers',
   clusterScenario({ founders: 3, shards: 4 }, async (t, s) => {
     await s.begin();
     await s.fill(20);
@@ -105,7 +105,7 @@ test(
 );
 
 test(
-  'a founding node with an empty disk begins nothing while nobody is there to ask',
+  'a founding node with an empty disk starts no replica while no peer responds',
   clusterScenario({ founders: 3, shards: 2 }, async (t, s) => {
     await s.begin();
     await s.fill(10);

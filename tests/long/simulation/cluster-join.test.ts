@@ -1,5 +1,5 @@
 /**
- * Goal: a node that joins takes its share and nothing is lost. Method: stories in the simulated world
+ * Goal: a joining node takes its share of replicas, and nothing is lost. Method: simulated scenarios
  * (`cluster-scenario.ts`).
  */
 import test from '#ava';
@@ -24,7 +24,7 @@ test(
     await s.expectFilled(t);
     t.true(work.counts.ok > 50);
     t.is(work.counts.failed + work.counts.unknown, 0);
-    // Nothing that went comes back from a log: the checks look at every start.
+    // No removed replica may return from a log. The checks run at every start.
     for (const node of s.cluster.nodes) {
       node.crash(true);
       await s.run(300);
@@ -56,7 +56,7 @@ for (const power of [false, true]) {
 }
 
 test(
-  'the manager dies while two nodes join: both are in, once',
+  'the manager dies while two nodes join: each is added once',
   clusterScenario({ spares: 2, shards: 6 }, async (t, s) => {
     await s.begin();
     await s.fill();
@@ -72,7 +72,7 @@ test(
 );
 
 test(
-  'a node that joined comes back with an empty disk: it gets what it had anew, under new ids',
+  'a joined node that returns with an empty disk gets its replicas again, under new ids',
   clusterScenario({ spares: 1, shards: 4 }, async (t, s) => {
     await s.begin();
     await s.fill();
@@ -90,7 +90,7 @@ test(
 );
 
 test(
-  'a joined node that holds a member of the system shard goes on when all start again and nobody manages yet',
+  'a joined node with a system shard replica serves it after a full restart, before there is a manager',
   clusterScenario({ spares: 1, shards: 2, management: { downAfterMs: 1500 } }, async (t, s) => {
     await s.begin();
     await s.fill(10);
@@ -106,7 +106,7 @@ test(
     );
     for (const node of s.cluster.members) node.crash(true);
     await s.run(300);
-    // Of the others only one comes back at first: without n4 there is no majority.
+    // Only one other node returns at first, so there is no majority without n4.
     stays.start();
     s.node('n4').start();
     await s.until(() => s.cluster.leaderOf(0 as ShardId) !== undefined, 10_000, 'somebody leads the system shard');

@@ -1,4 +1,4 @@
-/** Goal: a leader that the manager chooses by load does come to lead, and goes on leading under the next manager. */
+/** Goal: a leader that the manager chooses by load is elected, and keeps leading under the next manager. */
 import test from '#ava';
 import { leaderOf } from '../../../src/node/cluster/leader-choice.js';
 import { reportEveryMs } from '../../../src/node/cluster/load-reporter.js';
@@ -10,7 +10,7 @@ test(
     await s.begin();
     await s.fill(10);
     s.cluster.wasShardMoved = true;
-    // So many operations would take long to simulate: the test reports them in the node's name.
+    // Simulating this many operations would be slow, so the test reports them on the node's behalf.
     const busy = s.map.shards.filter((shard) => leaderOf(shard) === 'n1');
     const shards = busy.map(({ id }) => ({
       shardId: id,

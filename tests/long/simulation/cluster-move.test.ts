@@ -1,6 +1,6 @@
 /**
- * Goal: a move ends, where it should or where it began, whoever dies in the middle of it. Method: stories in the simulated
- * world (`cluster-scenario.ts`); nodes die at each phase of a move.
+ * Goal: a replica move either completes or is rolled back, whichever node crashes during it.
+ * Method: simulated scenarios (`cluster-scenario.ts`) that crash nodes in each phase of a move.
  */
 import test from '#ava';
 import { isRingraftError, type NodeId, type ShardId } from '../../../src/base/index.js';
@@ -14,7 +14,7 @@ type Move = { readonly shardId: ShardId; readonly from: NodeId; readonly to: Nod
 
 const phases: readonly MovePhase[] = ['waiting', 'copying', 'swapping', 'cleaning'];
 
-/** Of a shard that the manager's node does not lead, from one of its followers to the node that has none. */
+/** Picks a move of a shard that the manager's node does not lead, from a follower to the node without a replica. */
 function moveOf(s: ClusterScenario): Move {
   for (const shard of s.map.shards) {
     const homes = homesOf(shard);
@@ -25,7 +25,7 @@ function moveOf(s: ClusterScenario): Move {
   throw new Error('no move is possible');
 }
 
-/** Where the shard's leader is with it. */
+/** The phase of the move according to the shard's leader. */
 function phaseOf(s: ClusterScenario, { shardId, to }: Move): MovePhase | undefined {
   const leader = s.cluster.leaderOf(shardId);
   const group = [...(leader?.host?.replicas() ?? [])].find((one) => one.shardId === shardId);
@@ -62,7 +62,7 @@ for (const phase of phases) {
     for (const power of [false, true]) {
       const how = power ? 'loses power' : 'is killed';
       test(
-        `a move that is ${phase} when ${name} ${how} ends all the same, and takes nothing with it`,
+        `a move that is ${phase} when ${name} ${how} still ends, and loses no data`,
         clusterScenario({ founders: 4, shards: 2, seeds: [1] }, async (t, s) => {
           const move = await begin(s);
           await reach(s, move, phase);
@@ -79,7 +79,7 @@ for (const phase of phases) {
   }
 
   test(
-    `a move that is ${phase} is stopped by order, or goes on: never both`,
+    `a move that is ${phase} is either cancelled by command or completed, never both`,
     clusterScenario({ founders: 4, shards: 2, seeds: [1, 2, 3] }, async (t, s) => {
       const move = await begin(s);
       await reach(s, move, phase);
@@ -100,7 +100,7 @@ for (const phase of phases) {
 }
 
 test(
-  'a target that dies for good while its move is waiting is replaced by another node, and the move ends',
+  'a target that dies permanently while its move waits is replaced by another node, and the move completes',
   clusterScenario({ founders: 5, shards: 4, management: { maxMoves: 1, downAfterMs: 2000 } }, async (t, s) => {
     const move = await begin(s);
     s.cluster.kill(s.node(move.to), false);
@@ -112,7 +112,7 @@ test(
 );
 
 test(
-  'of many moves at most maxMoves are on their way at a time',
+  'at most maxMoves moves are in flight at a time',
   clusterScenario({ spares: 2, shards: 12, management: { maxMoves: 2 }, seeds: [1] }, async (t, s) => {
     await s.begin();
     for (const node of s.cluster.spares) node.start();

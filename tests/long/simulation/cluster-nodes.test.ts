@@ -1,6 +1,7 @@
 /**
- * Goal: nodes leave, die and come back, and the cluster sees to its replicas by itself, whoever manages it. Method:
- * stories in the simulated world (`cluster-scenario.ts`).
+ * Goal: nodes leave, crash and return, and the cluster repairs its replicas automatically, whichever node is the
+ * manager.
+ * Method: simulated scenarios (`cluster-scenario.ts`).
  */
 import test from '#ava';
 import { type ReplicaId, systemShardId } from '../../../src/base/index.js';
@@ -14,12 +15,12 @@ const conditionOf = (s: ClusterScenario, node: SimNode): string | undefined =>
 const holds = (s: ClusterScenario, node: SimNode): number =>
   [s.map.system, ...s.map.shards].filter((shard) => homesOf(shard).includes(node.id)).length;
 
-/** One that does not manage the cluster. */
+/** A node that is not the manager. */
 const another = (s: ClusterScenario): SimNode =>
   s.cluster.nodes.find((node) => node.isServing && node !== s.cluster.manager) as SimNode;
 
 test(
-  'a node is drained under load: no operation fails, nothing is left on it, and taken back it gets its share again',
+  'a node is drained under load: no operation fails, it ends up empty, and it gets its share again when reactivated',
   clusterScenario({ founders: 4, shards: 6 }, async (t, s) => {
     await s.begin();
     await s.fill();
@@ -29,7 +30,7 @@ test(
     await s.rest('it is drained', 60_000, () => conditionOf(s, node) === 'drained');
     t.is(holds(s, node), 0);
     t.is(node.host?.status.shards.length, 0);
-    // Drained, it may be stopped and started.
+    // A drained node may be stopped and started.
     await s.wait(node.stop());
     await s.run(500);
     node.start();
@@ -44,7 +45,7 @@ test(
 );
 
 test(
-  'the node that manages the cluster is drained: another one goes on with it',
+  "the manager's node is drained: the next manager completes the drain",
   clusterScenario({ founders: 4, shards: 6 }, async (t, s) => {
     await s.begin();
     await s.fill();
@@ -79,7 +80,7 @@ for (const power of [false, true]) {
 }
 
 test(
-  'a node is taken out for good: drained first, then forgotten by all, and it does not come back by itself',
+  'a decommissioned node is drained, then forgotten by all nodes, and does not rejoin by itself',
   clusterScenario({ founders: 4, shards: 4 }, async (t, s) => {
     await s.begin();
     await s.fill();
@@ -100,7 +101,7 @@ test(
 );
 
 test(
-  'one of 5 nodes dies for good under load: every shard is whole again, and nobody was asked',
+  'one of 5 nodes dies permanently under load: every shard is fully replicated again without an operator',
   clusterScenario({ founders: 5, shards: 6, management: { downAfterMs: 2000 } }, async (t, s) => {
     await s.begin();
     await s.fill();
@@ -118,7 +119,7 @@ test(
 );
 
 test(
-  'the managing node dies for good: the next one replaces it, and the system shard is whole again',
+  "the manager's node dies permanently: the next manager replaces it, and the system shard is fully replicated again",
   clusterScenario({ founders: 5, shards: 4, management: { downAfterMs: 2000 } }, async (t, s) => {
     await s.begin();
     await s.fill();
@@ -132,7 +133,7 @@ test(
 );
 
 test(
-  'of two replicas that have to go the dead one goes first, so that the shard can bear another death as soon as may be',
+  'of two replicas to remove, the dead one goes first, so that the shard tolerates another failure sooner',
   clusterScenario({ founders: 5, shards: 10, management: { downAfterMs: 1500 } }, async (t, s) => {
     await s.begin();
     const { manager } = s.cluster;
@@ -159,7 +160,7 @@ test(
 );
 
 test(
-  'a node that is back before its time is up keeps what it had: nothing moves',
+  'a node that returns before its timeout keeps its replicas, and nothing moves',
   clusterScenario({ founders: 4, shards: 6, management: { downAfterMs: 6000 } }, async (t, s) => {
     await s.begin();
     const node = another(s);
@@ -175,7 +176,7 @@ test(
 );
 
 test(
-  'a node is dead when the whole cluster starts again: whoever manages it then finds it dead, and replaces it',
+  'a node that is dead at a full cluster restart is detected and replaced by the new manager',
   clusterScenario({ founders: 5, shards: 4, management: { downAfterMs: 2000 } }, async (t, s) => {
     await s.begin();
     await s.fill();
@@ -190,7 +191,7 @@ test(
 );
 
 test(
-  'the members of the system shard die one after the other, with time in between: the cluster is managed to the end',
+  'the members of the system shard die one at a time, with pauses: the cluster keeps a manager throughout',
   clusterScenario({ founders: 6, shards: 3, management: { downAfterMs: 1500 } }, async (t, s) => {
     await s.begin();
     await s.fill(20);
@@ -206,7 +207,7 @@ test(
 );
 
 test(
-  'the manager is cut off: another one manages, what is asked of the old one is not done, and there is one history',
+  'a partitioned manager is replaced, its commands are not applied, and the map has one history',
   clusterScenario({ founders: 4, shards: 4, management: { downAfterMs: 60_000 } }, async (t, s) => {
     await s.begin();
     const old = s.cluster.manager;
@@ -235,7 +236,7 @@ test(
       plan.call(manager);
     };
     for (let n = 0; n < 100; n++) {
-      // A step that the first of them wakes waits for the next, which wakes it again.
+      // The step that the first command triggers waits for the next command, which wakes the manager again.
       for (const node of ['n1', 'n2', 'n3']) s.order({ op: 'setNode', node, weight: 1 + (n % 3) });
       await s.run(11);
     }

@@ -1,6 +1,7 @@
 /**
- * Goal: a cluster outlives the loss of a host or a region, is led where its users are, and is read from nearby. Method: stories in the
- * simulated world (`cluster-scenario.ts`), with 40 ms there and back between regions.
+ * Goal: a cluster survives the loss of a host or a region, places leaders near its users, and serves reads from nearby
+ * replicas.
+ * Method: simulated scenarios (`cluster-scenario.ts`) with a round trip of 40 ms between regions.
  */
 import test from '#ava';
 import type { ReadOptions } from '../../../src/client/direct/index.js';
@@ -14,13 +15,13 @@ const roundTripMs = 40;
 const regions: Readonly<Record<string, string>> = { n1: 'eu', n2: 'eu', n3: 'us', n4: 'us', n5: 'asia', n6: 'asia' };
 const ofRegions = { founders: 6, shards: 6, whereaboutsOf: (id: string) => ({ region: regions[id] as string }) };
 
-/** Clients are in `home`. */
+/** Adds latency between regions. Clients are in `home`. */
 function setApart(s: ClusterScenario, home: string): void {
   s.cluster.network.distanceMs = (from, to) =>
     (regions[from] ?? home) === (regions[to] ?? home) ? 0 : roundTripMs / 2;
 }
 
-/** How many of 60 reads took as long as the way to another region. */
+/** How many of 60 reads had cross-region latency. */
 async function farReads(s: ClusterScenario, options: ReadOptions, bucket = scenarioBucket): Promise<number> {
   let far = 0;
   for (let n = 0; n < 60; n++) {
@@ -33,7 +34,7 @@ async function farReads(s: ClusterScenario, options: ReadOptions, bucket = scena
 }
 
 test(
-  'with three regions every shard serves, and the cluster takes orders, while any one is cut off',
+  'with three regions, every shard serves and admin commands work while any one region is partitioned',
   clusterScenario({ ...ofRegions, seeds: [1], management: { downAfterMs: 600_000 } }, async (t, s) => {
     setApart(s, 'eu');
     await s.begin();
@@ -54,7 +55,7 @@ test(
 );
 
 test(
-  'leaders go to the region that is wanted, and reads by lease stay in it',
+  'leaders move to the preferred region, and lease reads stay in it',
   clusterScenario(ofRegions, async (t, s) => {
     setApart(s, 'us');
     await s.begin();
@@ -69,7 +70,7 @@ test(
 );
 
 test(
-  'reads without a leader go to the nearest replica, to others while it is away, and to it again',
+  'reads without a leader go to the nearest replica, to others while it is down, and back to it afterwards',
   clusterScenario({ ...ofRegions, management: { downAfterMs: 600_000, leaderRegions: ['eu'] } }, async (t, s) => {
     setApart(s, 'asia');
     await s.begin();
@@ -101,7 +102,7 @@ test(
 );
 
 test(
-  'nodes that are told their hosts part with what they share, under load; then a host may be lost',
+  'replicas that share a host are separated under load once hosts are set, and then a host may be lost',
   clusterScenario({ founders: 6, shards: 8, management: { downAfterMs: 600_000 } }, async (t, s) => {
     await s.begin();
     await s.fill(20);

@@ -1,6 +1,7 @@
 /**
- * Goal: a cluster gets more replicas and fewer under load, and no operation fails. Method: stories in the simulated world
- * (`cluster-scenario.ts`), and seeds of `cluster-simulation.ts` in which the number changes amid faults.
+ * Goal: the replication factor rises and falls under load, and no operation fails.
+ * Method: simulated scenarios (`cluster-scenario.ts`), and seeds of `cluster-simulation.ts` in which it changes amid
+ * faults.
  */
 import test from '#ava';
 import { homesOf } from '../../../src/node/cluster/planning.js';
@@ -15,14 +16,14 @@ async function resize(s: ClusterScenario, replication: number): Promise<void> {
 const isResized = (s: ClusterScenario, replication: number): boolean =>
   s.movingShards().length === 0 && allShards(s.map).every(({ replicas }) => replicas.length === replication);
 
-/** How many vote in each group, by its leader. */
+/** The number of voters in each group, according to its leader. */
 const voterCounts = (s: ClusterScenario): readonly number[] =>
   s.cluster.nodes.flatMap(({ host }) =>
     [...(host?.replicas() ?? [])].flatMap(({ raft }) => (raft.isLeader ? [raft.configuration.voters.length] : [])),
   );
 
 test(
-  'replication goes from each number to each other under load, and no operation fails',
+  'the replication factor changes between any two values under load, and no operation fails',
   clusterScenario({ founders: 5, shards: 4, management: { maxMoves: 2, rebalance: false } }, async (t, s) => {
     await s.begin();
     await s.fill();
@@ -81,7 +82,7 @@ test(
 );
 
 test(
-  'nodes whose configuration has the founding number start again, and an order that is taken back ends where it began',
+  'nodes configured with the initial replication factor restart, and a reverted change ends where it began',
   clusterScenario({ founders: 5, shards: 4 }, async (t, s) => {
     await s.begin();
     await s.fill();
@@ -111,7 +112,7 @@ test(
 );
 
 test(
-  'leaderless writes that only dropped replicas have reach the one that stays',
+  'leaderless writes that only dropped replicas have reach the remaining replica',
   clusterScenario({ founders: 3, shards: 1, management: { downAfterMs: 600_000 } }, async (t, s) => {
     await s.begin();
     await s.ask({

@@ -1,4 +1,4 @@
-/** Goal: clusters that manage themselves pass larger samples of seeds. Method: `samples.ts`. */
+/** Goal: self-managed clusters pass larger samples of seeds. Method: `samples.ts`. */
 import test from '#ava';
 import { clusterKinds } from '../../simulation/faults.js';
 import { boundSample, missing, simulationSample, sum } from '../../simulation/samples.js';
@@ -45,4 +45,4 @@ test.serial(
   }),
 );
 
-test.serial('the bounds of buckets hold while leaders die, sleep and are cut off, and a node joins', boundSample(5));
+test.serial('bucket quotas hold while leaders crash, pause and are partitioned, and a node joins', boundSample(5));

@@ -1,6 +1,6 @@
 /**
- * Goal: a shard is split while it serves, and all that belongs to a key goes with it. Method: stories in the simulated world
- * (`cluster-scenario.ts`); `cluster-seeds.test.ts` has splits among faults that are drawn.
+ * Goal: a shard splits while it serves, and all state of a key moves with the key.
+ * Method: simulated scenarios (`cluster-scenario.ts`). `cluster-seeds.test.ts` has splits amid random faults.
  */
 import test from '#ava';
 import { isRingraftError, type ShardId } from '../../../src/base/index.js';
@@ -16,7 +16,7 @@ const middle = 2 ** 31;
 const isUpper = (key: string): boolean => ringHash(Buffer.from(key)) >= middle;
 const numbered = (name: (number: number) => string, count: number): string[] =>
   Array.from({ length: count }, (_, at) => name(at));
-/** One of each half of the ring. */
+/** One name from each half of the ring. */
 const ofBothHalves = (name: (number: number) => string): readonly string[] => {
   const all = numbered(name, 40);
   return [all.find((key) => !isUpper(key)), all.find(isUpper)] as string[];
@@ -64,7 +64,7 @@ test(
 );
 
 test(
-  'request ids, revisions, leases, times to live and indexes go with their keys, also over a restart',
+  'request ids, revisions, leases, TTLs and indexes follow their keys, also across a restart',
   clusterScenario({ shards: 1 }, async (t, s) => {
     await s.begin();
     const { raw } = s.client;
@@ -129,7 +129,7 @@ test(
 );
 
 test(
-  'a half has a leader though a snapshot leaves the split out on one node, and another node is gone',
+  'a half gets a leader although one node skips the split by a snapshot and another node is down',
   clusterScenario(
     { shards: 1, limits: { ...retention(0), ...trimming(2000) }, management: { downAfterMs: 600_000 } },
     async (t, s) => {
@@ -152,7 +152,7 @@ test(
 );
 
 test(
-  'a half counts on the vote of a replica that is given up before it has applied the split',
+  'a half counts on the vote of a replica that is discarded before it has applied the split',
   clusterScenario({ shards: 1, management: { downAfterMs: 600_000 } }, async (t, s) => {
     await s.begin();
     await s.fill();
@@ -184,7 +184,7 @@ test(
 );
 
 test(
-  'orders that cannot be carried out say why, and one that is given twice splits once',
+  'an impossible split is refused with its reason, and a repeated command splits once',
   clusterScenario({ founders: 4, shards: 2, seeds: [1] }, async (t, s) => {
     await s.begin();
     t.regex(await refusalOf(s, 0, 5), /^BAD_REQUEST the system shard has no arc/);

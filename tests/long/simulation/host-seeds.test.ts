@@ -18,7 +18,7 @@ test.serial(
 );
 
 test.serial(
-  'clients in the processes of nodes live and die with them under all faults, and are judged as others are',
+  'in-process clients crash with their nodes under all faults, and pass the same checks as other clients',
   simulationSample(['--residents'], {
     seeds: 10,
     coverage: {
@@ -37,7 +37,7 @@ test.serial(
 );
 
 test.serial(
-  'transactions over several shards are atomic, and backups show one moment',
+  'cross-shard transactions are atomic, and backups are consistent',
   simulationSample(['--transactions'], {
     seeds: 40,
     coverage: {

@@ -1,6 +1,7 @@
 /**
- * Goal: what it costs to bring up a copy that was away follows what it missed, not what there is. Method: simulated nodes, one of which is away
- * while the others are written to; the bytes that copies send each other are counted. `KEYS` is how many they have in common.
+ * Goal: the cost of catching up a leaderless replica depends on what it missed, not on the total data.
+ * Method: one simulated node is away while the others take writes, and the bytes between replicas are counted. `KEYS`
+ * is the number of keys that they have in common.
  */
 import test from '#ava';
 import type { Operation } from '../../../src/protocol/wire/index.js';
@@ -30,7 +31,7 @@ async function untilEqual(bench: LeaderlessBench): Promise<void> {
   await bench.until(() => bench.areEqual, 600_000);
 }
 
-test(`${common} keys in common, ten differ: comparing and mending takes less than 100 KB`, async (t) => {
+test(`${common} keys in common, ten differ: anti-entropy takes less than 100 KB`, async (t) => {
   const bench = await LeaderlessBench.begin({ cacheBytes: 1_000_000_000 });
   const [one, , away] = bench.nodes as [SimNode, SimNode, SimNode];
   await putAll(bench, one, 0, common, 1);

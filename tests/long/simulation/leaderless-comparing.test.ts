@@ -1,6 +1,6 @@
 /**
- * Goal: a leaderless copy that silently holds something else than the others is found, and made equal again. Method: simulated nodes; what one
- * of them keeps is changed behind the back of its clock, with checksums that are right.
+ * Goal: a leaderless replica that silently diverges is found and repaired.
+ * Method: one simulated node's data is changed, with valid checksums and without updating its node clock.
  */
 import test from '#ava';
 import type { ShardId } from '../../../src/base/index.js';
@@ -19,7 +19,7 @@ async function filled(): Promise<LeaderlessBench> {
   return bench;
 }
 
-/** What the copy of the node holds of a key, changed without an event. */
+/** Changes a key in the node's replica without creating a dot. */
 function spoil(bench: LeaderlessBench, node: SimNode, name: string, change: 'removed' | 'altered'): ShardId {
   const key = { bucketId: benchBucket, key: Buffer.from(name) };
   for (const [shardId, copy] of copiesOf(node.host)) {
@@ -42,7 +42,7 @@ function spoil(bench: LeaderlessBench, node: SimNode, name: string, change: 'rem
 }
 
 for (const change of ['removed', 'altered'] as const) {
-  test(`a value that was silently ${change} on one of three nodes is found, and is back`, async (t) => {
+  test(`a value that was silently ${change} on one of three nodes is found and repaired`, async (t) => {
     const bench = await filled();
     const [first, , odd] = bench.nodes as [SimNode, SimNode, SimNode];
     const shardId = spoil(bench, odd, 'key-7', change);
@@ -63,7 +63,7 @@ for (const change of ['removed', 'altered'] as const) {
   });
 }
 
-test('a value that one copy lost silently is read all the same, and is not deleted elsewhere by that', async (t) => {
+test('a value that one replica lost silently is still read, and the loss does not spread', async (t) => {
   const bench = await filled();
   const [first, second, odd] = bench.nodes as [SimNode, SimNode, SimNode];
   spoil(bench, odd, 'key-7', 'removed');
@@ -78,7 +78,7 @@ test('a value that one copy lost silently is read all the same, and is not delet
 const large = 'x'.repeat(4000);
 
 for (const place of [0, 2]) {
-  test(`a copy that silently lost nearly all of its megabytes gets them back: n${place + 1}`, async (t) => {
+  test(`a replica that silently lost nearly all of its megabytes gets them back: n${place + 1}`, async (t) => {
     const bench = await LeaderlessBench.begin({ cacheBytes: 16_000_000 });
     const names = Array.from({ length: 600 }, (_, at) => `key-${at}`);
     for (const [at, key] of names.entries()) await bench.put(bench.nodes[at % 3] as SimNode, key, `${key} ${large}`);
@@ -102,7 +102,7 @@ for (const place of [0, 2]) {
   });
 }
 
-test('copies that are written to all the time are equal', async (t) => {
+test('replicas under constant writes compare equal', async (t) => {
   const bench = await filled();
   for (let round = 0; round < 200; round++) {
     await bench.put(bench.nodes[round % 3] as SimNode, keys[(round * 7) % keys.length] as string, `round ${round}`);
@@ -117,11 +117,11 @@ test('copies that are written to all the time are equal', async (t) => {
   t.is(sum('leaderlessDifferences'), 0);
 });
 
-test('while the node that compares is being filled the others are compared, and all of them afterwards', async (t) => {
+test('while the comparing node is being filled the other replicas are compared, and all of them afterwards', async (t) => {
   const bench = await filled();
   const shard = bench.map.shards.find((one) => bench.isOn(one, 'key-7'));
   const replicas = shard?.replicas.map(({ nodeId }) => bench.nodes.find(({ id }) => id === nodeId));
-  // The second gives the first what it has.
+  // The second replica fills the first.
   const [first, source, odd] = replicas as [SimNode, SimNode, SimNode];
   const shardId = spoil(bench, odd, 'key-7', 'altered');
   first.life?.run(() => copiesOf(first.host).get(shardId)?.doubt());
@@ -136,7 +136,7 @@ test('while the node that compares is being filled the others are compared, and 
   t.is(await bench.get(odd, 'key-7'), 'value of key-7');
 });
 
-test('a value whose time is over is no difference for a node whose clock is behind', async (t) => {
+test('an expired value is not a difference for a node whose clock is behind', async (t) => {
   const bench = await LeaderlessBench.begin();
   const [first, second] = bench.nodes as [SimNode, SimNode];
   const fields = { value: Buffer.from('for a while'), ttlMs: 90_000 };

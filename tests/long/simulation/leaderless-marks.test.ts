@@ -1,6 +1,6 @@
 /**
- * Goal: a deleted value of which the newest wins leaves nothing behind once no older one can come any more, and something as long as one can.
- * Method: simulated nodes, and what their stores hold.
+ * Goal: under last write wins, a tombstone stays while an older write can still arrive, and is collected afterwards.
+ * Method: simulated nodes, whose stores are inspected.
  */
 import test from '#ava';
 import { OperationKind } from '../../../src/protocol/wire/index.js';
@@ -17,7 +17,7 @@ async function deleted(): Promise<LeaderlessBench> {
   return bench;
 }
 
-test('the mark of a deletion goes by itself', async (t) => {
+test('a tombstone is collected automatically', async (t) => {
   const bench = await deleted();
   t.is(bench.holders('gone'), 3, 'it keeps older writes away');
   await bench.run(300_000);
@@ -25,7 +25,7 @@ test('the mark of a deletion goes by itself', async (t) => {
   t.is(await bench.get(bench.nodes[2] as SimNode, 'gone'), undefined);
 });
 
-test('it stays while a node is away', async (t) => {
+test('a tombstone stays while a node is away', async (t) => {
   const bench = await deleted();
   const away = bench.nodes[2] as SimNode;
   away.crash(false);

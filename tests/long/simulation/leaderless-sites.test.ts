@@ -1,6 +1,7 @@
 /**
- * Goal: what a bucket that two sites write says of its deletions stays until every node has had them and its keeper says so, and goes then.
- * Method: simulated nodes, one of which is away for a while, and what their stores hold.
+ * Goal: the tombstones of a bucket that two sites write stay until every node has them and the keeper allows their
+ * removal, and are then removed.
+ * Method: simulated nodes, one of which is away for a while. Their stores are inspected.
  */
 import test from '#ava';
 import { OperationKind } from '../../../src/protocol/wire/index.js';
@@ -9,7 +10,7 @@ import type { SimNode } from '../../simulation/sim-node.js';
 
 const key = Buffer.from('gone');
 
-/** From now on everything is settled; then all are told to forget. */
+/** Treats everything as settled from now on, and then tells all nodes to forget their tombstones. */
 function forget(bench: LeaderlessBench): () => boolean {
   const node = bench.nodes[0] as SimNode;
   const atMs = bench.nodes[0]?.life?.clock.nowMs() ?? 0;
@@ -25,7 +26,7 @@ function forget(bench: LeaderlessBench): () => boolean {
 }
 
 for (const merge of ['siblings', 'newest'] as const) {
-  test(`a deletion in a bucket of kind ${merge} is said until all nodes have had it`, async (t) => {
+  test(`a tombstone in a bucket of kind ${merge} stays until all nodes have had it`, async (t) => {
     const bench = await LeaderlessBench.begin({ merge, isShared: true });
     const away = bench.nodes[2] as SimNode;
     await bench.put(bench.nodes[0] as SimNode, 'gone', 'value');

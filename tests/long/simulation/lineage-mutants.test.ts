@@ -1,4 +1,7 @@
-/** Goal: the stories of lineage notice each mistake that they are about. Method: a mutant is switched on, and its story must fail in that way. */
+/**
+ * Goal: the lineage scenarios detect each mutant that they target. Method: a mutant is enabled, and its scenario must
+ * fail in the expected way.
+ */
 import test from '#ava';
 import { type lineageMutants, withLineageMutant } from '../../simulation/lineage-mutants.js';
 import { type lineageStories, tellLineageStory } from '../../simulation/lineage-stories.js';
@@ -17,7 +20,7 @@ const cases: readonly (readonly [keyof typeof lineageMutants, keyof typeof linea
 ];
 
 for (const [mutant, story, message] of cases) {
-  test.serial(`${mutant} fails the story ${story}`, async (t) => {
+  test.serial(`${mutant} fails the scenario ${story}`, async (t) => {
     await t.throwsAsync(
       withLineageMutant(mutant, () => tellLineageStory(story, 1)),
       { message },

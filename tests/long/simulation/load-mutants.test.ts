@@ -1,4 +1,7 @@
-/** Goal: the judges of locks and of bounds find known bugs. Method: each is switched on in this process, and seeds run until it shows. */
+/**
+ * Goal: the checkers of locks and quotas find known bugs. Method: each mutant is enabled in this process, and seeds run
+ * until it shows.
+ */
 import test, { type ExecutionContext } from '#ava';
 import { newestFeatureLevel } from '../../../src/base/index.js';
 import { initHash } from '../../../src/protocol/ring/index.js';
@@ -15,7 +18,7 @@ import { maxSeeds } from './mutant-search.js';
 await initHash();
 
 const allSeeds = Array.from({ length: maxSeeds }, (_, at) => at + 1);
-/** Small buckets, under the policies whose choice of victims is judged. */
+/** The seeds with small buckets and a policy whose choice of victims is checked. */
 const boundSeeds = allSeeds.filter((seed) => seed % 2 === 0 && ['lru', 'fifo'].includes(policyOf(seed)));
 
 /** `failureOf` resolves with the error of a run, if there was one. */

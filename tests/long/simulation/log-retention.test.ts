@@ -1,6 +1,6 @@
 /**
- * Goal: the log lets go of what every member holds, and keeps what one that lags still needs, within its limit. Method: stories
- * in the simulated world (`scenario.ts`).
+ * Goal: the log is trimmed of what every member holds, and retains, up to its limit, what a lagging member needs.
+ * Method: simulated scenarios (`scenario.ts`).
  */
 import test from '#ava';
 import type { RaftLog } from '../../../src/raft/log.js';
@@ -14,7 +14,7 @@ const options = {
 };
 
 test(
-  'where no member lags, the log lets go of everything; where one is away it keeps what that one needs',
+  'the log is fully trimmed if no member lags, and retains what an absent member needs',
   scenario(options, async (t, s) => {
     const { raft } = s.group(s.leader(), s.shard);
     await s.fill(20, 1000);
@@ -35,7 +35,7 @@ test(
 );
 
 test(
-  'what a member that lags needs is let go of beyond the limit',
+  'entries that a lagging member needs are trimmed beyond the retention limit',
   scenario({ ...options, limits: { ...options.limits, retainedLogBytes: 5000 } }, async (t, s) => {
     const node = s.follower();
     node.crash(true);
@@ -51,7 +51,7 @@ test(
 );
 
 test(
-  'all nodes lose power right after their logs were trimmed: what memory let go of before the engine had it is in the log',
+  'after a power loss on all nodes right after a trim, the log has what was dropped from memory before the engine had it',
   scenario({ ...options, shards: 6, limits: { ...options.limits, retainedLogBytes: 0 } }, async (t, s) => {
     const trims = (): number => s.nodes.reduce((sum, { host }) => sum + (host?.status.counters.logTrims ?? 0), 0);
     for (let round = 0; round < 12; round++) {
@@ -68,7 +68,7 @@ test(
 );
 
 test(
-  'who leads next serves a member that lags from what it has packed, without a snapshot',
+  'the next leader serves a lagging member from its packed entries, without a snapshot',
   scenario(
     { ...options, limits: { ...options.limits, trailingLogBytes: 1_000_000, packEveryBytes: 200 } },
     async (t, s) => {

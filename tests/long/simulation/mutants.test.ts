@@ -1,7 +1,7 @@
 /**
- * Goal: the simulation finds known bugs; one that does not would say nothing by passing. Method: some of the bugs of
- * `mutants.ts` that it finds soon are switched on, one after the other, in a process of their own; `npm run sim --
- * --mutants` looks for all of them.
+ * Goal: the simulation finds known bugs; otherwise a pass would mean nothing.
+ * Method: the quickly found mutants of `mutants.ts` are enabled one at a time, each in its own process. `npm run sim --
+ * --mutants` searches for all of them.
  */
 import test from '#ava';
 import type { FaultKind } from '../../simulation/faults.js';
@@ -12,7 +12,10 @@ import { seedTimeoutMs } from '../../simulation/samples.js';
 import { isSplitMutant } from '../../simulation/split-mutants.js';
 import { maxSeeds } from './mutant-search.js';
 
-/** With the faults that bring each out soonest. `from` is where it was last found: a hint that only shortens the search. */
+/**
+ * Each mutant with the faults that expose it soonest. `from` is the seed at which it was last found, a hint that only
+ * shortens the search.
+ */
 const bugs: readonly (readonly [mutant: MutantName, kinds: readonly FaultKind[], from?: number])[] = [
   ['vote-not-persisted', ['kill', 'power-loss', 'leader-crash', 'loss']],
   ['acknowledged-before-sync', ['power-loss', 'power-loss-all', 'slow-disk', 'leader-crash'], 144],

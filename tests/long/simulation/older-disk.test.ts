@@ -1,6 +1,7 @@
 /**
- * Goal: a node from an older copy of its disk is dealt with whatever the cluster did since, and whatever went back with the disk.
- * Method: stories in the simulated world (`older-disk-stories.ts`).
+ * Goal: a node that starts from an older copy of its disk is handled, whatever the cluster did since and whatever was
+ * rolled back with the disk.
+ * Method: simulated scenarios (`older-disk-stories.ts`).
  */
 import test from '#ava';
 import type { ShardId } from '../../../src/base/index.js';
@@ -26,7 +27,7 @@ const ignoreLogs = ({ cluster }: ClusterScenario): void =>
   void Object.assign(cluster.checks, { observe: () => {}, onApply: () => {} });
 
 test(
-  'an engine that is rolled back alone is brought up from the log, which has forgotten nothing',
+  'an engine that is rolled back alone catches up from the log, which still has all entries',
   story({}, async (t, s) => {
     const [, , node] = threeOf(s);
     const old = replicasOf(node);
@@ -38,7 +39,7 @@ test(
   }),
 );
 
-test('a replica with writes that the others lost unseen keeps them and takes no part, until the operator rebuilds it', async (t) => {
+test('a replica with writes that its peers lost unnoticed keeps them and stays out, until the operator rebuilds it', async (t) => {
   const over = new Error('the writes are lost, as the manual says');
   const told = story({ shards: 1 }, async (_, s) => {
     const [n1, ...two] = threeOf(s);
@@ -46,7 +47,7 @@ test('a replica with writes that the others lost unseen keeps them and takes no 
     await s.fill(keys);
     await s.run(500);
     n1.crash(false);
-    // The checks of the logs would end the story here.
+    // The log checks would fail the scenario here.
     ignoreLogs(s);
     for (const putBack of copies) putBack();
     for (const node of two) node.start();
@@ -65,7 +66,7 @@ test('a replica with writes that the others lost unseen keeps them and takes no 
 });
 
 test(
-  'a node whose clock went back with its disk takes a life number above those that the others know',
+  'a node whose clock went back with its disk takes an incarnation number above those that its peers know',
   story({}, async (t, s) => {
     const [, , node] = threeOf(s);
     const old = replicasOf(node);
@@ -122,7 +123,7 @@ test(
 );
 
 test(
-  'the only replica of a shard goes on from the older copy, and the node says so',
+  'the only replica of a shard continues from the older copy, and the node reports that',
   story({ replication: 1, shards: 3 }, async (t, s) => {
     const node = s.cluster.founders.find((each) => each !== s.cluster.manager) as SimNode;
     const old = replicasOf(node);
@@ -140,7 +141,7 @@ test(
 
 for (const change of ['moved', 'got two more replicas'] as const) {
   test(
-    `the only replica of a shard that has ${change} since the copy is given up`,
+    `the only replica of a shard that has ${change} since the disk copy is discarded`,
     story({ replication: 1, shards: 3 }, async (t, s) => {
       const node = s.cluster.founders.find((each) => each !== s.cluster.manager) as SimNode;
       const shardId = s.map.shards.find(({ replicas }) => replicas[0]?.nodeId === node.id)?.id as ShardId;
@@ -152,7 +153,7 @@ for (const change of ['moved', 'got two more replicas'] as const) {
       s.cluster.wasShardMoved = true;
       await s.rest('the change is done');
       putBack();
-      // Until it hears of the change it leads alone, which the checks of the logs would not allow.
+      // The node leads alone until it learns of the change, which the log checks would reject.
       ignoreLogs(s);
       await startAndRebuild(s, node, old);
       await s.expectFilled(t, keys);
@@ -161,7 +162,7 @@ for (const change of ['moved', 'got two more replicas'] as const) {
 }
 
 test(
-  'leaderless copies get back what they lost, and bring no deleted key back',
+  'leaderless replicas recover what they lost, and resurrect no deleted key',
   story({}, async (t, s) => {
     const [, , node] = threeOf(s);
     const { raw } = s.client;
@@ -228,6 +229,6 @@ for (const [moment, restarts] of [
 }
 
 test(
-  'a disk is rolled back at a drawn moment among splits, moves and restarts, while clients work',
+  'a disk is rolled back at a random moment among splits, moves and restarts, while clients work',
   story({ founders: 4, seeds: [1, 2, 3, 4, 5, 6, 7, 8] }, (_, s) => drawnRollback(s)),
 );

@@ -1,6 +1,7 @@
 /**
- * Goal: a disk that answers, but much later than the others, takes its node out of the lead, calmly, until it is well.
- * Method: stories in the simulated world (`scenario.ts`); a write of the log takes up to 1.5 s on some of the nodes.
+ * Goal: a node whose disk is much slower than its peers' gives up leadership, without flapping, until the disk
+ * recovers.
+ * Method: simulated scenarios (`scenario.ts`) in which a log write takes up to 1.5 s on some nodes.
  */
 import test from '#ava';
 import type { Scenario } from '../../simulation/scenario.js';
@@ -14,7 +15,7 @@ const setDisk = (node: SimNode, ms: number): void => {
   node.machine.weather.slowMs = ms;
 };
 
-/** Writes to every shard, ten times a second and for so long; the longest time that one took. */
+/** Writes to every shard ten times a second for this long. Returns the maximum latency. */
 async function write(s: Scenario, forMs: number): Promise<number> {
   const endMs = s.world.nowMs + forMs;
   let maxMs = 0;
@@ -29,7 +30,7 @@ const isPreferred = (s: Scenario): boolean =>
   s.map.shards.every(({ id, replicas }) => s.leaderOf(id)?.id === replicas[0]?.nodeId);
 
 test(
-  'a leader whose disk is much slower than its followers hands over, once, and leads again when it is well',
+  "a leader whose disk is much slower than its followers' hands over once, and leads again when the disk recovers",
   scenario(options, async (t, s) => {
     const node = s.leader();
     await write(s, 2000);
@@ -47,7 +48,7 @@ test(
 );
 
 test(
-  'nobody hands over when all disks are slow alike',
+  'no leader hands over when all disks are equally slow',
   scenario(options, async (t, s) => {
     const { elections } = s.checks;
     for (const node of s.nodes) setDisk(node, slowMs);
@@ -58,7 +59,7 @@ test(
 );
 
 test(
-  'a follower with a slow disk is named by itself and by the others, and slows nobody',
+  "a follower's slow disk is reported by its node and by its peers, and slows no write",
   scenario({ shards: 1 }, async (t, s) => {
     const node = s.follower();
     const { elections } = s.checks;
@@ -76,7 +77,7 @@ test(
 );
 
 test(
-  'a disk that is slow again and again is trusted less and less often',
+  'a repeatedly slow disk is trusted again after longer and longer pauses',
   scenario(options, async (t, s) => {
     const node = s.leader();
     const { elections } = s.checks;

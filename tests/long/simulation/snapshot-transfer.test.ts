@@ -1,6 +1,7 @@
 /**
- * Goal: a follower that is too far behind gets the state as a snapshot, whatever the lane loses and whoever dies in the
- * middle, and heartbeats do not suffer from it. Method: stories in the simulated world (`scenario.ts`).
+ * Goal: a follower that is too far behind gets a snapshot despite lost messages and crashes, and the transfer does not
+ * delay heartbeats.
+ * Method: simulated scenarios (`scenario.ts`).
  */
 import test from '#ava';
 import { stepHeaders, stepOf } from '../../../src/node/multiraft/snapshots/snapshot-transfer.js';
@@ -9,14 +10,14 @@ import type { Passage } from '../../simulation/network.js';
 import { type Scenario, scenario } from '../../simulation/scenario.js';
 import type { SimNode } from '../../simulation/sim-node.js';
 
-/** The log is let go of at once, so that whoever was away for some writes needs a snapshot. */
+/** The log is trimmed at once, so that a node that missed a few writes needs a snapshot. */
 const options = { limits: { retainedLogBytes: 0, trimEveryBytes: 2000 }, segmentBytes: 64 * 1024 };
 
 const kindOf = ({ message }: Passage): string | undefined => message.headers?.['Snap-Kind'];
 const sequenceOf = ({ message }: Passage): number => Number(message.headers?.['Snap-Seq']);
 const chunks = 10;
 
-/** A follower is away while a state of about ten chunks is written and the log of it is trimmed. */
+/** Keeps followers away while about ten chunks of state are written and the log is trimmed. */
 async function leaveBehind(s: Scenario, nodes: readonly SimNode[]): Promise<void> {
   for (const node of nodes) node.crash(true);
   const { raft } = s.group(s.leader(), s.shard);
@@ -45,11 +46,11 @@ function setBandwidth(s: Scenario, epoch: number, snapshotBytesPerSecond: number
   for (const node of s.nodes) node.life?.run(() => node.host?.adoptMap(map));
 }
 
-/** Of a state of about ten chunks of 30 KB. */
+/** A low bandwidth for a state of about ten chunks of 30 KB. */
 const slowBytesPerSecond = 65_536;
 
 test(
-  'a snapshot takes as long as the bandwidth in the cluster map lets it',
+  'a snapshot respects the bandwidth limit in the cluster map',
   scenario(options, async (t, s) => {
     const node = s.follower();
     await leaveBehind(s, [node]);
@@ -62,7 +63,7 @@ test(
 );
 
 test(
-  'another bandwidth holds at once, for a snapshot that is under way',
+  'a new bandwidth limit applies at once to a snapshot in flight',
   scenario(options, async (t, s) => {
     const node = s.follower();
     await leaveBehind(s, [node]);
@@ -73,13 +74,13 @@ test(
     setBandwidth(s, 3, 1000 * slowBytesPerSecond);
     const tookMs = await untilCaughtUp(s, node);
     t.true(tookMs < 500, `${tookMs} ms`);
-    // The last answer is on its way yet.
+    // The last response is still in flight.
     await s.run(100);
     t.is(s.logged('sent a snapshot'), 1);
   }),
 );
 
-/** Writes one value after another until the time is up or the condition holds; how many. */
+/** Writes values one by one until the time is up or the condition holds. Returns their number. */
 async function writeOn(s: Scenario, forMs: number, isOver: () => boolean): Promise<number> {
   const endMs = s.world.nowMs + forMs;
   let written = 0;
@@ -90,7 +91,7 @@ async function writeOn(s: Scenario, forMs: number, isOver: () => boolean): Promi
   return written;
 }
 
-/** As where a shard is large, or the machine is busy. */
+/** Slows the installation down, as for a large shard or a busy machine. */
 function installSlowly({ store, life }: SimNode, forMs: number): void {
   if (store === undefined) throw new Error('the node does not run');
   const install = store.installSnapshot.bind(store);
@@ -103,7 +104,7 @@ function installSlowly({ store, life }: SimNode, forMs: number): void {
 const writtenOn = { ...options, limits: { ...options.limits, retainedLogBytes: 10_000, packEveryBytes: 2000 } };
 
 test(
-  'one snapshot is enough, however much is written while it is on its way: the log since then waits for the follower',
+  'one snapshot is enough, however much is written during the transfer: the log is retained for the follower',
   scenario(writtenOn, async (t, s) => {
     const node = s.follower();
     await leaveBehind(s, [node]);
@@ -137,7 +138,7 @@ test(
   }),
 );
 
-/** What is lost of one transfer, once each. */
+/** The messages of a transfer that are dropped, once each. */
 const losses: Readonly<Record<string, (passage: Passage) => boolean>> = {
   'the offer': (passage) => kindOf(passage) === 'begin',
   'the first chunk': (passage) => kindOf(passage) === 'chunk' && sequenceOf(passage) === 1,
@@ -165,7 +166,7 @@ for (const [what, isIt] of Object.entries(losses)) {
 }
 
 test(
-  'the last answer of a snapshot is lost for good: it is installed all the same, and appends go on behind it',
+  'the last response of a snapshot is lost permanently: it is still installed, and appends continue after it',
   scenario(options, async (t, s) => {
     const node = s.follower();
     await leaveBehind(s, [node]);
@@ -185,7 +186,7 @@ test(
 
 for (const every of [3, 4, 7]) {
   test(
-    `every ${every}. message of the snapshot lane is lost: the snapshot arrives`,
+    `one in ${every} messages of the snapshot lane is lost: the snapshot arrives`,
     scenario(options, async (t, s) => {
       const node = s.follower();
       await leaveBehind(s, [node]);
@@ -217,7 +218,7 @@ test(
 );
 
 test(
-  'the lane loses, doubles, delays and reorders: the snapshot arrives whole',
+  'a snapshot arrives intact over a lane that drops, duplicates, delays and reorders',
   scenario({ ...options, seeds: [1, 2, 3, 4, 5, 6] }, async (t, s) => {
     const node = s.follower();
     await leaveBehind(s, [node]);
@@ -229,7 +230,7 @@ test(
 );
 
 test(
-  'a third of what nodes say to each other comes with a bit changed: it counts as lost, and nobody stops',
+  'a third of the messages between nodes have a flipped bit: they count as lost, and no node stops',
   scenario({ ...options, seeds: [1, 2, 3, 4, 5, 6] }, async (t, s) => {
     const node = s.follower();
     await leaveBehind(s, [node]);
@@ -247,7 +248,7 @@ test(
 );
 
 test(
-  'a snapshot that arrives as it was sent and is not whole is refused before it is installed, and comes again',
+  'a snapshot that was already defective when sent is refused before installation, and is sent again',
   scenario(options, async (t, s) => {
     const node = s.follower();
     await leaveBehind(s, [node]);

@@ -1,6 +1,7 @@
 /**
- * Goal: the whole store passes a sample of seeds in which every pair of features meets, and its judges find known bugs. Method: `samples.ts`;
- * each bug is switched on in a process of its own, with the features that bring it out soonest.
+ * Goal: the whole store passes a sample of seeds in which every pair of features interacts, and its checkers find known
+ * bugs.
+ * Method: `samples.ts`. Each mutant is enabled in its own process, with the features that expose it soonest.
  */
 import test from '#ava';
 import type { SeedResult } from '../../simulation/mode.js';

@@ -1,4 +1,4 @@
-/** Goal: value files pass a larger sample of seeds, and their known bugs do not. Method: `value-simulation.ts`. */
+/** Goal: value files pass a larger sample of seeds, and their mutants fail it. Method: `value-simulation.ts`. */
 import test from '#ava';
 import { loadCompression } from '../../../src/storage/value-files/index.js';
 import { seedTimeoutMs, valueSample } from '../../simulation/samples.js';

@@ -20,7 +20,7 @@ t.setTimeout(hangGuardMs);
 
 const keys = Array.from({ length: 1500 }, (_, at) => `key-${at}`);
 const roundMs = 1000;
-/** Well before the guard against hanging, which would leave the cluster running. */
+/** End well before the hang timeout, which would leave the cluster running. */
 const endMs = performance.now() + 600_000;
 const env = { NATS_URL: '' };
 

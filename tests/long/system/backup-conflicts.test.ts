@@ -1,6 +1,7 @@
 /**
- * Goal: backups and restores that are interrupted, or that meet writes or each other, lose and mix nothing.
- * Method: a real cluster; a restore is held after its first keys, and a backup is aborted after its first file.
+ * Goal: backups and restores lose and mix no data when they are interrupted, or run concurrently with writes or each
+ * other.
+ * Method: a real cluster. A restore is paused after its first keys, and a backup is aborted after its first file.
  */
 import { join } from 'node:path';
 import t from 'tap';
@@ -33,7 +34,7 @@ await cluster.output('backup', 'create', directory);
 
 const exported = (bucket: string): Promise<string> => cluster.output('export', '-b', bucket, '--revisions');
 
-/** Restores `default` under that name. Something else happens once the first of its keys are there. */
+/** Restores `default` under that name, and runs `meanwhile` once the first keys are restored. */
 async function restoreAround(as: string, replaces: boolean, meanwhile: () => Promise<unknown>) {
   const client = await cluster.client();
   const restoreMany = client.restoreMany.bind(client);
@@ -58,7 +59,7 @@ t.test('what is written during a restore is not replaced unless the operator ask
   t.notMatch(await cluster.output('bucket', 'ls'), 'restoring');
 });
 
-t.test('of two restores of a bucket the later one is whole, and the earlier one changes nothing', async (t) => {
+t.test('of two restores of a bucket the later one is complete, and the earlier one changes nothing', async (t) => {
   let later: Promise<unknown> | undefined;
   const untilLaterBegan = () =>
     new Promise<void>((began) => {
@@ -75,7 +76,7 @@ t.test('of two restores of a bucket the later one is whole, and the earlier one 
   await cluster.output('bucket', 'rm', 'later', '--yes');
 });
 
-t.test('a backup that was broken off is gone on with, and is none before', async (t) => {
+t.test('an interrupted backup is resumed, and does not count as a backup until then', async (t) => {
   const client = await cluster.client();
   const files = new Map<string, Buffer>();
   const storage: Storage = {

@@ -1,6 +1,7 @@
 /**
- * Goal: a backup of what has changed brings back the same as one of everything. Method: money moves while several are taken, keys and buckets
- * come and go, and each backup is restored into another cluster and compared with what was there at its moment.
+ * Goal: an incremental backup restores the same data as a full one.
+ * Method: several backups are taken during transfers, while keys and buckets are created and removed. Each is restored
+ * into another cluster and compared with the data at its point in time.
  */
 import { join } from 'node:path';
 import t from 'tap';
@@ -39,7 +40,7 @@ async function total(on: TestCluster): Promise<number> {
   return lines.reduce((sum, line) => sum + Number((JSON.parse(line) as { value: string }).value), 0);
 }
 
-t.test('a second backup has what changed, and both come back', async (t) => {
+t.test('a second backup is incremental, and both can be restored', async (t) => {
   for (const args of [['bank'], ['texts', '--history', '3'], ['short']]) {
     await kvctl(cluster, 'bucket', 'create', ...args);
   }
@@ -81,7 +82,7 @@ t.test('a second backup has what changed, and both come back', async (t) => {
   t.equal((await cluster.kvctl(['get', 'key-7'])).code, 3, 'what went before the backup stays away');
 });
 
-t.test('money is neither lost nor made in a chain that is taken while it moves', async (t) => {
+t.test('a chain of backups taken during transfers preserves the total balance', async (t) => {
   const moved = await whileMoneyMoves(client, async () => {
     for (let times = 0; times < 3; times++) t.ok((await take()).bases?.length, 'it builds on the one before');
   });
@@ -103,7 +104,7 @@ t.test('a bucket that was restored meanwhile is copied as a whole, whatever its 
   for (const bucket of ['default', 'texts']) t.equal(await exported(other, bucket), await exported(cluster, bucket));
 });
 
-t.test('of a shard that has forgotten what went everything is copied, and nothing older counts', async (t) => {
+t.test('a shard that has forgotten its removals is copied in full, and its older backups are not used', async (t) => {
   const asked: RingraftClient['askForBackup'] = async (node, request, timeoutMs) => {
     const answer = await client.askForBackup(node, request, timeoutMs);
     if (!('copies' in answer)) return answer;
@@ -125,7 +126,7 @@ t.test('of a shard that has forgotten what went everything is copied, and nothin
   t.equal(await exported(other, 'default'), await exported(cluster, 'default'));
 });
 
-t.test('another history is found out, and what others build on stays', async (t) => {
+t.test('a different history is detected, and backups that others build on are kept', async (t) => {
   const before = (await listBackups(storage)).length;
   t.same((await prune()).backups, []);
   t.equal((await listBackups(storage)).length, before);

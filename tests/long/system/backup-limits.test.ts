@@ -1,4 +1,7 @@
-/** Goal: backups work at the limits of bucket ids and message sizes, and keep to a rate. Method: kvctl on real clusters. */
+/**
+ * Goal: backups work at the limits of bucket ids and message sizes, and respect a rate limit. Method: kvctl on real
+ * clusters.
+ */
 import { randomBytes } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -24,7 +27,7 @@ t.test('a bucket with the greatest id is copied like any other', async (t) => {
   t.equal(await cluster.output('get', '-b', 'last', 'last'), 'of all');
 });
 
-t.test('large leaderless values of several nodes are more than a message together', async (t) => {
+t.test('large leaderless values of several nodes are backed up although together they exceed a message', async (t) => {
   const other = await readyCluster(t, { nodes: 5, shards: 20, settings: { replication: 1 } });
   await other.output('bucket', 'create', 'pictures', '--mode', 'leaderless');
   const client = await other.client();
@@ -36,7 +39,7 @@ t.test('large leaderless values of several nodes are more than a message togethe
   t.equal(JSON.parse(await other.output('backup', 'create', place, '-o', 'json')).records, 5);
 });
 
-t.test('a rate is kept, and one that is too low is refused', async (t) => {
+t.test('a rate limit is respected, and one that is too low is refused', async (t) => {
   const client = await cluster.client();
   await cluster.output('bucket', 'create', 'carts', '--mode', 'leaderless', '--merge', 'siblings');
   for (const bucket of ['default', 'carts']) {

@@ -1,6 +1,7 @@
 /**
- * Goal: an archive brings back any of its moments, whatever happened to nodes and to itself meanwhile. Method: money moves without end, keys come
- * and go in stages, a node dies, and the archive is started anew; each stage is restored by its time into another cluster.
+ * Goal: point-in-time recovery restores any point of an archive, despite failures of nodes and of the archiver.
+ * Method: transfers run constantly, keys change in stages, a node dies, and the archiver restarts. Each stage is
+ * restored by its time into another cluster.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -60,14 +61,14 @@ function startArchive(): { stop(): Promise<void> } {
   };
 }
 
-/** Of everything that was written by now. */
+/** Waits for a recovery point that includes every write so far. */
 async function nextPoint(): Promise<number> {
   const nowMs = Date.now();
   const point = await until('the archive has a later point', () => points.find(({ takenAtMs }) => takenAtMs > nowMs));
   return point.takenAtMs;
 }
 
-t.test('every stage comes back by its time', async (t) => {
+t.test('every stage is restored by its time', async (t) => {
   await kvctl(cluster, 'bucket', 'create', 'bank');
   await openAccounts(client);
   const stages: { readonly atMs: number; readonly held: string }[] = [];
@@ -120,12 +121,12 @@ t.test('every stage comes back by its time', async (t) => {
   }
 });
 
-t.test('points go on while everything is copied anew, and stand on that then', async (t) => {
+t.test('recovery points continue during a new full backup, and then build on it', async (t) => {
   const storage = openStorage(directory, { env: {} });
   const known = await listBackups(storage);
   const archive = startArchive();
   await nextPoint();
-  // A change that keeps the size is found when the archive renews its backup, while points go on.
+  // Damage that keeps the file size is found when the archive renews its backup, while points continue.
   const [{ id, files }] = known.map(({ manifest }) => manifest) as [Manifest];
   for (const { name, bytes } of files) await storage.put(fileOf(id, name), Buffer.alloc(bytes));
   const stages: { readonly atMs: number; readonly held: string }[] = [];
@@ -151,7 +152,7 @@ t.test('points go on while everything is copied anew, and stand on that then', a
   }
 });
 
-t.test('kvctl says each point, and ends with 130', async (t) => {
+t.test('kvctl prints each point, and exits with 130', async (t) => {
   const to = ['--config', cluster.configPath, '--server', cluster.nats.url, '-o', 'json'];
   const args = [kvctlPath, ...to, 'backup', 'archive', join(cluster.directory, 'by hand'), '--every', '1s'];
   const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'] });

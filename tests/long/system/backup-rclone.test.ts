@@ -49,7 +49,7 @@ async function startRclone(): Promise<Running> {
 
 const skip = !hasRclone() && 'rclone 1.65 or later is not installed';
 
-t.test('full, incremental and point-in-time backups go to rclone and come back', { skip }, async (t) => {
+t.test('full, incremental and point-in-time backups are written to rclone and restored', { skip }, async (t) => {
   const server = await startRclone();
   t.teardown(() => server.stop());
   await checkS3Backups(t, server.url);

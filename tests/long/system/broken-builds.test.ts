@@ -1,4 +1,4 @@
-/** Goal: a kvd that is broken on purpose still runs as one, and one that is to be broken in an unknown way does not. */
+/** Goal: a kvd with a deliberate bug still runs, and a kvd that is given an unknown bug does not. */
 import t from 'tap';
 import { breakableKvdPath, brokenEnvironment, brokenNames } from '../../chaos/broken-builds.js';
 import { kvdPath, runProgram, TestCluster } from '../../support/cluster.js';
@@ -6,7 +6,7 @@ import { hangGuardMs } from '../../support/hang-guard.js';
 
 t.setTimeout(hangGuardMs);
 
-t.test('a kvd whose bug nobody knows refuses to start', async (t) => {
+t.test('a kvd with an unknown bug name refuses to start', async (t) => {
   const env = brokenEnvironment('read-with-quorum');
   const { code, stderr } = await runProgram(breakableKvdPath, ['--version'], { env });
   t.equal(code, 2);

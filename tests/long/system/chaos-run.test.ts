@@ -1,6 +1,6 @@
 /**
- * Goal: every workload of a chaos run, on a real cluster one node of which is killed and comes back, is judged and found
- * good. Method: SIGKILL in the middle; each phase lasts until enough was answered for the verdict to mean something.
+ * Goal: every chaos workload passes its checker on a real cluster in which one node is killed and restarted.
+ * Method: SIGKILL in the middle. Each phase lasts until there are enough responses for a meaningful verdict.
  */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -27,7 +27,7 @@ t.setTimeout(hangGuardMs);
 
 const minAnswersOf = (workload: string): number => (workload === 'lock' ? 5 : 50);
 
-t.test('a chaos run over the death of a node finds nothing wrong, and judges all it did', async (t) => {
+t.test('a chaos run with a killed node finds no violation, and checks every workload', async (t) => {
   t.comment(`seed ${seed}`);
   const cluster = await TestCluster.start({ shards: 6 });
   t.teardown(() => cluster.stop());
@@ -49,7 +49,7 @@ t.test('a chaos run over the death of a node finds nothing wrong, and judges all
   const untilAllAreAnswered = async (): Promise<void> => {
     const wanted = workloadNames.map((name) => [name, run.answersOf(name) + minAnswersOf(name) / 2] as const);
     for (const [name, count] of wanted) {
-      // Each wait is for one more answer: a slow machine may take any time for all of them.
+      // Each wait is for one more response, because a slow machine may take any time for all of them.
       for (let seen = run.answersOf(name); seen <= count; seen = run.answersOf(name)) {
         await until(`${name} is answered`, () => run.answersOf(name) > seen);
       }

@@ -1,6 +1,6 @@
 /**
- * Goal: the comparison measures every system that is installed with real answers, and leaves nothing behind. Method: the
- * program itself, for half a second a workload; figures are not judged, only that they are figures.
+ * Goal: the comparison benchmark gets real responses from every installed system, and cleans up.
+ * Method: the program itself, for half a second per workload. The test checks only that the results are numbers.
  */
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -33,10 +33,10 @@ const processesWith = (word: string): readonly string[] =>
       return existsSync(path) && readFileSync(path, 'utf8').includes(word);
     });
 
-/** Elections of three systems, one after the other, on a machine that may be busy. */
+/** Three systems hold elections one after another, on a machine that may be busy. */
 t.setTimeout(hangGuardMs);
 
-t.test('every system that is installed answers, and nothing stays behind', async (t) => {
+t.test('every installed system responds, and nothing is left behind', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-compare-test-'));
   t.teardown(() => rmSync(directory, { recursive: true, force: true }));
   const args = ['--only', 'put@1,get@16', '--directory', directory, '-o', 'json', ...options];
@@ -66,7 +66,7 @@ t.test('every system that is installed answers, and nothing stays behind', async
   t.same(processesWith(directory), []);
 });
 
-t.test('nonsense is refused before anything starts', async (t) => {
+t.test('invalid arguments are refused before anything starts', async (t) => {
   const { code, stderr } = await runProgram(programPath, ['--only', 'nothing@1']);
   t.equal(code, 2);
   t.match(stderr, /there is no workload nothing@1/);

@@ -1,7 +1,8 @@
 /// <reference types="node" />
 /**
- * Goal: people can look at a cluster and change it in a browser. Method: a cluster, `kvctl ui` and a real Chromium, which does what a person
- * would. Skipped where there is no Chromium on the PATH, or at CHROME_BIN.
+ * Goal: a user can inspect and change a cluster in a browser.
+ * Method: a cluster, `kvctl ui` and a real Chromium that acts as a user would. Skipped without Chromium on the PATH or
+ * at CHROME_BIN.
  */
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -37,7 +38,7 @@ const env = { ...process.env, NATS_URL: '', KVCTL_TIMEOUT: '60s' };
 const kvctl = async (...args: string[]): Promise<string> =>
   (await promisify(execFile)(process.execPath, [kvctlPath, ...args], { cwd: directory, env })).stdout;
 
-/** The address that `kvctl ui` prints, and the end of it. */
+/** Starts `kvctl ui`. Returns the address that it prints, and a function that stops it. */
 async function startConsole(): Promise<{ readonly url: string; readonly stop: () => Promise<void> }> {
   const child = spawn(process.execPath, [kvctlPath, 'ui'], {
     cwd: directory,
@@ -65,7 +66,7 @@ async function test(): Promise<void> {
   await kvctl('put', '-b', 'people', 'anna', 'Oslo', '--field', 'city');
   const console = await startConsole();
   t.teardown(console.stop);
-  // Without these it asks servers of its makers.
+  // Without these flags Chromium contacts its vendor's servers.
   const args = ['--disable-background-networking', '--disable-component-update', '--disable-sync', '--disable-quic'];
   const browser = await chromium.launch({ executablePath: executablePath as string, args });
   t.teardown(() => browser.close());
@@ -86,21 +87,21 @@ async function test(): Promise<void> {
     return page;
   };
 
-  await t.test('the first page says how the cluster is', async (t) => {
+  await t.test("the first page shows the cluster's health", async (t) => {
     const page = await open('');
     await page.getByRole('heading', { name: 'All is well: 4 nodes, 4 shards, each with a leader.' }).waitFor();
     t.equal(await page.getByRole('row').count(), 5);
     await page.getByRole('slider').press('ArrowRight');
     const isHandedOver = page.getByText('takes over again when it is well');
     while (!(await isHandedOver.isVisible())) {
-      // A busy cluster may say no: then somebody would try again.
+      // A busy cluster may refuse, and a user would then retry.
       await page.getByRole('button', { name: 'Let it lead' }).first().click();
       await isHandedOver.waitFor({ timeout: 10_000 }).catch(() => {});
     }
     await page.close();
   });
 
-  await t.test('keys are found, shown as text whatever they hold, and followed', async (t) => {
+  await t.test('keys are found, shown as text whatever they hold, and watched', async (t) => {
     const page = await open('#keys');
     await page.getByText('3 keys').waitFor();
     await page.keyboard.press('/');
@@ -117,7 +118,7 @@ async function test(): Promise<void> {
     await page.close();
   });
 
-  await t.test('a value that somebody else has written meanwhile is not lost', async (t) => {
+  await t.test('a value that another client has written meanwhile is not lost', async (t) => {
     const page = await open('#keys');
     await page.getByRole('link', { name: 'user/anna' }).click();
     await page.getByRole('button', { name: 'Edit' }).click();
@@ -132,7 +133,7 @@ async function test(): Promise<void> {
     await page.close();
   });
 
-  await t.test('an older version is put back', async (t) => {
+  await t.test('an older version is restored', async (t) => {
     const page = await open('#keys?bucket=kept');
     await page.getByRole('link', { name: 'theme' }).click();
     await page.getByRole('button', { name: 'Versions' }).click();
@@ -182,7 +183,7 @@ async function test(): Promise<void> {
     await page.close();
   });
 
-  await t.test('on a phone, in the dark: one thing at a time, and nothing is wider than the screen', async (t) => {
+  await t.test('on a phone in dark mode, one pane shows at a time and nothing is wider than the screen', async (t) => {
     const phone = await browser.newContext({ viewport: { width: 390, height: 800 }, colorScheme: 'dark' });
     phone.setDefaultTimeout(patienceMs);
     const page = await open('#keys?bucket=tags', phone);
@@ -200,7 +201,7 @@ async function test(): Promise<void> {
     await phone.close();
   });
 
-  await t.test('what takes something away wants its name typed', async (t) => {
+  await t.test('a destructive action requires typing the name', async (t) => {
     const page = await open('#');
     const row = page.getByRole('row', { name: /^n4/ });
     await row.getByRole('button', { name: 'Drain ...' }).click();

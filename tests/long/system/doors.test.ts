@@ -1,6 +1,6 @@
 /**
- * Goal and method: as tests/robustness/doors.test.ts, with every misspelt, mistyped and foreign option of every door instead of a sample.
- * `npm run test:long` gives it a fresh seed.
+ * Goal and method: as tests/robustness/doors.test.ts, with every misspelt, mistyped and foreign option of every API
+ * instead of a sample. `npm run test:long` gives it a fresh seed.
  */
 import t from 'tap';
 import { openCluster, runDoors } from '../../support/doors/run.js';
@@ -12,7 +12,7 @@ t.setTimeout(hangGuardMs);
 const opened = await openCluster(testSeed);
 t.teardown(() => opened.close());
 
-t.test('every door gives what the model gives', async (t) => {
+t.test('every API returns what the model returns', async (t) => {
   const steps = await runDoors(opened, { percent: 100, kvctlPercent: 100 });
   for (const [door, count] of steps) t.ok(count > 0, `${door}: ${count} steps`);
 });

@@ -1,7 +1,8 @@
 /**
- * Goal: a node on a disk that is really full serves reads and deletes, refuses what needs room, never ends, calls nothing damaged, and
- * goes on by itself. Method: a node whose data are on a small file system of their own, which another program fills and empties; with
- * both engines. Mounting it needs root.
+ * Goal: a node on a really full disk serves reads and deletes, refuses writes that need space, never exits, reports no
+ * damage, and recovers by itself.
+ * Method: the node's data is on a small separate file system that another program fills and empties, with both engines.
+ * Mounting it needs root.
  */
 import { randomBytes } from 'node:crypto';
 import { closeSync, openSync, rmSync } from 'node:fs';
@@ -56,7 +57,7 @@ const textOf = async (client: RingraftClient, key: string): Promise<string | und
 
 for (const engine of ['rocksdb', 'classic-level']) {
   t.test(
-    `${engine}: a full disk refuses writes, leaves reads and deletes, and nothing has to be done after`,
+    `${engine}: a full disk refuses writes, serves reads and deletes, and needs no operator action`,
     { skip },
     async (t) => {
       const { cluster, client, disk } = await start(t, engine);
@@ -69,13 +70,13 @@ for (const engine of ['rocksdb', 'classic-level']) {
       await until('the node notices', isFull);
       t.equal(await codeOf(client.put(bucket, 'more', 'value')), 'DISK_FULL, happened: no');
       t.equal(await codeOf(client.delete(bucket, 'gone')), 'done');
-      // The state gathers what it writes for some seconds.
+      // The state machine buffers its writes for some seconds.
       await sleep(4000);
       t.equal(await textOf(client, 'kept'), 'value');
       t.equal(await textOf(client, 'gone'), undefined);
       const told = await cluster.kvctl(['node', 'ls']);
       t.match(told.stdout.toString(), /warning: the disk of n1 is full/);
-      // Facts about nodes are spread some seconds apart.
+      // Node status is gossiped only every few seconds.
       await until('the manager knows', async () => {
         const { stdout } = await cluster.kvctl(['cluster', 'status']);
         return stdout.toString().includes('problem: the disk of n1 is full');
@@ -89,8 +90,8 @@ for (const engine of ['rocksdb', 'classic-level']) {
     },
   );
 
-  t.test(`${engine}: one that has met the end of the disk is opened anew once there is room`, { skip }, async (t) => {
-    // Without a reserve writes are taken for as long as the log has room.
+  t.test(`${engine}: an engine that ran out of disk is reopened once there is free space`, { skip }, async (t) => {
+    // Without a reserve, writes are accepted for as long as the log has free space.
     const { cluster, client, disk } = await start(t, engine, { reserveBytes: 0 });
     const pid = cluster.pidOf('n1');
     const values = new Map<string, Buffer>();
@@ -100,15 +101,15 @@ for (const engine of ['rocksdb', 'classic-level']) {
       const [key, value] = [`key-${keys++}`, Buffer.from(randomBytes(2925).toString('base64'))];
       if ((await codeOf(client.put(bucket, key, value, { timeoutMs: 1000 }))) === 'done') values.set(key, value);
     };
-    /** So many times 250 kB. */
+    /** Writes `count` times 250 kB. */
     const write = async (count: number): Promise<void> => {
       for (let n = 0; n < count; n++) await Promise.all(Array.from({ length: 64 }, putOne));
     };
-    // What the engine has in memory is then too much for a file, and nearly as much as it keeps there.
+    // The engine's memtable is then nearly full, and too large to flush to a file.
     await write(60);
     await sleep(4000);
     const engineIsFull = (): boolean => cluster.logOf('n1').includes('the engine found the disk full');
-    // Now and then the log alone takes all that is left.
+    // Sometimes the log alone takes all remaining space.
     for (let tries = 0; !engineIsFull() && tries < 5; tries++) {
       disk.makeRoom();
       disk.fill(15 * mebibyte);
@@ -158,7 +159,7 @@ for (const engine of ['rocksdb', 'classic-level']) {
   });
 }
 
-t.test('a log output that takes nothing ends no node', async (t) => {
+t.test('a log output that accepts no writes stops no node', async (t) => {
   const cluster = await TestCluster.create({ nodes: 1, shards: 1 });
   t.teardown(() => cluster.stop());
   const full = openSync('/dev/full', 'w');

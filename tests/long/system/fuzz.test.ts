@@ -1,7 +1,7 @@
 /**
- * Goal: nothing that anybody can publish stops a node: every request to a public subject gets one typed answer, what is
- * thrown at internal subjects is dropped or refused, memory stays bounded, and the cluster serves as before.
- * Method: a real cluster, and a generator with a printed seed: TEST_SEED=n repeats a run.
+ * Goal: no published message stops a node. Every request to a public subject gets one typed response, garbage on
+ * internal subjects is dropped or refused, memory stays bounded, and the cluster keeps serving.
+ * Method: a real cluster, and a fuzzer with a printed seed. TEST_SEED=n repeats a run.
  */
 import t from 'tap';
 import { errorCodes, type Random, seededRandom } from '../../../src/base/index.js';
@@ -18,7 +18,7 @@ import { until } from '../../support/until.js';
 
 const publicMessages = 4000;
 const internalMessages = 4000;
-/** Of every node's memory, beside what it had after some traffic. */
+/** The maximum growth factor of a node's memory, relative to its size after a warm-up. */
 const maxGrowth = 3;
 
 class Generator {
@@ -78,7 +78,7 @@ class Generator {
     return Object.fromEntries(fields);
   }
 
-  /** No order that a manager or a node would rightly obey. */
+  /** Never a valid admin command, which a manager or a node would rightly execute. */
   private op(): unknown {
     return this.one([...endpoints.map(({ name }) => name), 'status', 'view', 'map', 'history', 'nonsense', 7, null]);
   }
@@ -159,7 +159,7 @@ class Generator {
 
 type Answer = { readonly payload: Buffer; readonly headers: Readonly<Record<string, string>> };
 
-/** What is wrong with an answer; undefined: nothing. */
+/** Describes what is wrong with a response, or returns undefined. */
 function complaint({ payload, headers }: Answer): string | undefined {
   const status = headers['Nats-Service-Error-Code'];
   if (status === undefined) return undefined;
@@ -172,7 +172,7 @@ function complaint({ payload, headers }: Answer): string | undefined {
 
 t.setTimeout(hangGuardMs);
 
-t.test(`what strangers publish stops no node, seed ${seed}`, async (t) => {
+t.test(`no published message stops a node, seed ${seed}`, async (t) => {
   t.comment(`TEST_SEED=${seed}`);
   const random = new Generator(seededRandom(seed));
   const cluster = await readyCluster(t);
@@ -190,7 +190,7 @@ t.test(`what strangers publish stops no node, seed ${seed}`, async (t) => {
     if (JSON.stringify(now) !== JSON.stringify(pids)) throw new Error(`a node stopped ${when}\n${logs}`);
   };
 
-  await t.test('public subjects: one typed answer each', async (t) => {
+  await t.test('each request to a public subject gets one typed response', async (t) => {
     const inbox = bus.newInbox();
     const sent: string[] = [];
     const answers = new Map<number, string | undefined>();
@@ -224,12 +224,12 @@ t.test(`what strangers publish stops no node, seed ${seed}`, async (t) => {
     t.comment(`${errors} errors in ${answers.size} answers`);
   });
 
-  await t.test('internal subjects: dropped or refused', async (t) => {
+  await t.test('garbage on internal subjects is dropped or refused', async (t) => {
     for (let at = 0; at < internalMessages; at++) {
       const headers = random.below(4) === 0 ? random.headers() : undefined;
       const replyTo = random.below(2) === 0 ? { replyTo: '_INBOX.nobody' } : {};
       const subject = random.internalSubject(cluster.nodeIds);
-      // Half of what goes there is nearly right: it comes further than noise does.
+      // Half of the messages are nearly valid, because those get further than noise.
       const body =
         subject.startsWith('_kv.test.node.') && random.below(2) === 0 ? random.operationBatch() : random.body();
       raw.publish(subject, body, { ...replyTo, ...(headers === undefined ? {} : { headers }) });

@@ -10,7 +10,7 @@ import { inDirectory } from '../../support/temporary-directory.js';
 
 t.setTimeout(hangGuardMs);
 
-t.test('the store installed from a git address founds a cluster', (t) =>
+t.test('the store installed from a git address bootstraps a cluster', (t) =>
   inDirectory('install-git', async (directory) => {
     const { stdout } = await runCommand(packageRoot(), 'git', 'rev-parse', 'HEAD');
     await install(directory, `git+file://${packageRoot()}#${stdout.trim()}`);

@@ -1,7 +1,9 @@
 /**
- * Goal: programs in Go and C that were written for JetStream's key-value buckets use buckets of Ringraft, with the domain alone.
- * Method: such programs with Debian's packages of the clients, against a real cluster; every line they print. Needs
- * `apt-get install golang-go golang-github-nats-io-go-nats-dev gcc libc6-dev libnats-dev`; what is not there is skipped.
+ * Goal: Go and C programs written for JetStream's key-value buckets can use Ringraft buckets by setting only the
+ * domain.
+ * Method: such programs, built with Debian's client packages, run against a real cluster, and every printed line is
+ * checked. Needs `apt-get install golang-go golang-github-nats-io-go-nats-dev gcc libc6-dev libnats-dev`; a missing
+ * language is skipped.
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
@@ -14,7 +16,7 @@ import { hangGuardMs } from '../../support/hang-guard.js';
 type Language = {
   readonly compiler: string;
   readonly source: string;
-  /** Part of the client's package. */
+  /** A path that exists if the client library is installed. */
   readonly client: string;
   readonly args: (source: string, binary: string) => readonly string[];
   readonly prints: string;

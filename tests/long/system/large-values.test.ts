@@ -1,6 +1,6 @@
 /**
- * Goal: values in value files go through everything that others do: kills, the join of a node, a backup; and
- * their space comes back. Method: a real cluster; after each step every key is read back.
+ * Goal: values in value files survive kills, a node's join and a backup like any others, and their space is reclaimed.
+ * Method: a real cluster. Every key is read back after each step.
  */
 import { join } from 'node:path';
 import t from 'tap';
@@ -14,7 +14,7 @@ t.setTimeout(hangGuardMs);
 const cluster = await readyCluster(t, { shards: 4, settings });
 const { client, writeAll, wrongKeys, bytesOf, isWhole } = await valueFileFixture(cluster, 400);
 
-await t.test('what is overwritten again and again takes bounded space, and outlives a kill of all nodes', async (t) => {
+await t.test('repeatedly overwritten values take bounded space, and survive a kill of all nodes', async (t) => {
   for (let left = 6; left > 0; left--) await writeAll();
   await Promise.all(cluster.nodeIds.map((node) => cluster.signal(node, 'SIGKILL')));
   for (const node of cluster.nodeIds) cluster.startNode(node);
@@ -25,13 +25,13 @@ await t.test('what is overwritten again and again takes bounded space, and outli
   t.ok((counters.valueFileBytes ?? 0) > 15 * mebibyte, 'the status tells of the files');
 });
 
-await t.test('a node that joins gets values into files of its own', async (t) => {
+await t.test('a joining node stores the values in its own value files', async (t) => {
   cluster.joinNode('n4', ['--zone', 'z4']);
   await until('n4 has its values', async () => bytesOf('n4') > 5 * mebibyte && (await isWhole('n4')));
   t.same(await wrongKeys(), []);
 });
 
-await t.test('a backup has them, and a bucket that is removed gives their space back', async (t) => {
+await t.test('a backup includes large values, and removing their bucket frees their space', async (t) => {
   const directory = join(cluster.directory, 'backups');
   await cluster.output('backup', 'create', directory);
   await cluster.output('bucket', 'rm', 'default', '--yes');

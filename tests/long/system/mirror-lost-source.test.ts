@@ -7,7 +7,7 @@ import { readyCluster } from '../../support/ready-cluster.js';
 
 t.setTimeout(hangGuardMs);
 
-t.test('where the source is gone, a mirror says what it has', async (t) => {
+t.test('a mirror whose source is gone reports what it has', async (t) => {
   const paris = await readyCluster(t, { nodes: 1 });
   const oslo = await readyCluster(t, { nodes: 1 });
   await (await paris.client()).put('default', 'k', 'v');

@@ -22,7 +22,7 @@ import { hangGuardMs } from '../../support/hang-guard.js';
 
 t.setTimeout(hangGuardMs);
 
-/** Makes the namespaces; a text: why this machine cannot. */
+/** Creates the namespaces, or returns the reason why this machine cannot. */
 async function make(): Promise<NetnsPlan | string> {
   if (process.getuid?.() !== 0) return 'takes root';
   try {
@@ -42,19 +42,19 @@ async function run(plan: NetnsPlan): Promise<void> {
     await tearDownNetns(plan);
   });
 
-  await t.test('brokers in namespaces are reached from this machine, and all hear all', async (t) => {
+  await t.test('brokers in namespaces are reachable from this machine and from each other', async (t) => {
     t.comment(`whole after ${await cluster.untilWhole()} ms`);
     t.equal((await cluster.probe()).length, 6);
   });
 
-  await t.test('one way cut: exactly that direction is gone, until it heals', async (t) => {
+  await t.test('a one-way partition drops exactly that direction until it heals', async (t) => {
     await control.inject({ id: 'one', ...oneWay('n1', 'n2') });
     t.same(unheard(await cluster.probe()), ['nats-n1>nats-n2']);
     t.equal(await control.heal(), 1);
     t.comment(`whole again after ${await cluster.untilWhole()} ms`);
   });
 
-  await t.test('a split longer than pings wait cuts exactly the pairs across', async (t) => {
+  await t.test('a partition longer than the ping timeout disconnects exactly the pairs across it', async (t) => {
     const plan = split([['n1'], ['n2', 'n3']]);
     await control.inject({ id: 'split', ...plan });
     t.same(unheard(await cluster.probe()), planned(plan));
@@ -69,13 +69,13 @@ async function run(plan: NetnsPlan): Promise<void> {
     t.comment(`whole again ${await cluster.untilWhole()} ms after healing`);
   });
 
-  await t.test('a reset ends each connection of the links once, and the brokers dial again', async (t) => {
+  await t.test('a reset closes each connection of the links once, and the brokers reconnect', async (t) => {
     const link = { from: 'nats-n1', to: 'nats-n2' };
     t.equal(await control.reset([link, { from: link.to, to: link.from }]), 1);
     t.comment(`whole again after ${await cluster.untilWhole()} ms`);
   });
 
-  await t.test('loss and a narrow link still let everybody hear everybody', async (t) => {
+  await t.test('all brokers still reach each other under packet loss and low bandwidth', async (t) => {
     await control.inject({ id: 'loss', ...flaky('n1', 'n2', { lossShare: 0.2 }) });
     await control.inject({ id: 'narrow', ...throttle('n1', 'n3', 20_000) });
     const rules = await runCommand(['ip', 'netns', 'exec', plan.router, 'iptables-legacy-save']);
@@ -87,7 +87,7 @@ async function run(plan: NetnsPlan): Promise<void> {
     t.equal((await runCommand(['tc', '-n', plan.router, 'class', 'show', 'dev', 'host2'])).stdout, '');
   });
 
-  await t.test('delay is done, or refused with the reason', async (t) => {
+  await t.test('delay is applied, or refused with the reason', async (t) => {
     const trial = ['tc', '-n', plan.router, 'qdisc', 'add', 'dev', 'lo', 'root', 'netem', 'delay', '1ms'];
     const hasNetem = (await runCommand(trial)).code === 0;
     if (hasNetem) await runCommand(['tc', '-n', plan.router, 'qdisc', 'delete', 'dev', 'lo', 'root']);
@@ -102,7 +102,7 @@ async function run(plan: NetnsPlan): Promise<void> {
     }
   });
 
-  await t.test('a node can be cut from its broker, one way, and nothing else can be done to it', async (t) => {
+  await t.test("a node's link to its broker supports only a one-way partition", async (t) => {
     await control.inject({ id: 'slow', ...slowConsumer('n2') });
     const lo = await runCommand(['ip', 'netns', 'exec', `rr-${plan.id}-n2`, 'iptables-legacy-save']);
     if (lo.code === 0) t.match(lo.stdout, /-A INPUT -i lo -p tcp -m tcp --sport 4222 -j DROP/);

@@ -48,7 +48,7 @@ async function visit(t: Test, { node, kvctl, home, engine }: Visit, keys: string
 
 const isLinuxX64 = process.platform === 'linux' && process.arch === 'x64';
 
-t.test('lines of Node', { skip: isLinuxX64 ? false : 'npm has builds under another name here' }, (t) =>
+t.test('Node release lines', { skip: isLinuxX64 ? false : 'npm has builds under another name here' }, (t) =>
   inDirectory('newer-node', async (directory) => {
     await npm(packageRoot(), 'run', 'pack', '--', directory);
     const { version } = readJson<{ version: string }>(join(packageRoot(), 'package.json'));

@@ -1,4 +1,4 @@
-/** Goal: one kvd runs several nodes, more or fewer from start to start, and no key is lost. */
+/** Goal: one kvd runs several nodes, their number changes between starts, and no key is lost. */
 import t from 'tap';
 import { kvdPath, runProgram } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
@@ -8,7 +8,7 @@ import { until } from '../../support/until.js';
 
 t.setTimeout(hangGuardMs);
 
-t.test('a node becomes the first of three, and is alone again', async (t) => {
+t.test('one node grows to three, and shrinks to one again', async (t) => {
   const cluster = await readyCluster(t, { nodes: 1, shards: 6 });
   const client = await cluster.client(patienceMs);
   await Promise.all(keys.map((key) => client.put('default', key, key)));

@@ -1,6 +1,7 @@
 /**
- * Goal: an operator who monitors a cluster with the files in scripts/deploy sees it, and is told of what goes wrong. Method: a real Prometheus asks
- * `kvctl exporter` of a real cluster, which comes to harm by the commands a user types. Alerts wait for nothing here; else they are as shipped.
+ * Goal: the monitoring files in scripts/deploy show a cluster's state and alert on its failures.
+ * Method: a real Prometheus scrapes `kvctl exporter` of a real cluster, which user commands then break. The alerts are
+ * as shipped, but without their waiting times.
  */
 import { spawn } from 'node:child_process';
 import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -34,7 +35,7 @@ const alertNames = Array.from(rules.matchAll(/alert: (\w+)/g), ([, name]) => nam
 /** These need days to pass. timed-alerts.test.ts tries them on Prometheus's simulated clock. */
 const timedAlerts = alertNames.filter((name) => /Expir|Credential|Backup/.test(name));
 
-t.test('figures, alerts and dashboard on a cluster that comes to harm', { skip }, async (t) => {
+t.test('metrics, alerts and dashboard on a failing cluster', { skip }, async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-monitoring-'));
   copyFileSync(join(packageRoot(), 'cluster.config.json'), join(directory, 'cluster.config.json'));
   const kvctl = (...args: readonly string[]): Promise<RunResult> =>
@@ -107,7 +108,7 @@ t.test('figures, alerts and dashboard on a cluster that comes to harm', { skip }
     t.pass(`${queries.length} queries have an answer`);
   });
 
-  await t.test('nothing fires where nothing is wrong', async (t) => {
+  await t.test('no alert fires on a healthy cluster', async (t) => {
     // Without their waiting times, alerts also fire for a moment while a cluster starts on a busy machine.
     let firedMs = performance.now();
     await until('no alert has fired for 5 s, so none flaps', async () => {
@@ -119,7 +120,7 @@ t.test('figures, alerts and dashboard on a cluster that comes to harm', { skip }
     t.pass('no alert fires');
   });
 
-  /** Until each of these has fired. */
+  /** Waits until each of these alerts has fired. */
   const fired = new Set<string>();
   const untilFired = async (...names: readonly string[]): Promise<void> => {
     await until(`${names.join(', ')} fired`, async () => {
@@ -143,7 +144,7 @@ t.test('figures, alerts and dashboard on a cluster that comes to harm', { skip }
   await writing;
   for (let round = 0; round < 3; round++) await works('fault', 'broker-restart', 'n3', '--for', '1s');
   await untilFired('RingraftConnectionsLost');
-  // Each replica holds something else: no majority says what is right, so it stays until Prometheus has seen it.
+  // All replicas differ, so no majority can repair them, and the divergence stays until Prometheus has seen it.
   for (const node of ['n1', 'n2']) {
     await works('node', 'stop', node);
     await changeSilently(join(directory, '.ringraft', 'data', node, 'state'), [`{odd}${node}`, 'a']);
@@ -180,7 +181,7 @@ t.test('figures, alerts and dashboard on a cluster that comes to harm', { skip }
   );
 });
 
-/** What promtool says, whatever comes of it. */
+/** Returns promtool's output, whatever its exit code. */
 function runTool(args: readonly string[], input: string): Promise<string> {
   return new Promise((resolve) => {
     const child = spawn(promtool as string, args, { stdio: ['pipe', 'pipe', 'pipe'] });

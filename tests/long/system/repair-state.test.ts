@@ -29,7 +29,7 @@ import { changeSilently } from '../../support/silent-change.js';
 import { bend, removeTable, tablesIn } from '../../support/table-damage.js';
 import { until } from '../../support/until.js';
 
-/** Of a node that has stopped: what was written in one life is in a table file once the engine is opened again. */
+/** The first table file of a stopped node. Its writes are in a table file once the engine has been reopened. */
 async function firstTable(state: string): Promise<string> {
   await engineIn('rocksdb', state, async () => {});
   return tablesIn(state)[0] as string;
@@ -39,15 +39,15 @@ t.setTimeout(hangGuardMs);
 t.before(initHash);
 
 t.test(
-  'a node whose log or state is gone is rebuilt once there is a majority; so is a replica that is named',
+  'a node whose log or state is gone is rebuilt once there is a majority, and so is a replica that the operator names',
   async (t) => {
     const cluster = await readyCluster(t, { shards, settings });
     const client = await cluster.client();
     const written: Written = new Map();
     await load(client, written, 'before/', 2000);
     const old = replicaIds(await client.nodeStatus('n3'));
-    // With one healthy replica a shard nothing can be repaired: the damage is there to be looked at.
-    // Stopped in good order: what was applied in the last seconds is in memory and in the log alone otherwise.
+    // With one healthy replica per shard nothing can be repaired, so the damage stays visible. Stop the node
+    // gracefully: otherwise the entries of the last seconds are only in memory and in the log.
     await cluster.signal('n3', 'SIGTERM');
     await cluster.signal('n2', 'SIGKILL');
     rmSync(logOf(cluster, 'n3'), { recursive: true });
@@ -98,7 +98,7 @@ t.test(
   },
 );
 
-t.test('a node with damage in its state keeps the shards that read well, and gets the others anew', async (t) => {
+t.test('a node with damaged state keeps its readable shards, and the others are rebuilt', async (t) => {
   const cluster = await readyCluster(t, { shards, settings });
   const client = await cluster.client();
   const written: Written = new Map();
@@ -133,7 +133,7 @@ t.test('a node with damage in its state keeps the shards that read well, and get
   t.equal(shown.code, 0, shown.stdout.toString());
 });
 
-t.test('a node that comes upon damage while it serves lets others answer, and renews its state', async (t) => {
+t.test('a node that finds damage while serving lets other replicas respond, and rebuilds its state', async (t) => {
   const cluster = await readyCluster(t, { shards, settings });
   const client = await cluster.client();
   const written: Written = new Map();
@@ -141,7 +141,7 @@ t.test('a node that comes upon damage while it serves lets others answer, and re
   const state = join(cluster.dataDirectoryOf('n3'), 'state');
   t.equal(await cluster.signal('n3', 'SIGTERM'), 0);
   const table = await firstTable(state);
-  // In the middle, where a start does not look.
+  // Damage the middle, which startup does not read.
   bend(table, Math.floor(statSync(table).size / 2));
   cluster.startNode('n3');
   await untilStatus(cluster, client, 'n3', areRebuilt(new Set()));
@@ -160,7 +160,7 @@ t.test('a node that comes upon damage while it serves lets others answer, and re
   t.same(await missingKeys(client, written), [], 'n2 and the renewed n3 are a majority');
 });
 
-t.test('a replica that reads well and holds something else is found, and replaced while writes go on', async (t) => {
+t.test('a silently diverged replica is found, and replaced while writes continue', async (t) => {
   const cluster = await readyCluster(t, { shards, settings });
   const client = await cluster.client();
   const written: Written = new Map();
@@ -185,7 +185,7 @@ t.test('a replica that reads well and holds something else is found, and replace
     t.match(difference, { sides: [{ length: 2 }, ['n3']], isDecided: true, buckets: [1] });
     for (const [start, end] of difference?.arcs ?? []) t.ok(places.some((at) => at >= start && at < end));
   }
-  // The one that was found first may have been replaced before all were asked.
+  // The first diverged replica may have been replaced before all were compared.
   const { map } = await client.map();
   const changed = map.shards.filter(({ arcStart, arcEnd }) => places.some((at) => at >= arcStart && at < arcEnd));
   const isReplaced = ({ shards: all }: NodeStatus): boolean =>
@@ -194,7 +194,7 @@ t.test('a replica that reads well and holds something else is found, and replace
   t.ok((await stop()) > 0, 'writes went on');
   const after = await check();
   t.equal(after.code, 0, after.stdout.toString());
-  // A shard that has another leader since is left out until that one has asked the replicas.
+  // A shard whose leader has changed is omitted until the new leader has compared the replicas.
   const info = await until('all shards are checked', async () => {
     const shown = await cluster.output('bucket', 'info', 'default');
     return /^replicas .* ago$/m.test(shown) && shown;
@@ -205,7 +205,7 @@ t.test('a replica that reads well and holds something else is found, and replace
   t.same(await missingKeys(client, written), [], 'n2 and the new replicas of n3 have it all');
 });
 
-t.test('a leaderless copy that reads well and holds something else is found, and made equal again', async (t) => {
+t.test('a silently diverged leaderless replica is found and repaired', async (t) => {
   const cluster = await readyCluster(t, { shards });
   const client = await cluster.client();
   const check = () => cluster.kvctl(['shard', 'check', '-o', 'json']);
@@ -246,7 +246,7 @@ t.test('a leaderless copy that reads well and holds something else is found, and
     const { compared, differing, missing } = JSON.parse(stdout.toString()).replicas;
     return compared === shards && differing.length + missing.length === 0;
   });
-  // The node alone tells what it holds.
+  // Kill the other nodes, so that reads show the repaired replica's own data.
   await cluster.signal('n1', 'SIGKILL');
   await cluster.signal('n2', 'SIGKILL');
   const [changed, removed] = odd;

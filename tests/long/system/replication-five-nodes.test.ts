@@ -26,7 +26,7 @@ const untilPlaced = (holds: (nodes: readonly string[], map: ClusterMap) => boole
     return allShards(map).every((shard) => !isMoving(shard) && holds(homesOf(shard), map));
   });
 
-/** Ends with the number of rounds, or with what went wrong. */
+/** Resolves with the number of rounds, or with the error. */
 async function work(consistency: Consistency, goesOn: () => boolean): Promise<number | Error> {
   let round = 0;
   try {
@@ -72,7 +72,7 @@ t.test('shards get five replicas, one, and three, and no operation fails', async
   );
 });
 
-t.test('a node starts whose configuration has the founding number', async (t) => {
+t.test('a node configured with the initial replication factor starts', async (t) => {
   await cluster.output('cluster', 'set', 'replication=5');
   await untilPlaced(({ length }) => length === 5);
   await cluster.signal('n2', 'SIGTERM');

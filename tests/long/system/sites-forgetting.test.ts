@@ -1,6 +1,7 @@
 /**
- * Goal: a site that was away for longer than deletions take to be forgotten brings no old value back; and both forget them in the end.
- * Method: two real clusters that wait for seconds where others wait for minutes, and a link that is cut.
+ * Goal: a site that was away for longer than tombstones are kept resurrects no old value, and both sites eventually
+ * collect their tombstones.
+ * Method: two real clusters with delays of seconds instead of minutes, and a link that is cut.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
@@ -17,7 +18,7 @@ t.setTimeout(hangGuardMs);
 const keys = Array.from({ length: 20 }, (_, at) => `k${at}`);
 const nodes = 3;
 
-/** How many deletions the nodes have forgotten, all together. */
+/** The total number of tombstones that the nodes have collected. */
 async function forgottenBy(cluster: TestCluster, client: RingraftClient): Promise<number> {
   const all = await Promise.all(cluster.nodeIds.map((id) => client.metrics(id)));
   return all.reduce((sum, text) => sum + Number(/deletions_forgotten_total\S* (\d+)/.exec(text)?.[1] ?? Number.NaN), 0);
@@ -45,7 +46,7 @@ t.test('what was deleted while a site was away stays deleted', async (t) => {
 
   link.cut();
   for (const key of keys) await here.delete('s', key);
-  // Without the other site it would all be forgotten by then.
+  // Without the other site, all tombstones would be collected within this time.
   await sleep(30_000);
   t.equal(await left(), keys.length, 'the other site has not heard of it');
   t.equal(await forgottenBy(paris, here), 0, 'so it is said still');

@@ -1,6 +1,7 @@
 /**
- * Goal: the shards of a real cluster are split under load, and nobody who uses it notices: released and present clients, plain requests,
- * kvctl, a scan and a watch that began before, backups. Method: the load and the stored data of `tests/upgrade`, on nodes of this build.
+ * Goal: shard splits on a real cluster under load are invisible to released and current clients, plain requests, kvctl,
+ * running scans and watches, and backups.
+ * Method: the load and the stored data of `tests/upgrade`, on nodes of this build.
  */
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';

@@ -38,7 +38,7 @@ const cases: readonly (readonly [string, Partial<NodeStatus>, number, number])[]
   ['RingraftNoBackup', { lastBackup: null }, 25, 28],
 ];
 
-t.test('each alert that depends on time begins at its hour', { skip }, async (t) => {
+t.test('each time-based alert starts firing at its hour', { skip }, async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-alerts-'));
   t.teardown(() => rmSync(directory, { recursive: true }));
   const firing = 'count by (alertname) (ALERTS{alertstate="firing", alertname=~"NAME"})';

@@ -1,6 +1,6 @@
 /**
- * Goal: `kvctl up` after `kvctl down` brings back what was there, and a node starts where all are dead. Method: a real local cluster,
- * founded with options that its configuration file does not have.
+ * Goal: `kvctl up` after `kvctl down` restores the cluster, and a node can start when all are down.
+ * Method: a real local cluster, bootstrapped with options that are not in its configuration file.
  */
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -13,7 +13,7 @@ t.setTimeout(hangGuardMs);
 
 type Kvctl = (...args: string[]) => Promise<RunResult>;
 
-/** kvctl in a directory of its own, which has a configuration; what runs there is stopped afterwards. */
+/** Runs kvctl in a separate directory with a configuration, and stops the cluster there afterwards. */
 const inLocal = (work: (kvctl: Kvctl, directory: string) => Promise<void>): Promise<void> =>
   inDirectory('up-again', async (cwd) => {
     const nodes = ['n1', 'n2', 'n3'].map((id, at) => ({ id, zone: `z${at + 1}` }));

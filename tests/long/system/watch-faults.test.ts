@@ -1,7 +1,8 @@
 /**
- * Goal: a watch and a copy end up with exactly what the bucket has, tell nothing older than before, and `fresh()` misses no write, while nodes
- * are killed and held up under many writers.
- * Method: real nodes; keys that are written, removed and expire at random. What was told is compared with a scan in the end.
+ * Goal: while nodes are killed and paused under many writers, a watch and a local copy converge to the bucket and never
+ * go back in time, and `fresh()` misses no write.
+ * Method: real nodes, and keys that are written, removed and expire at random. The events are compared with a final
+ * scan.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
@@ -91,7 +92,7 @@ t.test(`nodes die and hang under writers (TEST_SEED=${seed})`, async (t) => {
   t.ok(truth.size > 50);
   t.same(sorted(Array.from(copy, ({ key, revision }) => [key, revision] as const)), sorted(truth));
   t.equal(copy.size, truth.size);
-  // Keys whose time is over are removed in no hurry, and then it is told.
+  // Expired keys are removed lazily, and only then is there an event.
   const left = () => [...told].filter(([, { type }]) => type === 'put');
   const known = () => sorted(left().map(([key, { revision }]) => [key, revision] as const));
   // Where that never happens, the assertion below shows the difference.

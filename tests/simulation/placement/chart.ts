@@ -1,4 +1,4 @@
-/** The figures as a picture: movement against the ideal, spread against size, planning time against size. */
+/** Charts of the results: movement against the ideal, spread against size, and planning time against size. */
 import * as echarts from 'echarts';
 import { replication, type StepName } from './sequence.js';
 import { type CaseResult, type Row, ratioOf } from './summary.js';
@@ -30,7 +30,10 @@ const timedSteps: readonly StepName[] = [
 
 const percent = (value: number): string => `${value >= 9.95 ? value.toFixed(0) : Number(value.toPrecision(2))} %`;
 
-/** For each number of zones of the largest clusters without hosts and regions: the part of all replicas that each step moved at most. */
+/**
+ * The maximum share of replicas that each step moved, by zone count, for the largest clusters without hosts and
+ * regions.
+ */
 function movementSeries(results: readonly CaseResult[], nodes: number): readonly Series[] {
   const largest = results.filter(
     ({ given }) => given.nodes === nodes && (given.perHost ?? given.regions) === undefined,
@@ -72,7 +75,7 @@ const lineOf = (
   lineStyle: { width: 2, type: dashed ? 'dashed' : 'solid' },
 });
 
-/** Loads of the fullest and the emptiest node: as founded, and the worst of all plans after. */
+/** The loads of the fullest and the emptiest node: at bootstrap, and the worst of all later plans. */
 function spreadSeries(rows: readonly Row[]): readonly Series[] {
   const sizes = [...new Set(rows.map(({ nodes }) => nodes))];
   const over = (isFounding: boolean, value: (own: readonly Row[]) => number): readonly number[] =>
@@ -139,7 +142,7 @@ const markAt = (values: readonly number[]): object => ({
 
 const count = (value: number): string => value.toLocaleString('en');
 
-/** An SVG document. */
+/** Returns an SVG document. */
 export function drawChart(results: readonly CaseResult[], rows: readonly Row[]): string {
   const nodes = Math.max(...rows.map((row) => row.nodes));
   const shards = Math.max(...rows.map((row) => row.shards));

@@ -1,12 +1,14 @@
-/** What holds of every plan, looked at from outside, and the figures that say how good one is. */
+/** Black-box invariants of placement plans, and metrics of their quality. */
 import type { NodeId, ShardId } from '../../../src/base/index.js';
 import type { PlacedShard, PlacementNode, PlacementPlan } from '../../../src/protocol/ring/index.js';
 
 export type Figures = {
   readonly moved: number;
-  /** Replicas that no plan can leave where they are: without a node, above a bound, or missing below one. */
+  /**
+   * The replicas that every plan must move: those without a node, above an upper bound, or missing below a lower bound.
+   */
   readonly ideal: number;
-  /** Loads against the fair ones. */
+  /** Loads relative to the fair load. */
   readonly highest: number;
   readonly lowest: number;
   readonly deviation: number;
@@ -22,7 +24,7 @@ const sumOf = (values: Iterable<number>): number => {
   return sum;
 };
 
-/** Of the shards, on these nodes; the nodes' fair loads come from a plan. */
+/** The spread of the shards over these nodes. The fair loads come from a plan. */
 export function spreadOf(shards: readonly PlacedShard[], fair: ReadonlyMap<NodeId, number>) {
   const load = new Map<NodeId, number>();
   for (const { replicas } of shards) for (const id of replicas) load.set(id, (load.get(id) ?? 0) + 1);
@@ -32,7 +34,7 @@ export function spreadOf(shards: readonly PlacedShard[], fair: ReadonlyMap<NodeI
   return { highest: Math.max(...ratios), lowest: Math.min(...ratios), deviation: Math.sqrt(variance) };
 }
 
-/** Shards on fewer hosts than there could be, in fewer regions, or in fewer zones of a region. Of three replicas at most. */
+/** The shards that span fewer hosts, regions, or zones of a region than they could. Assumes at most three replicas. */
 export function zoneViolationsOf(
   shards: readonly PlacedShard[],
   nodes: readonly PlacementNode[],
@@ -60,7 +62,7 @@ export function zoneViolationsOf(
   }).length;
 }
 
-/** The nodes that stay or come; those that leave have no share. */
+/** The nodes that stay or join. Leaving nodes have no share. */
 const staying = ({ replicasPerNode }: PlacementPlan) => replicasPerNode.filter(({ fair }) => fair > 0);
 
 export function figuresOf(plan: PlacementPlan, nodes: readonly PlacementNode[], replication: number): Figures {
@@ -76,7 +78,7 @@ export function figuresOf(plan: PlacementPlan, nodes: readonly PlacementNode[], 
   };
 }
 
-/** Each rule of placement that the plan breaks; the first few of each. */
+/** The plan's violations of the placement rules, the first few of each rule. */
 export function breachesOf(
   plan: PlacementPlan,
   current: readonly PlacedShard[],
@@ -96,7 +98,7 @@ export function breachesOf(
   return [...found, ...moveBreaches(plan, current)];
 }
 
-/** The moves lead from what there was to what is planned. */
+/** Checks that the moves turn the current placement into the planned one. */
 function moveBreaches(plan: PlacementPlan, current: readonly PlacedShard[]): readonly string[] {
   const reached = new Map(current.map(({ shardId, replicas }) => [shardId, new Set(replicas)]));
   const found: string[] = [];
@@ -113,9 +115,9 @@ function moveBreaches(plan: PlacementPlan, current: readonly PlacedShard[]): rea
 }
 
 export type LeaderFigures = {
-  /** Most leaders of a node less fewest. */
+  /** The maximum minus the minimum number of leaders on a node. */
   readonly range: number;
-  /** How far the node furthest from its part by weight is from it. */
+  /** The largest deviation of a node from its weighted share. */
   readonly furthest: number;
 };
 
@@ -128,7 +130,7 @@ export function leaderFigures(leaders: ReadonlyMap<ShardId, NodeId>, nodes: read
   return { range: Math.max(...counts) - Math.min(...counts), furthest: Math.max(...distances) };
 }
 
-/** Leaders are replicas of their shards, within one of even by weight. */
+/** Checks that leaders are replicas of their shards, and that each node is within one of its weighted share. */
 export function leaderBreaches(
   leaders: ReadonlyMap<ShardId, NodeId>,
   shards: readonly PlacedShard[],

@@ -1,4 +1,7 @@
-/** `npm run sim:placement`: clusters up to a size through their lives. Progress on standard error, figures on output. */
+/**
+ * `npm run sim:placement`: takes clusters up to a given size through their life cycle. Progress goes to standard error,
+ * results to standard output.
+ */
 import { writeFileSync } from 'node:fs';
 import { arch, cpus, platform } from 'node:os';
 import { setImmediate as turn } from 'node:timers/promises';
@@ -70,7 +73,7 @@ function parsed() {
   }
 }
 
-/** Undefined when the usage was asked for. */
+/** Returns undefined if the usage text was requested. */
 function optionsOf(values: ReturnType<typeof parsed>): Options | undefined {
   if (values.help) return undefined;
   const number = (name: 'nodes' | 'shards' | 'seed', least: number): number => {
@@ -88,7 +91,7 @@ function optionsOf(values: ReturnType<typeof parsed>): Options | undefined {
   };
 }
 
-/** Sizes up to the largest; a cluster has two hosts in each zone at least. */
+/** The cases for all sizes up to the largest. A cluster has at least two hosts in each zone. */
 function casesOf({ nodes, shards, seed }: Options): readonly Case[] {
   const sizes = new Map<number, number>();
   for (const part of ladder) {
@@ -102,7 +105,7 @@ function casesOf({ nodes, shards, seed }: Options): readonly Case[] {
   );
 }
 
-/** Runs the cases; between any two steps it can be interrupted. */
+/** Runs the cases. The run can be interrupted between any two steps. */
 async function runAll(cases: readonly Case[], isStopped: () => boolean): Promise<readonly CaseResult[]> {
   const weightOf = ({ shards }: Case): number => shards * stepCount;
   const total = cases.reduce((sum, each) => sum + weightOf(each), 0);
@@ -152,10 +155,10 @@ function shown(rows: readonly Row[]): string {
   return table(columns, list, colorsFor(process.stdout, process.env));
 }
 
-/** Whether all checks held. */
+/** Returns whether all checks passed. */
 async function run(options: Options): Promise<boolean> {
   let isStopping = false;
-  // The second one ends the process at once.
+  // A second signal ends the process at once.
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
     process.once(signal, () => {
       isStopping = true;

@@ -1,7 +1,7 @@
 /**
- * One cluster through its life, planned step by step, each plan from where the one before led: founded, a node joins,
- * one leaves, a whole zone leaves, weights change, nodes come and go at random, shards split. Where there are hosts and regions, one of each
- * leaves, and the region comes back. Every step is checked.
+ * The life cycle of one cluster, with each plan starting from the previous one: bootstrap, a node joins, a node leaves,
+ * a zone leaves, weights change, nodes join and leave at random, and shards split. With hosts and regions, one of each
+ * leaves, and the region returns. Every step is checked.
  */
 import { type NodeId, nodeId, type ShardId } from '../../../src/base/index.js';
 import {
@@ -29,9 +29,9 @@ export type Case = {
   readonly nodes: number;
   readonly shards: number;
   readonly zones: number;
-  /** Nodes of a machine; absent: each has its own. */
+  /** Nodes per host. Default: one. */
   readonly perHost?: number;
-  /** That the zones are in; absent: one. */
+  /** The number of regions that hold the zones. Default: one. */
   readonly regions?: number;
   readonly weights: 'equal' | 'mixed';
   readonly seed: number;
@@ -66,18 +66,18 @@ export type Step = Figures & {
 
 export const replication = 3;
 const randomSteps = 10;
-/** Steps of a case, at most. */
+/** The maximum number of steps of a case. */
 export const stepCount = 11 + randomSteps;
 const mixedWeights = [1, 2, 4];
 const changedPart = 0.1;
-/** More than the ideal that a node that joins or leaves may move. */
+/** The maximum ratio of actual to ideal movement when a node joins or leaves. */
 const maxMoved = 1.1;
-/** Shards times nodes up to which the oracle is asked. */
+/** The exact oracle runs up to this product of shards and nodes. */
 const maxCellsExact = 100_000;
-/** The second plans that some checks need are made up to so many shards. */
+/** The checks that need a second plan run up to this many shards. */
 const maxShardsReordered = 5000;
 
-/** Ids beyond those of a real cluster's shards, which end at 65,535: the planner does not mind. */
+/** Ids may exceed a real cluster's maximum of 65,535. The planner does not care. */
 const arcs = (count: number): readonly Omit<PlacedShard, 'replicas'>[] =>
   Array.from({ length: count }, (_, at) => ({
     shardId: (at + 1) as ShardId,
@@ -96,7 +96,7 @@ function randomFrom(seed: number): (below: number) => number {
   };
 }
 
-/** Processor time, of all threads: what else the machine does counts little. */
+/** Processor time of all threads, which other load on the machine hardly affects. */
 type Timed<T> = { readonly value: T; readonly ms: number };
 
 function timed<T>(work: () => T): Timed<T> {
@@ -118,7 +118,7 @@ class Life {
     this.shards = arcs(given.shards).map((arc) => ({ ...arc, replicas: [] }));
   }
 
-  /** Hosts are filled one after the other, and are in the zones in turn, as these are in the regions. */
+  /** Hosts are filled one after another. They are assigned to zones round-robin, and so are zones to regions. */
   private newNode(): PlacementNode {
     const at = this.made++;
     const weight = this.given.weights === 'equal' ? 1 : (mixedWeights[this.random(mixedWeights.length)] as number);
@@ -157,7 +157,7 @@ class Life {
     yield* this.losses();
   }
 
-  /** All shards of one node, which makes it the fullest, and some of the others. The new half lies where the old one does. */
+  /** Splits all shards of one node, which makes it the fullest, and some others. Both halves stay on the same nodes. */
   private split(): void {
     const hot = this.pick().id;
     let lastId = this.shards.reduce((last, { shardId }) => Math.max(last, shardId), 0);
@@ -190,7 +190,7 @@ class Life {
     return this.members.filter((one) => one !== node);
   }
 
-  /** The founding placement knows other bounds, without a lower one: its spread is only told. */
+  /** The bootstrap placement has different bounds and no lower one, so its spread is only reported. */
   private found(): Step {
     const placed = timed(() => place(this.shards, this.members, replication));
     this.shards = this.shards.map((arc, at) => ({ ...arc, replicas: placed.value.replicas[at] as readonly NodeId[] }));
@@ -251,8 +251,8 @@ class Life {
 }
 
 /**
- * One node more or less moves little more than the ideal; or else, where that can be found out, than it must. The oracle knows zones alone:
- * `domains.test.ts` has one for hosts and regions.
+ * Adding or removing a node must move little more than the ideal or, where the oracle can compute it, than the minimum.
+ * The oracle knows only zones; `domains.test.ts` has one for hosts and regions.
  */
 function needlessMoves(
   { moved, ideal }: Figures,
@@ -274,5 +274,5 @@ const preferring = (shard: PlacedShard, leader: NodeId): PlacedShard => {
   return { ...shard, replicas: [leader, ...shard.replicas.filter((id) => id !== leader)] };
 };
 
-/** Needs `initHash()` before. */
+/** Call `initHash()` first. */
 export const runCase = (given: Case): Generator<Step> => new Life(given).steps();

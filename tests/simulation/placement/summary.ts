@@ -1,4 +1,4 @@
-/** Many cases in few rows: for each size and step the worst of all zones and weights. */
+/** Summarizes the cases: for each size and step, the worst result over all zones and weights. */
 import { type Case, type Step, type StepName, stepNames } from './sequence.js';
 
 export type CaseResult = { readonly given: Case; readonly steps: readonly Step[] };
@@ -13,10 +13,10 @@ export type Row = {
   readonly deviation: number;
   readonly moved: number;
   readonly ideal: number;
-  /** The worst of one plan; null where nothing had to move. */
+  /** The worst ratio of any plan, or null if nothing had to move. */
   readonly ratio: number | null;
   readonly zoneViolations: number;
-  /** Where all nodes weigh the same. */
+  /** Only for steps in which all nodes have the same weight. */
   readonly leaderRange: number;
   readonly leaderFurthest: number;
   readonly planMs: number;
@@ -26,7 +26,7 @@ export type Row = {
 const worst = (values: readonly number[]): number => values.reduce((most, value) => Math.max(most, value), 0);
 const sum = (values: readonly number[]): number => values.reduce((all, value) => all + value, 0);
 
-/** A whole replica more than a broken ideal is no fault. */
+/** A fractional ideal is rounded up, since only whole replicas move. */
 export const ratioOf = ({ moved, ideal }: Pick<Step, 'moved' | 'ideal'>): number | null =>
   ideal === 0 ? null : moved / Math.ceil(ideal);
 
@@ -68,5 +68,5 @@ export function summarize(results: readonly CaseResult[]): readonly Row[] {
   });
 }
 
-/** From where weights change on, not all nodes weigh the same. */
+/** Weights differ from the reweighting step on. */
 const isReweighted = (name: StepName): boolean => stepNames.indexOf(name) >= stepNames.indexOf('weights change');

@@ -1,4 +1,6 @@
-/** What must hold once the faults and the load have ended. Each step runs as a client would, and has until the deadline. */
+/**
+ * The checks that run after the faults and the load have ended. Each step acts as a client would, within a deadline.
+ */
 import { type BucketId, isRingraftError, messageOf, systemBucketId } from '../../../src/base/index.js';
 import { orderBucket } from '../../../src/client/admin/index.js';
 import { lock } from '../../../src/client/locks/index.js';
@@ -38,7 +40,7 @@ export class AtRest {
     }
   }
 
-  /** Repeats the work after each error that a client may get. */
+  /** Retries the work after each error that a client may get. */
   async served(what: string, work: () => Promise<unknown>): Promise<void> {
     const { world } = this.run;
     let left: string | undefined = what;
@@ -75,7 +77,7 @@ export class AtRest {
     return this.until(() => this.sites.map(leftAt).find((left) => left !== undefined));
   }
 
-  /** No transaction is left half done. */
+  /** Waits until no transaction is half done. */
   untilTransactionsEnd(): Promise<void> {
     return this.until(() => {
       for (const { id, host, store } of this.sites.flatMap(({ cluster }) => cluster.members)) {
@@ -91,7 +93,7 @@ export class AtRest {
     return eras.all.filter(isUsedByWorkloads);
   }
 
-  /** Every program that lived through the run reads every bucket as it is. */
+  /** Checks that every surviving client process reads every bucket correctly. */
   async judgeReads(programs: readonly Program[]): Promise<void> {
     for (const program of programs) {
       const reads = new ReadLoad(this.run, program);
@@ -105,7 +107,7 @@ export class AtRest {
     }
   }
 
-  /** After all holders have stopped: in any bucket, of any site. */
+  /** Waits until no bucket of any site has leased keys. Call after all holders have stopped. */
   untilLeasedKeysGo(): Promise<void> {
     const findLeft = (): string | undefined => {
       for (const site of this.sites) {
@@ -120,12 +122,12 @@ export class AtRest {
     return this.until(findLeft, 10 * leaseTtlMs, 'lease');
   }
 
-  /** Replicas hold the same bytes, and their tables agree with them. */
+  /** Checks that replicas hold the same bytes, and that their in-memory tables match. */
   async judgeStates(): Promise<void> {
     const { world } = this.run;
     const positions = (): string =>
       this.sites.map(({ cluster }) => cluster.map.shards.map(({ id }) => cluster.checks.committedIndex(id))).join();
-    // Keys go on expiring, and each replica's engine shows an entry a little later.
+    // Keys keep expiring, and each replica's engine shows an entry a little later.
     for (let before = ''; before !== positions(); ) {
       await this.untilClustersRest();
       before = positions();
@@ -157,7 +159,10 @@ export class AtRest {
     }
   }
 
-  /** After everything is deleted, each bucket takes a write and a lock from each program. Nothing is purged: history has to give way. */
+  /**
+   * Checks that each emptied bucket accepts a write and a lock from each client process. Nothing is purged, so history
+   * must yield its space.
+   */
   async judgeEmptied(programs: readonly Program[]): Promise<void> {
     for (const program of programs) {
       const { site, keys } = program;
@@ -184,7 +189,7 @@ export class AtRest {
     }
   }
 
-  /** After all buckets are removed, no engine has keys, index entries or leases. */
+  /** Checks that no engine has keys, index entries or leases after all buckets are removed. */
   async judgeRemoved(): Promise<void> {
     for (const site of this.sites) {
       for (const { bucket } of site.eras.all.toReversed()) {

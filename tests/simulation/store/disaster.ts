@@ -1,10 +1,11 @@
 /**
- * Machines are lost for good, and the operator recovers the cluster by force: under the faults of the run, interrupted and again.
+ * Disaster recovery: machines are lost permanently, and the operator forces a recovery under the run's faults, with
+ * interruptions and retries.
  *
  * 1. Every committed entry that a survivor had stays committed (`recovery-truth.ts`).
- * 2. No revision of the lost history is given again (`recorder.ts`).
- * 3. No lock is granted before the operator says so (`lease-load.ts`).
- * 4. Lost nodes that come back with their disks never serve.
+ * 2. No revision of the lost history is reused (`recorder.ts`).
+ * 3. No lock is granted before the operator allows it (`lease-load.ts`).
+ * 4. Lost nodes that return with their disks never serve.
  */
 import { type NodeId, pause, RingraftError } from '../../../src/base/index.js';
 import { order } from '../../../src/client/admin/index.js';
@@ -36,7 +37,7 @@ export class Disaster {
     while (!isSo()) await this.sleep(50);
   }
 
-  /** Returns false if the cluster is in no state for it. */
+  /** Returns false if the cluster's state does not allow a disaster now. */
   async strike(): Promise<boolean> {
     const { site, run } = this;
     const { cluster, world } = site;
@@ -47,7 +48,7 @@ export class Disaster {
     const count = Math.min(members.length - 1, world.between(2, 3));
     this.beginChanges();
     await this.sleep(world.between(0, 60));
-    // Some lag first, so that the survivors differ and lack what was acknowledged.
+    // Some survivors lag first, so that they differ and lack acknowledged writes.
     for (const { node } of members.slice(count)) {
       if (world.chance(0.5)) continue;
       for (const { node: other } of members.slice(0, count))
@@ -61,7 +62,7 @@ export class Disaster {
     // A node that is joining may be in a map that is lost.
     for (const node of cluster.nodes.filter((one) => members.every(({ node }) => node !== one)))
       cluster.kill(node, true);
-    // One that was decommissioned meanwhile is no survivor.
+    // A node that was decommissioned meanwhile is not a survivor.
     for (const { node } of members) if (!cluster.members.includes(node)) cluster.kill(node, true);
     site.network.mendAll();
     const lost = cluster.nodes.filter((node) => cluster.dead.has(node));
@@ -85,7 +86,7 @@ export class Disaster {
     return true;
   }
 
-  /** So that the loss meets splits and moves that are under way. */
+  /** Starts splits and moves, so that they are in flight at the loss. */
   private beginChanges(): void {
     const { run, site } = this;
     const { cluster, world } = site;
@@ -98,7 +99,7 @@ export class Disaster {
     }
   }
 
-  /** As `kvctl shard rebuild` does, so that the loss meets replicas that have a state and no log. */
+  /** Discards replicas as `kvctl shard rebuild` does, so that some have a state and no log at the loss. */
   private giveUpReplicas(node: SimNode): void {
     const { cluster, world } = this.site;
     cluster.truth.olderDisks.add(node.id);
@@ -191,7 +192,7 @@ export class Disaster {
     });
   }
 
-  /** After the faults: nodes that cannot reach a survivor cannot know. */
+  /** Runs after the faults, because a node that cannot reach a survivor cannot learn of the recovery. */
   private async returnWithDisks(lost: readonly SimNode[]): Promise<void> {
     const { site } = this;
     const { cluster } = site;

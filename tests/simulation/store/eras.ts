@@ -1,6 +1,7 @@
 /**
- * Which bucket has a name. An era ends when the bucket is removed or replaced, or its timeline is. Nodes hear of a removal one by one, so the
- * next era is settled only when no shard serves the old bucket. Judges hold an operation against the truth if it ran within one settled era.
+ * Tracks which bucket a name refers to. An era ends when the bucket is removed or replaced, or its timeline is. Nodes
+ * learn of a removal one by one, so the next era is settled only when no shard serves the old bucket. An operation is
+ * checked against the oracle only if it ran within one settled era.
  */
 import { type ClusterMap, type MapBucket, removedBucketsOf } from '../../../src/protocol/wire/index.js';
 import type { SimCluster } from '../sim-cluster.js';
@@ -9,10 +10,10 @@ import type { BucketTruth, Timeline } from './truth.js';
 export type Era = {
   readonly timeline: Timeline;
   readonly truth: BucketTruth;
-  /** Of the first map in which the bucket has the name. */
+  /** The epoch of the first map in which the bucket has the name. */
   readonly epoch: number;
   bucket: MapBucket;
-  /** World time; Infinity: not yet. */
+  /** The world time at which the era settled, or Infinity. */
   settledMs: number;
 };
 

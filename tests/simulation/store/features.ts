@@ -1,7 +1,7 @@
-/** The features that a seed of the whole store switches on, and the table of how often each pair of them met. */
+/** The features that a seed of the whole-store simulation enables, and the table of how often each pair interacted. */
 import type { World } from '../world.js';
 
-/** These meet only where they took effect in the same bucket, or in its copies and mirrors. */
+/** These features interact only if they took effect in the same bucket, or in its copies and mirrors. */
 const bucketFeatures = [
   'ttl',
   'history',
@@ -23,7 +23,7 @@ const bucketFeatures = [
   'mirror',
   'promotion',
 ] as const;
-/** These meet everything that took effect in the same run. */
+/** These features interact with every feature that took effect in the same run. */
 const clusterFeatures = [
   'leaderless',
   'value-files',
@@ -80,7 +80,7 @@ export class Effects {
   }
 }
 
-/** In how many runs each pair met. */
+/** Counts the runs in which each pair interacted. */
 export class PairTable {
   private readonly runs = new Map<string, number>();
 
@@ -97,7 +97,7 @@ export class PairTable {
     return Object.entries(this.counts).flatMap(([pair, runs]) => (runs === 0 ? [pair] : []));
   }
 
-  /** A triangle whose columns are numbered as its rows are. */
+  /** A triangular table whose columns are numbered like its rows. */
   get text(): string {
     const width = 1 + Math.max(2, ...[...this.runs.values()].map((runs) => String(runs).length));
     const cell = (value: number): string => String(value).padStart(width);

@@ -3,12 +3,12 @@ import type { Program } from './program.js';
 
 export const hotKey = (program: Program): string => `${program.pick(['hot', 'hot', 'kept'])}-${program.between(1, 3)}`;
 
-/** Many, and seldom written: they fill a quota, and expire by the bucket's TTL. */
+/** Cold keys are many and seldom written. They fill a quota, and expire by the bucket's TTL. */
 export const coldKey = (program: Program): string => `kept-${program.between(4, 40)}`;
 
 export const isDeletable = (key: string): boolean => /^(hot|member)-/.test(key);
 
-/** They compete for a few unique values. */
+/** These keys compete for a few unique values. */
 export const memberKeys = ['member-1', 'member-2', 'member-3', 'member-4'];
 
 export function pairKeys(program: Program): readonly [string, string] {

@@ -1,12 +1,12 @@
 /**
- * Locks, and keys on leases, in the shared buckets:
+ * Workload and checker for locks and leased keys in the shared buckets:
  *
- * 1. At most one client is sure of a lock, unless the operator took a holder's key away: by deleting it, or by removing its
- *    bucket or losing its cluster. A restore over the bucket is no excuse.
- * 2. Such a holder is told within its TTL.
- * 3. Fencing numbers rise within a timeline.
+ * 1. At most one client believes that it holds a lock, unless the operator took a holder's key away by deleting it,
+ *    removing its bucket or losing its cluster. A restore over the bucket is no exception.
+ * 2. Such a holder is notified within its TTL.
+ * 3. Fencing tokens increase within a timeline.
  *
- * `recorder.ts` checks that no key goes while its lease is alive, and `at-rest.ts` that none outlives its lease.
+ * `recorder.ts` checks that no key is removed while its lease is alive, and `at-rest.ts` that none outlives its lease.
  */
 import { setMaxListeners } from 'node:events';
 import { pause } from '../../../src/base/index.js';
@@ -20,9 +20,9 @@ import type { Run } from './run.js';
 import type { Timeline } from './truth.js';
 
 export const leaseTtlMs = 2000;
-/** The simulation looks at holders this often. */
+/** The interval at which holders are checked. */
 export const lookEveryMs = 50;
-/** Node clocks drift by up to a tenth, and locks are promised for a hundredth. */
+/** Node clocks drift by up to 10 %, but locks are guaranteed only for 1 %. */
 const driftMs = leaseTtlMs / 10;
 
 type Holder = {
@@ -30,7 +30,7 @@ type Holder = {
   readonly call: Call;
   readonly held: Held;
   readonly key: string;
-  /** The bucket in which it took its place. undefined: that is gone. */
+  /** The era of the bucket in which the holder queued, or undefined if that bucket is gone. */
   readonly era: Era | undefined;
   /** When its key was last seen in a bucket that clients can reach. */
   presentMs: number;
@@ -43,7 +43,7 @@ export const lockPartsFor = ({ keys, watcher, clock, random }: Program, bucket: 
 });
 
 export class LeaseLoad {
-  /** Holders let go, and waiters give up. */
+  /** Makes holders release and waiters give up. */
   private readonly ending = new AbortController();
   private holders: Holder[] = [];
   private readonly fencing = new Map<Timeline, Map<string, number>>();
@@ -58,7 +58,9 @@ export class LeaseLoad {
     this.ending.abort();
   }
 
-  /** For longer than a bucket's TTL. After the load it is kept until the end, so that the judges at rest meet leases. */
+  /**
+   * Holds for longer than a bucket's TTL. After the load it holds until the end, so that the final checks see leases.
+   */
   private async keep({ clock }: Program, forMs: number, isHeld: () => boolean): Promise<void> {
     const untilMs = clock.nowMs() + forMs;
     while ((clock.nowMs() < untilMs || !this.run.isLoaded) && !this.ending.signal.aborted && isHeld())
@@ -84,7 +86,7 @@ export class LeaseLoad {
     return !program.life.isDead && held.isHeld;
   }
 
-  /** Whether both could be sure without a fault of the product. */
+  /** Whether both may believe that they hold the lock without a bug in the product. */
   private mayOverlap(holder: Holder, rival: Holder): boolean {
     const { site } = holder.call;
     if ([holder, rival].some(({ key }) => site.deletedKeys.has(key))) return true;
@@ -100,7 +102,7 @@ export class LeaseLoad {
     const { call, held, program, era } = holder;
     const { site, bucket } = call;
     site.trace(program.name, 'holds the lock', { bucket, key: holder.key, fencing: held.fencing });
-    // A response of before the recovery may arrive late, but not later than the lease lasts.
+    // A response from before the recovery may arrive late, but within the lease's TTL.
     if (this.run.world.nowMs > site.locksHeldSinceMs + leaseTtlMs || call.fromMs > site.locksHeldSinceMs)
       throw new Violation('lock', `${program.name} got the lock in ${bucket} before the operator released the locks`);
     const rivals = this.holders.filter((other) => other.call.site === site && other.call.bucket === bucket);
@@ -120,7 +122,10 @@ export class LeaseLoad {
     this.fencing.set(era.timeline, numbers.set(bucket, held.fencing));
   }
 
-  /** A holder hears at once that its bucket is gone, so some are paused at that moment: only then can a rival come too early. */
+  /**
+   * A holder learns at once that its bucket is gone, so some are paused at that moment. Only then can a rival acquire
+   * the lock too early.
+   */
   pauseHoldersOfLostBuckets(): void {
     const { world } = this.run;
     for (const holder of this.holders) {
@@ -149,7 +154,7 @@ export class LeaseLoad {
     }
   }
 
-  /** A program says where it is, for as long as it lives. */
+  /** Keeps a leased presence key while the client process lives. */
   async keepSession(program: Program, bucket: string): Promise<void> {
     const tag = `{worker-${++this.sessions}}`;
     const lease = await KeptLease.grant(lockPartsFor(program, bucket), `${tag}/lease`, leaseTtlMs);

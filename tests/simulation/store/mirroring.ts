@@ -1,9 +1,10 @@
 /**
- * A mirror of bucket `a` in the second cluster, what its operator does, and its judges:
+ * A mirror of bucket `a` in the second cluster, its operator's actions, and its checks:
  *
  * 1. A mirror holds only values that its source had.
- * 2. When it says that it has everything up to a moment, it has.
- * 3. It never gives up the last copy of a value: one that its source lost in a rollback or with its cluster. Only `resync` allows that.
+ * 2. When it reports that it is complete up to a time, it is.
+ * 3. It never discards the last copy of a value that its source lost in a rollback or with its cluster. Only `resync`
+ *    allows that.
  */
 import { RingraftError } from '../../../src/base/index.js';
 import { askBucket } from '../../../src/client/admin/index.js';
@@ -30,20 +31,20 @@ import { orderTimeoutMs, type Site } from './site.js';
 import { type BucketTruth, describe, isLeased, type Timeline, type Version } from './truth.js';
 
 const name = 'a';
-/** A mirror asks its source every two seconds. */
+/** A mirror polls its source every two seconds. */
 const settleMs = 4000;
 
 export class Mirroring {
   status: MirrorStatus | undefined;
-  /** World time up to which the mirror was last found whole. */
+  /** The world time up to which the mirror was last found complete. */
   wholeMs = 0;
-  /** The operator allowed it to start over, and it has not been whole since this time. */
+  /** When the operator allowed a resync after which the mirror has not been complete yet. */
   private resyncedMs = Number.NEGATIVE_INFINITY;
   private hasPromotionBegun = false;
   private reportedMs = 0;
   /** World time of its last change as a mirror. */
   private followedMs = 0;
-  /** Its source may have diverged while it was unprotected. */
+  /** Whether the source may have diverged while the mirror was unprotected. */
   private mayBeWrong = false;
 
   constructor(
@@ -54,7 +55,7 @@ export class Mirroring {
     site.onChange = (bucket, key, version) => this.onChange(bucket, key, version);
   }
 
-  /** undefined: there is no mirror, or it was promoted. */
+  /** The mirror's era, or undefined if there is no mirror or it was promoted. */
   get following(): Era | undefined {
     const era = this.site.eras.of(name);
     return era?.bucket.mirror === undefined ? undefined : era;
@@ -80,7 +81,7 @@ export class Mirroring {
     this.hasPromotionBegun = true;
     const call = new Call(source, name, 'a promotion');
     const settingsBefore = call.era?.truth.settings.length ?? 0;
-    // A mirror of the last release cannot tell leased keys from others, except those of locks.
+    // A mirror of the last release cannot recognize leased keys, except those of locks.
     site.keepsLeasedKeys ||= !this.isProtected;
     const { isWhole, rules } = await this.order((parts, bucket) => promoteMirror(parts, bucket, { isForced }));
     if (run.isLoaded) run.effects.note('promotion', name);
@@ -105,25 +106,28 @@ export class Mirroring {
     return true;
   }
 
-  /** The mirror catches up, or says that its source has diverged and catches up after `resync`. */
+  /** Checks that the mirror catches up, or reports a diverged source and catches up after `resync`. */
   async judgeAtRest(atRest: AtRest): Promise<void> {
     if (this.following === undefined) return;
     const { nowMs } = this.run.world;
     const unless = (isDone: boolean): string | undefined =>
       isDone ? undefined : `the mirror says ${JSON.stringify(this.status)}`;
-    // An interrupted promotion has ended it.
+    // An interrupted promotion has stopped the mirror.
     if (this.hasPromotionBegun) return;
     await atRest.until(() => unless(this.wholeMs > nowMs || this.status?.isDiverged === true), 30_000);
     await atRest.served('the mirror is resynchronised', () => this.resync());
     await atRest.until(() => unless(this.wholeMs > nowMs), 30_000);
   }
 
-  /** A mirror reports its state for ever, which keeps the cluster from resting. */
+  /** A mirror reports its state forever, which keeps the cluster from settling. */
   async end(atRest: AtRest): Promise<void> {
     await atRest.served('the mirror is promoted', () => this.promote(true));
   }
 
-  /** Whether it has been whole since both clusters were upgraded. Tokens of the last release name no history. */
+  /**
+   * Whether the mirror has been complete since both clusters were upgraded. Tokens of the last release identify no
+   * history.
+   */
   private get isProtected(): boolean {
     return !this.source.wasUpgraded || this.wholeMs > Math.max(this.source.upgradedMs, this.site.upgradedMs) + settleMs;
   }
@@ -188,7 +192,10 @@ function rulesOf({ ttlMs, history, maxBytes, evict, indexes = [] }: MapBucket): 
   return JSON.stringify({ ttlMs, history, maxBytes, evict, indexes: indexes.map(({ name }) => name) });
 }
 
-/** Whether the key went on from one value to the other in some timeline, or the operator removed its bucket, even after a rollback. */
+/**
+ * Whether the key changed from one value to the other in some timeline, or the operator removed its bucket, even after
+ * a rollback.
+ */
 function wasFollowedBy(timelines: readonly Timeline[], key: string, old: string, next: string | undefined): boolean {
   const all = timelines.flatMap(({ buckets }) => [...buckets.values()]);
   const named = all.filter(({ settings }) => settings.at(-1)?.name === name);

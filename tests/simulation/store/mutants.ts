@@ -1,4 +1,7 @@
-/** Known bugs that show only where features meet, so that only the simulation of the whole store finds them; see `../mutants.ts`. */
+/**
+ * Mutants that show only where features interact, so that only the whole-store simulation finds them; see
+ * `../mutants.ts`.
+ */
 
 import { KeptLease } from '../../../src/client/locks/index.js';
 import { LedBucket } from '../../../src/node/multiraft/quotas/led-bucket.js';
@@ -8,13 +11,13 @@ import { lineageMutants } from '../lineage-mutants.js';
 import { mirrorMutants } from '../mirror-mutants.js';
 import { recoveryMutants } from '../recovery-mutants.js';
 
-/** A holder renews its lease, and never looks at its key. */
+/** A lock holder renews its lease but never checks its key. */
 function holderIgnoresItsKey(): void {
   Reflect.set(KeptLease.prototype, 'confirmKeys', async () => {});
   KeptLease.prototype.checkOnChange = () => {};
 }
 
-/** The versions of removed keys never give way in a full bucket. */
+/** A full bucket never drops the versions of removed keys. */
 function historyFillsQuota(): void {
   LedBucket.prototype.dropsVersionsFor = () => false;
 }

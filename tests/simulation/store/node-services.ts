@@ -1,4 +1,7 @@
-/** What a node runs beside its shards, as `serve.ts` puts it together: its own client, watches, the public API and mirrors. */
+/**
+ * The services that a node runs beside its shards, assembled as in `serve.ts`: its own client, watches, the NATS API
+ * and mirrors.
+ */
 import type { Random } from '../../../src/base/index.js';
 import { connectRequests, findCluster, Watcher } from '../../../src/client/api/index.js';
 import { connectClient } from '../../../src/client/direct/index.js';

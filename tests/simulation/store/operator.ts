@@ -37,7 +37,7 @@ export class Operator {
   private line = Promise.resolve();
   private waiting = 0;
   private readonly storage = new MemoryStorage(Number.POSITIVE_INFINITY);
-  /** The newest backup, by bucket; undefined: it is not known of which time that is. */
+  /** The newest backup of each bucket, or undefined if its time is unknown. */
   private backedUp: ReadonlyMap<string, Backup> | undefined;
   private rollBack: (() => boolean) | undefined;
 
@@ -71,7 +71,7 @@ export class Operator {
         site.trace('admin', `end of ${kind}`);
       } catch (error) {
         site.trace('admin', `${kind} failed`, { error: messageOf(error) });
-        // A backup gives up where a damaged replica is the only one, or after three beginnings.
+        // A backup fails if the only replica is damaged, or after three attempts.
         const mayBeDamaged = kind === 'backup' && site.injections.some(({ injected }) => injected.has('damaged-value'));
         if (isRingraftError(error, 'CORRUPT') && !mayBeDamaged) throw error;
         expected(error);
@@ -133,7 +133,7 @@ export class Operator {
     };
   }
 
-  /** Creates the buckets that are missing, and tries until it has. */
+  /** Creates the missing buckets, and retries until that succeeds. */
   setUp(): void {
     this.enqueue(() => this.createMissing());
   }
@@ -202,7 +202,7 @@ export class Operator {
   private async backUp(): Promise<boolean> {
     const { site, storage: store } = this;
     const calls = new Map(mainBuckets.map((name) => [name, new Call(site, name, 'a backup')]));
-    // A backup that fails may be finished by the next one, with its older moment.
+    // The next backup may finish a failed one, at that one's older point in time.
     const isUnfinished = (await store.list('')).length > 0 && this.backedUp === undefined;
     this.backedUp = undefined;
     const options = { store, cluster: clusterName, random: site.world.fork(), onProgress: () => {} };
@@ -237,7 +237,10 @@ export class Operator {
     return true;
   }
 
-  /** Into a copy of its own: these are new writes of old values, which the judges of clients' writes would count twice. */
+  /**
+   * Restores into a separate copy, because these are new writes of old values, which the write checker would count
+   * twice.
+   */
   private async restoreKeys(bucket: string): Promise<boolean> {
     const { site, run } = this;
     const as = `${bucket}-keys`;

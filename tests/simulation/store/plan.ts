@@ -60,7 +60,7 @@ function drawTroubles(run: Run, untilMs: number, allowed: readonly FaultKind[]):
     ...some('move', ['join'], 1).map((join) => ({ ...join, atMs: Math.floor(join.atMs / 2) })),
     ...some('split', splitKinds, 2),
     ...some('replication', ['set-replication'], 2),
-    // Above 0.2 no update holds the feature level.
+    // With a strength above 0.2, an upgrade does not hold the feature level.
     ...updates.map((update) => ({
       ...update,
       atMs: Math.floor(update.atMs / 3),

@@ -1,4 +1,7 @@
-/** A client process: it talks to the shards' leaders as an administrator does, or to the public subjects as an application does. */
+/**
+ * A client process. It uses either the direct client, as an administrator does, or the NATS API, as an application
+ * does.
+ */
 import { type Clock, isRingraftError, pause, type Random, randomBetween } from '../../../src/base/index.js';
 import { connectRequests, Watcher } from '../../../src/client/api/index.js';
 import { connectClient, type KeyClient } from '../../../src/client/direct/index.js';
@@ -56,7 +59,7 @@ export class Program {
     return choices[this.between(0, choices.length - 1)] as T;
   }
 
-  /** Runs a step again and again, with a pause of up to `thinkMs` before each. Resolves when `goesOn` is false. */
+  /** Repeats a step, with a pause of up to `thinkMs` before each. Resolves when `goesOn` is false. */
   async repeat(goesOn: () => boolean, thinkMs: number, step: () => Promise<void>): Promise<void> {
     try {
       while (goesOn()) {

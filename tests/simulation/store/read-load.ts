@@ -1,4 +1,4 @@
-/** Reads of every kind in the shared buckets, each held against the truth. */
+/** Reads of every kind in the shared buckets, each checked against the oracle. */
 import type { BucketId } from '../../../src/base/index.js';
 import { wallStartMs } from '../life.js';
 import { hotKey, memberKeys, pairKeys } from './keys.js';
@@ -7,7 +7,10 @@ import { Call, listed, mayHaveExpired, wrongListing, wrongValue } from './reads.
 import { fieldOf, type Run } from './run.js';
 import { type BucketTruth, describe, shown } from './truth.js';
 
-/** The values that a write of the lost history gave up. Another key may have taken such a value in a write that survived. */
+/**
+ * The unique values that writes of the lost history released. A surviving write may have given such a value to another
+ * key.
+ */
 function emailsGivenUp(lost: BucketTruth, kept: BucketTruth): readonly unknown[] {
   return memberKeys.flatMap((key) =>
     lost
@@ -71,7 +74,7 @@ export class ReadLoad {
       if (revisions.some((revision, at) => revision < (revisions[at - 1] ?? 0)))
         return `${key} has versions ${revisions}`;
       const known = truth.versionsOf(key);
-      // Older ones came from a backup.
+      // Older versions came from a backup.
       const puts = versions.filter(({ op, revision }) => op === 'put' && revision >= (known[0]?.revision ?? 0));
       const wrong = puts.find(
         ({ revision, value }) => !known.some((one) => one.revision === revision && one.value === value.toString()),
@@ -83,7 +86,7 @@ export class ReadLoad {
     });
   }
 
-  /** Both keys of a pair are written by one transaction, always. */
+  /** Both keys of a pair are always written by one transaction. */
   private async pair(call: Call): Promise<void> {
     const found = await this.program.keys.getTogether(call.bucket, pairKeys(this.program));
     const [one, other] = found.map((entry) => fieldOf(entry?.value.toString(), 'pair'));

@@ -1,4 +1,4 @@
-/** Holds reads against the truth: a key must show a version that it had between the request and the response. */
+/** Checks reads against the oracle: a key must show a version that it had between the request and the response. */
 
 import { Violation } from '../checks.js';
 import type { Era } from './eras.js';
@@ -13,7 +13,10 @@ export type Selection = (key: string, value: string) => boolean;
 
 export type Moment = { readonly site: Site; readonly truth: BucketTruth; readonly fromMs: number };
 
-/** Why the key cannot have shown this at any time since the moment. `selects`: which versions the reader would be shown. */
+/**
+ * Explains why the key cannot have had this value at any time since the moment. `selects` filters the versions that the
+ * reader would see.
+ */
 export function wrongValue(
   { site, truth, fromMs }: Moment,
   key: string,
@@ -29,7 +32,7 @@ export function wrongValue(
   return `${key} shows ${shown(found)}, but since ${fromMs.toFixed(1)} ms it had ${versions.map(describe).join(', ')}`;
 }
 
-/** The same for a listing, which must also lack no key. */
+/** Like `wrongValue`, for a listing, which must also be complete. */
 export function wrongListing(
   moment: Moment,
   found: ReadonlyMap<string, string>,
@@ -56,12 +59,12 @@ export class Call {
     this.began = site.eras.settled(bucket);
   }
 
-  /** undefined: the name has not stood for one bucket all the time. */
+  /** Undefined if the name did not refer to one bucket throughout the call. */
   get era(): Era | undefined {
     return this.site.eras.isCurrent(this.began) ? this.began : undefined;
   }
 
-  /** Throws what `findWrong` returns, if the call can be judged. */
+  /** Throws what `findWrong` returns, if the call can be checked. */
   judge(check: string, findWrong: (moment: Moment) => string | undefined): void {
     const { era, site, fromMs } = this;
     const wrong = era && findWrong({ site, truth: era.truth, fromMs });

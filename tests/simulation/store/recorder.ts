@@ -1,5 +1,5 @@
 /**
- * Feeds the truth from a node's state machine, and judges why keys are removed:
+ * Feeds the oracle from a node's state machine, and checks why keys are removed:
  *
  * 1. A key on a live lease is removed only by the operator, and has no TTL.
  * 2. Any other key expires only when its TTL is over, and is deleted only by a client, by eviction or by a mirror.
@@ -57,13 +57,13 @@ function judgeRevision(site: Site, shard: ShardState, { bucketId, key }: Named, 
 }
 
 export function recordChanges(site: Site, store: StateMachine, node: SimNode): void {
-  /** A survivor applies what it had begun to until it restarts. */
+  /** A survivor keeps applying entries of the old generation until it restarts. */
   const isOfEndedGeneration = (): boolean =>
     node.host !== undefined && generationOf(node.host.maps.current) < generationOf(site.cluster.map);
   const writer = Reflect.get(store, 'writer') as KeyWriter;
   const { put, restore, noteGone } = writer;
   const { world } = site;
-  /** The state machine must not see the judges' exceptions. */
+  /** The state machine must not see the checkers' exceptions. */
   const record = (
     shard: ShardState,
     { bucketId, key }: Named,

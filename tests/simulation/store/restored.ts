@@ -1,4 +1,4 @@
-/** A restored bucket has each key as it was while the backup was taken, and both halves of a transaction or neither. */
+/** Checks a restored bucket: each key has a value from the time of the backup, and transactions are atomic. */
 import { Violation } from '../checks.js';
 import type { Era } from './eras.js';
 import { type Moment, mayHaveExpired } from './reads.js';

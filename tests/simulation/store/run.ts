@@ -1,4 +1,4 @@
-/** What the parts of one run of the whole store share. */
+/** The state that the parts of one whole-store run share. */
 import type { World } from '../world.js';
 import type { Era } from './eras.js';
 import type { Effects, Feature } from './features.js';
@@ -6,13 +6,13 @@ import type { Site } from './site.js';
 
 /** Buckets with leaders, which all workloads use. A restore beside one of them makes `a-copy`. */
 export const mainBuckets = ['a', 'b'] as const;
-/** Leaderless; each key is a set. */
+/** A leaderless bucket in which each key is a set. */
 export const setBucket = 'tags';
 
 export const isUsedByWorkloads = ({ bucket }: Era): boolean => /^[ab](-copy)?$/.test(bucket.name);
 
 export class Run {
-  /** False once the workloads are to begin nothing new. */
+  /** False once the workloads must start no new operation. */
   isLoaded = true;
   readonly counts = { ok: 0, refused: 0, failed: 0, unknown: 0 };
   /** World time at which each value was made, right before a client sent it. */
@@ -30,13 +30,13 @@ export class Run {
     return this.features.has(feature);
   }
 
-  /** The names that clients of a site use: also those of buckets that are gone for a moment. */
+  /** The bucket names that a site's clients use, including buckets that are briefly gone. */
   bucketsAt(site: Site): readonly string[] {
     const known = site.eras.all.filter(isUsedByWorkloads).map(({ bucket }) => bucket.name);
     return [...new Set([...(site.source === undefined ? mainBuckets : ['a']), ...known])];
   }
 
-  /** JSON that no other write has. `group` is for the plain index. */
+  /** A unique JSON value. Its `group` field is for the non-unique index. */
   newValue(fields: Readonly<Record<string, unknown>> = {}): string {
     const { world } = this;
     const pad = 'x'.repeat(world.chance(0.05) ? 1200 : world.between(0, 60));

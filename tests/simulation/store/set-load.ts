@@ -1,6 +1,6 @@
 /**
- * A leaderless bucket of sets beside the others. A member whose addition met its quorum stays, none comes that no client added, and the
- * members of one edit come together or not at all.
+ * Workload and checker for a leaderless bucket of sets. A member whose addition met its quorum stays, no member appears
+ * that no client added, and the members of one edit appear atomically.
  */
 import type { Program } from './program.js';
 import { Call } from './reads.js';
@@ -10,7 +10,7 @@ const keys = ['tags-1', 'tags-2', 'tags-3'];
 
 export class SetLoad {
   readonly counts = { writes: 0, reads: 0 };
-  /** Each member, with all those of its write. */
+  /** Maps each member to all members of its write. */
   private readonly tried = new Map<string, readonly string[]>();
   private readonly added: { readonly call: Call; readonly key: string; readonly member: string }[] = [];
 

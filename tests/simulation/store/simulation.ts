@@ -1,6 +1,6 @@
 /**
- * One run of the whole store from one seed. The seed draws which features are on, the settings of the buckets, what the operator does and what
- * fails. All workloads use the same buckets, and their clients live through everything (docs/testing.md).
+ * One seeded run of the whole store. The seed draws the enabled features, the bucket settings, the operator's actions
+ * and the faults. All workloads use the same buckets, and their clients outlive every fault (docs/testing.md).
  */
 import crypto from 'node:crypto';
 import { syncBuiltinESMExports } from 'node:module';
@@ -107,7 +107,7 @@ class StoreSimulation {
       upkeep: run.rememberedMs === defaultSessionLimits.idleMs ? {} : smallUpkeep,
     };
     const oldLevel = run.has('upgrade') ? releasedLevel : undefined;
-    // Leaderless copies have no log that says when a lost one is whole again.
+    // Leaderless replicas have no log that shows when a lost one is complete again.
     const maxLosses = run.has('leaderless') ? 1 : machines;
     return new Site({
       world,
@@ -121,7 +121,7 @@ class StoreSimulation {
     });
   }
 
-  /** The judges that run all the time. */
+  /** Starts the checks that run continuously. */
   private watchNodes(): void {
     const { world, sites } = this;
     const observe = (process: string | undefined): void => {
@@ -170,13 +170,13 @@ class StoreSimulation {
     this.trace('fault', 'all faults end');
     for (const site of sites) site.endFaults();
     await atRest.until(() => {
-      // Some were being stopped when the faults ended.
+      // Some nodes were stopping when the faults ended.
       for (const node of sites.flatMap(({ cluster }) => cluster.nodes)) node.start();
       return operator.isIdle ? undefined : 'the operator finishes';
     });
     await world.runUntil(world.nowMs + 1000);
     run.isLoaded = false;
-    // A rollback may have brought back the time between the removal of a bucket and its creation.
+    // A rollback may have returned to the time between a bucket's removal and its recreation.
     operator.setUp();
     for (const site of sites) site.makeRoom();
     await atRest.until(() => (operator.isIdle && workloads.isIdle ? undefined : 'clients get their responses'));

@@ -1,4 +1,7 @@
-/** One cluster as its clients see it: its network stays while its disks are rolled back, or another cluster takes its name. */
+/**
+ * One cluster as its clients see it. Its network persists when its disks are rolled back or another cluster takes its
+ * name.
+ */
 import { newestFeatureLevel } from '../../../src/base/index.js';
 import { connectClient, type RingraftClient } from '../../../src/client/direct/index.js';
 import { levelOf, type ManagerRequest, type MapChange } from '../../../src/protocol/wire/index.js';
@@ -19,7 +22,7 @@ import { recordChanges } from './recorder.js';
 import { type BucketTruth, Timeline, type Version } from './truth.js';
 import { boundWork } from './work.js';
 
-/** Of each cluster; those that found none may join. */
+/** Machines per cluster. Those that do not bootstrap it may join. */
 export const machines = 5;
 export const orderTimeoutMs = 3000;
 /** A node with a wrong clock estimates the time from its peers' clocks and its own monotonic one, which may drift. */
@@ -47,11 +50,11 @@ export class Site {
   readonly source: Site | undefined;
   readonly network: Network;
   readonly eras = new Eras();
-  /** The newest last. */
+  /** The timelines, oldest first. */
   readonly timelines = [new Timeline()];
-  /** Those that forced recoveries of the present cluster have ended. */
+  /** The timelines that forced recoveries of the current cluster have ended. */
   lostTimelines: Timeline[] = [];
-  /** World time; Infinity: locks may be granted. */
+  /** The world time since which locks are suspended, or Infinity if they may be granted. */
   locksHeldSinceMs = Number.POSITIVE_INFINITY;
   /** Keys that some client has tried to delete. */
   readonly deletedKeys = new Set<string>();
@@ -60,9 +63,9 @@ export class Site {
   readonly injections: Injection[] = [];
   readonly recentBytes: number;
   cluster!: SimCluster;
-  /** A mirror was promoted that may have copied leased keys without their leases. */
+  /** Whether a promoted mirror may have copied leased keys without their leases. */
   keepsLeasedKeys = false;
-  /** Operations that were held against the truth. */
+  /** The number of operations checked against the oracle. */
   judged = 0;
   /** World time since which the feature level is the newest. */
   upgradedMs = Number.POSITIVE_INFINITY;
@@ -181,7 +184,7 @@ export class Site {
     if (this.wasUpgraded && levelOf(map) === newestFeatureLevel) effects.noteForAll('upgrade');
   }
 
-  /** A connection of its own for one command, as kvctl has. */
+  /** Runs one command on a separate connection, as kvctl does. */
   async asAdministrator<T>(work: (client: RingraftClient, life: Life) => Promise<T>): Promise<T> {
     const life = new Life(`${this.name}-admin`, this.world, { rate: 1, wallOffsetMs: 0 });
     const bus = this.network.connect(life.name, life);
@@ -199,14 +202,14 @@ export class Site {
     this.asAdministrator((client) => client.manage(request, orderTimeoutMs)).catch(() => {});
   }
 
-  /** Their times count from now. */
+  /** Schedules the faults, with their times counted from now. */
   beginFaults(faults: readonly Fault[]): void {
     this.faults = faults;
     this.faultsBeginMs = this.world.nowMs;
     this.injection.plan(faults);
   }
 
-  /** Every node is upgraded, too. */
+  /** Ends the faults and upgrades every node. */
   endFaults(): void {
     for (const node of this.cluster.nodes.filter(({ isOld }) => isOld)) {
       node.install(false);
@@ -220,7 +223,7 @@ export class Site {
     this.orders.makeRoom();
   }
 
-  /** Every machine is destroyed, and an empty cluster of another shape takes the name. */
+  /** Destroys every machine, and starts an empty cluster of another shape under the same name. */
   replaceCluster(): void {
     this.trace(this.name, 'the cluster is founded anew');
     this.cluster.destroy();
@@ -239,7 +242,10 @@ export class Site {
     return this.faults.length > 0;
   }
 
-  /** False: a disk is damaged or empty at the moment. No further one is from now on, since a survivor may hold the only replica. */
+  /**
+   * Returns false if a disk is currently damaged or empty. Otherwise stops such faults, since a survivor may hold the
+   * only replica.
+   */
   beginDisaster(): boolean {
     const { cluster } = this;
     const knowsLevel = cluster.members.every(({ lastMap }) => lastMap?.lineage !== undefined);
@@ -249,7 +255,7 @@ export class Site {
     return true;
   }
 
-  /** The first survivor has entered the next generation. `enter` tells the cluster's own judges. */
+  /** Called when the first survivor enters the next generation. `enter` updates the cluster's own checkers. */
   onRecovery(enter: () => KeptIndex): void {
     const lost = this.timeline;
     const kept = lost.fork();
@@ -259,7 +265,10 @@ export class Site {
     this.locksHeldSinceMs = Math.min(this.locksHeldSinceMs, this.world.nowMs);
   }
 
-  /** The result rolls all disks back, unless the cluster was replaced meanwhile. undefined: a disk is damaged or empty at the moment. */
+  /**
+   * Returns a function that rolls all disks back unless the cluster was replaced meanwhile, or undefined if a disk is
+   * currently damaged or empty.
+   */
   takeImages(): (() => boolean) | undefined {
     const { cluster } = this;
     if (!this.orders.isSpare || cluster.nodes.some(({ machine }) => machine.engine.isDamaged)) return undefined;

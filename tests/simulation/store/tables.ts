@@ -36,7 +36,7 @@ function tablesOf(shard: ShardState): Readonly<Record<string, unknown>> {
   };
 }
 
-/** Judges the shards that have nothing on its way to the engine. Resolves within the same event, with their number. */
+/** Checks the shards that have no pending engine writes. Resolves within the same event, with their number. */
 export async function judgeTables(node: SimNode): Promise<number> {
   const shards = shardsOf(node).filter((shard) => isWritten(shard) && shard.appliedIndex > 0);
   if (shards.length === 0 || node.machine.engine.isDamaged) return 0;
@@ -61,7 +61,7 @@ export async function judgeTables(node: SimNode): Promise<number> {
   return shards.length;
 }
 
-/** At rest, what a node counts against a quota is what its engine holds. */
+/** Checks that, at rest, a node's quota usage matches its engine. */
 export function judgeTallies(node: SimNode): void {
   const { engine, values } = node.machine;
   for (const shard of shardsOf(node).filter(isWritten)) {

@@ -1,6 +1,6 @@
 /**
- * Every change that the state machines of a cluster applied, as the oracle for what clients are told. The first replica to apply a change
- * records it, and the others must agree. A rollback, a forced recovery or a new cluster begins another timeline.
+ * The oracle for client responses: every change that a cluster's state machines applied. The first replica to apply a
+ * change records it, and the others must agree. A rollback, a forced recovery or a new cluster starts another timeline.
  */
 import type { BucketId } from '../../../src/base/index.js';
 import type { MapBucket } from '../../../src/protocol/wire/index.js';
@@ -8,13 +8,13 @@ import { Violation } from '../checks.js';
 
 export type Version = {
   readonly revision: number;
-  /** undefined: the key was removed. */
+  /** Undefined if the key was removed. */
   readonly value: string | undefined;
   readonly expiresAtMs: number;
-  /** World time. The change was committed before, so a read that begins later must show it. */
+  /** The world time of the first application. The change was committed by then, so a later read must show it. */
   readonly appliedMs: number;
   readonly isRestored: boolean;
-  /** Of the log entry that made it. */
+  /** The index of the log entry that made the change. */
   readonly index: number;
 };
 
@@ -32,7 +32,7 @@ export const isLeased = (key: string): boolean => key.startsWith('{');
 
 export class BucketTruth {
   readonly keys = new Map<string, readonly Version[]>();
-  /** Every setting that the bucket has had, the newest last. */
+  /** All settings that the bucket has had, oldest first. */
   settings: readonly MapBucket[] = [];
   isRemoved = false;
 
@@ -85,7 +85,7 @@ export class Timeline {
     return bucket;
   }
 
-  /** A forced recovery has kept the entries up to an index in each shard. */
+  /** Truncates to the entries that a forced recovery kept in each shard. */
   cut(keptIndex: (key: Buffer) => number): void {
     this.values.clear();
     for (const { keys } of this.buckets.values()) {

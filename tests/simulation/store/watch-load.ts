@@ -1,9 +1,10 @@
 /**
- * A watcher that keeps a copy of a bucket, goes away now and then, and comes back with its token, whatever became of the bucket meanwhile.
+ * A watcher that maintains a copy of a bucket, disconnects occasionally, and resumes with its token, whatever happened
+ * to the bucket meanwhile.
  *
- * 1. Every event is a change that was made, and of one key none is older than the last.
- * 2. A watcher that asks for everything and is told "caught up" has everything that was committed before it asked, and nothing else.
- * 3. It is told `diverged` only after a rollback or a new cluster.
+ * 1. Every event is a real change, and the events of one key never go back in time.
+ * 2. A watcher that requests everything and is reported as caught up has exactly what was committed before its request.
+ * 3. It gets `diverged` only after a rollback or a new cluster.
  */
 import { pause } from '../../../src/base/index.js';
 import type { ChangeReader } from '../../../src/client/api/index.js';
@@ -19,10 +20,10 @@ export class WatchLoad {
   private readonly copy = new Map<string, string>();
   private readonly revisions = new Map<string, number>();
   private since: string | undefined;
-  /** The timeline and the time of the last page; that may have left a node a little earlier. */
+  /** The timeline and the arrival time of the last page, which a node may have sent a little earlier. */
   private heard = { timelines: 1, atMs: 0 };
   private isStopped = false;
-  /** When it asked for the last time that it was caught up, in a settled bucket. */
+  /** The time of its last request that found it caught up, in a settled bucket. */
   caughtUpMs = 0;
   readonly counts = { answers: 0, events: 0, caughtUp: 0, resets: 0 };
   private readonly prefix: string;
@@ -44,7 +45,7 @@ export class WatchLoad {
     this.isStopped = true;
   }
 
-  /** Its history was lost while it may have had a token of the last release, which names none. */
+  /** Whether its history was lost while it may have had a token of the last release, which identifies no history. */
   private get isUnprotected(): boolean {
     const { wasUpgraded, upgradedMs, timelines } = this.program.site;
     return wasUpgraded && this.heard.atMs < upgradedMs + 4000 && this.heard.timelines < timelines.length;

@@ -3,7 +3,7 @@ import type { Engine } from '../../../src/storage/engine/index.js';
 import { Violation } from '../checks.js';
 import type { World } from '../world.js';
 
-/** Two pages of 1,024 records and what goes with them. The 1,500 keys of `bulk` are 3,000 records. */
+/** Two pages of 1,024 records, plus overhead. The 1,500 keys of `bulk` are 3,000 records. */
 export const maxRecordsPerTurn = 2500;
 
 /** Replaces methods of the engine. */

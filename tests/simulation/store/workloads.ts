@@ -1,4 +1,7 @@
-/** The client processes of a run and what they do. Two at each site live through everything; a third keeps dying and pausing in mid-work. */
+/**
+ * The client processes of a run and their workloads. Two at each site survive the whole run; a third keeps crashing and
+ * pausing.
+ */
 import type { AtRest } from './at-rest.js';
 import { LeaseLoad } from './lease-load.js';
 import { Program } from './program.js';
@@ -9,7 +12,7 @@ import type { Site } from './site.js';
 import { WatchLoad } from './watch-load.js';
 import { WriteLoad } from './write-load.js';
 
-/** Once nothing fails. */
+/** A watcher's maximum lag after the faults end. */
 const maxBehindMs = 20_000;
 
 export class Workloads {
@@ -18,7 +21,7 @@ export class Workloads {
   readonly sets: SetLoad;
   private readonly writes: WriteLoad;
   private readonly watches: WatchLoad[] = [];
-  /** Of each loop of reads or writes that has not ended. */
+  /** The process of each read or write loop that is still running. */
   private readonly busy: Program[] = [];
   private starting = 0;
   private readonly thinkMs: number;
@@ -90,7 +93,7 @@ export class Workloads {
     const { run, leases } = this;
     const { site } = program;
     const goesOn = (): boolean => run.isLoaded;
-    // Most features meet in the first bucket.
+    // Prefer the first bucket, so that most features interact there.
     const bucket = (): string => program.pick(['a', ...run.bucketsAt(site)]);
     const loop = (thinkMs: number, step: () => Promise<void>): void => {
       this.busy.push(program);
@@ -120,7 +123,7 @@ export class Workloads {
     }, maxBehindMs);
   }
 
-  /** Watchers stop, and holders let go. */
+  /** Stops the watchers and makes lock holders release. */
   end(): void {
     for (const watch of this.watches) watch.stop();
     this.leases.end();

@@ -1,11 +1,11 @@
 /**
- * Writes of every kind in the shared buckets, each held against the truth:
+ * Writes of every kind in the shared buckets, each checked against the oracle:
  *
- * 1. An acknowledged write was applied, once, with the revision that the client got; a refused one never is.
+ * 1. An acknowledged write was applied once, with the revision that the client got. A refused write is never applied.
  * 2. A conditional write was applied right after the revision that it named.
- * 3. A transaction is applied as a whole or not at all.
+ * 3. A transaction is atomic.
  * 4. A repeated request id gets its first response, for as long as nodes remember it.
- * 5. A key has the TTL of its write, else that of its bucket.
+ * 5. A key has the TTL of its write, or else that of its bucket.
  */
 import { isRingraftError, messageOf, type RingraftError } from '../../../src/base/index.js';
 import type { WriteOptions } from '../../../src/client/direct/index.js';
@@ -17,7 +17,7 @@ import { Call, type Moment, mayHaveExpired } from './reads.js';
 import type { Run } from './run.js';
 import { type BucketTruth, describe, shown, type Version } from './truth.js';
 
-/** It outlasts the run, unless a wrong clock is believed. */
+/** This TTL outlasts the run, unless a wrong clock is trusted. */
 const longTtlMs = 1_800_000;
 
 /** Values that are written together, and how often each must be applied; without `times`, once or never. */
@@ -27,21 +27,24 @@ type Write = {
   /** The revision that the first key must have had. */
   readonly ifRevision?: number | undefined;
   times?: 0 | 1;
-  /** A refusal says nothing of these buckets: the request may have reached them, and then gone on to their successor. */
+  /**
+   * A refusal proves nothing about these buckets: the request may have reached them before it went on to their
+   * successor.
+   */
   lost?: readonly BucketTruth[];
   /** The bucket that had the name at the response. */
   successor?: BucketTruth | undefined;
-  /** Of a write with a request id: how many timelines the site had when it was first sent. */
+  /** For a write with a request id: the site's number of timelines when it was first sent. */
   readonly timelines?: number;
 };
 
-/** Any client may send it again. */
+/** A request that any client may repeat. */
 type Request = { readonly call: Call; readonly send: (program: Program) => Promise<unknown>; response?: string };
 
 const timesApplied = (truth: BucketTruth, key: string, value: string): number =>
   truth.versionsOf(key).filter((version) => version.value === value && !version.isRestored).length;
 
-/** The client has the outcome of these. */
+/** Whether the error is a definite refusal of the write. */
 const isRefusal = (error: unknown): boolean =>
   isRingraftError(error) && ['BUCKET_FULL', 'NOT_UNIQUE', 'CONFLICT'].includes(error.code);
 
@@ -236,7 +239,10 @@ export class WriteLoad {
     this.run.effects.note('request-id', call.bucket);
   }
 
-  /** Once nothing is under way. A bucket or timeline that is gone may have lost a write, but never had it too often. */
+  /**
+   * Call when no write is in flight. A bucket or timeline that is gone may have lost a write, but never applied it too
+   * often.
+   */
   judgeAtRest(): void {
     for (const write of this.writes) {
       const { call, values, times, lost = [], successor, timelines = Number.POSITIVE_INFINITY } = write;

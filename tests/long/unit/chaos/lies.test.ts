@@ -1,6 +1,7 @@
 /**
- * Goal: a store that keeps its promises passes a chaos run, whatever is lost on the way; one that breaks a single promise now
- * and then is found out by the workload that is about that promise. Method: whole runs on a store in memory that lies.
+ * Goal: a correct store passes a chaos run despite lost messages, and a store that occasionally breaks one guarantee is
+ * caught by the workload for that guarantee.
+ * Method: whole runs on an in-memory store that lies.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -10,7 +11,7 @@ import { chaosRun } from '../../../support/chaos-fixture.js';
 import type { Lie } from '../../../support/chaos-store.js';
 import { testSeed as seed } from '../../../support/seed.js';
 
-test('an honest store passes, though a host gets no answers for a while and half of its writes are done', async (t) => {
+test('a correct store passes, although a host gets no responses for a while and half of its writes are applied', async (t) => {
   t.log(`seed ${seed}`);
   const { result, remove } = await chaosRun({
     seed,
@@ -40,13 +41,13 @@ test('an honest store passes, though a host gets no answers for a while and half
     ),
   );
   const { shares, failOverMs, hostsRecoveryMs } = result.unavailability.silence ?? t.fail();
-  // What was on its way when the fault ended was answered.
+  // Requests that were in flight when the fault ended got a response.
   t.true((shares.write?.minority?.ok ?? 99) <= 3);
   t.is(shares.write?.majority?.ok, shares.write?.majority?.all);
   t.true((failOverMs?.max ?? 0) > 0 && (hostsRecoveryMs?.max ?? 0) > 0);
 });
 
-/** Who has to find it; others may as well. */
+/** The workloads that must detect each lie. Others may as well. */
 const finders: Readonly<Record<Lie, readonly WorkloadName[]>> = {
   staleRead: ['register', 'counter', 'bank', 'list', 'probe'],
   lostWrite: ['register', 'counter', 'retry', 'set', 'bank', 'list', 'watch'],
@@ -68,11 +69,11 @@ const finders: Readonly<Record<Lie, readonly WorkloadName[]>> = {
   stuckLock: ['lock'],
 };
 
-/** Of a hundred operations that it can befall. Locks are taken now and then. */
+/** The percentage of eligible operations that get the lie. Lock operations are rare. */
 const liePercentOf = (workloads: readonly WorkloadName[]): number => (workloads.includes('lock') ? 40 : 8);
 
 for (const [lie, workloads] of Object.entries(finders) as [Lie, readonly WorkloadName[]][]) {
-  test(`a store that lies is found out: ${lie}`, async (t) => {
+  test(`a store that lies is detected: ${lie}`, async (t) => {
     t.log(`seed ${seed}`);
     const liePercent = liePercentOf(workloads);
     const { result, store, directory, remove } = await chaosRun({ seed, lie, liePercent });
@@ -80,7 +81,7 @@ for (const [lie, workloads] of Object.entries(finders) as [Lie, readonly Workloa
     t.true(store.liesTold > 0);
     t.false(result.passed);
     const found = new Set(result.found.map(({ workload }) => workload));
-    // Only the first are kept: alone, each finds it.
+    // Only the first findings are kept, so each workload runs alone.
     for (const workload of workloads) {
       if (found.has(workload)) continue;
       const alone = await chaosRun({ seed, lie, liePercent, options: { workloads: [workload] } });

@@ -1,6 +1,6 @@
 /**
- * Goal: histories of the size that a real run makes are decided, good or bad, and failures come out small. Method:
- * recorded histories of thousands of operations; steps are limited rather than time, which depends on the machine.
+ * Goal: the checker decides valid and invalid histories of a real run's size, and reports small counterexamples.
+ * Method: recorded histories of thousands of operations. The limit is on steps, since time depends on the machine.
  */
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
@@ -10,7 +10,7 @@ import { put, read, recordedHistory, span } from '../../../support/histories.js'
 const stampAfter = (history: readonly OperationRecord[]): number =>
   Math.max(...history.map(({ invoked, completed }) => (Number.isFinite(completed) ? completed : invoked))) + 1;
 
-/** The history, and after all of it a write that the next read does not see. */
+/** Appends a write that the next read does not see. */
 const withLostWrite = (history: readonly OperationRecord[], key: string): OperationRecord[] => {
   const at = stampAfter(history);
   return [
@@ -34,7 +34,7 @@ test('20,000 operations over 50 keys are accepted within a few steps each', (t) 
   }
 });
 
-test('a lost write among 20,000 operations is reported in three', (t) => {
+test('a lost write among 20,000 operations is reported with three of them', (t) => {
   const history = recordedHistory({
     random: seededRandom(2),
     operations: 20_000,

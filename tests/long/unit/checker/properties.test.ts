@@ -1,7 +1,8 @@
 /**
- * Goal: the checker agrees with the definition of linearizability on any history, accepts all that a correct store can
- * produce, and takes nothing out of a history that its verdict needs. Method: fast-check, which prints the seed of a
- * failure; a real register as the source of good histories, and brute force as the oracle.
+ * Goal: the checker agrees with the definition of linearizability on any history, accepts every history of a correct
+ * store, and prunes nothing that its verdict needs.
+ * Method: fast-check, which prints the seed of a failure. A real register produces valid histories, and brute force is
+ * the oracle.
  */
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
@@ -12,7 +13,7 @@ import { failingWindow } from '../../../../src/harness/checker/windows.js';
 import { fc } from '../../../support/fast-check.js';
 import { anyHistory, isLinearizableByBruteForce, recordedHistory } from '../../../support/histories.js';
 
-/** The register, without knowledge of what operations touch. */
+/** The register model without operation footprints. */
 const { footprint: _, ...plain } = registerModel;
 
 const seed = fc.integer({ min: 0, max: 0xffff_ffff });
@@ -26,16 +27,16 @@ const recorded = fc
     unknownEvery: fc.constantFrom(0, 4, 12),
   })
   .chain((workload) =>
-    // Few values make many orders possible; a value for each write makes exactly one reader's story right.
+    // Few values allow many orders. Unique values tie each read to exactly one write.
     fc.constantFrom({}, { values: 3 }).map((values) => recordedHistory({ ...workload, ...values })),
   );
 
-test('what a register did is accepted', (t) => {
+test('the history of a real register is accepted', (t) => {
   const accepts = (history: OperationRecord[]) => checkHistory(history).ok === true;
   t.notThrows(() => fc.assert(fc.property(recorded, accepts), { numRuns: 2000 }));
 });
 
-test('the verdict is that of brute force, with and without knowledge of what operations touch', (t) => {
+test('the verdict matches brute force, with and without footprints', (t) => {
   const verdicts = { good: 0, bad: 0 };
   const agrees = (history: OperationRecord[]) => {
     const isGood = isLinearizableByBruteForce(history);
@@ -46,7 +47,7 @@ test('the verdict is that of brute force, with and without knowledge of what ope
   t.true(verdicts.good > 1000 && verdicts.bad > 1000, JSON.stringify(verdicts));
 });
 
-test('the verdict is the same with and without knowledge of what operations touch, on histories of 14', (t) => {
+test('the verdict is the same with and without footprints, on histories of 14 operations', (t) => {
   const agrees = (history: OperationRecord[]) =>
     checkHistory(history).ok === checkHistory(history, { model: plain }).ok;
   t.notThrows(() => fc.assert(fc.property(anyHistory(14), agrees), { numRuns: 4000 }));
@@ -66,7 +67,7 @@ test('a read of a value that was overwritten before it began is rejected', (t) =
   t.true(mutated > 800, `${mutated}`);
 });
 
-test('what is reported of a failure fails too, and is a part of the history', (t) => {
+test('a reported counterexample also fails, and is a subset of the history', (t) => {
   let failures = 0;
   const isWitness = (history: OperationRecord[]) => {
     const result = checkHistory(history);
@@ -80,7 +81,7 @@ test('what is reported of a failure fails too, and is a part of the history', (t
   t.true(failures > 500, `${failures}`);
 });
 
-test('removing operations with all that may have met them keeps a good history good', (t) => {
+test('removing operations together with all that may have observed them keeps a valid history valid', (t) => {
   const { footprint } = registerModel;
   if (footprint === undefined) return t.fail();
   const keepsGood = (history: OperationRecord[], picks: number[]) => {
@@ -93,7 +94,7 @@ test('removing operations with all that may have met them keeps a good history g
   t.notThrows(() => fc.assert(fc.property(anyHistory(6), picks, keepsGood), { numRuns: 6000 }));
 });
 
-test('a window that fails fails because the whole does', (t) => {
+test('a window fails only if the whole history does', (t) => {
   let failures = 0;
   const isFair = (history: OperationRecord[]) => {
     if (failingWindow(history, registerModel) === undefined) return true;
@@ -104,7 +105,7 @@ test('a window that fails fails because the whole does', (t) => {
   t.true(failures > 500, `${failures}`);
 });
 
-test('no window of what a register did fails', (t) => {
+test("no window of a real register's history fails", (t) => {
   const isFair = (history: OperationRecord[]) =>
     failingWindow(
       history.filter(({ key }) => key === 'k0'),
@@ -113,7 +114,7 @@ test('no window of what a register did fails', (t) => {
   t.notThrows(() => fc.assert(fc.property(recorded, isFair), { numRuns: 2000 }));
 });
 
-test('unknown writes that nobody can have met make no difference', (t) => {
+test('writes with an unknown outcome that no operation can have observed make no difference', (t) => {
   let removed = 0;
   const isSame = (history: OperationRecord[]) => {
     const seen = withoutUnseen(history, registerModel);
@@ -124,10 +125,10 @@ test('unknown writes that nobody can have met make no difference', (t) => {
   t.true(removed > 300, `${removed}`);
 });
 
-test('the order found is one that respects time and the register', (t) => {
+test('the linearization respects real time and the register model', (t) => {
   const isOrder = (history: OperationRecord[]) => {
     const { verdict, longest } = search(history, registerModel, 100_000);
-    // One after the other, in the order found, these have no other order.
+    // Run sequentially in the order found, these operations allow no other order.
     const inTurn = longest.map((each, at) =>
       each.output.kind === 'unknown'
         ? { ...each, invoked: 2 * at, completed: 2 * at + 1, output: { kind: 'ok' } as const }
@@ -144,8 +145,8 @@ test('the order found is one that respects time and the register', (t) => {
 });
 
 /**
- * A read made to answer a value that some write, completed before the read began, had certainly overwritten: that write
- * began after the value's only writer had returned. Every value is written once here. Undefined when there is none.
+ * Makes a read return a value that was certainly overwritten: some write began after the value's only writer had
+ * returned, and completed before the read began. Returns undefined if there is no such read.
  */
 function withStaleRead(history: readonly OperationRecord[], pick: number): OperationRecord[] | undefined {
   const writes = history.filter(({ input, output }) => {

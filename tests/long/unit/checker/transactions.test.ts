@@ -1,6 +1,6 @@
 /**
- * Goal: operations on several keys are judged in one order for all. Method: any few operations against brute force, and long histories that a
- * real store made.
+ * Goal: multi-key operations are checked against one total order.
+ * Method: short random histories against brute force, and long histories of a real store.
  */
 import test from '#ava';
 import { randomBetween, seededRandom } from '../../../../src/base/index.js';
@@ -17,7 +17,7 @@ import {
   sees,
 } from '../../../support/transaction-histories.js';
 
-test('the verdict is that of brute force', (t) => {
+test('the verdict matches brute force', (t) => {
   const verdicts = { good: 0, bad: 0 };
   const agrees = (history: HistoryRecord[]) => {
     const isGood = isSerializableByBruteForce(history as Parameters<typeof isSerializableByBruteForce>[0]);
@@ -28,7 +28,7 @@ test('the verdict is that of brute force', (t) => {
   t.true(verdicts.good > 1000 && verdicts.bad > 1000, JSON.stringify(verdicts));
 });
 
-test('what is reported of a failure fails too, and is a part of the history', (t) => {
+test('a reported counterexample also fails, and is a subset of the history', (t) => {
   let failures = 0;
   const isWitness = (history: HistoryRecord[]) => {
     const result = checkHistory(history);
@@ -41,7 +41,7 @@ test('what is reported of a failure fails too, and is a part of the history', (t
   t.true(failures > 500, `${failures}`);
 });
 
-test('one key is judged alike with and without a transaction beside it', (t) => {
+test('one key gets the same verdict with and without a transaction beside it', (t) => {
   const beside = at(0, 1, sees({ k: null, other: null }));
   const agrees = (history: OperationRecord[]) => {
     const later = history.map((each) => ({ ...each, invoked: each.invoked + 2, completed: each.completed + 2 }));
@@ -57,11 +57,11 @@ test('600 operations of 8 clients on 6 accounts are accepted', (t) => {
   for (let seed = 1; seed <= 10; seed++) t.true(checkHistory(accountsOf(seed, 600, 0)).ok, `seed ${seed}`);
 });
 
-test('300 operations of which ten have no answer are accepted', (t) => {
+test('300 operations of which ten have no response are accepted', (t) => {
   for (let seed = 1; seed <= 10; seed++) t.true(checkHistory(accountsOf(seed, 300, 30)).ok, `seed ${seed}`);
 });
 
-test('a sum that never was is reported with few operations, from a read of all accounts on', (t) => {
+test('an impossible sum is reported with few operations, starting at a read of all accounts', (t) => {
   for (let seed = 1; seed <= 4; seed++) {
     const history = accountsOf(seed, 600, 0);
     const result = checkHistory(withWrongSum(history, 300));
@@ -70,7 +70,7 @@ test('a sum that never was is reported with few operations, from a read of all a
   }
 });
 
-test('no section of what a store did fails', (t) => {
+test("no section of a real store's history fails", (t) => {
   const numbers = new Map(['k0', 'k1', 'k2'].map((key, at) => [key, at]));
   for (let seed = 1; seed <= 300; seed++) {
     const random = seededRandom(seed);
@@ -81,7 +81,7 @@ test('no section of what a store did fails', (t) => {
   }
 });
 
-/** The first read of all accounts after so many operations finds one more in the first. */
+/** Adds one to the first account in the first read of all accounts after `after` operations. */
 function withWrongSum(history: readonly HistoryRecord[], after: number): readonly HistoryRecord[] {
   const wrong = history.findIndex(
     (record, place) => place > after && 'thenDo' in record.input && record.input.thenDo.length === 6,

@@ -1,6 +1,6 @@
 /**
- * Goal: leaderless replicas, and two sites that share a bucket, converge without losing or resurrecting a write. Method: many random runs of the
- * real rules; and mistakes, one at a time, that such runs must find.
+ * Goal: leaderless replicas, and two sites that share a bucket, converge without losing or resurrecting a write.
+ * Method: many random runs of the real rules, which must also find each of a set of mutants.
  */
 import test from '#ava';
 import { type Mistake, playRuns } from '../../../unit/node/leaderless/model/play.js';

@@ -1,6 +1,7 @@
 /**
- * Goal: leaders follow load until no node has much more than its part, and then they stay. Method: the real manager under a virtual clock,
- * for hours; each node reports the load of the shards that the map has it lead.
+ * Goal: leaders move by load until no node has much more than its share, and then stay.
+ * Method: the real manager runs for hours on a virtual clock. Each node reports the load of the shards that the map
+ * assigns it to lead.
  */
 import test from '#ava';
 import { levelFor, type NodeId, seededRandom, silentLogger } from '../../../../src/base/index.js';
@@ -17,7 +18,7 @@ test.before(() => initHash());
 
 const minuteMs = 60_000;
 
-/** Operations a second of a shard, now. */
+/** A shard's operations per second at this time. */
 type Traffic = (shard: number, nowMs: number) => number;
 
 class Fixture {
@@ -33,7 +34,7 @@ class Fixture {
     return fixture;
   }
 
-  /** Another manager, over what the last one left. */
+  /** Starts a new manager on the previous manager's state. */
   async begin(founding?: ClusterMap): Promise<void> {
     const { clock, watch, system } = this;
     this.manager?.stop();
@@ -76,7 +77,7 @@ class Fixture {
     }
   }
 
-  /** The greatest load of these nodes, over their mean. */
+  /** The maximum load of these nodes, divided by their mean. */
   peak(traffic: Traffic, nodes = this.map.nodes.map(({ id }) => id)): number {
     const loads = nodes.map((node) =>
       this.map.shards.reduce((sum, shard) => sum + (leaderOf(shard) === node ? traffic(shard.id, 0) : 0), 0),
@@ -91,7 +92,7 @@ const five = (fields: Partial<ClusterMap> = {}): ClusterMap =>
 /** The six shards that n1 leads at first have four times the load of the others. */
 const skewed: Traffic = (shard) => (shard % 5 === 1 ? 2000 : 500);
 
-/** Each shard is off by up to half, anew every half minute. */
+/** Adds up to 50 % of noise to each shard's load, redrawn every 30 s. */
 const noisy =
   (traffic: Traffic): Traffic =>
   (shard, nowMs) => {
@@ -114,7 +115,7 @@ for (const [name, traffic] of [
     t.log(
       `${moves.length} moves in ${Math.round(((moves.at(-1)?.atMs ?? 0) - wallStartMs) / minuteMs)} minutes, peak ${fixture.peak(skewed).toFixed(2)}`,
     );
-    // The large shards are too coarse for less.
+    // The large shards allow no finer balance.
     t.true(fixture.peak(skewed) <= 1.25);
     t.true(moves.every(({ shards }) => shards?.length === 1));
     t.true(moves.slice(1).every(({ atMs }, at) => atMs - (moves[at] as MapChange).atMs >= 5 * minuteMs));
@@ -150,7 +151,7 @@ test('the node of a hot shard gives its other shards away, and keeps that one', 
   t.deepEqual([fixture.leaders.indexOf(n1), fixture.leaders.lastIndexOf(n1)], [0, 0]);
 });
 
-test('a new manager keeps what load has chosen; leadersByLoad=off undoes it', async (t) => {
+test('a new manager keeps the leaders chosen by load; leadersByLoad=off undoes the choice', async (t) => {
   const fixture = await Fixture.start(five());
   const even = fixture.leaders;
   await fixture.run(20, skewed);

@@ -1,6 +1,7 @@
 /**
- * Goal: failure detection costs each node a few small messages a period and one timer, in peace and in trouble, and a
- * seed replays it. Method: detectors in the simulated world, whose clock refuses a second timer.
+ * Goal: SWIM costs each node a few small messages per period and one timer, with or without failures, and a seed
+ * replays a run.
+ * Method: simulated failure detectors, on a clock that refuses a second timer.
  */
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
@@ -8,7 +9,7 @@ import { factsOf, GossipCluster } from '../../../unit/node/cluster/gossip-cluste
 
 const settle = 80;
 
-/** Messages of all nodes in each of `count` periods, for one node. */
+/** The average number of messages per node in each of `count` periods. */
 async function messagesPerPeriod(cluster: GossipCluster, count: number): Promise<readonly number[]> {
   const sent: number[] = [];
   for (let at = 0; at < count; at++) {
@@ -40,7 +41,7 @@ for (const nodes of [5, 100]) {
   });
 }
 
-test('no probe or answer is over its bound, with 100 nodes and much to tell', async (t) => {
+test('no probe or response exceeds its size limit, with 100 nodes and many updates', async (t) => {
   const cluster = await GossipCluster.started(2, 100, { syncMs: 10_000_000, factsIntervalMs: 500 });
   await cluster.periods(10);
   cluster.largestMessageBytes = 0;
@@ -79,13 +80,13 @@ async function eventfulRun(seed: number): Promise<string> {
   return JSON.stringify({ digest: cluster.world.digest, sightings: cluster.sightings, counters });
 }
 
-test('a seed replays a run, another seed another', async (t) => {
+test('the same seed replays a run, and another seed gives a different one', async (t) => {
   const first = await eventfulRun(1);
   t.is(await eventfulRun(1), first);
   t.not(await eventfulRun(2), first);
 });
 
-test('a stopped node has no timer and says nothing', async (t) => {
+test('a stopped node has no timer and sends nothing', async (t) => {
   const cluster = await GossipCluster.started(1, 3);
   const [one] = cluster.names as [NodeId, ...NodeId[]];
   const { detector } = cluster.at(one);

@@ -1,6 +1,7 @@
 /**
- * Goal: whoever is gone is found dead by all within a bounded number of periods, and news of a member reaches all in
- * O(log n). Method: 5, 20 and 100 detectors in the simulated world, over several seeds and deaths; the figures are logged.
+ * Goal: all nodes detect a dead member within a bounded number of periods, and an update reaches all in O(log n)
+ * periods.
+ * Method: 5, 20 and 100 simulated failure detectors, over several seeds and failures. The measurements are logged.
  */
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
@@ -12,7 +13,7 @@ const figures = (numbers: readonly number[]): string =>
   `median ${median(numbers).toFixed(1)}, most ${Math.max(...numbers).toFixed(1)} periods of ${numbers.length} times`;
 const deathsACluster = 5;
 
-/** Ends one node after the other, each time until all others hold it for dead; it comes back in between. */
+/** Stops one node at a time until all others consider it dead, and restarts it before the next. */
 async function periodsToDetect(seed: number, nodes: number, how: 'crash' | 'halt', most: number): Promise<number[]> {
   const cluster = await GossipCluster.started(seed, nodes);
   const took: number[] = [];
@@ -28,7 +29,7 @@ async function periodsToDetect(seed: number, nodes: number, how: 'crash' | 'halt
     if (how === 'halt') cluster.crash(victim);
     cluster.start(victim);
     await cluster.periodsUntil(12, () => cluster.allSeeAll('alive'), `${victim} is back`);
-    // The next one ends at another point of the period.
+    // The next node stops at another point of the period.
     await cluster.periods(5 + at / deathsACluster);
   }
   return took;
@@ -40,7 +41,7 @@ for (const [nodes, most, seeds] of [
   [100, 15, 1],
 ] as const) {
   for (const how of ['crash', 'halt'] as const) {
-    test(`all of ${nodes} nodes find a node dead within ${most} periods of its ${how}, and nobody else`, async (t) => {
+    test(`all of ${nodes} nodes find a node dead within ${most} periods of its ${how}, and no other node`, async (t) => {
       const took: number[] = [];
       for (let seed = 1; seed <= seeds; seed++) took.push(...(await periodsToDetect(seed, nodes, how, most)));
       t.log(figures(took));
@@ -60,7 +61,7 @@ test('100 nodes that start in one moment all know each other within 12 periods',
   t.log(figures(took));
 });
 
-test('a member nobody ever heard of is probed through others, and dead for all, and every message of that reads', async (t) => {
+test('a member that no node has heard from is probed indirectly and declared dead by all, and every message decodes', async (t) => {
   for (let seed = 1; seed <= 5; seed++) {
     const cluster = new GossipCluster(seed, namesOf(5));
     const [absent, ...others] = cluster.names as [NodeId, ...NodeId[]];
@@ -81,7 +82,7 @@ test('a newcomer whom one node knows is known to 100 nodes within 2 log2 n perio
     const newcomer = `newcomer${at}` as NodeId;
     const first = cluster.names[9 * at] as NodeId;
     const others = cluster.names.filter((name) => name !== first);
-    // Nobody else hears its hello, nor anything that it says later.
+    // No other node receives its hello or any later message.
     cluster.cutBetween([newcomer], others);
     cluster.start(newcomer, [first]);
     const isKnown = (): boolean => others.every((name) => cluster.at(name).detector.stateOf(newcomer) !== undefined);
@@ -108,7 +109,7 @@ test('facts and newer map epochs reach all of 20 nodes', async (t) => {
   t.true(told.every(({ observer }) => observer !== teller));
 });
 
-test('a newer map epoch reaches all of 5 nodes within 4 periods, those that were told telling others', async (t) => {
+test('a newer map epoch reaches all of 5 nodes by gossip within 4 periods', async (t) => {
   for (let seed = 1; seed <= 20; seed++) {
     const cluster = await GossipCluster.started(seed, 5);
     for (const { detector } of cluster.nodes.values()) {

@@ -1,6 +1,6 @@
 /**
- * Goal: a bad link, a lossy node, a pause, or a node's own lost connection condemns nobody who can be reached by
- * another way. Method: detectors in the simulated world; every death that any node ever believed in counts.
+ * Goal: a bad link, a lossy node, a pause, or a node's own lost connection never gets a reachable node declared dead.
+ * Method: simulated failure detectors. Every death that any node ever declared counts.
  */
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
@@ -8,7 +8,7 @@ import { GossipCluster } from '../../../unit/node/cluster/gossip-cluster.js';
 
 type Names3 = [NodeId, NodeId, NodeId, ...NodeId[]];
 
-test('one link cut for 1,000 periods kills nobody, however NATS words it', async (t) => {
+test('one link cut for 1,000 periods gets no node declared dead, however NATS reports it', async (t) => {
   for (const noticed of [false, true]) {
     for (const nodes of [3, 5]) {
       const cluster = await GossipCluster.started(nodes, nodes);
@@ -23,7 +23,7 @@ test('one link cut for 1,000 periods kills nobody, however NATS words it', async
   }
 });
 
-test('links cut one way for 300 periods kill nobody', async (t) => {
+test('links cut one way for 300 periods get no node declared dead', async (t) => {
   for (const seed of [1, 2, 3]) {
     const cluster = await GossipCluster.started(seed, 5);
     const [a, b, c] = cluster.names as Names3;
@@ -35,7 +35,7 @@ test('links cut one way for 300 periods kill nobody', async (t) => {
   }
 });
 
-test('a node that hears nobody, while all hear it, kills nobody among those who hear each other', async (t) => {
+test('a node that can send but not receive gets none of the connected nodes declared dead', async (t) => {
   for (const seed of [1, 2, 3]) {
     const cluster = await GossipCluster.started(seed, 5);
     const [deaf, ...others] = cluster.names as Names3;
@@ -68,7 +68,7 @@ test('a node that loses 20 % on all its links for 500 periods is suspected, refu
   t.true(refutations > 8);
 });
 
-test('a node paused for less than the shortest suspicion refutes and never dies, and condemns nobody', async (t) => {
+test('a node paused for less than the shortest suspicion refutes it, never dies, and declares no peer dead', async (t) => {
   let refutations = 0;
   for (let seed = 1; seed <= 20; seed++) {
     const cluster = await GossipCluster.started(seed, 5);
@@ -86,7 +86,7 @@ test('a node paused for less than the shortest suspicion refutes and never dies,
   t.true(refutations > 5);
 });
 
-test('a node that stands still for a minute is dead to others, condemns none of them, and is alive again', async (t) => {
+test('a node paused for a minute is declared dead, declares no peer dead, and is alive again afterwards', async (t) => {
   for (const seed of [1, 2, 3]) {
     const cluster = await GossipCluster.started(seed, 5);
     const [slow, ...others] = cluster.names as Names3;
@@ -99,13 +99,13 @@ test('a node that stands still for a minute is dead to others, condemns none of 
   }
 });
 
-test('a node whose bus is disconnected condemns nobody, and all are alive soon after', async (t) => {
+test('a node whose bus is disconnected declares no peer dead, and all are alive soon after', async (t) => {
   let suspicions = 0;
   for (let seed = 1; seed <= 10; seed++) {
     const cluster = await GossipCluster.started(seed, 5);
     const [away, suspect, ...others] = cluster.names as Names3;
     const { endpoint, detector } = cluster.at(away);
-    // Somebody's suspicion is about to run out when the connection goes.
+    // A suspicion is about to time out when the connection drops.
     cluster.at(suspect).life.pause();
     await cluster.periodsUntil(10, () => detector.stateOf(suspect) === 'suspect', 'a suspicion');
     await cluster.periods(2);
@@ -127,7 +127,7 @@ test('a node whose bus is disconnected condemns nobody, and all are alive soon a
   t.true(suspicions >= 4, `${suspicions}`);
 });
 
-test('a suspicion does not go on while its node is away, nor ends before it has heard what it missed', async (t) => {
+test('a suspicion timer stops while its node is disconnected, and does not expire before the node has caught up', async (t) => {
   for (const elapsed of [0.1, 3.2]) {
     const cluster = await GossipCluster.started(1, 2);
     const [away, suspect] = cluster.names as Names3;
@@ -139,18 +139,18 @@ test('a suspicion does not go on while its node is away, nor ends before it has 
     endpoint.setConnected(false);
     await cluster.periods(50);
     endpoint.setConnected(true);
-    // Four periods in all; two at least after the return.
+    // Four periods in all, and at least two after the reconnection.
     await cluster.periods(Math.max(1.9, 3.5 - elapsed));
     t.is(detector.stateOf(suspect), 'suspect', `${elapsed}`);
     await cluster.periodsUntil(3, () => detector.stateOf(suspect) === 'dead', 'dead in the end');
   }
 });
 
-test('a node whose connection gives nothing back, though it counts as connected, condemns nobody', async (t) => {
+test('a node that counts as connected but receives nothing declares no peer dead', async (t) => {
   for (const seed of [1, 2, 3, 4, 5]) {
     const cluster = await GossipCluster.started(seed, 5);
     const [deaf, ...others] = cluster.names as Names3;
-    // Not even its own echo.
+    // The node does not even receive its own echo.
     const { watch } = cluster.network;
     cluster.network.watch = (passage) => passage.from !== deaf && passage.to !== deaf && watch(passage);
     await cluster.periods(100);

@@ -1,6 +1,6 @@
 /**
- * Goal: members come, go, come back and are removed, and nobody mistakes one for the other. Method: detectors in the
- * simulated world; every state that any node ever saw counts.
+ * Goal: members join, leave, return and are removed, and no node confuses these states.
+ * Method: simulated failure detectors. Every state that any node ever saw counts.
  */
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
@@ -9,13 +9,13 @@ import { cluster as clusterName, factsOf, GossipCluster, namesOf } from '../../.
 
 type Names3 = [NodeId, NodeId, NodeId, ...NodeId[]];
 
-test('a dead node that is started again is alive everywhere, and old news of its former life does not kill it', async (t) => {
+test('a restarted dead node is alive everywhere, and stale gossip about its previous incarnation does not kill it', async (t) => {
   for (const seed of [1, 2, 3, 4, 5]) {
     const cluster = await GossipCluster.started(seed, 5);
     const [back, witness, ...others] = cluster.names as Names3;
     cluster.crash(back);
     await cluster.periodsUntil(10, () => cluster.allSee(back, 'dead'), 'dead');
-    // One that missed its return still says that it is dead.
+    // A node that missed the restart still reports it as dead.
     cluster.cutBetween([witness], [back, ...others]);
     cluster.start(back);
     await cluster.periods(3);
@@ -35,7 +35,7 @@ test('a dead node that is started again is alive everywhere, and old news of its
   }
 });
 
-test('a new life is told of even where nobody noticed the end of the old one', async (t) => {
+test('a new incarnation is reported even if no node noticed the end of the old one', async (t) => {
   const cluster = await GossipCluster.started(1, 5);
   const [back, other] = cluster.names as Names3;
   cluster.crash(back);
@@ -50,7 +50,7 @@ test('a new life is told of even where nobody noticed the end of the old one', a
   );
 });
 
-test('each side of a partition 2|3 finds the other dead, and it heals without restarts and without anybody dying of it', async (t) => {
+test('each side of a 2|3 partition declares the other dead, and it heals without restarts or further deaths', async (t) => {
   for (const noticed of [false, true]) {
     for (const seed of [1, 2, 3, 4, 5]) {
       const cluster = await GossipCluster.started(seed, 5);
@@ -72,7 +72,7 @@ test('each side of a partition 2|3 finds the other dead, and it heals without re
   }
 });
 
-test('a partition 50|50 heals within 30 periods without anybody dying of it', async (t) => {
+test('a 50|50 partition heals within 30 periods without further deaths', async (t) => {
   for (const seed of [1, 2]) {
     const cluster = await GossipCluster.started(seed, 100);
     const [one, other] = [cluster.names.slice(0, 50), cluster.names.slice(50)];
@@ -105,7 +105,7 @@ test('facts that changed behind a partition are known to all within 16 periods o
   }
 });
 
-test('a node that leaves is left, not dead, everywhere, and stays so', async (t) => {
+test('a node that leaves has the state left, not dead, everywhere, and keeps it', async (t) => {
   for (const seed of [1, 2, 3]) {
     const cluster = await GossipCluster.started(seed, 5);
     const [leaver, missedIt] = cluster.names as Names3;
@@ -155,7 +155,7 @@ test('a node that is expected and never comes is unknown, then suspect, then dea
   await cluster.periodsUntil(8, () => cluster.allSeeAll('alive'), 'alive');
 });
 
-test('what is said about a node that was never heard of is understood by everybody', async (t) => {
+test('every node understands gossip about a node that was never heard from', async (t) => {
   const cluster = new GossipCluster(1, namesOf(5));
   const [late, ...others] = cluster.names as Names3;
   for (const name of others) cluster.start(name);
@@ -163,7 +163,7 @@ test('what is said about a node that was never heard of is understood by everybo
   for (const name of others) t.is(cluster.at(name).detector.counters.messagesMalformed, 0, name);
 });
 
-test('a node that was forgotten stays away until its life is greater', async (t) => {
+test('a forgotten node is ignored until it has a higher incarnation', async (t) => {
   const cluster = await GossipCluster.started(1, 5);
   const [removed, stillKnows, ...others] = cluster.names as Names3;
   for (const name of others) cluster.at(name).detector.forget(removed);
@@ -176,7 +176,7 @@ test('a node that was forgotten stays away until its life is greater', async (t)
   await cluster.periodsUntil(12, () => cluster.allSeeAll('alive'), 'it is back');
 });
 
-test('a process of an earlier life that still speaks is not listened to', async (t) => {
+test('a process of an earlier incarnation that still sends is ignored', async (t) => {
   const cluster = await GossipCluster.started(1, 5);
   const [twice, other] = cluster.names as Names3;
   const old = cluster.at(twice);
@@ -197,7 +197,7 @@ test('a process of an earlier life that still speaks is not listened to', async 
   );
 });
 
-test('members come sorted, with heartbeats that go on', async (t) => {
+test('members are listed in order, with advancing heartbeats', async (t) => {
   const cluster = await GossipCluster.started(1, 5);
   const [one] = cluster.names as Names3;
   const beatsNow = () =>

@@ -1,4 +1,7 @@
-/** Goal: larger clusters keep every rule of placement throughout their lives. Method: cases of `npm run sim:placement`. */
+/**
+ * Goal: larger clusters keep every placement rule throughout their life cycle. Method: cases of `npm run
+ * sim:placement`.
+ */
 import test from '#ava';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { runCase } from '../../../simulation/placement/sequence.js';

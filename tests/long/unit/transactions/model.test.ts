@@ -1,18 +1,19 @@
 /**
- * Goal: whatever is late, comes twice or dies, transactions over several shards are one after the other for everybody. Method: random runs of the
- * protocol as a model, judged by what users saw alone; and the same runs with one rule left out, each of which has to be found out.
+ * Goal: cross-shard transactions are serializable despite delays, duplicates and crashes.
+ * Method: random runs of a model of the protocol, checked only by what clients saw. The same runs must fail with any
+ * one rule omitted.
  */
 import test from '#ava';
 import { type Mistake, playRuns } from '../../../unit/client/direct/transaction-model/play.js';
 import { mistakes } from '../../../unit/client/direct/transaction-model/rules.js';
 
-test('every run has an order that explains what users saw', (t) => {
+test('every run has a serial order that explains what clients saw', (t) => {
   t.is(playRuns(1, 3000), undefined);
 });
 
 for (const mistake of Object.keys(mistakes) as Mistake[]) {
-  test(`a rule left out is found out: ${mistake}`, (t) => {
-    // Some take a rare run. The first one ends the search.
+  test(`an omitted rule is detected: ${mistake}`, (t) => {
+    // Some mistakes show only in a rare run. The first failure ends the search.
     t.not(playRuns(1, 40_000, mistake), undefined);
   });
 }

@@ -46,7 +46,7 @@ function recordsOf({ pieces }: TakenBatch): DecodedRecord[] {
   return records;
 }
 
-/** Small ones, those that are left where they are, and those that make the memory grow. */
+/** Small records, records that are not copied, and records that make the buffer grow. */
 const size = fc.oneof(
   fc.integer({ min: 0, max: 300 }),
   fc.integer({ min: 16_000, max: 17_000 }),
@@ -61,7 +61,7 @@ const write = fc.record({
   hardState: fc.option(hardState, { nil: undefined }),
 });
 
-test('what was gathered reads back, whatever the sizes, batch after batch in the same memory', (t) => {
+test('records of any size read back, batch after batch in the same buffer', (t) => {
   fc.assert(
     fc.property(
       fc.array(fc.array(write, { minLength: 1, maxLength: 12 }), { minLength: 1, maxLength: 5 }),
@@ -92,7 +92,7 @@ test('a taken batch does not change while the next one gathers', (t) => {
   t.deepEqual(recordsOf(taken), first);
 });
 
-test('a batch of small records is one piece; large data stay where they are', (t) => {
+test('a batch of small records is one buffer, and large data is not copied', (t) => {
   const batch = new BatchWriter(1);
   for (let shard = 0; shard < 200; shard++) {
     gather(batch, [{ shard: shardId(shard), sizes: [200, 200], hardState: undefined }], shard);
@@ -105,7 +105,7 @@ test('a batch of small records is one piece; large data stay where they are', (t
   t.true(batch.take().pieces.includes(data));
 });
 
-test('two batches take turns with two stretches of memory', (t) => {
+test('batches alternate between two buffers', (t) => {
   const batch = new BatchWriter(1);
   const seen = new Set<ArrayBufferLike>();
   for (let number = 1; number <= 20; number++) {
@@ -117,7 +117,7 @@ test('two batches take turns with two stretches of memory', (t) => {
   t.is(seen.size, 2);
 });
 
-test('a batch that was given back is not held until the next record', async (t) => {
+test('a released batch is not retained until the next record', async (t) => {
   const batch = new BatchWriter(1);
   const memory: WeakRef<object>[] = [];
   const writeMuch = (): void => {

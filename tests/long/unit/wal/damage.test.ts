@@ -1,4 +1,4 @@
-/** What recovery makes of cut and corrupted logs (docs/pitfalls.md 35; "Protocol-Aware Recovery", FAST'18). */
+/** How recovery handles truncated and corrupted logs (docs/pitfalls.md 35; "Protocol-Aware Recovery", FAST'18). */
 import test from '#ava';
 import { randomBetween, replicaId, seededRandom } from '../../../../src/base/index.js';
 import { MemoryDisk } from '../../../support/memory-disk.js';
@@ -67,7 +67,7 @@ test('every prefix of the last segment recovers all batches acknowledged before 
     const expected = inLast.filter((batch) => batch.end <= cut).pop() ?? before;
     const found = textsOf(wal.recovered.get(one));
     t.is(wal.recovered.get(one)?.damage, undefined, `cut at ${cut}`);
-    // Bytes that end in zero may be whole before their last byte is there.
+    // A batch that ends in zero bytes may be complete before its last byte is written.
     t.true(found.length >= expected.texts.length && found.length <= expected.texts.length + 1, `cut at ${cut}`);
     t.deepEqual(found.slice(0, expected.texts.length), expected.texts);
   }
@@ -92,7 +92,7 @@ test('pitfall 35: after any single flipped bit all acknowledged data are there o
     const found = textsOf(group);
     if (group === undefined || group.damage !== undefined) {
       reported++;
-      // The group may be gone only when another's damage, or a note, tells of it.
+      // The group may be missing only if another group's damage, or a note, reports it.
       t.true(group !== undefined || wal.notes.length > 0);
       continue;
     }
@@ -102,7 +102,7 @@ test('pitfall 35: after any single flipped bit all acknowledged data are there o
       t.is(wal.recovered.get(two)?.damage, undefined);
       continue;
     }
-    // The last batch cannot be told from a torn one; it is cut, and said so.
+    // A damaged last batch cannot be distinguished from a torn one, so it is truncated and reported.
     cutLast++;
     t.is(path, last.segment);
     t.true(bit >>> 3 >= lastStart && bit >>> 3 < last.end + 8, `bit ${bit} of ${path}`);
@@ -130,7 +130,7 @@ test('pitfall 35: damage in the middle keeps the file as it is, restart after re
   }
 });
 
-test('a damaged group is whole again once a snapshot replaced its log', async (t) => {
+test('a damaged group is healthy again once a snapshot has replaced its log', async (t) => {
   const { image, acknowledged } = await writtenLog(20);
   const { segment, end } = acknowledged[3] as Acknowledged;
   const disk = MemoryDisk.of(image);

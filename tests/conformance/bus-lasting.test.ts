@@ -1,6 +1,7 @@
 /**
- * Goal: whatever a NATS server refuses for a while, and however it leaves, a bus is whole again by itself, and says why it was not.
- * Method: real servers that are reconfigured, restarted and sent away; and one that takes connections and says nothing.
+ * Goal: a bus recovers by itself from any temporary refusal or departure of a NATS server, and reports the cause.
+ * Method: real servers that are reconfigured, restarted and put into lame duck mode, and one that accepts connections
+ * and sends nothing.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, type Socket } from 'node:net';
@@ -29,7 +30,7 @@ async function connectionsOf(monitorPort: number): Promise<number> {
 const users = (password: string, permissions = ''): string =>
   `authorization { users: [ { user: kv, password: "${password}" ${permissions} }, { user: app, password: app } ] }`;
 
-test('a log-in that is refused for a while is tried again, and named', async (t) => {
+test('a login that is refused for a while is retried, and reported', async (t) => {
   const server = await startNatsServer(users('right'));
   t.teardown(() => server.stop());
   const bus = await connectNats({ servers: [server.url], name: 'test', user: 'kv', password: 'right' }, ['client']);
@@ -53,7 +54,7 @@ test('a log-in that is refused for a while is tried again, and named', async (t)
   );
 });
 
-test('a subscription that is refused once and then allowed hears', async (t) => {
+test('a subscription that is refused once and then allowed receives messages', async (t) => {
   const server = await startNatsServer(users('p'));
   t.teardown(() => server.stop());
   const bus = await connectNats({ servers: [server.url], name: 'test', user: 'kv', password: 'p' }, ['client']);
@@ -95,7 +96,7 @@ test.serial('a wall clock that is set back delays no connection', async (t) => {
   t.pass();
 });
 
-test('a server that takes connections and says nothing is passed over, and its sockets are closed', async (t) => {
+test('a server that accepts connections and sends nothing is skipped, and its sockets are closed', async (t) => {
   const sockets: Socket[] = [];
   const mute = createServer((socket) => sockets.push(socket.on('error', () => {}).resume()));
   await new Promise<void>((resolve) => mute.listen(0, '127.0.0.1', resolve));
@@ -116,7 +117,7 @@ test('a server that takes connections and says nothing is passed over, and its s
   await until(() => sockets.every((socket) => socket.closed));
 });
 
-test('a limit on connections is told in the words of the server', async (t) => {
+test("a connection limit is reported with the server's message", async (t) => {
   const server = await startNatsServer('max_connections: 2');
   t.teardown(() => server.stop());
   await t.throwsAsync(connectNats({ servers: [server.url], name: 'test', connectTimeoutMs: 3000 }, lanes), {
@@ -128,7 +129,7 @@ test('a limit on connections is told in the words of the server', async (t) => {
   t.pass('those who were let in have left');
 });
 
-test('user, password and token in an address are used, and in no message', async (t) => {
+test('user, password and token in a URL are used, and appear in no message', async (t) => {
   const server = await startNatsServer(users('open:s@me'));
   t.teardown(() => server.stop());
   const place = `127.0.0.1:${server.port}`;
@@ -145,7 +146,7 @@ test('user, password and token in an address are used, and in no message', async
   await bus.close();
 });
 
-test('a certificate has to be made out to what the address names', async (t) => {
+test('a certificate must match the host of the address', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-tls-'));
   t.teardown(() => rmSync(directory, { recursive: true }));
   const authority = await createAuthority('test', Date.now());
@@ -185,7 +186,7 @@ test('a certificate has to be made out to what the address names', async (t) => 
   await t.throwsAsync(connectNats({ servers: [url], name: 'test', connectTimeoutMs: 2000 }, ['client']), refused);
 });
 
-test('a server that takes less than the one before is heeded, and what was measured before is lost, not wrong', async (t) => {
+test("a new server's smaller max_payload is respected, and messages sized for the old one are lost, not corrupted", async (t) => {
   const server = await startNatsServer('max_payload: 100000');
   t.teardown(() => server.stop());
   const bus = await connectNats({ servers: [server.url], name: 'test' }, ['client']);
@@ -203,7 +204,7 @@ test('a server that takes less than the one before is heeded, and what was measu
   t.throws(() => bus.publish('client', 'sizes', Buffer.alloc(100_001)), { code: 'TOO_LARGE', message: /max_payload/ });
 });
 
-test('a server that leaves in good order costs no message', async (t) => {
+test('a graceful server shutdown loses no message', async (t) => {
   const routes = [await freePort(), await freePort()];
   const monitors = [await freePort(), await freePort()];
   const urls = routes.map((port) => `"nats://127.0.0.1:${port}"`).join(', ');
@@ -257,7 +258,7 @@ test('a server that leaves in good order costs no message', async (t) => {
   while ((await connectionsOf(monitors[1] as number)) < 2) await sleep(20);
   // A server in lame duck mode ends by itself once it has no clients.
   while ((await connectionsOf(monitors[0] as number).catch(() => 0)) > 0) await sleep(20);
-  // The server may still be forwarding the last answers that it got.
+  // The server may still be forwarding the last responses that it got.
   const sentBefore = sent;
   await until(() => answers.has(`${inbox}.${sentBefore - 1}`) && answers.size >= sentBefore);
   await leaving.stop();

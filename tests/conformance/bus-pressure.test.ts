@@ -79,7 +79,7 @@ test('pitfall 38: a consumer that stalls loses messages, gets none changed or ou
   t.true(numbers.length < next, `${numbers.length} of ${next} arrived`);
 });
 
-test('payloads in pieces, large and small ones arrive whole and in order', async (t) => {
+test('large and small payloads sent in pieces arrive intact and in order', async (t) => {
   const server = await startNatsServer();
   t.teardown(() => server.stop());
   const bus = await connectNats({ servers: [server.url], name: 'pieces' }, ['raft']);

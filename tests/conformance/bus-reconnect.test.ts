@@ -1,8 +1,8 @@
 /**
- * Goal: whatever connections the NATS client has tried and given up before, what arrives on the one that stands arrives as it
- * was sent. Method: a server of a few lines that leaves one attempt to connect without a greeting, greets and ends it later, in the
- * middle of a message on the connection after it. The client (nats 2.29) took that for the end of the connection that stood, began
- * another, and read two streams of bytes as one: found by a chaos run, as a snapshot that did not match its checksum.
+ * Goal: abandoned connection attempts of the NATS client never corrupt the data on its current connection. Method: a
+ * minimal server leaves one attempt without a greeting, then greets and closes it in the middle of a message on the
+ * next connection. The client (nats 2.29) takes that for the end of the current connection, opens another, and reads
+ * two byte streams as one.
  */
 import { createServer, type Socket } from 'node:net';
 import test from '#ava';
@@ -43,7 +43,7 @@ class Peer {
 test('an attempt to connect that was given up, and ends later, changes nothing on the connection that stands', async (t) => {
   const peers: Peer[] = [];
   const waiting: (() => void)[] = [];
-  // The second connection hears nothing, as over a link that is cut.
+  // The second connection receives nothing, as over a partitioned link.
   const server = createServer((socket) => {
     peers.push(new Peer(socket, peers.length !== 1));
     for (const wake of waiting.splice(0)) wake();
@@ -79,7 +79,7 @@ test('an attempt to connect that was given up, and ends later, changes nothing o
   silent.greet();
   await new Promise((resolve) => setTimeout(resolve, 50));
   silent.socket.destroy();
-  // Time enough for the client to make something of it.
+  // Time enough for the client to react.
   await new Promise((resolve) => setTimeout(resolve, 700));
   standing.socket.write(`${'b'.repeat(size / 2)}\r\nMSG numbers ${standing.sid} 3\r\nend\r\n`);
   await until(() => heard.includes('end') || peers.length > 3);

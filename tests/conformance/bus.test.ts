@@ -1,4 +1,7 @@
-/** Goal: the message port keeps its promises. Method: the NATS adapter on a real server, one for each test that stops it. */
+/**
+ * Goal: the message port keeps its contract. Method: the NATS adapter on a real server. Each test that stops the server
+ * has its own.
+ */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -55,7 +58,7 @@ const untilConnected = (bus: Bus, wanted: boolean): Promise<void> =>
     look();
   });
 
-test('a subscription that is drained hears all that the server has sent, and nothing after', async (t) => {
+test('a drained subscription receives all that the server has sent, and nothing after', async (t) => {
   const [from, to] = [await connect(), await connect()];
   const { seen, subscription } = collect(to, 'drained');
   await to.flush('client');
@@ -86,7 +89,7 @@ test('messages on one lane to one subject arrive in order, byte for byte', async
   t.is(seen[0]?.headers, undefined);
 });
 
-test('one member of a queue group gets each message, everyone else all of them', async (t) => {
+test('one member of a queue group gets each message, and plain subscribers get all', async (t) => {
   const [from, one, two, all] = [await connect(), await connect(), await connect(), await connect()];
   const first = collect(one, 'queue', { queue: 'kv' });
   const second = collect(two, 'queue', { queue: 'kv' });
@@ -103,7 +106,7 @@ test('one member of a queue group gets each message, everyone else all of them',
   );
 });
 
-test('a request that nobody listens to is answered at once with noResponders', async (t) => {
+test('a request without subscribers gets noResponders at once', async (t) => {
   const bus = await connect();
   const inbox = bus.newInbox();
   const { seen, until } = collect(bus, inbox);
@@ -134,7 +137,7 @@ test('inboxes are distinct, and unsubscribing ends delivery', async (t) => {
   t.deepEqual(seen, []);
 });
 
-test('a payload beyond what the server takes is TOO_LARGE, headers counted, and the lane lives on', async (t) => {
+test("a payload beyond the server's limit, headers included, is TOO_LARGE, and the lane stays usable", async (t) => {
   const bus = await connect();
   t.is(bus.maxPayloadBytes, 65_536);
   const { until } = collect(bus, 'large');
@@ -183,13 +186,13 @@ test('no server: UNREACHABLE; wrong password: DENIED', async (t) => {
   await t.throwsAsync(connectNats({ ...options, connectTimeoutMs: 200 }, ['client']), { code: 'UNREACHABLE' });
 });
 
-test('a connection may be given 30 days', async (t) => {
+test('a connection timeout of 30 days is accepted', async (t) => {
   const bus = await connectNats({ servers: [server.url], name: 'test', connectTimeoutMs: 30 * 86_400_000 }, ['client']);
   buses.push(bus);
   t.true(bus.isConnected('client'));
 });
 
-test('a subject that is not permitted is told to onError', async (t) => {
+test('a subject that is not permitted is reported to onError', async (t) => {
   const permissions = '{ publish: "ok.>", subscribe: ["ok.>", "_INBOX.>"] }';
   const own = await startNatsServer(`authorization { users: [{ user: a, password: b, permissions: ${permissions} }] }`);
   t.teardown(() => own.stop());
@@ -200,7 +203,7 @@ test('a subject that is not permitted is told to onError', async (t) => {
   t.is((await told).code, 'DENIED');
 });
 
-test('an nkey user connects with its seed, listens only to its own inbox, and nobody else connects', async (t) => {
+test('an nkey user connects with its seed and subscribes only to its own inbox, and no other user connects', async (t) => {
   const [own, other] = [createUser(), createUser()];
   const permissions = '{ publish: ["ok", "_INBOX.>"], subscribe: ["ok", "_INBOX.mine.>"] }';
   const user = `{ nkey: ${own.getPublicKey()}, permissions: ${permissions} }`;
@@ -236,7 +239,7 @@ test('an nkey user connects with its seed, listens only to its own inbox, and no
   }
 });
 
-test('no message asks for an answer on an internal subject', async (t) => {
+test('no message has an internal subject as its reply subject', async (t) => {
   const [from, to] = [await connect(), await connect()];
   const { seen, until } = collect(to, 'asked');
   await to.flush('client');
@@ -250,7 +253,7 @@ test('no message asks for an answer on an internal subject', async (t) => {
   );
 });
 
-test('closing sends what is pending, twice is once, and a closed bus publishes nothing', async (t) => {
+test('closing flushes pending messages and is idempotent, and a closed bus publishes nothing', async (t) => {
   const [from, to] = [await connect(), await connect()];
   const { until, seen } = collect(to, 'last');
   await to.flush('client');
@@ -262,7 +265,7 @@ test('closing sends what is pending, twice is once, and a closed bus publishes n
   t.false(from.isConnected('client'));
 });
 
-test('issue: a header that the client does not like ended the reading of its connection', async (t) => {
+test('a header that the NATS client rejects does not stop the reading of its connection', async (t) => {
   const bus = await connect();
   const { seen, until } = collect(bus, 'headers.*');
   await bus.flush('client');
@@ -287,7 +290,7 @@ test('issue: a header that the client does not like ended the reading of its con
   t.is(seen.at(-1)?.hasBadHeaders, undefined);
 });
 
-test('a server that belongs to no cluster of servers is known to be the only one', async (t) => {
+test('a standalone server is known to be the only one', async (t) => {
   const hasSingle = async (config: string): Promise<boolean | undefined> => {
     const server = await startNatsServer(config);
     const bus = await connectNats({ servers: [server.url], name: 'one' }, ['client']);

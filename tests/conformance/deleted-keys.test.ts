@@ -1,4 +1,7 @@
-/** What deleted keys leave in the engines is gone after a compaction, whatever files they and the puts before them are in. */
+/**
+ * Goal: a compaction removes all traces of deleted keys from the engines, whichever files hold the deletions and the
+ * earlier puts.
+ */
 import test from '#ava';
 import { type Engine, engineTypes, openEngine } from '../../src/storage/engine/index.js';
 import { drain, everything, writeChanges } from '../support/engine-calls.js';

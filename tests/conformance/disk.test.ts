@@ -1,6 +1,6 @@
 /**
- * The disk port: what its operations promise, on real files, on the simulated disk and through the one that takes faults, with
- * none in force; and what a crash of the simulated one loses.
+ * The contract of the disk port, on real files, on the simulated disk and through the fault-injecting wrapper with no
+ * fault active; and what a crash of the simulated disk loses.
  */
 import { join } from 'node:path';
 import test from '#ava';
@@ -115,7 +115,7 @@ test('memory disk: a torn write leaves its first bytes, a flipped bit is flipped
   await write(again, ['3'], 0);
 });
 
-test('memory disk: a full disk refuses new files, and removing makes room', async (t) => {
+test('memory disk: a full disk refuses new files, and removing one frees space', async (t) => {
   const disk = new MemoryDisk();
   disk.freeBytes = 10;
   await disk.create('/d/a', 8);

@@ -1,7 +1,7 @@
 /**
- * Goal: what a loss of power leaves of an engine is a prefix of its batches, and all up to the last synced one (contract 3 of
- * src/storage/engine/engine.ts). Method: a program writes into a second log and is killed; what strace did not see synced of the first is cut
- * off, as the machine may do that kept the later one.
+ * Goal: after a power loss an engine holds a prefix of its batches, including all up to the last synced one (contract 3
+ * of src/storage/engine/engine.ts). Method: a program writes into a second log and is killed. The part of the first log
+ * that strace did not see synced is cut off, as a machine may lose it and still keep the later log.
  */
 import { execFile, spawnSync } from 'node:child_process';
 import { readdirSync, truncateSync } from 'node:fs';

@@ -11,7 +11,7 @@ import { valueEngine } from '../support/value-engine.js';
 type Fixture = { readonly name: string; make(directory: string): Engine };
 
 const allApart = { ...usualValueLimits, minValueBytes: 4, minCompressibleBytes: 4, minFileBytes: 2000 };
-/** The records of its files lie in the same tree. */
+/** The value-file records are stored in the same tree. */
 const withoutRecords = (engine: Engine): Engine =>
   Object.assign(new EnginePart(engine, 0x64), { open: () => engine.open(), close: () => engine.close() });
 

@@ -1,4 +1,4 @@
-/** Goal: a bucket of JetStream is read as a real server holds it: newest values, no deleted keys, times to live. */
+/** Goal: a JetStream bucket is read as a real server holds it: newest values, no deleted keys, and TTLs. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -12,7 +12,7 @@ test.after.always(() => rmSync(directory, { recursive: true, force: true }));
 
 const lifeMs = 3_600_000;
 
-test('keys, values and times to live of a bucket are read; what was deleted is not', async (t) => {
+test('keys, values and TTLs of a bucket are read, and deleted keys are not', async (t) => {
   const server = await startNatsServer(`jetstream { store_dir: "${directory}" }`);
   t.teardown(() => server.stop());
   const options = { servers: [server.url], name: 'test' };

@@ -37,7 +37,7 @@ for (const type of engineTypes) {
       { key: 'SECRET-kept', value: 'VALUE-kept' },
     ]);
     await new Promise<void>((resolve) => store.syncMarker(() => resolve()));
-    // In a table of their own, which the deletions have to be merged with.
+    // Move the puts into a table of their own, with which the deletions have to be merged.
     await engine.compactRange(all.gte, all.lt);
     await apply(2, 300, [
       { key: 'SECRET-deleted' },

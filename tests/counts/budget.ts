@@ -1,16 +1,17 @@
 /**
- * What the fixed workloads came to when this was last looked at, and how much more they may come to. Whoever makes a
- * figure worse on purpose writes the new one here; whoever makes it better too, so that it stays.
+ * The recorded costs of the fixed workloads, and the margin by which they may grow. Update a figure here when a change
+ * makes it worse on purpose, and also when a change improves it, so that the gain is kept.
  *
- * All but the heap is the same in every run. A workload's heap is the least of ten runs in one process. Over twelve processes that varies by
- * 1 to 2 %, and the budget is at most 1 % above their maximum (of a message: four processes, and 0.5 %).
+ * Everything but the heap is the same in every run. A workload's heap is the minimum of ten runs in one process. Over
+ * twelve processes that varies by 1 to 2 %, and the budget is at most 1 % above their maximum (for a message: four
+ * processes, and 0.5 %).
  */
 import type { ChildResult, Figures } from './run-child.js';
 import { type WorkloadName, workloads } from './workload.js';
 
 type Row<Length extends readonly unknown[]> = { readonly [At in keyof Length]: number };
 
-/** An operation: put and get with 256 in flight, scans of 50 keys with 16, put and get with one. */
+/** Costs per operation: put and get with 256 in flight, scans of 50 keys with 16, put and get with one. */
 const measured: Readonly<Record<string, Row<[put: 0, get: 0, scan: 0, putAlone: 0, getAlone: 0]>>> = {
   'messages, client to node': [0.01172, 0.01172, 1, 1, 1],
   'messages, node to node': [0.04688, 0.04688, 1.875, 4.031, 4.094],
@@ -40,7 +41,7 @@ const measured: Readonly<Record<string, Row<[put: 0, get: 0, scan: 0, putAlone: 
 };
 const columns: readonly WorkloadName[] = ['put', 'get', 'scan', 'put alone', 'get alone'];
 
-/** By message: what is copied a byte of it, and what is allocated an item in it. */
+/** By message: the bytes copied per byte of the message, and the bytes allocated per item in it. */
 const codecs: Readonly<Record<string, Row<[encodeCopies: 0, decodeCopies: 0, encodeHeap: 0, decodeHeap: 0]>>> = {
   'operations, 85 puts': [0.9299, 0, 95.8, 384],
   'results, 85 gets': [0.9376, 0, 95.7, 302.3],
@@ -56,9 +57,9 @@ const codecColumns = [
 ] as const;
 
 const countMargin = 0.03;
-/** Of whatever is counted this many more are not worth a failure. */
+/** The absolute excess of any count that does not fail the test. */
 const countSlack = 2;
-/** What a program takes depends on the compiler that is in this Node. */
+/** Allocation depends on the compiler in this version of Node. */
 const measuredWithNode = 20;
 const heapMargin = 0.02;
 const otherHeapMargin = 0.3;
@@ -70,7 +71,7 @@ function maxOf(figure: string, usual: number, operations: number, nodeMajor: num
   return usual * (1 + countMargin) + countSlack / operations;
 }
 
-/** What is measured without a budget, or has a budget and was not measured, is wrong as well. */
+/** A measurement without a budget, or a budget without a measurement, is a failure too. */
 function excessIn(
   what: string,
   found: Figures,
@@ -95,7 +96,7 @@ const column = (rows: Readonly<Record<string, readonly number[]>>, at: number): 
 const codecUsual = (row: readonly number[]): Figures =>
   Object.fromEntries(codecColumns.map((figure, at) => [figure, row[at] as number]));
 
-/** What is worse than it may be, in words; empty when nothing is. */
+/** Describes each figure that exceeds its budget. Empty if none does. */
 export function excessOf(found: ChildResult, nodeVersion = process.versions.node): readonly string[] {
   const nodeMajor = Number.parseInt(nodeVersion, 10);
   const worse = columns.flatMap((name, at) => {
@@ -113,7 +114,7 @@ export function excessOf(found: ChildResult, nodeVersion = process.versions.node
   return [...worse, ...worseCodecs];
 }
 
-/** Exactly what the budgets are: for whoever checks that they are kept. */
+/** A result that matches the budgets exactly, for testing the guard itself. */
 export function usualResult(): ChildResult {
   return {
     workloads: Object.fromEntries(columns.map((name, at) => [name, column(measured, at)])),

@@ -1,21 +1,22 @@
 /**
- * One run in a process of its own: prints one JSON object. `copies` counts messages, writes and what is copied; `heap` what
- * the workloads allocate; `codecs` what encoding and decoding the messages alone does; `large` what is copied of large values.
+ * One run in its own process, which prints one JSON object. The mode `copies` counts messages, writes and copied bytes;
+ * `heap` what the workloads allocate; `codecs` the cost of only encoding and decoding the messages; `large` the copies
+ * of large values.
  */
 import { countCopies, installCopyCounts } from './copies.js';
 import type { ChildResult, Figures, Mode } from './run-child.js';
 
 /**
- * Followers apply the last writes of a run in the next one: after a run of the same kind each counts one run's worth.
- * Compiled code allocates less, and it takes about so many runs until all of it is compiled.
+ * Followers apply the last writes of a run during the next one, so a run counts one run's worth only after another of
+ * its kind. Compiled code allocates less, and it takes about this many runs until all of it is compiled.
  */
 const warmUps = { copies: 1, heap: 2 };
 const codecRuns = 100;
-/** Compilation allocates too, in some runs and not in others: the least of many runs is without it. */
+/** Compilation allocates too, but only in some runs. The minimum of many runs excludes it. */
 const heapRuns = 10;
 
 const mode = process.argv[2] as Mode;
-// Before anything of the product is loaded: it keeps what it finds.
+// This must precede loading the product, whose modules keep references to the original functions.
 if (mode === 'copies' || mode === 'large') installCopyCounts();
 const result: ChildResult =
   mode === 'large'

@@ -22,7 +22,7 @@ import { valueBytes } from './workload.js';
 
 export type CodecCase = {
   readonly name: string;
-  /** Operations, results, commands or messages in one. */
+  /** The number of operations, results, commands or messages in one message. */
   readonly items: number;
   readonly encode: () => Buffer;
   readonly decode: (bytes: Buffer) => unknown;

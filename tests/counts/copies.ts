@@ -1,15 +1,15 @@
 /**
- * Counts bytes that are copied: in the process that calls `installCopyCounts`, before anything of the product is loaded
- * (libraries keep what they find at the start), and only while `countCopies` runs.
+ * Counts copied bytes while `countCopies` runs. The process must call `installCopyCounts` before it loads the product,
+ * because libraries keep references to the original functions.
  *
- * Not seen: loops that set one byte after another, and what Node does below these functions.
+ * Not counted: loops that set one byte after another, and copies inside Node below these functions.
  */
 
 export type CopyCounts = {
   /** Bytes to bytes: concat, copy, set, copyWithin, slice, and Buffer.from of bytes. */
   copied: number;
   copies: number;
-  /** Buffers made, and their bytes. */
+  /** The number of buffers created, and their bytes. */
   buffers: number;
   bufferBytes: number;
   /** Bytes to strings and strings to bytes. */
@@ -38,7 +38,7 @@ function noteConversion(bytes: number): void {
   counts.conversions++;
 }
 
-/** What is done inside is not the product's. */
+/** Runs `work` without counting its copies, which are not the product's. */
 export function uncounted<T>(work: () => T): T {
   const before = isCounting;
   isCounting = false;
@@ -51,11 +51,11 @@ export function uncounted<T>(work: () => T): T {
 
 type Method = (this: unknown, ...args: never[]) => unknown;
 
-/** Puts a function around one of `owner`; `note` is told what it was given and what it came to. */
+/** Wraps a method of `owner`. `note` receives its arguments and its result. */
 function around(owner: object, name: string, note: (self: unknown, args: readonly unknown[], result: unknown) => void) {
   const original = Reflect.get(owner, name) as Method;
   const wrapped = function (this: unknown, ...args: never[]): unknown {
-    // One function of Node may be made of others: a copy counts once.
+    // One function of Node may call other wrapped ones, and a copy must count only once.
     if (!isCounting) return original.apply(this, args);
     const result = uncounted(() => original.apply(this, args));
     note(this, args, result);
@@ -66,7 +66,7 @@ function around(owner: object, name: string, note: (self: unknown, args: readonl
 
 const bytesIn = (value: unknown): number => (ArrayBuffer.isView(value) ? value.byteLength : 0);
 
-/** For the rest of the process. */
+/** Installs the counters for the rest of the process. */
 export function installCopyCounts(): void {
   for (const name of ['alloc', 'allocUnsafe', 'allocUnsafeSlow']) {
     around(Buffer, name, (_self, _args, made) => noteBuffer(bytesIn(made)));
@@ -76,7 +76,7 @@ export function installCopyCounts(): void {
     noteCopy(bytesIn(made));
   });
   around(Buffer, 'from', (_self, [source], made) => {
-    // Of an ArrayBuffer it is a view.
+    // From an ArrayBuffer this creates a view, not a copy.
     if (source instanceof ArrayBuffer || source instanceof SharedArrayBuffer) return;
     noteBuffer(bytesIn(made));
     if (typeof source === 'string') noteConversion(bytesIn(made));

@@ -1,4 +1,4 @@
-/** A bus of fixed latency that counts what passes, by who speaks to whom. Nothing is copied on the way. */
+/** A bus with a fixed latency that counts messages by sender and receiver. It copies nothing. */
 import { emptyBytes } from '../../src/base/index.js';
 import type { Bus, BusMessage, BusSubscription, Lane, PublishOptions } from '../../src/protocol/transport/index.js';
 import { uncounted } from './copies.js';
@@ -21,7 +21,7 @@ export class CountedNetwork {
   };
   /** By subject, or by its root where that ends in `.*`. */
   private readonly listeners = new Map<string, Listener[]>();
-  /** What a subject leads to, until a subscription changes. */
+  /** Caches the listener of each subject until a subscription changes. */
   private readonly routes = new Map<string, Listener | undefined>();
   private inboxes = 0;
 
@@ -33,7 +33,7 @@ export class CountedNetwork {
       subscribe: (_lane, subject, handler) => this.subscribe(subject, { kind, handler }),
       publish: (_lane: Lane, subject: string, payload: Buffer, options: PublishOptions = {}) =>
         this.publish(kind, subject, payload, options),
-      // The kernel joins them.
+      // In production the kernel joins the pieces.
       publishPieces: (_lane, subject, pieces, replyTo) =>
         this.publish(
           kind,
@@ -81,7 +81,7 @@ export class CountedNetwork {
     });
   }
 
-  /** Of a queue group the first one. */
+  /** In a queue group the first member gets the message. */
   private listenerOf(subject: string): Listener | undefined {
     if (this.routes.has(subject)) return this.routes.get(subject);
     const root = subject.slice(0, subject.lastIndexOf('.'));

@@ -22,7 +22,7 @@ export const bucket = 'default';
 const cluster = 'counts';
 const electionTimeoutMs = 1000;
 const maxStartMs = 30_000;
-/** Nothing here is to reach the limit at which old log entries are let go, or another segment is begun. */
+/** Large enough that the log is never trimmed and no second segment is started. */
 const segmentBytes = 256 * 1024 * 1024;
 
 const raft = {
@@ -67,7 +67,7 @@ export class CountedCluster {
     readonly clientClock: ClockCounts,
   ) {}
 
-  /** Resolves once every shard is led by the node that should, and nothing is left to do. */
+  /** Resolves once every shard is led by its preferred node and no work is pending. */
   static async start(wrapEngine: WrapEngine = (tree) => tree): Promise<CountedCluster> {
     await initHash();
     const loop = new EventLoop();
@@ -142,7 +142,7 @@ async function startNode(
   return { id, host, storage, clock: counts };
 }
 
-/** What the promise comes to, while time passes. */
+/** Runs the loop until the promise settles, and returns its result. */
 export async function during<T>(loop: EventLoop, promise: Promise<T>): Promise<T> {
   let isSettled = false;
   const settle = (): void => {

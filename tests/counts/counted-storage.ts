@@ -1,6 +1,6 @@
 /**
- * What is below a node, counted: a disk for the log that keeps nothing (nobody starts again), and an engine in memory.
- * Latencies are fixed.
+ * A node's storage with counters and fixed latencies: a log disk that keeps nothing, because no node restarts, and an
+ * in-memory engine.
  */
 import type { Engine, EngineBatch } from '../../src/storage/engine/index.js';
 // Not through the folder's index: that would load the native engines.
@@ -21,7 +21,7 @@ export type StorageCounts = {
   mutations: number;
   mutationBytes: number;
   lookedUp: number;
-  /** By iterators. */
+  /** The pairs read by iterators. */
   iterated: number;
 };
 

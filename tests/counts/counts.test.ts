@@ -1,7 +1,7 @@
 /**
- * Goal: no change makes an operation cost more messages, syncs, bytes, copies, timers or memory without anybody noticing.
- * Method: fixed workloads against the real client, hosts, logs and stores in virtual time, in a process of their own;
- * what they came to is compared with `tests/counts/budget.ts`. No time is measured.
+ * Goal: no change makes an operation cost more messages, syncs, bytes, copies, timers or memory unnoticed. Method:
+ * fixed workloads run against the real client, hosts, logs and stores in virtual time, in a separate process. Their
+ * costs are compared with `tests/counts/budget.ts`. No time is measured.
  */
 import test from '#ava';
 import { excessOf, usualResult } from './budget.js';
@@ -18,7 +18,7 @@ test('a large value gets a new buffer in the client and in the leader alone', as
   });
 });
 
-test('what a figure may come to is near to what it was', (t) => {
+test('each budget is close to its recorded figure', (t) => {
   const usual = usualResult();
   t.deepEqual(excessOf(usual), []);
   for (const name of Object.keys(usual.workloads)) {

@@ -9,7 +9,7 @@ import type { Clock } from '../../src/base/index.js';
 
 type Event = { readonly atMs: number; action: () => void };
 
-/** What one process asked of its clock. */
+/** How often one process used its clock. */
 export type ClockCounts = { timers: number; turns: number };
 
 const wallStartMs = 1_700_000_000_000;
@@ -52,7 +52,7 @@ export class EventLoop {
     };
   }
 
-  /** Runs until `isDone`; rejects with what an event throws, or when there is nothing left that could happen. */
+  /** Runs until `isDone`. Rejects if an event throws, or if no event is left. */
   run(isDone: () => boolean): Promise<void> {
     return new Promise((resolve, reject) => {
       const step = (): void => {

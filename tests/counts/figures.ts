@@ -1,9 +1,9 @@
-/** From counts to figures an operation: what the guard compares and people read. */
+/** Converts counts to costs per operation, for the budget check and the report. */
 import type { CopyCounts } from './copies.js';
 import type { Figures } from './run-child.js';
 import { type Counts, valueBytes } from './workload.js';
 
-/** By what is counted; an operation, unless the name says otherwise. */
+/** The figures by name. Each is per operation, unless its name says otherwise. */
 export function figuresOf(before: Counts, after: Counts, operations: number): Figures {
   const each = (of: (counts: Counts) => number): number => (of(after) - of(before)) / operations;
   return {

@@ -1,7 +1,10 @@
-/** What some work allocates: the growth of the heap while nothing is collected. */
+/** Measures allocation as the growth of the heap while no garbage is collected. */
 import { GCProfiler } from 'node:v8';
 
-/** Bytes on the heap. Rejects when memory was collected meanwhile: the growth would say nothing. */
+/**
+ * Returns the bytes allocated on the heap. Rejects if a garbage collection ran meanwhile, which would invalidate the
+ * result.
+ */
 export async function allocatedDuring(work: () => Promise<void>): Promise<number> {
   const { gc } = globalThis;
   if (gc === undefined) throw new Error('start node with --expose-gc');

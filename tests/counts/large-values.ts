@@ -1,4 +1,7 @@
-/** What is copied of values of 64 KiB, on three nodes with value files and in their client. The gets find nothing in memory. */
+/**
+ * Counts the copies of 64 KiB values, on three nodes with value files and in their client. The gets miss the memory
+ * cache.
+ */
 import { seededRandom, silentLogger } from '../../src/base/index.js';
 import { valueRules } from '../../src/storage/state-machine/index.js';
 import { readingAlone, SeparatingEngine, usualValueLimits } from '../../src/storage/value-files/index.js';
@@ -14,7 +17,7 @@ const keys = 1024;
 const inFlight = 16;
 const maxFileBytes = 2 * usualValueLimits.minFileBytes;
 
-/** What it copies the kernel would. */
+/** Its copies are not counted, because in production the kernel makes them. */
 function memoryDisk(): Disk {
   const files = new Map<string, DiskFile>();
   const create = async (path: string): Promise<DiskFile> => {

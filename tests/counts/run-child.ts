@@ -1,4 +1,4 @@
-/** Starts `child.ts` and takes what it says. */
+/** Runs `child.ts` and parses its output. */
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
@@ -8,7 +8,9 @@ export type Figures = Record<string, number>;
 export type ChildResult = { readonly workloads: Record<string, Figures>; readonly codecs: Record<string, Figures> };
 
 const childPath = fileURLToPath(new URL('./child.js', import.meta.url));
-/** Room for everything one workload allocates: a collection would take away what is measured. */
+/**
+ * Large enough for everything that one workload allocates, because a garbage collection would spoil the measurement.
+ */
 const youngMegabytes = 512;
 const heapArguments = [
   '--expose-gc',
@@ -17,7 +19,7 @@ const heapArguments = [
   // Node 24 and newer count the young generation towards the limit at which a full collection begins.
   '--no-incremental-marking',
   '--initial-old-space-size=2048',
-  // What is compiled when, and so what is allocated, must not hang on threads and seeds.
+  // The order of compilation, and so the allocation, must not depend on threads and seeds.
   '--single-threaded',
   '--hash-seed=1',
   '--random-seed=1',
@@ -27,7 +29,7 @@ const modeArguments: Readonly<Record<Mode, readonly string[]>> = {
   copies: [],
   large: [],
   heap: heapArguments,
-  // A loop over one message is compiled in one way or another, by chance: not at all is always the same.
+  // How a loop over one message gets optimized varies by chance. Without optimization it is deterministic.
   codecs: [...heapArguments, '--no-opt'],
 };
 
@@ -45,7 +47,7 @@ const joined = (some: Record<string, Figures>, more: Record<string, Figures>): R
 /** What is copied of values of 64 KiB. */
 export const countLarge = async (): Promise<Record<string, Figures>> => (await runChild('large')).workloads;
 
-/** All figures, one process after the other: side by side they would take each other's time. */
+/** Collects all figures, one process at a time so that they do not compete for the processor. */
 export async function countAll(): Promise<ChildResult> {
   const counted = await runChild('copies');
   const allocated = await runChild('heap');

@@ -1,4 +1,4 @@
-/** The fixed workloads, and what one of them came to. */
+/** The fixed workloads, and the counts that they produce. */
 import type { GetResult } from '../../src/client/direct/index.js';
 import { type Leg, type LegCounts, legs } from './counted-bus.js';
 import type { CountedCluster } from './counted-cluster.js';
@@ -10,7 +10,7 @@ const keyCount = 4096;
 const keys = Array.from({ length: keyCount }, (_, at) => Buffer.from(`key-${String(at).padStart(8, '0')}`));
 const values = keys.map((_, at) => Buffer.alloc(valueBytes, at % 251));
 
-/** How many keys a scan is to give, how many its interval has, and how many lie between the first ones of two scans. */
+/** The number of keys that a scan returns, that its interval has, and that lie between the starts of two scans. */
 const scanned = 50;
 const scanInterval = 60;
 const betweenScans = 30;
@@ -28,7 +28,7 @@ export const workloads: Readonly<Record<WorkloadName, Workload>> = {
 };
 export const workloadNames = Object.keys(workloads) as readonly WorkloadName[];
 
-/** Everything since the start, of all nodes together where nothing else is said. */
+/** Counts since the start, summed over all nodes unless stated otherwise. */
 export type Counts = {
   readonly legs: Readonly<Record<Leg, LegCounts>>;
   readonly storage: StorageCounts;
@@ -75,7 +75,7 @@ export class WorkloadRunner {
       onPut();
     };
     const scan = async (from: number): Promise<void> => {
-      // With an end: the engine in memory copies the whole interval.
+      // The scan has an upper bound, because the in-memory engine copies the whole interval.
       const bounds = { gte: keys[from] as Buffer, lt: keys[from + scanInterval] as Buffer };
       let found = 0;
       for await (const { value } of client.scan(bucket, { ...bounds, limit: scanned })) {
@@ -99,7 +99,7 @@ export class WorkloadRunner {
     if (failure !== undefined) throw failure;
   }
 
-  /** Lets answers that were left behind happen outside of what is counted; and the engine's batch of what was written before. */
+  /** Lets outstanding responses, and the engine's batch of earlier writes, finish outside the counted period. */
   settle(): Promise<void> {
     return this.cluster.loop.runFor(300);
   }

@@ -25,16 +25,16 @@ const usage = `npm run crash -- [options]: kills nodes of a real cluster under l
   -o json        one closing object on standard output
 `;
 
-/** The least the configuration allows: segments are rolled and dropped all the time. */
+/** The minimum that the configuration allows, so that segments are rolled and dropped all the time. */
 const segmentBytes = 65_536;
 const shards = 24;
 const progressIntervalMs = 5000;
-/** Not a demand on speed: a cluster that has not come together by then never will. */
+/** Only guards against a hang; it is not a performance threshold. */
 const settleLimitMs = 120_000;
 const clients = [
   { name: 'a', timeoutMs: 10_000 },
   { name: 'b', timeoutMs: 10_000 },
-  // Gives up soon: outcomes stay unknown.
+  // A short timeout, so that some outcomes stay unknown.
   { name: 'c', timeoutMs: 400 },
 ] as const;
 const shape = { chains: 16, hotChains: 6, singleWriters: 30, readers: 6 };
@@ -88,7 +88,7 @@ class Run {
     this.say(`seed ${seed}: ${kills} kills, 3 nodes, ${shards} shards, log segments of ${segmentBytes} bytes`);
     const cluster = await TestCluster.create({ shards, settings: { wal: { segmentBytes } } });
     const nodes = new Nodes(cluster, this.random, this.violations);
-    // The nodes may have got the same signal: how they end is no finding any more.
+    // The nodes may have got the same signal, so their exit is no longer a violation.
     this.stop.addEventListener('abort', () => nodes.abandon());
     try {
       return await unlessStopped(this.stop, () => this.inCluster(cluster, nodes));
@@ -145,7 +145,7 @@ class Run {
   private async killAll(nodes: Nodes): Promise<void> {
     for (let left = this.options.kills; left > 0; left = this.options.kills - nodes.kills) {
       const choice = randomBetween(this.random, 1, 20);
-      // Now and then at once: in the middle of a start or of an election.
+      // Sometimes continue almost at once, to hit the middle of a startup or of an election.
       await sleep(choice <= 4 ? randomBetween(this.random, 0, 300) : randomBetween(this.random, 500, 4500));
       if (nodes.refused > 0 || nodes.isAbandoned) return;
       if (choice === 20) await nodes.killForLong();
@@ -182,7 +182,7 @@ class Run {
   }
 }
 
-/** Where each replica of a shard stands, for people. */
+/** Describes the progress of each replica of a shard. */
 function placesOf(id: number, statuses: readonly NodeStatus[]): string {
   const places = statuses.flatMap(({ nodeId, shards: all }) =>
     all

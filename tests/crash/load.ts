@@ -1,16 +1,17 @@
 /**
- * The load of a crash run, and what it knows must hold. It owns the record of every write it sent.
+ * The load of a crash run, and its invariants. It records every write that it sent.
  *
- * Two kinds of keys:
- * - A chain has one writer. Every write bears the next sequence number and the condition that the revision is the one
- *   last known, so a write whose outcome is unknown cannot take effect after a later one was acknowledged.
- * - A single is written once, without a condition: a lost write is not masked by the next one.
+ * There are two kinds of keys:
+ * - A chain has one writer. Every write carries the next sequence number and is conditional on the last known revision,
+ *   so a write of unknown outcome cannot take effect after a later one was acknowledged.
+ * - A single is written once, without a condition, so a lost write is not masked by the next one.
  *
- * Invariants, checked at every answer and again at the end:
- * 1. A read that began after sequence n was acknowledged or seen returns n or a later one: nothing acknowledged is lost,
- *    and what was seen does not vanish.
+ * Invariants, checked at every response and again at the end:
+ * 1. A read that began after sequence n was acknowledged or seen returns n or a later one: nothing acknowledged is
+ *    lost, and what was seen does not vanish.
  * 2. A value is, byte for byte, one that was written to that key and not refused (`happened: no`).
- * 3. A chain's write conflicts only when an earlier one of unknown outcome may have taken effect: no retry applies twice.
+ * 3. A chain's write conflicts only when an earlier one of unknown outcome may have taken effect: no retry applies
+ *    twice.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, messageOf, type Random, randomBetween } from '../../src/base/index.js';
@@ -19,7 +20,7 @@ import { valueWritten } from './values.js';
 import type { Violations } from './violations.js';
 
 export const bucket = 'default';
-/** After a refusal: let the cluster come back rather than spin. */
+/** The backoff after a refusal, which lets the cluster recover. */
 const pauseMs = 25;
 const readChunk = 200;
 const singleSequence = 1;
@@ -28,12 +29,12 @@ type Chain = {
   readonly key: string;
   /** The last sequence number sent. */
   sent: number;
-  /** Refused: must never be seen. */
+  /** The refused sequence numbers, which no read may return. */
   readonly refused: Set<number>;
-  /** Acknowledged or seen: nothing older may be seen from now on. */
+  /** The highest sequence number acknowledged or seen. No later read may return an older one. */
   floor: number;
   revision: number | undefined;
-  /** What the key holds is not known: to be read before the next write. */
+  /** The key's value is unknown, and must be read before the next write. */
   isUncertain: boolean;
   /** A write of unknown outcome was sent since the last acknowledged one. */
   mayConflict: boolean;
@@ -63,7 +64,7 @@ export class Load {
     private readonly violations: Violations,
   ) {}
 
-  /** Sets writers and readers going on one client. */
+  /** Starts writers and readers on one client. */
   start(client: RingraftClient, name: string, shape: LoadShape): void {
     for (let at = 0; at < shape.chains + shape.hotChains; at++) {
       const kind = at < shape.hotChains ? 'hot' : 'chain';
@@ -95,7 +96,7 @@ export class Load {
     return this.chains.length + this.singles.size;
   }
 
-  /** Runs `step` until stopped; a step that says false is followed by a pause. */
+  /** Runs `step` until stopped. A step that returns false is followed by a pause. */
   private async loop(step: () => Promise<boolean>): Promise<void> {
     while (this.running) {
       try {
@@ -143,7 +144,7 @@ export class Load {
     }
   }
 
-  /** What the chain holds now. */
+  /** Reads the chain's current value. */
   private async learn(client: RingraftClient, chain: Chain): Promise<boolean> {
     const { floor } = chain;
     try {
@@ -223,7 +224,10 @@ export class Load {
     else this.singles.set(key, 'there');
   }
 
-  /** Reads every key once the load has stopped, then scans for keys that nobody wrote. How many keys were verified. */
+  /**
+   * Reads every key once the load has stopped, then scans for keys that were never written. Returns the number of
+   * verified keys.
+   */
   async verify(client: RingraftClient): Promise<number> {
     const chains = new Map(this.chains.map((chain) => [chain.key, chain]));
     const keys = [...chains.keys(), ...this.singles.keys()];

@@ -117,7 +117,7 @@ class Examination {
     }
   }
 
-  /** At the end of the history. */
+  /** Flips the header bits of the final image of the history. */
   private async flipHeaders(history: readonly Milestone[]): Promise<void> {
     const at = history.length - 1;
     for (const [name, from, length] of headersIn((history[at] as Milestone).image)) {
@@ -128,7 +128,7 @@ class Examination {
     }
   }
 
-  /** Any bit of any file at any time. */
+  /** Flips a random bit of a random file at a random point of the history. */
   private async flipOne(history: readonly Milestone[]): Promise<void> {
     const at = randomBetween(this.random, 0, history.length - 1);
     const files = [...(history[at] as Milestone).image];

@@ -37,7 +37,7 @@ export const segmentHeaderBytes = 32;
 export const batchHeaderBytes = 24;
 export const recordHeaderBytes = 13;
 
-/** What stands behind them is of an earlier use of the file. */
+/** The batches of an image. Bytes after them are left from an earlier use of the file. */
 export function batchesIn(image: Image): readonly BatchPlace[] {
   const found: BatchPlace[] = [];
   for (const [name, bytes] of [...image].sort(([a], [b]) => (a < b ? -1 : 1))) {
@@ -79,7 +79,7 @@ function operate(twin: Twin, random: Random, id: ShardId, group: GroupState): vo
   if (choice <= 45) twin.append(id, entriesFrom(random, last + 1, term, choice === 1));
   else if (choice <= 58) {
     twin.hardState(id, { ...hardState, currentTerm: term + 1, votedFor: replicaId(randomBetween(random, 1, 3)) });
-    // What was not committed gives way to the new leader's entries.
+    // The new leader's entries replace the uncommitted ones.
     if (commitIndex < last)
       twin.append(id, entriesFrom(random, randomBetween(random, commitIndex + 1, last), term + 1, false));
   } else if (choice <= 76) twin.hardState(id, { ...hardState, commitIndex: randomBetween(random, commitIndex, last) });
@@ -96,7 +96,7 @@ function operate(twin: Twin, random: Random, id: ShardId, group: GroupState): vo
   else twin.begin(id, replicaId(randomBetween(random, 1, 3)), snapshotAt(0, 0));
 }
 
-/** What an unfinished write leaves behind the last batch of a stopped log. */
+/** Adds a torn write after the last batch of a stopped log. */
 function tearTail(directory: string): void {
   const last = batchesIn(readImage(directory)).at(-1);
   if (last === undefined) return;
@@ -105,7 +105,7 @@ function tearTail(directory: string): void {
   appendFileSync(path, Buffer.from('BTCH unfinished'));
 }
 
-/** The real disk. `quiet` waits until the log has nothing under way on it. */
+/** The real disk. `quiet` waits until the log has no operation in flight on it. */
 function watchedDisk(onBatchWrite: () => void): { readonly disk: Disk; readonly quiet: () => Promise<void> } {
   const real = nodeDisk();
   const underway = new Set<Promise<unknown>>();
@@ -195,7 +195,7 @@ export function writeHistory(random: Random, commits: number): Promise<readonly 
         if (group === undefined) twin.begin(id, replicaId(2), snapshotAt(0, 0));
         else operate(twin, random, id, group);
       }
-      // A commit without a record writes no batch: this one is there at least.
+      // A commit without a record writes no batch, so add at least this record.
       const [some] = twin.state;
       if (some !== undefined) twin.hardState(some[0], some[1].hardState);
       await commit();

@@ -54,7 +54,7 @@ export function cutAt({ beforeWrite, image }: Milestone, cut: number): Image {
   return new Map(beforeWrite).set(name, file);
 }
 
-/** What is wrong with the log cut there; undefined when nothing is. */
+/** Describes what is wrong after recovery from that cut, or returns undefined. */
 export async function judgeCut(
   before: Milestone | undefined,
   milestone: Milestone,
@@ -80,7 +80,7 @@ export type Verdict =
   | 'exact'
   /** Something is lost, and every group that lost something says so. */
   | 'reported'
-  /** Nothing is lost, damage is reported all the same. */
+  /** Nothing is lost, but damage is reported. */
   | 'false alarm'
   /** Rule 3. */
   | 'last batch cut'

@@ -1,4 +1,4 @@
-/** What a log must give back, kept beside it by plain rules: no segments, no batches, no bytes. */
+/** A reference model of what a log must return, without segments, batches or bytes. */
 import { crc32 } from 'node:zlib';
 import type { ReplicaId, ShardId } from '../../src/base/index.js';
 import type { Entry, HardState, SnapshotMetadata } from '../../src/raft/index.js';
@@ -22,13 +22,13 @@ const markOf = ({ index, term, type, data }: Entry): Mark => ({ index, term, typ
 
 export const lastIndexOf = ({ base, entries }: GroupState): number => entries[entries.length - 1]?.index ?? base.index;
 
-/** Does one operation to the log and to the model, so that both have seen the same. */
+/** Applies each operation to both the log and the model. */
 export class Twin {
   private readonly groups = new Map<ShardId, GroupState>();
 
   constructor(private wal: Wal) {}
 
-  /** The log was opened anew. */
+  /** Continues with the log after it was reopened. */
   reopened(wal: Wal): void {
     this.wal = wal;
   }

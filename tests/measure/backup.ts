@@ -1,6 +1,7 @@
 /**
- * Goal: a backup takes little from whoever works meanwhile, and comes back whole. Method: a quarter of the load that the machine takes,
- * without and with a backup; then another backup of few changes, one in quiet, and a restore into a cluster of another shape.
+ * Goal: a backup barely slows concurrent clients, and restores completely. Method: a quarter of the machine's maximum
+ * load, without and with a backup; then a backup of few changes, one without load, and a restore into a cluster of
+ * another shape.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

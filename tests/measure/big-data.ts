@@ -1,6 +1,6 @@
 /**
- * Goal: what a cluster does with far more keys than its nodes keep in memory. Method: one thing after another: loading, gets and scans
- * of keys at random, a node that is killed and started, a node that joins. Every value that is read is compared.
+ * Goal: measure a cluster with far more keys than its nodes keep in memory. Method: in sequence, loading, random gets
+ * and scans, a node that is killed and restarted, and a node that joins. Every value that is read is verified.
  */
 
 import { formatBytes, formatCount } from '../../src/base/text/index.js';
@@ -28,7 +28,7 @@ const scannedKeys = 50;
 const maxJoinMs = 3_600_000;
 const joiner = 'n4';
 
-/** Operations a second, and their p99. */
+/** Operations per second, and their p99 latency. */
 async function rateOf(seconds: number, inFlight: number, operation: () => Promise<void>): Promise<string> {
   const tookMs: number[] = [];
   const endMs = performance.now() + 1000 * seconds;

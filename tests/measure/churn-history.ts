@@ -1,11 +1,10 @@
 /**
- * Clients that get, put, delete and compare-and-swap the same few keys, and the record of it, checked for
- * linearizability.
+ * Clients that get, put, delete and compare-and-swap the same few keys. Their history is checked for linearizability.
  *
  * Invariants:
- * 1. Keys are used for a few seconds only and then never again: an operation of unknown outcome, which may take effect at
- *    any later time, burdens the check of a short history alone.
- * 2. A history is checked once nothing of it is under way any more.
+ * 1. Keys are used for a few seconds and then never again. So an operation of unknown outcome, which may take effect at
+ *    any later time, slows only the check of a short history.
+ * 2. A history is checked once none of its operations is in flight.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, messageOf, type Random, randomBetween } from '../../src/base/index.js';
@@ -44,12 +43,12 @@ export class ChurnHistory {
     private readonly violations: Violations,
   ) {}
 
-  /** Sets workers going on one client. */
+  /** Starts workers on one client. */
   start(client: RingraftClient, workers: number): void {
     for (let at = 0; at < workers; at++) this.workers.push(this.work(client, this.workers.length));
   }
 
-  /** Ends the work and checks what is left. */
+  /** Stops the workers and checks the remaining histories. */
   async stop(): Promise<void> {
     this.running = false;
     await Promise.all(this.workers);
@@ -89,7 +88,7 @@ export class ChurnHistory {
     records.push({ client: worker, invoked, completed, key, input, output });
   }
 
-  /** A compare-and-swap expects what was seen of the key last: often right, often not. */
+  /** A compare-and-swap expects the last value seen of the key, which is often right and often stale. */
   private inputFor(key: string, records: readonly OperationRecord[]): OperationInput {
     const share = randomBetween(this.random, 1, 100);
     if (share <= 35) return { op: 'get' };
@@ -100,7 +99,7 @@ export class ChurnHistory {
     return { op: 'cas', expected: last === undefined ? null : leftBy(last), value };
   }
 
-  /** undefined: it certainly did not happen. */
+  /** Returns undefined if the operation certainly did not happen. */
   private async outcomeOf(
     client: RingraftClient,
     key: string,

@@ -1,8 +1,8 @@
 /**
- * What happens to the nodes of a churn run: they join, are drained, taken back, taken out for good, killed, restarted, and
- * die. Never more than two are away at a time, nearly always one at most, so that there is a majority to go on.
+ * The membership changes of a churn run: nodes join, are drained, recommissioned, decommissioned, killed and restarted,
+ * and die for good. At most two are down at a time, and nearly always at most one, so that a majority remains.
  *
- * Invariant: a node that was taken out for good is never started again.
+ * Invariant: a decommissioned node is never started again.
  */
 import { rmSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -21,7 +21,7 @@ const decommissionEveryMs = 500;
 
 export type Deed = 'kill' | 'killTwo' | 'restart' | 'join' | 'drain' | 'recommission' | 'decommission' | 'death';
 
-/** How likely each is, where it is possible. */
+/** The relative probability of each action, when it is possible. */
 const weights: Readonly<Record<Deed, number>> = {
   kill: 30,
   killTwo: 4,
@@ -44,10 +44,10 @@ export class ChurnNodes {
     decommission: 0,
     death: 0,
   };
-  /** Orders that the manager refused, since the cluster had changed meanwhile. */
+  /** The number of admin commands that the manager refused because the cluster had changed meanwhile. */
   refused = 0;
   private readonly away = new Set<string>();
-  /** On their way out for good, and those that are out. */
+  /** The nodes that are being decommissioned, or already are. */
   private readonly leaving = new Set<string>();
   private readonly tasks = new Set<Promise<void>>();
   private running = true;
@@ -61,7 +61,7 @@ export class ChurnNodes {
     private readonly say: (text: string) => void,
   ) {}
 
-  /** One deed after another until the time is up. */
+  /** Runs one action after another until the time is up. */
   async run(untilMs: number): Promise<void> {
     while (performance.now() < untilMs && !this.measured.isGivenUp) {
       await sleep(Math.min(this.between(pauseMs), Math.max(1, untilMs - performance.now())));
@@ -75,7 +75,7 @@ export class ChurnNodes {
     }
   }
 
-  /** Everybody who is away comes back, and what was begun is ended. */
+  /** Restarts the nodes that are down, and finishes the actions in progress. */
   async settle(): Promise<void> {
     this.running = false;
     while (this.tasks.size > 0) await Promise.all(this.tasks);
@@ -85,7 +85,7 @@ export class ChurnNodes {
     return randomBetween(this.random, least, most);
   }
 
-  /** A leader change, or an order that came too late: the next deed may fit again. */
+  /** Tolerates a manager failover, or a command that came too late. The next action may succeed. */
   private async unlessManagerIsAway(work: () => Promise<void>): Promise<void> {
     try {
       await work();
@@ -100,7 +100,7 @@ export class ChurnNodes {
     return this.measured.nodeIds.filter((id) => !this.away.has(id) && !this.leaving.has(id));
   }
 
-  /** Nodes that take part, and are there. */
+  /** The active members that are running. */
   private working({ nodes }: ClusterView): readonly string[] {
     const { present } = this;
     return nodes
@@ -196,7 +196,7 @@ export class ChurnNodes {
   private join(view: ClusterView): void {
     const id = `j${++this.joined}`;
     this.say(`${id} joins ${view.nodes.length} nodes`);
-    // Zones come before even loads, which are checked at the end: nobody shares one.
+    // Every node gets its own zone, because zones take priority over the even load that is checked at the end.
     this.measured.join(id, `z-${id}`);
   }
 
@@ -225,13 +225,13 @@ export class ChurnNodes {
     });
   }
 
-  /** Cut short at the end of the run. */
+  /** A pause that the end of the run cuts short. */
   private async rest(ms: number): Promise<void> {
     const untilMs = performance.now() + ms;
     while (this.running && performance.now() < untilMs) await sleep(Math.min(100, untilMs - performance.now()));
   }
 
-  /** Out for good; `dies`: it is killed first, and the others do without what it holds. */
+  /** Removes a node for good. With `dies` it is killed first, and the other nodes must do without its data. */
   private decommission(node: string | undefined, dies: boolean): void {
     if (node === undefined) return;
     this.say(`${dies ? 'SIGKILL for good of' : 'decommission of'} ${node}`);

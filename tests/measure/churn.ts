@@ -1,6 +1,6 @@
 /**
  * Goal: whatever happens to nodes, clients see one linearizable store, and nothing acknowledged is lost. Method: random
- * deeds to real nodes (`churn-nodes.ts`) while several clients work on the same few keys, with their history checked
+ * actions on real nodes (`churn-nodes.ts`), while several clients work on the same few keys with their history checked
  * (`churn-history.ts`), and write keys of their own that must all be there at the end.
  */
 import { randomInt } from 'node:crypto';

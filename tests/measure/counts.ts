@@ -1,6 +1,6 @@
 /**
- * Goal: what an operation costs in messages, syncs, bytes, copies, timers and memory, for people; `counts.test.ts` guards
- * the same figures. Not timed, so it needs no machine of its own.
+ * Goal: report what an operation costs in messages, syncs, bytes, copies, timers and memory. `counts.test.ts` guards
+ * the same figures. Nothing is timed, so this needs no dedicated machine.
  */
 import { colorsFor } from '../../src/tools/terminal/colors.js';
 import { json } from '../../src/tools/terminal/json.js';

@@ -60,7 +60,7 @@ async function repeat(name: string, job: Job, client: KeyClient, bucket: CrowdBu
   }
 }
 
-/** Every second client uses the NATS API, and the others are direct clients. */
+/** Every second client uses the NATS API, and the rest are direct clients. */
 async function clientOf(url: string, number: number): Promise<KeyClient> {
   const bus = await connectNats({ servers: [url], name: `crowd-${number}` }, ['client']);
   const options = { ownsBus: true, timeoutMs };

@@ -73,7 +73,7 @@ function timePoints(operations: readonly PointOperation[], seconds: number): Pro
   return Promise.all(operations.map(time));
 }
 
-/** Until the beginning of the first idle window. NaN: there was none in six times the target. */
+/** The time until the first idle window begins, or NaN if there was none within six times the target. */
 async function msUntilIdle(pid: number): Promise<number> {
   const beganMs = performance.now();
   for (let waitedMs = 0; waitedMs < 6 * maxIdleMs; waitedMs = performance.now() - beganMs) {

@@ -1,10 +1,11 @@
 /**
- * Many keys whose values can be told from their number: loading, overwriting and checking them needs no memory but a
- * version each.
+ * A large data set whose values are derived from the key's number, so that loading, overwriting and verifying need only
+ * one version number per key in memory.
  *
  * Invariants:
- * 1. `versions[n]` is what was last acknowledged of key n; nobody else writes these keys.
- * 2. A key has one write under way at most, and none after one of unknown outcome: it holds its version or the next.
+ * 1. `versions[n]` is the last acknowledged version of key n; nothing else writes these keys.
+ * 2. A key has at most one write in flight, and none after a write of unknown outcome, so it holds its version or the
+ *    next.
  */
 import { isRingraftError, seededRandom } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/direct/index.js';
@@ -21,7 +22,7 @@ const reportedKeys = 5;
 
 export class DataSet {
   private readonly versions: Uint32Array;
-  /** Keys with a single write under way, or one of unknown outcome. */
+  /** Keys with a single write in flight, or with one of unknown outcome. */
   private readonly unsettled = new Set<number>();
   private readonly filler: Buffer;
   private wrong = 0;
@@ -29,7 +30,7 @@ export class DataSet {
   constructor(
     readonly keys: number,
     private readonly valueBytes: number,
-    /** With far more than a value has, values do not compress beside one another. */
+    /** With a filler much longer than a value, adjacent values do not compress together. */
     fillerBytes = valueBytes,
   ) {
     this.versions = new Uint32Array(keys);
@@ -38,7 +39,10 @@ export class DataSet {
 
   private keyOf = (number: number): string => numberedKey('data', number);
 
-  /** Number and version at the head as far as they fit, then filler that begins elsewhere for every key. */
+  /**
+   * A value starts with the number and the version, as far as they fit, followed by filler from a different offset for
+   * every key.
+   */
   private valueOf(number: number, version: number): Buffer {
     const value = Buffer.allocUnsafe(this.valueBytes);
     const from = (number * (this.filler.length > this.valueBytes ? 7919 : 1)) % Math.max(1, this.filler.length);
@@ -47,7 +51,7 @@ export class DataSet {
     return value;
   }
 
-  /** Writes the keys from `from` to before `to` in their next version; a write that fails is thrown. */
+  /** Writes the next version of the keys in [`from`, `to`). Throws if a write fails. */
   async write(client: RingraftClient, from: number, to: number, onWritten: (keys: number) => void): Promise<void> {
     const perPiece = Math.max(1, Math.min(maxKeysPerBatch, Math.floor(maxBytesPerBatch / (this.valueBytes + 64))));
     await inPieces({ count: to - from, perPiece, atOnce: batchesInFlight }, async (begin, end) => {
@@ -65,12 +69,12 @@ export class DataSet {
     });
   }
 
-  /** Whether nobody may write the key now. */
+  /** Whether the key must not be written now. */
   isTaken(number: number): boolean {
     return this.unsettled.has(number);
   }
 
-  /** Writes one key in its next version; an error is thrown. */
+  /** Writes the next version of one key. Throws if that fails. */
   async putOne(client: RingraftClient, number: number, timeoutMs: number): Promise<void> {
     const version = (this.versions[number] ?? 0) + 1;
     this.unsettled.add(number);
@@ -85,7 +89,7 @@ export class DataSet {
     this.unsettled.delete(number);
   }
 
-  /** Reads one key and checks that it holds what was acknowledged before, or something later; an error is thrown. */
+  /** Reads one key and checks that it holds the last acknowledged version or a later one. Throws if the read fails. */
   async getOne(client: RingraftClient, violations: Violations, number: number, timeoutMs: number): Promise<void> {
     const least = this.versions[number] ?? 0;
     const found = await client.get(bucket, this.keyOf(number), { timeoutMs });
@@ -109,7 +113,7 @@ export class DataSet {
     return false;
   }
 
-  /** Reads every key and compares it byte for byte; no writes may be under way. */
+  /** Reads every key and compares it byte for byte. No writes may be in flight. */
   async verify(client: RingraftClient, violations: Violations, onRead: (keys: number) => void): Promise<void> {
     let wrong = 0;
     const check = (number: number, value: Buffer | undefined): void => {

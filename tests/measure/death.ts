@@ -1,7 +1,7 @@
 /**
- * Goal: a node that dies for good is replaced by the others, nothing is lost, and nobody who uses the cluster is refused.
- * Method: five nodes filled, a steady load, SIGKILL to one of them, which never comes back; the time until every shard has
- * all its replicas again on the others, then every key is read back.
+ * Goal: the surviving nodes replace a node that dies for good, nothing is lost, and no client request fails. Method:
+ * five filled nodes, a steady load, and SIGKILL to one node, which never comes back. The time until every shard has all
+ * its replicas again is measured, and then every key is read back.
  */
 import { formatBytes, formatCount } from '../../src/base/text/index.js';
 import { inSeconds } from './figures.js';
@@ -56,7 +56,7 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
   await afterwards(stage, loaded);
   const after = await measured.untilSettled(client);
   const loads = loadsOf(after, violations);
-  // The dead one sent nothing since the first look, as far as anybody knows.
+  // Nothing is known about what the dead node sent since the first survey, so it is left out.
   const others = before.statuses.filter(({ nodeId }) => nodeId !== dead);
   const bytes = sumOf(after, 'snapshotBytesSent') - sumOf({ ...before, statuses: others }, 'snapshotBytesSent');
   return {

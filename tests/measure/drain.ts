@@ -1,6 +1,6 @@
 /**
- * Goal: a drain goes on wherever the manager was. Method: nodes filled, a steady load, a drain, and in its middle SIGKILL
- * to the node that manages the cluster, which is started again a little later; then every key is read back.
+ * Goal: a drain survives a manager failover. Method: filled nodes, a steady load, a drain, and in its middle SIGKILL to
+ * the manager's node, which is restarted a little later. Then every key is read back.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { formatBytes, formatCount } from '../../src/base/text/index.js';

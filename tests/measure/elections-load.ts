@@ -1,8 +1,9 @@
 /**
- * Full load of puts: so many workers, each with one write under way, over keys of its own.
+ * A saturating load of puts: each worker has its own keys and one write in flight.
  *
- * Invariants: 1. A key has one writer, which waits for each outcome: what a read may find follows from the outcomes.
- * 2. Sequence numbers grow, so a lost write shows as an older one.
+ * Invariants:
+ * 1. A key has one writer, which waits for each outcome, so the outcomes determine what a read may find.
+ * 2. Sequence numbers grow, so a lost write shows as an older number.
  */
 import { messageOf, systemClock } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/direct/index.js';
@@ -14,7 +15,7 @@ import { bucket, operationTimeoutMs } from './program.js';
 
 const keysPerWorker = 256;
 const headBytes = 16;
-/** The client gives every put up before. */
+/** The client times out every put before this limit. */
 const answerLimitMs = 2 * operationTimeoutMs;
 
 export type Minute = {
@@ -28,12 +29,12 @@ export class ElectionsLoad {
   readonly minutes: Minute[] = [];
   private load: LoadRun | undefined;
   private lastMinute = 0;
-  /** Workers without a write under way; the last one to be answered goes on first. */
+  /** The workers without a write in flight. The one that finished last goes first. */
   private readonly idle: number[];
-  /** Of every worker: how many writes it has begun. */
+  /** The number of writes that each worker has started. */
   private readonly turns: Uint32Array;
   private sequence = 0;
-  /** Of every key, by worker and number in it: the last sequence acknowledged, and the last one sent. */
+  /** For every key, by worker and key number: the last sequence number acknowledged, and the last one sent. */
   private readonly acknowledged: Uint32Array;
   private readonly sent: Uint32Array;
 
@@ -77,7 +78,7 @@ export class ElectionsLoad {
     await this.load.run();
   }
 
-  /** What was under way at the end belongs to the last minute. */
+  /** Operations that were in flight at the end belong to the last minute. */
   private minuteAt(nowMs: number): Minute {
     const startedMs = this.load?.startMs ?? nowMs;
     const at = Math.min(Math.floor((nowMs - startedMs) / 60_000), this.lastMinute);
@@ -109,7 +110,7 @@ export class ElectionsLoad {
       await this.client.put(bucket, keyOf(at), value, { timeoutMs: operationTimeoutMs });
     } catch (error) {
       this.minuteAt(performance.now()).errors++;
-      // A time-out may be a slow machine's; nothing else has a reason to happen in a healthy cluster.
+      // A slow machine may cause a timeout. No other error should occur in a healthy cluster.
       const { code } = anyFailure(error);
       if (code !== 'TIMEOUT') this.violations.add(`a put failed: ${code}: ${messageOf(error)}`);
       throw error;
@@ -121,7 +122,9 @@ export class ElectionsLoad {
     minute.latencies.record((nowMs - begunMs) * 1000);
   }
 
-  /** Every key holds the write acknowledged last, or a later one that was sent; how many keys there are. */
+  /**
+   * Checks that every key holds its last acknowledged write, or a later one that was sent. Returns the number of keys.
+   */
   async verify(): Promise<number> {
     const written = [...this.sent.keys()].filter((at) => this.sent[at] !== 0);
     await readBack(

@@ -1,7 +1,7 @@
 /**
- * Goal: under full load no shard changes its leader: a heartbeat that waits behind bulk, or a loop that is busy for too
- * long, shows here. Method: once the leaders are at home, puts without a pause; every leadership that begins from then on
- * is a change, and so is every new term.
+ * Goal: under full load no shard changes its leader. This detects heartbeats that queue behind bulk data, and an event
+ * loop that blocks for too long. Method: once all leaders are on their preferred nodes, puts without a pause; every
+ * leadership that begins from then on counts as a change, and so does every new term.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError } from '../../src/base/index.js';
@@ -70,7 +70,7 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
   return result(load, changes, { first, lost, termChanges, keysVerified, beganMs, endedMs, beganWallMs });
 }
 
-/** The figures of a long run are worth showing although what comes after it is not answered. */
+/** The figures of a long run are shown even if the requests after it get no response. */
 async function unlessUnanswered<T>(violations: Violations, work: () => Promise<T>): Promise<T | null> {
   try {
     return await work();

@@ -1,4 +1,7 @@
-/** What `etcdctl snapshot` takes for as many keys, on the same machine: the backup of one member, and its restore into another one. */
+/**
+ * Times `etcdctl snapshot` for the same number of keys on the same machine: the backup of one member, and its restore
+ * into another one.
+ */
 import { execFile } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -29,7 +32,7 @@ async function timed(program: string, args: readonly string[]): Promise<number> 
   return performance.now() - beganMs;
 }
 
-/** undefined: there is no etcd here, and none to be had. */
+/** Returns undefined if etcd is neither installed nor obtainable. */
 export async function etcdSnapshot(
   root: string,
   keys: number,

@@ -1,6 +1,6 @@
 /**
- * Goal: what each policy of eviction hits, in a bucket and in a node's memory, and whether the default is the best. Method: the product's
- * own code is given loads from a seed. Nothing is timed, so every machine prints the same.
+ * Goal: measure the hit rate of each eviction policy, in a bucket and in a node's memory, and whether the default is
+ * the best. Method: the product's own code runs seeded workloads. Nothing is timed, so every machine prints the same.
  */
 import { setImmediate } from 'node:timers/promises';
 import { evictionPolicies, usualPolicy } from '../../src/protocol/wire/index.js';
@@ -27,7 +27,7 @@ async function rowOf(policy: string, cases: readonly Case[], rateOf: (one: Case)
   const hits: Record<string, number> = {};
   for (const one of cases) {
     hits[one.name] = 100 * rateOf(one);
-    // So that an interruption is heard.
+    // Yield, so that an interrupt is handled.
     await setImmediate();
   }
   return { policy, hits, mean: Object.values(hits).reduce((sum, rate) => sum + rate, 0) / cases.length };

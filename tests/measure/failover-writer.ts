@@ -1,8 +1,8 @@
 /**
- * One shard's writer in a failover measurement. It begins a write every few milliseconds whether or not earlier ones
- * were answered: a client that waits for its last answer would begin none while the shard has no leader.
+ * One shard's writer in a failover measurement. It is an open loop that starts a write every few milliseconds, because
+ * a closed loop would start none while the shard has no leader.
  *
- * Invariant: every write has a key of its own, so a lost one is not masked by the next.
+ * Invariant: every write has its own key, so a lost write is not masked by the next.
  */
 import { isRingraftError, messageOf, systemClock } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/direct/index.js';
@@ -26,7 +26,7 @@ export type WriteTotals = {
 export class FailoverWriter {
   /** The first write begun after `armedMs` to be acknowledged. */
   first: FirstWrite | undefined;
-  /** The longest an acknowledged write took since `start`, those under way at the kill included. */
+  /** The maximum latency of an acknowledged write since `start`, including writes in flight at the kill. */
   slowestMs = 0;
   private armedMs = Number.POSITIVE_INFINITY;
   private readonly outcomes: number[] = [];
@@ -55,7 +55,7 @@ export class FailoverWriter {
       failureOf: anyFailure,
       warmupSeconds: 0,
       seconds: Number.POSITIVE_INFINITY,
-      // The client gives every write up before.
+      // The client times out every write before this limit.
       answerLimitMs: 2 * timeoutMs,
     });
     this.running = this.load.run();
@@ -107,7 +107,7 @@ export class FailoverWriter {
     return `value ${number} of ${this.tag}`;
   }
 
-  /** What was acknowledged is there, what was refused is not, and nothing else was made of either. */
+  /** Checks that acknowledged writes are present, refused ones are absent, and no value was altered. */
   async verify(): Promise<void> {
     await readBack(
       this.client,

@@ -1,7 +1,7 @@
 /**
- * Goal: how long a shard takes no writes when the node that leads it is killed. Method: a writer on every shard the node
- * leads, SIGKILL, and per shard the time from the kill to the first answer to a write begun after it. Then the node comes
- * back, the cluster settles, and the next node's turn comes.
+ * Goal: measure how long a shard accepts no writes when its leader's node is killed. Method: a writer on every shard
+ * that the node leads, SIGKILL, and per shard the time from the kill to the first response to a write started after it.
+ * Then the node is restarted, the cluster settles, and the next node is killed.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RingraftClient } from '../../src/client/direct/index.js';
@@ -29,14 +29,16 @@ type ShardFailover = {
   readonly kill: number;
   readonly killed: string;
   readonly shardId: number;
-  /** Kill to first answer. */
+  /** The time from the kill to the first response. */
   readonly tookMs: number;
-  /** Kill to the beginning of the write that was answered first. */
+  /** The time from the kill to the start of the write that was acknowledged first. */
   readonly begunAfterMs: number;
   readonly leader: string;
-  /** Kill to the first `became leader` on another node, in whole milliseconds of the nodes' logs. */
+  /**
+   * The time from the kill to the first `became leader` on another node, in the whole milliseconds of the nodes' logs.
+   */
   readonly ledAfterMs: number;
-  /** 1: the first candidacy won. */
+  /** The number of terms that the election took; 1 if the first candidate won. */
   readonly terms: number;
   readonly leaderships: number;
   /** Beginnings and ends of leaderships since the kill: `n2 leads 250 ms (term 7)`. */
@@ -45,7 +47,7 @@ type ShardFailover = {
 
 class Failovers {
   readonly shards: ShardFailover[] = [];
-  /** From the start of the killed node: until it serves, and until everything is as before. */
+  /** The times from the restart of the killed node until it serves, and until the cluster has settled. */
   readonly servedMs: number[] = [];
   readonly returnedMs: number[] = [];
   /** The slowest write of every writer and kill. */
@@ -67,7 +69,7 @@ class Failovers {
     return writer;
   }
 
-  /** One kill of a node of the settled cluster; the survey after it has settled again. */
+  /** Kills one node of the settled cluster. Returns the survey after it has settled again. */
   async kill(number: number, victim: string, before: Survey): Promise<Survey> {
     const { measured, say, options } = this.stage;
     const { logs } = measured;
@@ -131,7 +133,7 @@ class Failovers {
     return after;
   }
 
-  /** Reads every write back; how many there were. */
+  /** Reads every write back, and returns their number. */
   async verify(): Promise<number> {
     let written = 0;
     for (const writer of this.writers.values()) {

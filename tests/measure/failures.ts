@@ -1,4 +1,4 @@
-/** What counts as a failed operation in a measurement: every error, since the load is to go on whatever happens. */
+/** In a measurement every error counts as a failed operation, because the load must continue whatever happens. */
 import { isRingraftError } from '../../src/base/index.js';
 import type { Failure } from '../../src/tools/load-generator/index.js';
 

@@ -1,4 +1,4 @@
-/** Figures of many measurements: percentiles are values that occurred (nearest rank), nothing is interpolated. */
+/** Summary statistics. Percentiles use the nearest rank, without interpolation. */
 export type Summary = {
   readonly count: number;
   readonly p50: number;

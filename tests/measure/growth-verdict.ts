@@ -1,7 +1,7 @@
 /** Whether the cost of an operation grew faster than its job. Pure. */
 
 export type Cost = {
-  /** Of the nodes and the client, less what they take when idle. */
+  /** The processor time of the nodes and the client, less what they use when idle. */
   readonly processorMs: number;
   /** How far the resident memory of a node rose during the operation. */
   readonly addedMebibytes: number;

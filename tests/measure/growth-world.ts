@@ -47,7 +47,7 @@ export class World {
   /** Events that the watchers of the shared key have had. */
   sharedEvents = 0;
 
-  /** `store` is the door under test, `administrator` changes buckets. */
+  /** `store` is the API under test, `administrator` changes buckets. */
   constructor(
     readonly sizes: Sizes,
     readonly cluster: TestCluster,
@@ -67,7 +67,7 @@ export class World {
     return this.store.bucket(name, { codec: text });
   }
 
-  /** A number that no operation has had. */
+  /** Returns a number that no operation has used yet. */
   fresh(): number {
     return ++this.lastFresh;
   }

@@ -1,6 +1,6 @@
 /**
- * Goal: what a cluster costs that nobody asks for anything, and that nothing happens in it. Method: wait until all leaders
- * are at home and no group sends anything any more, then leave the cluster alone and compare before with after.
+ * Goal: measure what an idle cluster costs, and check that nothing happens in it. Method: wait until all leaders are on
+ * their preferred nodes and all Raft groups are quiescent, then leave the cluster alone and compare before with after.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RingraftClient } from '../../src/client/direct/index.js';
@@ -25,7 +25,7 @@ const counterOf = ({ counters }: NodeStatus, name: string): number => counters[n
 const sent = ({ statuses }: Survey): number =>
   statuses.reduce((sum, status) => sum + counterOf(status, 'raftMessagesSent'), 0);
 
-/** Whether the groups went quiet: no message of any group between two looks. */
+/** Whether the groups became quiescent: no group sent a message between two polls. */
 async function untilQuiet({ measured }: Stage<Options>, client: RingraftClient): Promise<boolean> {
   const deadlineMs = performance.now() + quietLimitMs;
   let before = Number.NaN;
@@ -128,7 +128,7 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
   };
 }
 
-/** Quiet is not dead: a write and a linearizable read are answered afterwards. */
+/** Checks that the quiescent cluster still serves a write and a linearizable read. */
 async function checkAlive({ violations }: Stage<Options>, client: RingraftClient): Promise<void> {
   await client.put(bucket, 'after', 'idle');
   const found = await client.get(bucket, 'after');

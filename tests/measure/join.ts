@@ -1,7 +1,7 @@
 /**
- * Goal: a node that joins gets its share of the data and of the leaders, no more is moved than that, and whoever uses the
- * cluster notices little of it. Method: three nodes filled, a steady load, a fourth node that joins under it, and the same
- * load for a while before and after; at the end every key is read back.
+ * Goal: a joining node gets its share of the data and of the leaders, no more than that is moved, and clients notice
+ * little. Method: three filled nodes, and a steady load before, while and after a fourth node joins. At the end every
+ * key is read back.
  */
 import { formatBytes, formatCount } from '../../src/base/text/index.js';
 import { inSeconds, rounded } from './figures.js';
@@ -104,7 +104,7 @@ function result(
   };
 }
 
-/** What the founding nodes are told of moves; nothing: their defaults. */
+/** The move settings of the bootstrap nodes. Without any, the defaults apply. */
 const management = (options: Options): object => ({
   ...(options['max-moves'] === 0 ? {} : { maxMoves: options['max-moves'] }),
   ...(options['snapshot-bytes'] === 0 ? {} : { snapshotBytesPerSecond: options['snapshot-bytes'] }),

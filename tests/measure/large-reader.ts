@@ -1,7 +1,7 @@
 /**
- * One asker with many large reads at once, on a thread of its own: what arrives there is no work for whoever measures the others.
- * Says when it is ready, so that its start is no load for those who measure; reads again and again from one word to the next; then says
- * what became of the reads.
+ * One client with many concurrent large reads, on its own thread so that its responses do not load the measuring
+ * thread. It reports when it is ready, so that its startup is not measured, reads repeatedly from one message to the
+ * next, and then reports the outcomes.
  */
 import { once } from 'node:events';
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
@@ -20,15 +20,15 @@ export type LargeReads = {
 };
 export type LargeOutcome = {
   readonly answered: number;
-  /** By code. */
+  /** The number of refused reads, by code. */
   readonly refused: Readonly<Record<string, number>>;
-  /** Of each round of reads. */
+  /** The duration of each round of reads. */
   readonly roundsMs: readonly number[];
 };
 
 const timeoutMs = 60_000;
 
-/** Resolves with the length of the answer, rejects with the text of the refusal. */
+/** Resolves with the length of the response, or rejects with the text of the refusal. */
 type Read = (key: string) => Promise<number>;
 
 function readerOverApi(bus: Bus): Read {

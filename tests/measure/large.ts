@@ -1,6 +1,7 @@
 /**
- * Goal: what others notice of one asker with many large answers. Method: small reads over both doors, in turn without and with a
- * thread that keeps asking for many large values at once; nothing of what those answers weigh is work of this thread.
+ * Goal: measure how one client with many large responses affects other clients. Method: small reads through both APIs,
+ * alternately without and with a thread that keeps requesting many large values at once. The large responses cause no
+ * work on the measuring thread.
  */
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -31,7 +32,10 @@ type Small = { readonly door: Door; read(key: string): Promise<unknown> };
 
 type Latencies = Readonly<Record<Door, LatencyHistogram>>;
 
-/** Small reads over each door, two at a time and each followed by a pause; how long they took without it. */
+/**
+ * Sends small reads through each API, two at a time and each followed by a pause. Returns their latencies, without the
+ * pauses.
+ */
 async function smallReads(readers: readonly Small[], seconds: number): Promise<Latencies> {
   const latencies = { api: new LatencyHistogram(), client: new LatencyHistogram() };
   const chooser = new KeyChooser(smallKeys, 'uniform', systemRandom);
@@ -93,7 +97,7 @@ class LargeAsker {
     this.worker.postMessage('begin');
   }
 
-  /** Once its last round is over. */
+  /** Resolves once the last round is over. */
   async stop(): Promise<LargeOutcome> {
     const outcome = once(this.worker, 'message');
     this.worker.postMessage('stop');

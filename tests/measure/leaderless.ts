@@ -1,6 +1,6 @@
 /**
- * Goal: what a put and a get of a leaderless bucket take beside those of a bucket with a leader. Method: one cluster has one bucket of each
- * kind; every round measures all of them, one after the other and each time in another order, and the medians are compared.
+ * Goal: compare the latency of puts and gets in leaderless buckets and in a Raft bucket. Method: one cluster has one
+ * bucket of each kind. Every round measures all of them in a different order, and the medians are compared.
  */
 import { seededRandom, systemClock } from '../../src/base/index.js';
 import { formatCount } from '../../src/base/text/quantities.js';

@@ -1,4 +1,7 @@
-/** Goal: what many shards cost under load. Method: a cluster for each number of shards, with as many puts under way in each, in turns. */
+/**
+ * Goal: measure what many shards cost under load. Method: one cluster for each number of shards, measured in turns with
+ * the same number of puts in flight.
+ */
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { type MeasuredCluster, NotYet } from './measured-cluster.js';
 import type { OptionValues } from './options.js';

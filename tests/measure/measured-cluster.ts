@@ -1,7 +1,9 @@
 /**
- * The cluster a program measures: starts and stops its nodes, follows their logs, and knows when it has settled.
+ * The cluster under measurement: starts and stops its nodes, follows their logs, and detects when it has settled.
  *
- * Invariants: 1. A node that ends without having been told to is a violation. 2. After `abandon` no node is started.
+ * Invariants:
+ * 1. A node that exits without being stopped is a violation.
+ * 2. After `abandon` no node is started.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, messageOf } from '../../src/base/index.js';
@@ -12,27 +14,27 @@ import type { NodeProcess, TestCluster } from '../support/cluster.js';
 import { Stopped } from '../support/program-runner.js';
 import { lastLines, NodeLogs } from './node-logs.js';
 
-/** Not a demand on speed: a cluster that has not come together by then never will. */
+/** Only guards against a hang; it is not a performance threshold. */
 const settleLimitMs = 600_000;
 const statusTimeoutMs = 5000;
 const explainedShards = 3;
 
 type Life = { readonly node: NodeProcess; isExpectedToEnd: boolean };
 
-/** What every node said of itself at one moment. */
+/** The cluster map and the status of every node at one moment. */
 export type Survey = { readonly map: ClusterMap; readonly statuses: readonly NodeStatus[] };
 
 export type StartedNode = {
   readonly pid: number;
   /** By `performance.now()`. */
   readonly startedMs: number;
-  /** When it said that it serves; never settles when it ends before. */
+  /** The time at which the node logged that it serves. It never settles if the node exits first. */
   readonly servingMs: Promise<number>;
 };
 
 export class MeasuredCluster {
   readonly logs: NodeLogs;
-  /** Of `until`. */
+  /** The timeout of `until`. */
   maxWaitMs = settleLimitMs;
   private readonly lives = new Map<string, Life>();
   private ids: readonly string[];
@@ -57,7 +59,7 @@ export class MeasuredCluster {
     return this.givenUp.aborted;
   }
 
-  /** Those that surveys ask. */
+  /** The nodes that a survey queries. */
   get nodeIds(): readonly string[] {
     return this.ids;
   }
@@ -96,7 +98,7 @@ export class MeasuredCluster {
     return this.lives.get(id)?.node.child.pid ?? 0;
   }
 
-  /** Does not wait for the end. */
+  /** Does not wait for the process to exit. */
   kill(id: string): void {
     const life = this.lives.get(id);
     if (life === undefined) throw new Error(`no such node: ${id}`);
@@ -108,7 +110,7 @@ export class MeasuredCluster {
     await this.lives.get(id)?.node.exited;
   }
 
-  /** SIGTERM; how long the node took to end. */
+  /** Sends SIGTERM, and returns how long the node took to exit. */
   async stopCleanly(id: string): Promise<number> {
     const life = this.lives.get(id);
     if (life === undefined) throw new Error(`no such node: ${id}`);
@@ -116,20 +118,20 @@ export class MeasuredCluster {
     const beganMs = performance.now();
     life.node.child.kill('SIGTERM');
     const code = await life.node.exited;
-    // A node that was started a moment ago has no handler yet, and nothing to leave in order.
+    // A node that has only just started has no signal handler yet, and nothing to shut down.
     const wasStarting = life.node.child.signalCode === 'SIGTERM';
     if (code !== 0 && !wasStarting && !this.isGivenUp)
       this.violations.add(`${id} did not stop cleanly (exit code ${code})`);
     return performance.now() - beganMs;
   }
 
-  /** From here on, how nodes end is no finding. */
+  /** From now on, the exit of a node is not a violation. */
   abandon(): void {
     this.abandonment.abort();
     for (const life of this.lives.values()) life.isExpectedToEnd = true;
   }
 
-  /** Starts every node and connects as soon as one answers. */
+  /** Starts every node and connects as soon as one responds. */
   async startAll(timeoutMs: number): Promise<RingraftClient> {
     for (const id of this.nodeIds) this.start(id);
     return await this.until('a node answers', () => this.cluster.client(timeoutMs), 50);
@@ -145,7 +147,7 @@ export class MeasuredCluster {
     return this.untilAll(client, 'the replicas are level', isLevel, intervalMs);
   }
 
-  /** Level, and every shard is led where the placement wants it. */
+  /** Waits until all replicas have caught up and every shard is led by its preferred node. */
   untilSettled(client: RingraftClient, intervalMs = 200): Promise<Survey> {
     const isSettled = (survey: Survey, at: number): boolean => isAtHome(survey, at) && isLevel(survey, at);
     return this.untilAll(client, 'leaders are at home and replicas level', isSettled, intervalMs);
@@ -191,7 +193,7 @@ export class MeasuredCluster {
 
 export class NotYet extends Error {}
 
-/** The node that leads a shard when everything is in order. */
+/** The preferred leader of a shard. */
 export const homeOf = ({ shards }: ClusterMap, at: number): string => shards[at]?.replicas[0]?.nodeId ?? '';
 
 const replicasOf = ({ map, statuses }: Survey, at: number): { nodeId: string; shard: NodeStatus['shards'][number] }[] =>

@@ -1,6 +1,7 @@
 /**
- * Goal: a node stays within `--memory`, whatever it is sent. Method: for each bound a new cluster of three nodes; more large puts and gets
- * at once than fit; the most that the kernel saw resident of each node. Afterwards keys are read and written once more.
+ * Goal: a node stays within `--memory`, whatever it is sent. Method: for each limit a new cluster of three nodes gets
+ * more concurrent large puts and gets than fit, and the peak resident memory of each node is read from the kernel.
+ * Afterwards keys are read and written once more.
  */
 import { isRingraftError } from '../../src/base/index.js';
 import { formatCount } from '../../src/base/text/index.js';

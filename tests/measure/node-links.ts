@@ -1,4 +1,6 @@
-/** A line of its own between each node and nats-server, which can be cut one way: one side notices, and the connection stands. */
+/**
+ * A proxy between each node and nats-server, for one-way partitions: one side notices, and the connection stays open.
+ */
 import { systemClock, systemRandom } from '../../src/base/index.js';
 import { LinkProxy } from '../../src/tools/faults/link-proxy.js';
 import { ShapedLink } from '../../src/tools/faults/shaped-link.js';
@@ -6,7 +8,7 @@ import { unshaped } from '../../src/tools/faults/shaping.js';
 
 const loopback = '127.0.0.1';
 
-/** `mute`: nothing that the node says arrives. `deaf`: nothing arrives that is said to it. */
+/** `mute`: nothing that the node sends arrives. `deaf`: nothing that is sent to it arrives. */
 export type Cut = 'mute' | 'deaf';
 
 type NodeLine = { readonly proxy: LinkProxy; readonly mute: ShapedLink; readonly deaf: ShapedLink };

@@ -1,7 +1,7 @@
 /**
- * What the nodes log, as it comes: who became leader of what and when, who serves, and what no node should say.
+ * Follows the nodes' logs: leader changes, readiness, and lines that no node should log.
  *
- * Times are the nodes' own (`Date.now()` of this machine), so they compare with those of this process.
+ * Times are the nodes' own (`Date.now()` of this machine), so they are comparable with those of this process.
  */
 import type { NodeProcess } from '../support/cluster.js';
 
@@ -21,29 +21,29 @@ type LogLine = {
   readonly error?: string;
 };
 
-/** A line may come in so much later than what it tells of shows in the node's status. */
+/** A log line may arrive this much later than its event shows in the node's status. */
 export const logDelayMs = 200;
 
 const warningLevel = 40;
 const errorLevel = 50;
 const keptLines = 200;
-/** Errors that say something of the machine, which others use as well; counted as warnings. */
+/** Errors that are caused by the shared machine. They count as warnings. */
 const faultsOfMachine = new Set(['the disk does not answer: handing over']);
 
 export class NodeLogs {
-  /** Every one that began, in the order the lines came in. */
+  /** Every leadership that began, in the order in which the lines arrived. */
   readonly leaderships: Leadership[] = [];
-  /** Warnings by their words. */
+  /** The number of warnings, by message. */
   readonly warnings = new Map<string, number>();
-  /** Every one that ended while its node went on. The term is the one the node is in afterwards. */
+  /** Every leadership that ended while its node kept running. The term is the one that the node is in afterwards. */
   readonly ends: Leadership[] = [];
 
   constructor(
-    /** Called with every line of level error, and with what is no log line. */
+    /** Called with every line of level error, and with any output that is not a log line. */
     private readonly onError: (node: string, line: string) => void,
   ) {}
 
-  /** Follows a process until it ends. `onServing` is called when it says so. */
+  /** Follows a process until it exits. `onServing` is called when it logs that it serves. */
   follow(node: string, { child }: NodeProcess, onServing: () => void): void {
     for (const stream of [child.stdout, child.stderr]) {
       let rest = '';
@@ -86,7 +86,10 @@ function parsed(text: string): LogLine | undefined {
   }
 }
 
-/** Memory of a long run: the fixture keeps every line, of which only the last ones serve to explain an end. */
+/**
+ * The fixture keeps every log line, which costs memory in a long run. Only the last lines are needed to explain an
+ * exit.
+ */
 export function lastLines({ log }: NodeProcess): string {
   return log.join('').split('\n').slice(-keptLines).join('\n').slice(-4000);
 }

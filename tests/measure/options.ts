@@ -17,7 +17,7 @@ export type ListOption = {
   readonly describe: string;
 };
 
-/** What was asked for makes no sense. */
+/** The command line is invalid. */
 export class UsageError extends Error {}
 
 export type OptionSpecs = Readonly<Record<string, NumberOption | ListOption>>;
@@ -58,7 +58,7 @@ function numberFrom(name: string, text: string, { least, fraction }: NumberOptio
   throw new UsageError(`--${name} ${text}: a ${fraction === true ? '' : 'whole '}number from ${least} on`);
 }
 
-/** Prints the usage and exits where that is asked; throws UsageError on what it does not understand. */
+/** Prints the usage and exits if that is requested. Throws UsageError on invalid arguments. */
 export function optionsFrom<Specs extends OptionSpecs>(
   name: string,
   summary: string,

@@ -1,4 +1,4 @@
-/** What the manager of a cluster says of it, and when everything is where it should be. */
+/** Reads the manager's view of a cluster, and waits until the placement is complete. */
 import type { RingraftClient } from '../../src/client/direct/index.js';
 import { fairShares } from '../../src/protocol/ring/index.js';
 import type { ClusterMap, ClusterSettings, ClusterView, MapChange } from '../../src/protocol/wire/index.js';
@@ -10,9 +10,9 @@ const manageTimeoutMs = 30_000;
 const lookEveryMs = 250;
 const changesPerPage = 200;
 const sayEveryMs = 2000;
-/** A move that takes longer is worth a word. */
+/** A move that takes longer is reported. */
 const oldMoveMs = 10_000;
-/** Of what a node should hold, at most. */
+/** The maximum ratio of a node's load to its fair share. */
 export const maxOverFair = 1.1;
 
 export async function viewOf(client: RingraftClient): Promise<ClusterView> {
@@ -46,7 +46,7 @@ export async function changesSince(client: RingraftClient, epoch: number): Promi
 
 const homesOf = (shard: ClusterMap['shards'][number]): readonly string[] => shard.replicas.map(({ nodeId }) => nodeId);
 
-/** Replicas that were begun by the changes that follow `map`, detours included. */
+/** The number of replicas that the changes after `map` created, including intermediate moves. */
 export function replicasMoved(map: ClusterMap, changes: readonly MapChange[]): number {
   const homes = new Map([map.system, ...map.shards].map((shard) => [shard.id, homesOf(shard)]));
   let moved = 0;
@@ -68,8 +68,8 @@ function courseOf({ moves, waitingMoves, problems }: ClusterView): string {
 }
 
 /**
- * Until nothing moves or waits to be moved, all nodes that take part are alive, and `also` holds. `say` hears of it now
- * and then.
+ * Waits until no move is running or pending, all active nodes are alive, and `also` holds. `say` receives occasional
+ * progress reports.
  */
 export function untilPlaced(
   measured: MeasuredCluster,
@@ -93,7 +93,7 @@ export function untilPlaced(
 
 export type NodeLoad = {
   readonly node: string;
-  /** Of shards; the system shard is nobody's choice. */
+  /** Replicas of data shards only, not of the system shard. */
   readonly replicas: number;
   readonly fairReplicas: number;
   readonly timesFair: number;
@@ -101,7 +101,7 @@ export type NodeLoad = {
   readonly fairLeaders: number;
 };
 
-/** What the nodes that take part hold, and should hold; more than `maxOverFair` is a violation. */
+/** The actual and the fair load of the active nodes. More than `maxOverFair` is a violation. */
 export function loadsOf({ map, statuses }: Survey, violations: Violations): readonly NodeLoad[] {
   const up = map.nodes.filter(({ condition }) => condition === 'up');
   const weights = up.reduce((sum, { weight }) => sum + weight, 0);
@@ -112,7 +112,7 @@ export function loadsOf({ map, statuses }: Survey, violations: Violations): read
     const fairReplicas = shares[at] as number;
     const leaders = held.filter(({ role }) => role === 'leader').length;
     const timesFair = held.length / fairReplicas;
-    // Replicas are whole; the bound is, too (docs/architecture.md).
+    // Replica counts are integers, so the bound is rounded up (docs/architecture.md).
     if (held.length > Math.ceil(maxOverFair * fairReplicas)) {
       violations.add(`${id} holds ${held.length} replicas, fair were ${rounded(fairReplicas)}`);
     }

@@ -1,7 +1,7 @@
 /**
- * Goal: what several processes a machine cost, and what they would give on more cores. Method: a cluster for each number
- * of processes, all running at once; puts go to one after the other, in turns, and each turn is compared with that of the first cluster.
- * What more cores give is computed from the processor time of a put, not measured.
+ * Goal: measure what several processes per machine cost, and estimate their gain on more cores. Method: one cluster for
+ * each number of processes, all running at once. They receive puts in turns, and each turn is compared with that of the
+ * first cluster. The gain on more cores is computed from the processor time of a put, not measured.
  */
 
 import { counted, formatCount } from '../../src/base/text/index.js';

@@ -20,7 +20,7 @@ export function processorSeconds(pid: number): number {
   return (Number(fields[11]) + Number(fields[12])) / ticksPerSecond;
 }
 
-/** The same in nanosecond steps, but without threads that have ended. */
+/** The processor time with nanosecond resolution, but without threads that have ended. */
 export function threadSeconds(pid: number): number {
   const nanoseconds = (thread: string): number => {
     try {

@@ -1,6 +1,6 @@
 /**
- * What the measurement programs have in common: a cluster around them, a result on standard output,
- * progress on standard error, an exit code, and that nothing stays behind.
+ * The harness of the measurement programs: it provides a cluster, prints the result on standard output and progress on
+ * standard error, sets the exit code, and cleans up.
  */
 import { arch, cpus, platform } from 'node:os';
 import { colorsFor } from '../../src/tools/terminal/colors.js';
@@ -18,12 +18,12 @@ export const operationTimeoutMs = 30_000;
 
 export type Section = {
   readonly title: string;
-  /** The first one to the left, the others to the right. */
+  /** The first column is aligned left, and the rest right. */
   readonly columns: readonly string[];
   readonly rows: readonly (readonly (string | number)[])[];
 };
 
-/** What was measured: for people, and for programs. */
+/** The result of a measurement, as text sections and as machine-readable facts. */
 export type Measurement = { readonly sections: readonly Section[]; readonly facts: Readonly<Record<string, unknown>> };
 
 export type Stage<Options> = {
@@ -31,7 +31,7 @@ export type Stage<Options> = {
   readonly measured: MeasuredCluster;
   readonly violations: Violations;
   readonly say: (text: string) => void;
-  /** Ends the cluster at hand and makes another one. */
+  /** Stops the current cluster and creates another one. */
   next(options: TestClusterOptions): Promise<MeasuredCluster>;
 };
 
@@ -39,7 +39,7 @@ export type Program<Specs extends OptionSpecs> = {
   readonly name: string;
   readonly summary: string;
   readonly specs: Specs;
-  /** Three nodes when it says nothing else. */
+  /** The default is three nodes. */
   clusterOf(options: OptionValues<Specs>): TestClusterOptions;
   measure(stage: Stage<OptionValues<Specs>>): Promise<Measurement>;
 };
@@ -109,7 +109,7 @@ class Clusters {
     add(this.warnings, measured.logs.warnings);
   }
 
-  /** Of all nodes, by their words. */
+  /** The number of warnings of all nodes, by message. */
   warningsSoFar(): ReadonlyMap<string, number> {
     const all = new Map(this.warnings);
     if (this.current !== undefined) add(all, this.current.logs.warnings);
@@ -137,7 +137,7 @@ function shown(
   return `${tables.join('')}\n${said.join('')}${checks}`;
 }
 
-/** Runs the program of this process and ends it. */
+/** Runs the program and then exits the process. */
 export function main<Specs extends OptionSpecs>(program: Program<Specs>): void {
   runToEnd({
     run: (stop) => run(program, stop),

@@ -1,7 +1,7 @@
 /** Long work over keys, with its progress shown on standard error. */
 import { startProgress } from '../../src/tools/terminal/progress.js';
 
-/** The seconds it took. */
+/** Returns the elapsed seconds. */
 export async function withProgress(
   what: string,
   keys: number,

@@ -1,6 +1,7 @@
 /**
- * Goal: what operations take in a cluster of three regions, for users beside the leaders and far from them. Method: three nodes, each with a
- * nats-server of its own; the fault proxy delays what these tell each other. One operation at a time, on keys of all shards.
+ * Goal: measure latencies in a cluster of three regions, for clients near the leaders and far from them. Method: three
+ * nodes, each with its own nats-server; the fault proxy delays the traffic between the servers. One operation runs at a
+ * time, on keys of all shards.
  */
 
 import { order } from '../../src/client/admin/index.js';
@@ -44,7 +45,7 @@ async function timesOf(
   operate: Operate,
 ): Promise<Summary> {
   const times: number[] = [];
-  // The first round is for the client to learn who leads, and who is near.
+  // The first round lets the client learn the leaders and the nearest nodes.
   for (let at = -keyCount; at < options.operations; at++) {
     const key = `key-${(at + keyCount) % keyCount}`;
     const beganMs = performance.now();
@@ -120,7 +121,7 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
     return { sections: [section], facts: { rows } };
   } finally {
     for (const client of clients) await client.close();
-    // Before their servers go, which they would complain of.
+    // Stop the nodes before their servers, or they would log errors.
     if (!measured.isGivenUp)
       await Promise.all(
         measured.nodeIds.filter((id) => measured.pidOf(id) !== 0).map((id) => measured.stopCleanly(id)),

@@ -10,13 +10,13 @@ const readTimeoutMs = 1000;
 export type Restart = {
   readonly node: string;
   readonly how: 'SIGTERM' | 'SIGKILL';
-  /** SIGTERM to the end of the process; the kernel's time after a SIGKILL. */
+  /** The time from the signal to the exit of the process. After a SIGKILL it is the kernel's time alone. */
   readonly stopMs: number;
   readonly servingMs: number;
-  /** It leads again and has answered a linearizable read. */
+  /** The time until the node leads again and has served a linearizable read. */
   readonly firstAnswerMs: number;
   readonly caughtUpMs: number;
-  /** All its leaderships are back. */
+  /** The time until all its leaderships are back. */
   readonly settledMs: number;
   readonly residentBytes: number;
 };
@@ -25,12 +25,12 @@ export type RestartOfAll = {
   readonly servingMs: number;
   readonly firstReadMs: number;
   readonly ledMs: number;
-  /** A linearizable read of every shard was answered. */
+  /** The time until every shard has served a linearizable read. */
   readonly allReadMs: number;
   readonly settledMs: number;
 };
 
-/** Reads keys again and again, whether or not earlier reads were answered, until the work is done. */
+/** Reads keys in an open loop until the work is done. */
 async function whileReading<T>(client: RingraftClient, keys: readonly string[], work: () => Promise<T>): Promise<T> {
   let next = 0;
   const timer = setInterval(() => {
@@ -81,7 +81,7 @@ export async function restartOne<Options>(
   return { node, how, stopMs, servingMs: since(await servingMs), firstAnswerMs, caughtUpMs, settledMs, residentBytes };
 }
 
-/** SIGKILL to all nodes at one moment; all are started at one moment. */
+/** Kills all nodes at once, and then starts them all at once. */
 export async function restartAll<Options>(
   { measured }: Stage<Options>,
   client: RingraftClient,

@@ -1,6 +1,6 @@
 /**
- * Goal: how fast many keys are loaded, what memory the nodes need with them, and how soon a node is back that was stopped
- * or killed. Method: load, then one restart after another, each behind by what was written meanwhile; at the end every
+ * Goal: measure how fast many keys load, how much memory the nodes need for them, and how soon a stopped or killed node
+ * is back. Method: load, then one restart after another, each lagging by the writes made meanwhile. At the end every
  * key is read and compared.
  */
 import { formatBytes, formatCount } from '../../src/base/text/index.js';

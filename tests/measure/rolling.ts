@@ -1,6 +1,7 @@
 /**
- * Goal: nodes are restarted one after another, and nobody who uses the cluster is refused. Method: a steady load, SIGTERM
- * to one node, its start, and the next one's turn once leaders are at home again and every node says that it is well.
+ * Goal: no client request fails during a rolling restart. Method: a steady load; each node gets SIGTERM and is
+ * restarted, and the next one follows once all leaders are on their preferred nodes and every node reports that it is
+ * healthy.
  */
 import { formatCount } from '../../src/base/text/quantities.js';
 import { inMs, inSeconds } from './figures.js';

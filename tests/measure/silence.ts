@@ -1,7 +1,8 @@
 /**
- * Goal: how soon the TypeScript client hears of the next change when the node that holds its waiting request falls silent. Method: the node
- * is killed, stopped, or cut off one way, and a write follows. What counts is the time from the first acknowledgement of a write begun after the
- * fault until the watch gives it, or something newer of that key. More writes follow while the fault lasts: the next requests may go there, too.
+ * Goal: measure how soon the TypeScript client receives the next change when the node that holds its long poll goes
+ * silent. Method: the node is killed, suspended, or partitioned one way, and a write follows. The measured time runs
+ * from the first acknowledgement of a write started after the fault until the watch delivers it, or a newer change of
+ * that key. More writes follow while the fault lasts, because the next requests may go to that node too.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError } from '../../src/base/index.js';
@@ -34,7 +35,7 @@ const targetMs = 2000;
 const steadyMs = 1200;
 const keys = 16;
 
-/** Which node has the request of the one who watches, by what nodes say where he listens. */
+/** Finds the node that holds the watcher's request, from the messages that nodes send to the watcher's inbox. */
 class Holder {
   node: string | undefined;
   private atMs = 0;
@@ -74,7 +75,7 @@ class Silences {
     this.onHeard();
   }
 
-  /** From its acknowledgement until the watcher has it. */
+  /** Writes once, and returns the time from the acknowledgement until the watcher has the change. */
   private async write(): Promise<number> {
     const value = ++this.writes;
     const key = `k/${value % keys}`;

@@ -1,7 +1,6 @@
 /**
- * A steady load of single operations in the foreground: so many a second, puts and gets in turn over random keys of a data
- * set. An operation begins when its time has come, whether or not earlier ones were answered: a client that waits would
- * not notice that nobody is served.
+ * A steady foreground load at a fixed rate: alternating puts and gets on random keys of a data set. It is an open loop,
+ * in which an operation starts when it is due. A closed loop would hide an outage (coordinated omission).
  */
 import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
 import { messageOf, systemClock, systemRandom } from '../../src/base/index.js';
@@ -13,26 +12,26 @@ import { anyFailure } from './failures.js';
 import { inMs, rounded } from './figures.js';
 import { operationTimeoutMs } from './program.js';
 
-/** More than that under way: the load is more than the cluster takes, and what is due waits. */
+/** With more operations in flight than this the cluster is overloaded, and due operations wait. */
 const maxUnderWay = 20_000;
 const probeUnderWay = 64;
 const probeSeconds = 3;
-/** The client gives every operation up before. */
+/** The client times out every operation before this limit. */
 const answerLimitMs = 2 * operationTimeoutMs;
 const shownFailures = 5;
 
-/** One stretch of the run, by the beginnings of operations. */
+/** One phase of the run. An operation belongs to the phase in which it started. */
 export class Phase {
   readonly puts = new LatencyHistogram();
   readonly gets = new LatencyHistogram();
   readonly all = new LatencyHistogram();
   /** Failed operations by code. */
   readonly failures: Record<string, number> = {};
-  /** Operations that were due by its end and had not begun, since far too many were under way. */
+  /** Operations that were due by the end of the phase but had not started, because too many were in flight. */
   withheld = 0;
   private readonly startedMs = performance.now();
   private endedMs: number | undefined;
-  /** How late this process itself was: no operation is timed better than that. */
+  /** The event loop delay of this process, which limits the accuracy of all latencies. */
   private readonly ownDelay: IntervalHistogram = monitorEventLoopDelay({ resolution: 5 });
 
   constructor(readonly name: string) {
@@ -127,14 +126,14 @@ export class SteadyLoad {
     this.phases.at(-1)?.end(this.run?.load.waiting ?? 0);
   }
 
-  /** Ends the load, and waits for what is under way. */
+  /** Ends the load, and waits for the operations in flight. */
   async stop(): Promise<void> {
     this.run?.stop();
     await this.running;
     this.endPhase();
   }
 
-  /** Of the operations that ended since this was asked last. */
+  /** Summarizes the operations that ended since the last call. */
   takeLatest(): string {
     const { latest } = this;
     this.latest = new LatencyHistogram();
@@ -160,7 +159,7 @@ export class SteadyLoad {
     return this.run.run();
   }
 
-  /** Times are from the beginning of an operation: how late this process was stands beside them. */
+  /** Latencies count from the start of an operation. This process's own delay is reported separately. */
   private async operate(): Promise<number> {
     const phase = this.phases.at(-1) as Phase;
     const begunMs = performance.now();
@@ -187,7 +186,7 @@ export class SteadyLoad {
     this.violations.add(`a ${isPut ? 'put' : 'get'} failed: ${code}: ${messageOf(error)}`);
   }
 
-  /** For people: one row a phase, compared with the first one. */
+  /** A table with one row per phase, compared with the first phase. */
   get table() {
     const first = this.phases[0]?.facts;
     const columns = [
@@ -224,7 +223,7 @@ export class SteadyLoad {
   }
 }
 
-/** How many single operations a second the cluster takes from this client at most; an error is thrown. */
+/** The maximum rate of single operations that the cluster takes from this client. Throws if one fails. */
 export async function maxPerSecond(client: RingraftClient, data: DataSet, violations: Violations): Promise<number> {
   const traffic = new Traffic(client, data, violations);
   const operate: Operate = async () => {

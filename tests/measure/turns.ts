@@ -1,4 +1,4 @@
-/** Clusters that run at once, and take puts one after the other, in turns. Each turn is compared with that of the first cluster. */
+/** Clusters that run side by side and receive puts in turns. Each turn is compared with that of the first cluster. */
 
 import { formatCount } from '../../src/base/text/index.js';
 import type { RingraftClient } from '../../src/client/direct/index.js';
@@ -29,7 +29,7 @@ type Entrant = {
 type Turn = { readonly putsPerSecond: number; readonly nodesMicros: number; readonly natsMicros: number };
 export type Medians = Turn & { readonly ratio: number };
 
-/** Until V8 has compiled what is hot, in every process. */
+/** Warm-up rounds, until V8 has compiled the hot code in every process. */
 const warmingRounds = 3;
 
 async function turnOf({ client, nodePids }: Contender, natsPid: number, options: Options): Promise<Turn> {

@@ -1,4 +1,4 @@
-/** What programs have in common that do something to a cluster with data in it, under a steady load. */
+/** Shared code of the programs that disturb a filled cluster under a steady load. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { formatCount } from '../../src/base/text/quantities.js';
 import type { RingraftClient } from '../../src/client/direct/index.js';
@@ -20,7 +20,7 @@ export type UnderLoad = {
   readonly client: RingraftClient;
   readonly data: DataSet;
   readonly load: SteadyLoad;
-  /** Before the load began. */
+  /** The survey taken before the load began. */
   readonly before: Survey;
   /** Ends the load and reads every key back. */
   verify(): Promise<void>;
@@ -30,7 +30,10 @@ export type UnderLoad = {
 export async function underLoad(
   { options, measured, violations, say }: Stage<LoadOptions>,
   prepare: (client: RingraftClient) => Promise<void> = async () => {},
-  /** `partOfMax`: of what the machine takes, where no rate was asked for. `calmMs`: RocksDB tidies up for so long what was loaded. */
+  /**
+   * `partOfMax` is the share of the machine's maximum rate, used if no rate was given. `calmMs` is a pause in which
+   * RocksDB compacts the loaded data.
+   */
   { partOfMax = 1 / 2, calmMs = 0 } = {},
 ): Promise<UnderLoad> {
   const client = await measured.startAll(operationTimeoutMs);
@@ -56,7 +59,7 @@ export async function underLoad(
   return { client, data, load, before, verify };
 }
 
-/** Phase `after`, and its end: the load goes on for a while once everything is done. */
+/** Runs the phase `after` to its end: the load continues for a while once everything is done. */
 export async function afterwards({ options, say }: Stage<LoadOptions>, { load, verify }: UnderLoad): Promise<void> {
   load.begin('after');
   await sleep(options.seconds * 1000);

@@ -139,7 +139,7 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
   for (const bucket of buckets) await cluster.output('bucket', 'create', bucket);
   await cluster.output('bucket', 'index', 'indexed', 'email', '$.email');
   await cluster.output('bucket', 'index', 'unique', 'email', '$.email', '--unique');
-  // Both doors have their default time-outs, so that a write fails as it would in a program.
+  // Both APIs have their default timeouts, so that a write fails as it would in a program.
   const direct = await cluster.client(5000);
   const store = await connect({ servers: [cluster.nats.url] });
   const doors: Readonly<Record<string, Put>> = {

@@ -1,6 +1,6 @@
 /**
- * Watchers that speak the public API with as little work of their own as possible: a request, an answer, the next request. Several share a
- * connection and, where they want one, its beat, as those of one program do.
+ * Minimal watchers on the public API: a request, a response, the next request. Several share a connection and
+ * optionally its heartbeat, as the watchers of one program do.
  */
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { bucket } from './program.js';
@@ -12,19 +12,19 @@ export type WaitingOptions = {
   readonly connections: number;
   readonly watchers: number;
   readonly hasBeat: boolean;
-  /** What each of them watches. */
+  /** The prefix that each watcher watches. */
   readonly prefixOf: (watcher: number) => string;
   readonly timeoutMs: number;
   readonly onEvents: (keys: readonly string[], atMs: number) => void;
 };
 
 export type WaitingWatchers = {
-  /** Messages that said that a node has requests. */
+  /** The number of heartbeats, with which a node reports that it holds requests. */
   readonly beats: number;
   close(): Promise<void>;
 };
 
-/** Resolves once everybody has been told what there is, and has asked for what comes. */
+/** Resolves once every watcher has the current state and has sent its request for changes. */
 export async function startWatchers(options: WaitingOptions): Promise<WaitingWatchers> {
   const { url, connections, watchers, hasBeat, prefixOf, timeoutMs, onEvents } = options;
   const names = Array.from({ length: connections }, (_, at) => `watchers ${at + 1}`);

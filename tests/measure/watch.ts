@@ -1,7 +1,7 @@
 /**
- * Goal: what watches cost that wait, and how soon their watchers know of a change. Method: one node is left alone without watches, then with
- * many, with and without beats. Then many watchers at one node hear of the same change. In a cluster of three, one watcher hears of writes
- * that come one at a time, and of writes at a steady rate.
+ * Goal: measure the cost of waiting watches, and how soon watchers receive a change. Method: one idle node is measured
+ * without watches, then with many, with and without heartbeats. Then many watchers on one node receive the same change.
+ * In a cluster of three, one watcher receives writes that come one at a time, and writes at a steady rate.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { formatCount } from '../../src/base/text/quantities.js';
@@ -33,10 +33,10 @@ type Options = { readonly [Name in keyof typeof specs]: number };
 
 const target = { percent: 2, megabytes: 100 };
 const waitMs = 300_000;
-/** Until the work of asking is done, and its garbage gone. */
+/** Long enough for the initial requests to finish and their garbage to be collected. */
 const restMs = 10_000;
 const betweenMs = 20;
-/** Their first ones compile the code. */
+/** The first rounds warm up the JIT compiler. */
 const warmups = 100;
 
 type Idle = { readonly percent: number; readonly megabytes: number; readonly heapMegabytes: number };
@@ -52,7 +52,7 @@ async function leftAlone({ options, measured }: Stage<Options>, client: Ringraft
   return { percent, megabytes: memory.residentBytes / 1e6, heapMegabytes: memory.heapBytes / 1e6 };
 }
 
-/** Each time with a node of its own: one that had watches before keeps some of their memory. */
+/** Each measurement gets a fresh node, because a node that had watches keeps some of their memory. */
 async function waiting(
   stage: Stage<Options>,
   hasBeat: boolean,
@@ -75,15 +75,15 @@ async function waiting(
 }
 
 type Spread = {
-  /** From the acknowledgement of the write until so many watchers have heard of it. */
+  /** The times from the acknowledgement of the write until a given share of the watchers has received it. */
   readonly firstMs: readonly number[];
   readonly medianMs: readonly number[];
   readonly lastMs: readonly number[];
-  /** Of the node, for a write and all that follows from it. */
+  /** The node's processor time for a write and all that follows from it. */
   readonly processorMs: number;
 };
 
-/** One change after the other, once everybody has heard of the last. */
+/** Makes one change at a time, each after all watchers have received the previous one. */
 async function sameChange(stage: Stage<Options>): Promise<Spread> {
   const { options } = stage;
   const measured = await stage.next({ nodes: 1, shards: options.shards });
@@ -111,7 +111,7 @@ async function sameChange(stage: Stage<Options>): Promise<Spread> {
     await client.put(bucket, 'same/key', `value ${change}`);
     const ackedMs = performance.now();
     await isHeard;
-    // Their next requests are part of what it costs.
+    // The watchers' next requests are part of the cost.
     await sleep(betweenMs);
     if (change < 0) continue;
     const { p50, max } = summaryOf(heardMs);
@@ -127,7 +127,7 @@ async function sameChange(stage: Stage<Options>): Promise<Spread> {
 type Told = { sentMs: number; ackedMs: number; heardMs: number };
 type Delays = { readonly name: string; readonly acked: Summary; readonly heard: Summary; readonly between: Summary };
 
-/** Of writes that one watcher hears of, in a cluster of three. */
+/** The delivery delays of writes to one watcher, in a cluster of three. */
 async function delays(stage: Stage<Options>): Promise<readonly Delays[]> {
   const { options, violations } = stage;
   const measured = await stage.next({ nodes: 3, shards: options.shards });

@@ -1,7 +1,8 @@
 /**
- * Goal: on a secured cluster a plain NATS subscriber hears each change of the buckets it may use, once, from whichever node leads; it
- * hears nothing of other buckets, and cannot speak in a node's place.
- * Method: `kvctl` makes and runs it all, leaders are moved and one is killed meanwhile, and listeners are clients of the `nats` package.
+ * Goal: on a secured cluster a plain NATS subscriber receives each change of the buckets it may use, once, from
+ * whichever node leads. It receives nothing of other buckets, and cannot impersonate a node.
+ * Method: `kvctl` sets up and runs the cluster, leaders are moved and one is killed meanwhile, and the subscribers are
+ * clients of the `nats` package.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { NatsConnection } from 'nats';
@@ -20,7 +21,7 @@ const client = (user: string): Promise<NatsConnection> => cluster.connectAs(user
 type Led = { readonly shard: number; readonly leader: string };
 type Heard = { readonly subject: string; readonly op: string; readonly key: string; readonly revision: number };
 
-/** What is heard from now on. */
+/** Collects the messages that arrive from now on. */
 async function listen(connection: NatsConnection, ...subjects: readonly string[]): Promise<Heard[]> {
   const heard: Heard[] = [];
   for (const subject of subjects) {
@@ -38,7 +39,7 @@ const untilHeard = (heard: readonly Heard[], isEnough: () => boolean): Promise<u
     throw new Error(`heard only ${JSON.stringify(heard.slice(-20))}`);
   });
 
-/** A write whose outcome counts, whoever leads: the same request again until it is answered. */
+/** Retries the same write until it gets a response, so that its outcome is known across leader changes. */
 async function write(connection: NatsConnection, operation: string, key: string, value = ''): Promise<number> {
   const requestId = `${operation}-${key}-${value}`;
   const body = JSON.stringify({ key, requestId, ...(operation === 'put' ? { value } : {}) });
@@ -55,7 +56,7 @@ t.before(async () => {
   await done('bucket', 'config', 'carts', '--announce', 'on');
 });
 
-t.test('each change is heard by whom it concerns', async (t) => {
+t.test('each change reaches the subscribers that it concerns', async (t) => {
   const [shop, web, admin] = [await client('app-shop'), await client('app-web'), await client('admin')];
   const ofShop = await listen(shop, 'kv-changed.orders', 'kv-changed.orders.>');
   const ofWeb = await listen(web, 'kv-changed.carts.web.>');
@@ -104,7 +105,7 @@ t.test('an application may neither listen to other buckets nor announce anything
     }
   })();
   for (const subject of ['kv-changed.orders.eu.17', 'kv-changed.orders']) shop.publish(subject, '{"op":"del"}');
-  // NATS does not check whether a user may publish where it wants the answer.
+  // NATS does not check whether a user may publish to its reply subject.
   await shop.request('kv.put.orders', '{"key":"quiet","value":"{}"}', { timeout: 6000 });
   for (const subject of ['kv.get.orders.quiet', '$SRV.PING'])
     shop.publish(subject, '', { reply: 'kv-changed.orders.x' });
@@ -120,7 +121,7 @@ t.test('an application may neither listen to other buckets nor announce anything
     'subscription kv-changed.>',
     'subscription kv-changed.carts.>',
   ]);
-  // Behind them in the queue of whichever node.
+  // These requests queue behind the earlier ones on every node.
   await Promise.all(Array.from({ length: 50 }, () => shop.request('kv.get.orders.quiet', '', { timeout: 6000 })));
   await admin.flush();
   t.strictSame(
@@ -130,7 +131,7 @@ t.test('an application may neither listen to other buckets nor announce anything
   );
 });
 
-t.test('whoever leads, no change is announced twice, and none is missing once leaders stay', async (t) => {
+t.test('across leader changes no change is announced twice, and none is missing once leaders are stable', async (t) => {
   const shop = await client('app-shop');
   const heard = await listen(shop, 'kv-changed.orders.>');
   const revisions = new Map<string, number>();
@@ -166,5 +167,5 @@ t.test('whoever leads, no change is announced twice, and none is missing once le
   t.ok(missing < revisions.size / 10, `${missing} of ${revisions.size} were lost with their leader`);
 });
 
-// A test and no teardown: tap begins that when nothing keeps the process alive any more, and connections do.
+// A test instead of a teardown: tap runs a teardown only when nothing keeps the process alive, and the connections do.
 t.test('what was started is stopped', (t) => t.resolves(cluster.stop()));

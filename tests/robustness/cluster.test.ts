@@ -1,6 +1,7 @@
 /**
- * Goal: a cluster of real processes grows, shrinks and replaces what it lost while a client writes, and loses nothing.
- * Method: kvd with and without --join, orders to the manager, views until they say that it is done, every key read after.
+ * Goal: a cluster of real processes grows, shrinks and replaces lost nodes while a client writes, and loses nothing.
+ * Method: kvd with and without --join, admin commands to the manager, polling its view until the work is done, and a
+ * final read of every key.
  */
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -15,7 +16,7 @@ import { until } from '../support/until.js';
 
 const shards = 8;
 const buckets = ['default', 'other'];
-/** More than a node's log keeps before it is trimmed: who comes later needs snapshots. */
+/** More than a node's log keeps before it is trimmed, so that later nodes need snapshots. */
 const bulkValues = 90;
 const bulkBytes = 400_000;
 
@@ -165,7 +166,7 @@ t.test(
   },
 );
 
-t.test('a founding node whose data directory is gone comes back empty and is filled again under new ids', async (t) => {
+t.test('a bootstrap node whose data directory is gone comes back empty and is rebuilt under new ids', async (t) => {
   const cluster = await TestCluster.start({ shards: 4 });
   t.teardown(() => cluster.stop());
   const client = await cluster.client(20_000);
@@ -195,20 +196,17 @@ t.test('a founding node whose data directory is gone comes back empty and is fil
   t.same(await missing(client, written), [], 'n2 and n3 are a majority');
 });
 
-t.test(
-  'kvd --join asks on where there is no such cluster, says so, and stops cleanly when it is told to',
-  async (t) => {
-    const cluster = await TestCluster.create();
-    t.teardown(() => cluster.stop());
-    const node = cluster.joinNode('n4', ['--cluster', 'nowhere']);
-    await cluster.untilLogged('n4', 'asking on');
-    t.match(node.log.join(''), /"cluster":"nowhere".*nobody manages the cluster.*or there is none of that name/);
-    t.equal(await cluster.signal('n4', 'SIGTERM'), 0);
-    t.match(node.log.join(''), '"msg":"stopped"');
-  },
-);
+t.test('kvd --join keeps retrying if there is no such cluster, says so, and stops cleanly on request', async (t) => {
+  const cluster = await TestCluster.create();
+  t.teardown(() => cluster.stop());
+  const node = cluster.joinNode('n4', ['--cluster', 'nowhere']);
+  await cluster.untilLogged('n4', 'asking on');
+  t.match(node.log.join(''), /"cluster":"nowhere".*nobody manages the cluster.*or there is none of that name/);
+  t.equal(await cluster.signal('n4', 'SIGTERM'), 0);
+  t.match(node.log.join(''), '"msg":"stopped"');
+});
 
-t.test('a founding node that waits for the others stops cleanly when it is told to', async (t) => {
+t.test('a bootstrap node that waits for its peers stops cleanly on request', async (t) => {
   const cluster = await TestCluster.create();
   t.teardown(() => cluster.stop());
   const node = cluster.startNode('n1');
@@ -218,7 +216,7 @@ t.test('a founding node that waits for the others stops cleanly when it is told 
   t.ok(existsSync(join(cluster.directory, 'data', 'n1', 'identity.json')));
 });
 
-t.test('flags of --join that make no sense are usage errors, each with what is wrong', async (t) => {
+t.test('invalid flags of --join are usage errors, each with its reason', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'ringraft-'));
   t.teardown(() => rmSync(directory, { recursive: true }));
   const refused: readonly (readonly [readonly string[], RegExp])[] = [

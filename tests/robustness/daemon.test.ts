@@ -1,4 +1,4 @@
-/** Goal: kvd refuses what it must refuse, says why in words a person can use, and stops cleanly. */
+/** Goal: kvd refuses an invalid setup with a useful message, and stops cleanly. */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -51,7 +51,7 @@ t.test('a data directory in use, or of another node, is refused', async (t) => {
   t.match(JSON.parse(readFileSync(join(data, 'identity.json'), 'utf8')), { nodeId: 'n1' });
 });
 
-t.test('a node that is there before NATS says so, waits for it, and can be stopped meanwhile', async (t) => {
+t.test('a node that starts before NATS says so, waits for it, and can be stopped meanwhile', async (t) => {
   const cluster = await TestCluster.create({ nodes: 1, shards: 1 });
   t.teardown(() => cluster.stop());
   await cluster.nats.stop();

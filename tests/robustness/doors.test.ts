@@ -1,8 +1,9 @@
 /**
- * Goal: every door does what it is asked or refuses it, and all doors agree.
- * Method: random calls with every option, and with misspelt, mistyped and foreign ones, go through each door of one secured cluster. Each
- * outcome and the state after it are compared with a reference model (tests/support/doors). The product's methods and options are compared
- * with the test's own tables, so that a new one fails this test until it is added there.
+ * Goal: every API of the product (a "door") either does what is requested or refuses it, and all APIs agree.
+ * Method: random calls with every option, and with misspelt, mistyped and foreign ones, go through each API of one
+ * secured cluster. Each outcome and the state after it are compared with a reference model (tests/support/doors). The
+ * product's methods and options are compared with the test's own tables, so that a new one fails this test until it is
+ * added there.
  */
 import t from 'tap';
 import { openCluster, runDoors } from '../support/doors/run.js';
@@ -32,7 +33,7 @@ t.test('calls outside the model refuse unknown, misspelt and mistyped options', 
   for (const [call, faults] of await faultsOutsideModel(opened)) t.same(faults, [], call);
 });
 
-t.test('every door gives what the model gives', async (t) => {
+t.test('every API agrees with the model', async (t) => {
   const steps = await runDoors(opened, { percent: 10, kvctlPercent: 4 });
   for (const [door, count] of steps) t.ok(count > 0, `${door}: ${count} steps`);
 });

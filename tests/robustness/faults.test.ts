@@ -1,7 +1,7 @@
 /**
- * Goal: what the documentation says of `kvctl fault` and scripts/partition holds for real processes: a fault is seen, heals after
- * its time or at Ctrl-C, and nothing stays behind. Method: a cluster of three nodes with a nats-server each, by the
- * commands a user types.
+ * Goal: what the documentation says of `kvctl fault` and scripts/partition holds for real processes: a fault is
+ * observed, heals after its duration or at Ctrl-C, and leaves nothing behind. Method: a cluster of three nodes with a
+ * nats-server each, driven by the commands that a user types.
  */
 import { spawn } from 'node:child_process';
 import { copyFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -48,7 +48,7 @@ t.teardown(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-t.test('a nats-server for each node, and all hear all', async (t) => {
+t.test('each node has its own nats-server, and all reach each other', async (t) => {
   const state = readState(stateDirectory);
   t.same(
     state?.brokers.map(({ name }) => name),
@@ -79,7 +79,7 @@ t.test('split: the minority is silent, its broker answers no linearizable read, 
   const cut = await kvctl('get', 'a', '-s', minority ?? '', '-t', '2s');
   t.ok([1, 5, 6].includes(cut.code ?? 0), `exit code ${cut.code}: ${cut.stderr}`);
   t.equal((await kvctl('put', 'a', '2', '-s', majority ?? '', '-t', '10s')).code, 0);
-  // As a terminal does: to the script and to what it runs.
+  // Signal the process group, as a terminal does.
   process.kill(-(script.pid as number), 'SIGINT');
   t.equal(await closed, 0);
   t.match(out, /healed split-1/);
@@ -87,7 +87,7 @@ t.test('split: the minority is silent, its broker answers no linearizable read, 
   t.equal((await kvctl('get', 'a', '-s', minority ?? '', '-t', '10s')).stdout.toString().trim(), '2');
 });
 
-t.test('a dead node runs again after its time, a paused one goes on', async (t) => {
+t.test('a killed node is restarted after the duration, and a paused one resumes', async (t) => {
   const pid = () => readState(stateDirectory)?.nodes.find(({ id }) => id === 'n2')?.pid;
   const before = pid();
   const killed = await kvctl('fault', 'kill', 'n2', '--for', '500ms');
@@ -98,7 +98,7 @@ t.test('a dead node runs again after its time, a paused one goes on', async (t) 
   t.equal((await kvctl('put', 'b', '1', '-t', '10s')).code, 0);
 });
 
-t.test('a node that starts while it is cut off waits, and serves once it is not', async (t) => {
+t.test('a node that starts during a partition waits, and serves once it heals', async (t) => {
   t.equal((await kvctl('fault', 'kill', 'n3', '--detach')).code, 0);
   t.equal((await kvctl('fault', 'isolate', 'n3', '--detach')).code, 0);
   const logPath = join(stateDirectory, 'logs', 'n3.log');
@@ -120,7 +120,7 @@ t.test('a node that starts while it is cut off waits, and serves once it is not'
   );
 });
 
-t.test('what was left in force is listed, and heal ends it', async (t) => {
+t.test('faults that were left active are listed, and heal ends them', async (t) => {
   t.equal((await kvctl('fault', 'clock-jump', 'n3', '1h', '--back', '--detach')).code, 0);
   t.equal((await kvctl('fault', 'one-way', 'n1 -> n3', '--detach')).code, 0);
   const listed = JSON.parse((await kvctl('fault', 'ls', '-o', 'json')).stdout.toString()) as readonly { id: string }[];
@@ -141,7 +141,7 @@ t.test('a reset connection comes back; a restarted nats-server as well', async (
   t.equal((await kvctl('put', 'c', '1', '-t', '15s')).code, 0);
 });
 
-t.test('down leaves no process and no fault behind, whatever was in force', async (t) => {
+t.test('down leaves no process and no fault behind, whichever faults were active', async (t) => {
   t.equal((await kvctl('fault', 'pause', 'n1', '--detach')).code, 0);
   t.equal((await kvctl('fault', 'isolate', 'n2', '--detach')).code, 0);
   const state = readState(stateDirectory);
@@ -168,7 +168,7 @@ t.test('up --foreground stays until Ctrl-C, and then nothing is left', async (t)
   });
   await Promise.race([isUp, closed]);
   const state = readState(stateDirectory);
-  // It once ended here by itself: nothing kept the process alive.
+  // The command must keep running, although it has nothing to do.
   await sleep(300);
   t.equal(up.exitCode, null);
   up.kill('SIGINT');

@@ -1,7 +1,7 @@
 /**
- * Goal: ten thousand requests at once leave a cluster healthy: each is answered, or refused with BUSY at once, or its
- * asker has given up; afterwards everything works and memory has not run away.
- * Method: a real cluster, requests over one plain NATS connection without our client, each with a second of time.
+ * Goal: ten thousand simultaneous requests leave a cluster healthy. Each gets a response, is refused with BUSY at once,
+ * or times out; afterwards everything works and memory has stayed bounded.
+ * Method: a real cluster, and requests with a timeout of one second over one plain NATS connection.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
@@ -14,12 +14,14 @@ const requests = 10_000;
 const timeoutMs = 1000;
 /** A busy machine may serve or refuse the first request later than that. */
 const maxServedMs = 30_000;
-/** Of every node, beside what it had: generous, and far below what ten thousand bodies without bounds would be. */
+/**
+ * The allowed memory growth of each node. It is generous, but far below what ten thousand unbounded bodies would take.
+ */
 const maxGrowthBytes = 400 * 1024 * 1024;
 
 type Outcome = { readonly status: string; readonly afterMs: number };
 
-/** All at once, and what became of each: `ok`, a status, or `none` within the time. */
+/** Sends all requests at once. Returns the outcome of each: `ok`, a status, or `none` after a timeout. */
 async function flood(bus: Bus, request: (at: number) => [subject: string, body: Buffer]): Promise<Outcome[]> {
   const inbox = bus.newInbox();
   const outcomes: Outcome[] = Array.from({ length: requests }, () => ({ status: 'none', afterMs: timeoutMs }));
@@ -46,7 +48,7 @@ async function flood(bus: Bus, request: (at: number) => [subject: string, body: 
     answered === requests || afterMs > (served > 0 && refused > 0 ? timeoutMs : maxServedMs);
   for (const start = performance.now(); !isOver(performance.now() - start); ) await sleep(10);
   const inTime = outcomes.map((outcome) => ({ ...outcome }));
-  // Late answers are nobody's any more.
+  // Let late responses drain; no request waits for them any more.
   await sleep(1000);
   subscription.unsubscribe();
   return inTime;
@@ -58,7 +60,7 @@ function tally(outcomes: readonly Outcome[]): Record<string, number> {
   return counts;
 }
 
-/** Half of them came sooner; the last one. */
+/** The median and the maximum latency of the BUSY responses. */
 function busyAfter(outcomes: readonly Outcome[]): string {
   const times = outcomes.filter(({ status }) => status === '429').map(({ afterMs }) => Math.round(afterMs));
   times.sort((a, b) => a - b);
@@ -67,7 +69,7 @@ function busyAfter(outcomes: readonly Outcome[]): string {
 
 t.setTimeout(hangGuardMs);
 
-t.test('10,000 requests at once: answered or BUSY, and the cluster is as well as before', async (t) => {
+t.test('10,000 simultaneous requests are served or BUSY, and the cluster stays healthy', async (t) => {
   const cluster = await TestCluster.start();
   t.teardown(() => cluster.stop());
   const client = await cluster.client(60_000);

@@ -35,7 +35,7 @@ class SmallCluster {
     readonly cluster: TestCluster,
     readonly client: RingraftClient,
     readonly disks: readonly SmallDisk[],
-    /** Of the processes that `restart` has killed. */
+    /** The logs of the processes that `restart` has killed. */
     private readonly earlierLogs: string[],
   ) {}
 
@@ -58,7 +58,7 @@ class SmallCluster {
     return new SmallCluster(cluster, await cluster.client(), disks, earlierLogs);
   }
 
-  /** Of each node. */
+  /** The size of each node's value files. */
   private get valueMebibytes(): number[] {
     return this.disks.map(({ path }) => {
       const directory = join(path, 'state', 'values');

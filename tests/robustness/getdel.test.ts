@@ -1,4 +1,4 @@
-/** Goal: getdel takes a value away for good, and gives it to exactly one of those who ask, through every door. */
+/** Goal: getdel removes a value permanently and returns it to exactly one caller, through every API. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
 import { type BusMessage, connectNats } from '../../src/protocol/transport/index.js';
@@ -11,7 +11,7 @@ const cluster = await TestCluster.start({ shards: 4 });
 t.teardown(() => cluster.stop());
 const client = await cluster.client();
 
-t.test('of many who ask at once each value goes to one, also while leaders die', async (t) => {
+t.test('each value goes to one of many concurrent callers, also while leaders die', async (t) => {
   const keys = Array.from({ length: 200 }, (_, at) => `job/${at}`);
   await client.putMany(
     'default',
@@ -35,7 +35,7 @@ t.test('of many who ask at once each value goes to one, also while leaders die',
   t.equal(await client.count('default', { prefix: Buffer.from('job/') }), 0);
 });
 
-/** One request of the public API; its answer. */
+/** Sends one request to the public API and returns its response. */
 async function ask(subject: string, headers: Record<string, string> = {}): Promise<BusMessage> {
   const bus = await connectNats({ servers: [cluster.nats.url], name: 'asker' }, ['client']);
   const inbox = bus.newInbox();
@@ -49,7 +49,7 @@ async function ask(subject: string, headers: Record<string, string> = {}): Promi
   }
 }
 
-t.test('through the NATS API and kvctl, and again under the same name', async (t) => {
+t.test('getdel works through the NATS API and kvctl, and when retried with the same request id', async (t) => {
   const { revision } = await client.put('default', 'a', 'first');
   const named = { 'Kv-Request-Id': 'once' };
   const first = await ask('kv.getdel.default.a', named);

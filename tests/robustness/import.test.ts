@@ -38,7 +38,7 @@ async function differences(cluster: TestCluster, version: string): Promise<reado
   return [...new Set([...stored.keys(), ...wanted.keys()])].filter((key) => stored.get(key) !== wanted.get(key));
 }
 
-t.test('interrupted, killed, with a dead node: repeated, the file is what is stored', async (t) => {
+t.test('a repeated import stores the file after an interrupt, a kill or a dead node', async (t) => {
   const cluster = await TestCluster.start({ shards: 8, timeoutMs: 60_000 });
   t.teardown(() => cluster.stop());
   const client = await cluster.client();
@@ -55,7 +55,7 @@ t.test('interrupted, killed, with a dead node: repeated, the file is what is sto
     );
     return { child, ended };
   };
-  /** Until some of this version is stored, and not yet all. */
+  /** Waits until some of this version is stored, but not yet all. */
   const untilUnderWay = async (version: string): Promise<void> => {
     for (;;) {
       const found = await client.get('default', 'user/3000');

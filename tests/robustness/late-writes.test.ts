@@ -1,6 +1,7 @@
 /**
- * Goal: a write to a leaderless bucket that was sent into a cut, and then to another node, is not carried out when the cut heals: it would
- * replace what was written since. Method: both sides of a real cut write the same keys without a context.
+ * Goal: a leaderless write that was sent into a partition, and then retried on another node, is not applied when the
+ * partition heals, because it would replace later writes. Method: both sides of a real partition write the same keys
+ * without a causal context.
  */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -28,7 +29,7 @@ const timeoutMs = 60_000;
 const connectTo = (state: LocalState, node?: NodeId) =>
   connect({ config: undefined, servers: serversOf(state), cluster: state.cluster, timeoutMs, node });
 
-/** The cluster ends before its directory goes: the directory says which processes are its own. */
+/** The cluster stops before its directory is removed, because the directory records its processes. */
 const withCluster = (work: (stateDirectory: string, state: LocalState) => Promise<void>) =>
   inDirectory('late', async (stateDirectory) => {
     const configPath = join(stateDirectory, 'some.config.json');
@@ -41,7 +42,7 @@ const withCluster = (work: (stateDirectory: string, state: LocalState) => Promis
     }
   });
 
-t.test('what both sides of a cut have written is there when it heals', (t) =>
+t.test('the writes of both sides of a partition are there when it heals', (t) =>
   withCluster(async (stateDirectory, state) => {
     await untilReady(stateDirectory, state, (ready) => connectTo(ready));
     const beside = async (node: string, only?: NodeId) => {
@@ -58,7 +59,7 @@ t.test('what both sides of a cut have written is there when it heals', (t) =>
     const putAll = (client: typeof here, value: string) =>
       Promise.all(keys.map((key) => client.put('carts', key, value, { timeoutMs })));
     await putAll(here, 'old');
-    // A node that is cut off before it has heard of a bucket takes no write of it.
+    // A node that is partitioned before it learns of a bucket accepts no write to it.
     for (const { id } of state.nodes) await (await beside(id, id as NodeId)).get('carts', 'cart 0', { timeoutMs });
 
     const ground = localFaultGround(stateDirectory, state, systemPorts);

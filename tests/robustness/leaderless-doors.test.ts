@@ -1,7 +1,7 @@
 /**
- * Goal: leaderless buckets of every kind do the same through all doors: the client of administrators, the public subjects with and without
- * the right to name keys in bodies, the store of programs, and `kvctl`.
- * Method: one secured cluster with a bucket of each kind, by the name of the kind, and one set of checks for all clients.
+ * Goal: leaderless buckets of every kind behave the same through all APIs: the direct client, the public subjects with
+ * and without the permission to name keys in bodies, the typed store, and `kvctl`.
+ * Method: one secured cluster with a bucket named after each kind, and one set of checks for all clients.
  */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -38,7 +38,7 @@ async function kvctl(...args: string[]): Promise<string> {
   return stdout.toString();
 }
 
-/** Long enough to tell an answer from a time-out. */
+/** Long enough to distinguish a response from a timeout. */
 const timeoutMs = 120_000;
 const busOf = (user: string): Promise<Bus> =>
   connectNats({ ...loadConfig(configOf(user)).nats, name: user }, ['client']);
@@ -84,7 +84,7 @@ for (const [at, [name, open]] of Object.entries(clients).entries()) {
   });
 }
 
-t.test('a program settles values that stand side by side', async (t) => {
+t.test('a program resolves siblings', async (t) => {
   const store = await connect({ config: configOf('admin'), timeout: timeoutMs });
   const carts = store.bucket('siblings', { codec: json<readonly string[]>() });
   const { context = '' } = await carts.put('anna', ['apples']);
@@ -121,14 +121,14 @@ t.test('a program settles values that stand side by side', async (t) => {
   await store.close();
 });
 
-t.test('kvctl exports values that stand side by side, and brings them back, once and again', async (t) => {
+t.test('kvctl exports siblings and imports them, also repeatedly', async (t) => {
   const { context } = JSON.parse(await kvctl('-b', 'siblings', 'put', 'basket', 'apples', '-o', 'json'));
   await kvctl('-b', 'siblings', 'put', 'basket', 'pears', `--context=${context}`);
   await kvctl('-b', 'siblings', 'put', 'basket', 'plums', `--context=${context}`);
   const values = async (): Promise<readonly string[]> =>
     (await kvctl('-b', 'siblings', 'get', 'basket')).trimEnd().split('\n').sort();
   for (const file of ['basket.csv', 'basket.ndjson'].map((name) => join(root, name))) {
-    // An export shows what the nodes that it asks have by then.
+    // An export shows what the queried nodes have at that time.
     await until('an export has both values', async () => {
       await kvctl('-b', 'siblings', 'export', file, 'basket');
       return /pears.*plums|plums.*pears/.test(readFileSync(file, 'utf8'));
@@ -165,7 +165,7 @@ t.test('kvctl does it all from the command line', async (t) => {
   t.equal(await kvctl('-b', 'map', 'get', 'edited'), '{"a":"1"}');
   await kvctl('-b', 'flag', 'enable', 'dark-mode');
   t.equal(await kvctl('-b', 'flag', 'get', 'dark-mode'), 'true');
-  // A node that is slow for a moment counts as away.
+  // A node that is slow for a moment counts as down.
   const ofAll = (...args: string[]) =>
     until('all nodes answer', async () => {
       const result = await run('-b', 'newest', ...args, '--strict');

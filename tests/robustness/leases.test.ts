@@ -77,7 +77,7 @@ t.test('an export leaves leased keys out, and an edit in the console keeps the l
   t.strictSame(await keysOn('edited'), [address]);
 });
 
-t.test('restores', async (t) => {
+t.test('leases across restores', async (t) => {
   await filled('jobs', { ttl: '1h' });
   await client.put('jobs', '{mail}/own', 'x', { lease, ttlMs: hourMs });
   await client.incr('jobs', 'runs', 1, { requestId: 'first' });

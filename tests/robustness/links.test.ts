@@ -1,7 +1,7 @@
 /**
- * Goal: links between real brokers, and between a node and its broker, are what the fault server says they are, and no
- * route goes round it. Method: three nats-servers joined through its proxies; the reach matrix and the brokers' own lists
- * of routes are compared with the plan.
+ * Goal: the links between real brokers, and between a node and its broker, behave as the fault server says, and no
+ * route bypasses it. Method: three nats-servers joined through its proxies; the reachability matrix and the brokers'
+ * own lists of routes are compared with the plan.
  */
 import { statSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -17,13 +17,13 @@ const cluster = await BrokerCluster.proxied();
 const { control, config } = cluster;
 t.teardown(() => cluster.stop());
 
-t.test('brokers that start after the fault server find each other, and all hear all', async (t) => {
+t.test('brokers that start after the fault server find and reach each other', async (t) => {
   await cluster.untilWhole();
   t.equal((await cluster.probe()).length, 6);
   t.equal(statSync(config.controlSocket).mode & 0o777, 0o600, 'only this user may tell the server');
 });
 
-t.test('one way cut: exactly that direction is gone', async (t) => {
+t.test('a one-way partition cuts exactly that direction', async (t) => {
   await control.inject({ id: 'one', ...oneWay('n1', 'n2') });
   t.same(unheard(await cluster.probe()), ['nats-n1>nats-n2']);
   t.match(await control.list(), [{ id: 'one', description: 'n1 -> n2 cut' }]);
@@ -60,34 +60,37 @@ t.test('split 1 | 2: exactly the pairs across are gone, until it heals', async (
   await cluster.untilWhole();
 });
 
-t.test('a cut longer than pings wait: a third broker gossips, and no route goes round the proxies', async (t) => {
-  const plan = bridge(nodes, 'n3');
-  await control.inject({ id: 'bridge', ...plan });
-  const givenUpMs = await timed(() =>
-    until(
-      () => cluster.dialledPorts(),
-      ({ length }) => length === 2,
-    ),
-  );
-  t.comment(`the brokers gave the cut route up after ${givenUpMs} ms`);
-  // Who connects anew is told to the others, who dial it.
-  for (const from of ['nats-n1', 'nats-n2']) {
-    await control.reset([{ from, to: 'nats-n3' }]);
-    await until(
-      () => cluster.probe(),
-      (reach) => unheard(reach).join() === planned(plan).join(),
+t.test(
+  'after a partition longer than the ping timeout a third broker gossips, and no route bypasses the proxies',
+  async (t) => {
+    const plan = bridge(nodes, 'n3');
+    await control.inject({ id: 'bridge', ...plan });
+    const givenUpMs = await timed(() =>
+      until(
+        () => cluster.dialledPorts(),
+        ({ length }) => length === 2,
+      ),
     );
-  }
-  // Dials by gossip follow at once; a second more is for what is tried again.
-  await sleep(1000);
-  t.same(unheard(await cluster.probe()), planned(plan));
-  await control.heal();
-  t.comment(`whole again ${await cluster.untilWhole()} ms after healing`);
-  const proxied = config.pairs.map(({ listenPort }) => listenPort).sort();
-  t.same(await cluster.dialledPorts(), proxied, 'every route goes by its proxy');
-});
+    t.comment(`the brokers gave the cut route up after ${givenUpMs} ms`);
+    // A broker that reconnects is gossiped to the other brokers, which dial it.
+    for (const from of ['nats-n1', 'nats-n2']) {
+      await control.reset([{ from, to: 'nats-n3' }]);
+      await until(
+        () => cluster.probe(),
+        (reach) => unheard(reach).join() === planned(plan).join(),
+      );
+    }
+    // Dials caused by gossip follow at once; the extra second is for retries.
+    await sleep(1000);
+    t.same(unheard(await cluster.probe()), planned(plan));
+    await control.heal();
+    t.comment(`whole again ${await cluster.untilWhole()} ms after healing`);
+    const proxied = config.pairs.map(({ listenPort }) => listenPort).sort();
+    t.same(await cluster.dialledPorts(), proxied, 'every route goes by its proxy');
+  },
+);
 
-t.test('a node whose broker link is cut hears nothing, until it heals', async (t) => {
+t.test('a node whose broker link is cut receives nothing until it heals', async (t) => {
   const [, node] = config.nodes;
   const connect = (name: string, port: number | undefined) =>
     connectNats({ servers: [`nats://127.0.0.1:${port}`], name }, ['client']);
@@ -118,7 +121,7 @@ t.test('a node whose broker link is cut hears nothing, until it heals', async (t
   t.ok(heard.includes('held'), 'TCP held it');
 });
 
-t.test('a broker that was killed and started again is heard, and hears, again', async (t) => {
+t.test('a broker that was killed and restarted is reachable again in both directions', async (t) => {
   await cluster.restartBroker(1);
   t.comment(`whole again ${await cluster.untilWhole()} ms after its start`);
   await control.inject({ id: 'again', ...oneWay('n2', 'n1') });
@@ -126,7 +129,7 @@ t.test('a broker that was killed and started again is heard, and hears, again', 
   t.equal(await control.heal(), 1);
 });
 
-t.test('told to end, the server ends, and says no more', async (t) => {
+t.test('the server exits on request, without further output', async (t) => {
   t.equal(await cluster.stopServer(), 0);
   t.throws(() => statSync(config.controlSocket));
   await t.rejects(control.list(), { code: 'UNREACHABLE', message: /no fault server answers on/ });

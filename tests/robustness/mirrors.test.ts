@@ -1,7 +1,8 @@
 /**
- * Goal: a promoted mirror has the rules of its source and none of its leased keys; a mirror keeps its data when its source diverges; and
- * a bucket follows neither itself, nor its own mirror, nor a bucket that has its second site.
- * Method: three real clusters of one node and of the same name. The address of the source is a link that can be led to another cluster.
+ * Goal: a promoted mirror has the rules of its source and none of its leased keys; a mirror keeps its data when its
+ * source diverges; and a bucket follows neither itself, nor its own mirror, nor a bucket that has its second site.
+ * Method: three real single-node clusters with the same name. The address of the source is a proxy that can be
+ * redirected to another cluster.
  */
 import t from 'tap';
 import { systemClock } from '../../src/base/index.js';
@@ -73,7 +74,7 @@ t.test('a promotion right after the creation brings the rules along, and no leas
   t.ok((await target.put('users', '{job}/next', 'x')).revision > revision + 1e9, 'fencing numbers go on rising');
 });
 
-t.test('fencing numbers go on rising when the first site takes the bucket back', async (t) => {
+t.test('fencing tokens keep rising when the first site takes the bucket back', async (t) => {
   const { revision: fence } = await target.put('users', '{job}/next', 'x');
   await target.delete('users', '{job}/next');
   await paris.output('bucket', 'rm', 'users', '--yes');

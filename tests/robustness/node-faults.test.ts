@@ -1,6 +1,7 @@
 /**
- * Goal: what kvd is told to suffer (`--faults`) it suffers, says so, and gets over. Method: a real cluster of three, small log
- * segments so that a full disk is felt soon, a client that goes on writing, and all that it wrote read back at the end.
+ * Goal: kvd applies the faults that are injected with `--faults`, reports them, and recovers. Method: a real cluster of
+ * three, small log segments so that a full disk has an effect soon, a client that keeps writing, and a final read of
+ * all that it wrote.
  */
 import { join } from 'node:path';
 import t from 'tap';
@@ -49,7 +50,7 @@ class FaultyCluster {
     return seen;
   }
 
-  /** Resolves when the node says that these are in force, and no others. */
+  /** Resolves when the node reports that exactly these faults are active. */
   async inflict(id: string, faults: NodeFaults): Promise<void> {
     await writeNodeFaults(FaultyCluster.fileOf(this.cluster, id), faults);
     await this.untilSeen(id, ({ inForce }) => JSON.stringify(inForce) === JSON.stringify(faults));
@@ -62,7 +63,7 @@ class FaultyCluster {
     });
   }
 
-  /** Writes to every shard until told that it is enough. */
+  /** Writes to every shard until `isEnough` returns true. */
   async writeUntil(isEnough: () => Promise<boolean>): Promise<void> {
     do {
       const keys = Array.from({ length: 16 }, (_, at) => `key-${at}`);
@@ -85,7 +86,7 @@ class FaultyCluster {
     return wrong;
   }
 
-  /** How far each replica of a node has applied, and how far the best one of its shard. */
+  /** Compares the applied index of each replica of a node with that of the most advanced replica of its shard. */
   private async lag(id: string): Promise<number> {
     const applied = new Map<string, Map<number, number>>();
     for (const node of this.cluster.nodeIds) {
@@ -110,32 +111,29 @@ class FaultyCluster {
 
 const test = await FaultyCluster.start(t);
 
-t.test(
-  'a node whose disk is full is felt by nobody else; with room again it catches up and takes writes',
-  async (t) => {
-    const { cluster } = test;
-    t.match(cluster.logOf('n3'), 'this node takes faults from a file');
-    t.match(await test.seen('n3'), { pid: cluster.pidOf('n3'), inForce: {}, refusedWrites: 0, delayedWrites: 0 });
-    await test.inflict('n3', { disk: { full: true } });
-    await test.writeUntil(async () => (await test.seen('n3')).refusedWrites >= 3);
-    t.ok((await test.seen('n3')).refusedWrites >= 3, 'it was refused new segments, again and again');
-    const wal = (await test.client.nodeStatus('n3')).wal;
-    t.ok(wal.isFull, 'and waits for room');
-    t.strictSame(await test.wrong(), [], 'every acknowledged write is read while it lasts');
-    t.strictSame(test.running, ['n1', 'n2', 'n3']);
+t.test('a full disk affects no other node; with free space again the node catches up and accepts writes', async (t) => {
+  const { cluster } = test;
+  t.match(cluster.logOf('n3'), 'this node takes faults from a file');
+  t.match(await test.seen('n3'), { pid: cluster.pidOf('n3'), inForce: {}, refusedWrites: 0, delayedWrites: 0 });
+  await test.inflict('n3', { disk: { full: true } });
+  await test.writeUntil(async () => (await test.seen('n3')).refusedWrites >= 3);
+  t.ok((await test.seen('n3')).refusedWrites >= 3, 'it was refused new segments, again and again');
+  const wal = (await test.client.nodeStatus('n3')).wal;
+  t.ok(wal.isFull, 'and waits for room');
+  t.strictSame(await test.wrong(), [], 'every acknowledged write is read while it lasts');
+  t.strictSame(test.running, ['n1', 'n2', 'n3']);
 
-    await test.inflict('n3', {});
-    await test.untilCaughtUp('n3');
-    // From here on nothing is committed without it.
-    await cluster.signal('n1', 'SIGKILL');
-    await test.writeUntil(async () => true);
-    t.strictSame(await test.wrong(), []);
-    cluster.startNode('n1', ['--faults', FaultyCluster.fileOf(cluster, 'n1')]);
-    await test.untilCaughtUp('n1');
-  },
-);
+  await test.inflict('n3', {});
+  await test.untilCaughtUp('n3');
+  // From here on nothing is committed without it.
+  await cluster.signal('n1', 'SIGKILL');
+  await test.writeUntil(async () => true);
+  t.strictSame(await test.wrong(), []);
+  cluster.startNode('n1', ['--faults', FaultyCluster.fileOf(cluster, 'n1')]);
+  await test.untilCaughtUp('n1');
+});
 
-t.test('a node whose disk is slow delays what it counts for, and writes are acknowledged', async (t) => {
+t.test('a slow disk delays the commits that need its node, and writes are still acknowledged', async (t) => {
   for (const id of test.cluster.nodeIds) await test.inflict(id, { disk: { writeDelayMs: 30 } });
   const { delayedWrites } = await test.seen('n1');
   await test.writeUntil(async () => true);
@@ -149,7 +147,7 @@ t.test('a node whose disk is slow delays what it counts for, and writes are ackn
   t.strictSame(test.running, ['n1', 'n2', 'n3']);
 });
 
-t.test('clocks that jump an hour ahead and back end times to live early, and harm nothing else', async (t) => {
+t.test('clocks that jump an hour ahead and back expire TTLs early, and harm nothing else', async (t) => {
   const { client, cluster } = test;
   const put = (key: string, ttlMs: number): Promise<unknown> => client.put(bucket, key, value(0), { ttlMs });
   const lock = (owner: string): Promise<boolean> =>

@@ -21,7 +21,8 @@ t.test('a node from an older copy of its data directory is rebuilt, and says so'
   cpSync(data, `${data}.image`, { recursive: true });
   cluster.startNode('n3');
   const old = replicaIds(await untilStatus(cluster, client, 'n3', areRebuilt(new Set())));
-  // The others can commit the next writes alone. Only a node that has taken part since the copy leaves a proof with them.
+  // The other nodes can commit the next writes alone. They have proof of the rollback only if this node has taken part
+  // since the copy.
   await untilStatus(cluster, client, 'n3', ({ shards }) => shards.some(({ role }) => role === 'leader'));
   await load(client, written, 'after/', 100);
   await cluster.signal('n3', 'SIGKILL');

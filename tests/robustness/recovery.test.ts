@@ -50,17 +50,20 @@ async function scanned(): Promise<string[]> {
   return values;
 }
 
-await t.test('it is refused while a named node answers, nothing needs it, or an unnamed node is silent', async (t) => {
-  t.match(await recover('--lost', first, '--yes'), { code: 4, stderr: `${first} answered` });
-  await cluster.signal(first, 'SIGKILL');
-  t.match(await recover('--lost', first, '--yes'), { code: 4, stderr: 'every shard has a majority' });
-  await Promise.all([second, third].map((node) => cluster.signal(node, 'SIGKILL')));
-  t.match(await recover('--lost', `${first},${second}`, '--yes'), { stderr: `${third} does not answer` });
-  t.equal((await client.map()).map.recovery, undefined);
-  const { code, stdout } = await cluster.kvctl(['status']);
-  t.equal(code, 1);
-  t.match(stdout.toString(), `\`kvctl cluster recover --lost ${lost.join(',')}\``);
-});
+await t.test(
+  'recovery is refused while a named node responds, nothing needs it, or an unnamed node is silent',
+  async (t) => {
+    t.match(await recover('--lost', first, '--yes'), { code: 4, stderr: `${first} answered` });
+    await cluster.signal(first, 'SIGKILL');
+    t.match(await recover('--lost', first, '--yes'), { code: 4, stderr: 'every shard has a majority' });
+    await Promise.all([second, third].map((node) => cluster.signal(node, 'SIGKILL')));
+    t.match(await recover('--lost', `${first},${second}`, '--yes'), { stderr: `${third} does not answer` });
+    t.equal((await client.map()).map.recovery, undefined);
+    const { code, stdout } = await cluster.kvctl(['status']);
+    t.equal(code, 1);
+    t.match(stdout.toString(), `\`kvctl cluster recover --lost ${lost.join(',')}\``);
+  },
+);
 
 await t.test('the survivors serve their keys, and a range without a survivor stays unavailable', async (t) => {
   const { code, stdout, stderr } = await recover('--lost', lost.join(','), '--yes', '-o', 'json');

@@ -1,7 +1,7 @@
 /**
- * Goal: an application does with its keys what an administrator does with all, over a NATS server that holds it to them.
- * Method: `kvctl init --secure` writes an application of a whole bucket and one of a key prefix; both, and an administrator with the
- * client of administrators, go through the same checks on one cluster.
+ * Goal: an application can do with its keys what an administrator can do with all keys, on a NATS server that restricts
+ * it to them. Method: `kvctl init --secure` writes one application with a whole bucket and one with a key prefix. Both,
+ * and an administrator with the direct client, run the same checks on one cluster.
  */
 import t from 'tap';
 import { connectRequests } from '../../src/client/api/index.js';
@@ -30,7 +30,7 @@ const busOf = (user: string): Promise<Bus> => {
   return connectNats({ ...nats, name: user }, ['client']);
 };
 
-/** Long enough to tell an answer from a time-out. */
+/** Long enough to distinguish a response from a timeout. */
 const timeoutMs = 120_000;
 
 async function application(name: string): Promise<KeyClient> {
@@ -43,20 +43,20 @@ async function application(name: string): Promise<KeyClient> {
 const outcomesOf = (client: KeyClient, checks: Checks, bucket: string, root: string): readonly Outcome[] =>
   Object.entries(checks).map(([title, check], at) => [title, () => check(client, bucket, `${root}${at}.`)]);
 
-t.test('an administrator, with the client of administrators', async (t) => {
+t.test('an administrator with the direct client', async (t) => {
   const client = await connectClient(await busOf('admin'), { cluster: 'main', ownsBus: true, timeoutMs });
   clients.push(client);
   const checks = { ...keyClientChecks, ...anyKeyChecks, ...anyBucketChecks, ...versionChecks };
   for (const [title, run] of outcomesOf(client, checks, 'orders', 'admin.')) await t.resolves(run(), title);
 });
 
-t.test('an application of a whole bucket', async (t) => {
+t.test('an application with a whole bucket', async (t) => {
   const client = await application('shop');
   const checks = { ...keyClientChecks, ...anyKeyChecks, ...versionChecks };
   for (const [title, run] of outcomesOf(client, checks, 'orders', 'shop.')) await t.resolves(run(), title);
 });
 
-t.test('an application of a key prefix', async (t) => {
+t.test('an application with a key prefix', async (t) => {
   const client = await application('web');
   const checks = { ...keyClientChecks, ...versionChecks };
   for (const [title, run] of outcomesOf(client, checks, 'carts', 'web.')) await t.resolves(run(), title);
@@ -66,7 +66,7 @@ t.test('an application of a key prefix', async (t) => {
   }
 });
 
-t.test('what an application may not do is DENIED, and not waited for', async (t) => {
+t.test('a forbidden request is DENIED without waiting for its timeout', async (t) => {
   const [shop, web] = [await application('shop'), await application('web')];
   const denied = { code: 'DENIED', happened: 'no' };
   await t.rejects(shop.get('carts', 'web.1'), denied);

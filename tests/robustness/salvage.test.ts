@@ -64,7 +64,7 @@ await Promise.all([...lostNodes, restarted].map((node) => cluster.signal(node, '
 cluster.startNode(restarted);
 await cluster.untilLogged(restarted, '"serving"');
 
-await t.test('reads point to the way on, and buckets are listed', async (t) => {
+await t.test('failed reads say how to proceed, and buckets are listed', async (t) => {
   // On a slow machine the second may pass before kvctl has the map.
   const counted = await until('kvctl reaches a survivor', async () => {
     const result = await cluster.kvctl(['count', '-b', 'users', '--timeout', '1s']);

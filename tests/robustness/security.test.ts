@@ -1,7 +1,7 @@
 /**
- * Goal: NATS lets each user do what it is for, and nothing else.
- * Method: `kvctl init --secure` writes it all, `kvctl up --secure` runs it, and the users are plain clients of the `nats`
- * package. Every refusal stands beside the same request of a user who may.
+ * Goal: NATS allows each user what it needs, and nothing else. Method: `kvctl init --secure` writes the setup, `kvctl
+ * up --secure` runs it, and the users are plain clients of the `nats` package. Every refusal is paired with the same
+ * request from a user who is allowed.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -39,7 +39,7 @@ const ask = (user: NatsConnection, subject: string, body = ''): Promise<Msg> =>
 const textOf = ({ data }: Msg): string => Buffer.from(data).toString();
 const refused = { code: 'PERMISSIONS_VIOLATION' };
 
-/** What the server says of a message or a subscription, in the order of the connection. */
+/** The server's verdict on a message or a subscription, read in connection order. */
 async function verdict(user: NatsConnection, act: () => void): Promise<string> {
   const statuses = user.status()[Symbol.asyncIterator]();
   let said = 'permitted';
@@ -241,7 +241,7 @@ t.test('ringraft/kv has the same rights, and buckets are made by administrators'
   await carts.delete('web.kv');
 });
 
-t.test('what nodes say to each other, nobody else may say', async (t) => {
+t.test('only nodes may send the messages between nodes', async (t) => {
   const [shop, admin, node] = [await client('app-shop'), await client('admin'), await client('cluster')];
   const inside = ['raft.n1', 'snap.n1.1', 'gossip.n1', 'gossip', 'mapchange'].map((rest) => `_kv.main.${rest}`);
   const asked = ['node.n1', 'admin.n1', 'scan.n1', 'manager', 'map'].map((rest) => `_kv.main.${rest}`);
@@ -290,7 +290,7 @@ t.test('two applications do not hear each other, not even when one names the inb
   wanted.unsubscribe();
 });
 
-t.test('no answer goes to an internal subject, so that no node speaks for an application', async (t) => {
+t.test('no response goes to an internal subject, so that no node acts on behalf of an application', async (t) => {
   const [shop, node] = [await client('app-shop'), await client('cluster')];
   const order = '{"op":"status","from":"an application"}';
   await ask(shop, 'kv.put.orders.order', order);
@@ -301,7 +301,7 @@ t.test('no answer goes to an internal subject, so that no node speaks for an app
   for (let at = 0; at < 20; at++) {
     shop.publish('kv.get.orders.order', '', { reply: '_kv.main.admin.n9' });
     shop.publish('kv.get.orders.order', '', { reply: '_kv.main.raft.n9' });
-    // Behind it in the queue of whichever node: when this is answered, so would be the other.
+    // This request queues behind the earlier one, which would have been answered by the time that this one is.
     t.equal(textOf(await ask(shop, 'kv.get.orders.order')), order);
   }
   const sleepless = await Promise.all(Array.from({ length: 50 }, () => ask(shop, 'kv.get.orders.order')));
@@ -311,14 +311,14 @@ t.test('no answer goes to an internal subject, so that no node speaks for an app
   t.notOk(heard.some((text) => text.includes('an application')));
 });
 
-t.test('discovery is open, the statistics of others are not', async (t) => {
+t.test('discovery is open, but the statistics of other users are not', async (t) => {
   const [shop, admin] = [await client('app-shop'), await client('admin')];
   t.match(JSON.parse(textOf(await ask(shop, '$SRV.PING.ringraft'))), { name: 'ringraft' });
   t.match(JSON.parse(textOf(await ask(admin, '$SRV.STATS.ringraft'))), { name: 'ringraft' });
   await t.rejects(ask(shop, '$SRV.STATS.ringraft'), refused);
 });
 
-t.test('nobody gets in without a key, with another, without TLS, or trusts another server', async (t) => {
+t.test('a connection fails without a key, with a wrong key, without TLS, or with an untrusted server', async (t) => {
   const { nats } = loadConfig(configOf('app-shop'));
   const { nkeySeedFile, ...anonymous } = nats;
   const options = { name: 'test', connectTimeoutMs: 2000 };
@@ -341,7 +341,7 @@ t.test('nobody gets in without a key, with another, without TLS, or trusts anoth
   t.notMatch(said, /PONG|\+OK/);
 });
 
-/** What the server says to somebody who does not begin TLS, until it hangs up. */
+/** What the server sends to a client that does not start TLS, until it hangs up. */
 function speakPlainly(words: string): Promise<{ readonly said: string; readonly tlsRequired: boolean }> {
   return new Promise((resolve) => {
     const socket = connectSocket(port, '127.0.0.1');
@@ -387,7 +387,7 @@ t.test('a further node joins, with replicas that are sent to it', async (t) => {
   t.equal((await kvctl('get', 'k')).stdout.toString(), 'v');
 });
 
-t.test('an application that is added gets in, one that is taken out is thrown out', async (t) => {
+t.test('an added application can connect, and a removed one is disconnected', async (t) => {
   const leaver = await client('app-leaver');
   t.equal(textOf(await ask(leaver, 'kv.get.orders.a')), 'one');
   const stays = await client('app-shop');
@@ -463,7 +463,7 @@ t.test('users that are removed are out after a reload, whatever was changed befo
   t.equal(await isLetIn(second), true);
 
   await stop();
-  // Of the address that it is told, only the loopback is for tests.
+  // Of the configured address, tests use only the loopback.
   writeFileSync(log, '');
   start('-a', '127.0.0.1');
   await until('nats-server is ready', () => readFileSync(log, 'utf8').includes('Server is ready'));
@@ -474,7 +474,7 @@ t.test('users that are removed are out after a reload, whatever was changed befo
   t.equal(await isLetIn(third), false);
 });
 
-t.test('no user of ours was refused anything', (t) => {
+t.test("the product's own users caused no permission violation", (t) => {
   for (const id of ['n1', 'n2', 'n3', 'n4']) {
     const log = readFileSync(join(stateDirectory, 'logs', `${id}.log`), 'utf8');
     t.match(log, 'serving');
@@ -483,7 +483,7 @@ t.test('no user of ours was refused anything', (t) => {
   t.end();
 });
 
-// A test and no teardown: tap begins that when nothing keeps the process alive any more, and connections do.
+// A test instead of a teardown: tap runs a teardown only when nothing keeps the process alive, and the connections do.
 t.test('what was started is stopped', async (t) => {
   t.match(await cluster.stop(), 'stopped 5 processes');
 });

@@ -1,6 +1,6 @@
 /**
- * Goal: a cluster keeps to what its NATS server takes in one message (`max_payload`), however large log entries, pages, batches and
- * snapshots would be, and refuses by name what cannot fit. Method: a server that takes 64 KiB, and work that needs more.
+ * Goal: a cluster stays within its NATS server's `max_payload`, however large log entries, pages, batches and snapshots
+ * would be, and refuses by name what cannot fit. Method: a server with a limit of 64 KiB, and work that needs more.
  */
 import { rmSync } from 'node:fs';
 import t from 'tap';
@@ -12,12 +12,12 @@ t.setTimeout(hangGuardMs);
 
 const maxPayload = 65_536;
 
-t.test('64 KiB a message are enough for a cluster', async (t) => {
+t.test('a cluster works with a max_payload of 64 KiB', async (t) => {
   const cluster = await TestCluster.start({ shards: 2, natsConfig: `max_payload: ${maxPayload}` });
   t.teardown(() => cluster.stop());
   const client = await cluster.client();
 
-  // Together in the log, and more than a message holds there.
+  // These writes enter the log together, where they exceed one message.
   const keys = Array.from({ length: 200 }, (_, at) => `k${String(at).padStart(3, '0')}`);
   const value = Buffer.alloc(10_000, 'x');
   await Promise.all(keys.map((key) => client.put('default', key, value)));
@@ -48,7 +48,7 @@ t.test('64 KiB a message are enough for a cluster', async (t) => {
   for await (const { key } of client.scan('other', { keysOnly: true })) names.push(key.toString());
   t.same(names, ['grown', 'largest']);
 
-  // Everything again, as snapshots.
+  // All data is sent again, as snapshots.
   await cluster.signal('n3', 'SIGTERM');
   rmSync(cluster.dataDirectoryOf('n3'), { recursive: true });
   cluster.startNode('n3');
@@ -56,7 +56,7 @@ t.test('64 KiB a message are enough for a cluster', async (t) => {
   for (const id of cluster.nodeIds) t.ok(cluster.pidOf(id), `${id} runs`);
 });
 
-t.test('an order that would make the cluster map larger than a message is refused', async (t) => {
+t.test('an admin command that would make the cluster map larger than a message is refused', async (t) => {
   const cluster = await TestCluster.start({ nodes: 1, shards: 2, natsConfig: 'max_payload: 32768' });
   t.teardown(() => cluster.stop());
   const client = await cluster.client(120_000);

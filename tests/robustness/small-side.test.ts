@@ -1,7 +1,9 @@
 /**
- * Goal: with nats-server's default pings, clients and kvctl on the small side of a partition are served, and no increment counts twice.
- * Method: three nodes with a server each, started through a script that removes the ping settings, so that the cut route stays.
- * Time-outs only end a hang: an increment that goes into the silent route never gets a response.
+ * Goal: with nats-server's default pings, clients and kvctl on the minority side of a partition are served, and no
+ * increment counts twice.
+ * Method: three nodes with a server each, started through a script that removes the ping settings, so that the
+ * partitioned route stays open. Timeouts only guard against a hang: an increment that goes into the silent route never
+ * gets a response.
  */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -43,7 +45,7 @@ t.teardown(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-t.test('the small side is served while its server keeps the silent routes', async (t) => {
+t.test('the minority side is served while its server keeps the silent routes', async (t) => {
   const server = join(directory, 'nats-server');
   const strip = `[ "$1" = -c ] && grep -v '^ping_' "$2" > "$2.default" && mv "$2.default" "$2"`;
   writeFileSync(server, `#!/bin/sh\n${strip}\nexec '${findNatsServer(process.env)}' "$@"\n`, { mode: 0o755 });
@@ -65,7 +67,7 @@ t.test('the small side is served while its server keeps the silent routes', asyn
   await incrementAll();
 
   await kvctl('fault', 'split', 'n1 | n2,n3', '--detach');
-  // Until then a response from before the cut counts as proof of a path.
+  // Until then a response from before the partition counts as proof of a path.
   await sleep(provenMs);
   await connectBoth(url);
   await incrementAll();

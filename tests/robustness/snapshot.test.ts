@@ -1,4 +1,7 @@
-/** Goal: a node that was away for longer than the logs reach catches up by snapshots, and then counts for the majority. */
+/**
+ * Goal: a node that was down for longer than the logs reach back catches up by snapshots, and then counts towards the
+ * majority.
+ */
 import t from 'tap';
 import { systemShardId } from '../../src/base/index.js';
 import { allLed, TestCluster } from '../support/cluster.js';
@@ -37,7 +40,7 @@ t.test('a node that missed more than the log keeps is brought back by a snapshot
   await until('n3 has its snapshots', async () => (await installed()) >= 2);
   t.ok(await until('n3 has caught up', async () => (await appliedOf('n1')) <= (await appliedOf('n3'))));
   t.equal(await installed(), 2, 'one snapshot a shard');
-  // With another node gone its copy is needed for every majority.
+  // With another node gone, every majority needs the restored replica.
   await cluster.signal('n1', 'SIGKILL');
   await cluster.untilLed((answer) => answer.leaders.every((leader) => leader !== null && leader !== 'n1'));
   t.same((await client.get('default', 'large/9/19'))?.value, value);

@@ -1,6 +1,6 @@
 /**
- * Goal: a JetStream stream over the store's subjects, which acknowledges every request before the store can answer, is told of by name,
- * and keeps neither a node nor `kvctl` from their work. Method: such a stream, made before the node starts.
+ * Goal: a JetStream stream over the store's subjects, which acknowledges every request before the store can respond, is
+ * reported by name, and blocks neither a node nor `kvctl`. Method: such a stream is created before the node starts.
  */
 import { join } from 'node:path';
 import t from 'tap';
@@ -10,7 +10,7 @@ import { hangGuardMs } from '../support/hang-guard.js';
 
 t.setTimeout(hangGuardMs);
 
-t.test('a stream that listens where the store does is named', async (t) => {
+t.test("a stream that captures the store's subjects is named", async (t) => {
   const cluster = await TestCluster.create({ nodes: 1, shards: 1 });
   t.teardown(() => cluster.stop());
   await cluster.nats.stop();

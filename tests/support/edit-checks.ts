@@ -1,4 +1,4 @@
-/** What every client of keys does with `edit`, against real nodes. Buckets and keys are as in `merging-checks.ts`. */
+/** Shared checks of `edit` for every key client, against real nodes. Buckets and keys are as in `merging-checks.ts`. */
 import assert from 'node:assert/strict';
 import type { Change } from '../../src/client/direct/index.js';
 import type { MergingCheck } from './merging-checks.js';

@@ -10,7 +10,7 @@ import {
 
 export type Change = readonly [key: string, value: string | undefined];
 
-/** Opens the engine for `work` alone. */
+/** Opens the engine for the duration of `work`. */
 export async function engineIn<T>(type: EngineType, path: string, work: (engine: Engine) => Promise<T>): Promise<T> {
   const engine = openEngine(type, path);
   await engine.open();

@@ -1,18 +1,20 @@
 /**
- * The oracle of placement: what `src/protocol/ring/assignment.ts` does, done over tables of shards by nodes, exact in every cost
- * and without short cuts. Far too slow and large for real clusters. A minimum-cost flow from shards through zones to
- * nodes, solved by successive shortest paths.
+ * The placement oracle: it solves the problem of `src/protocol/ring/assignment.ts` exactly, over dense tables of shards
+ * by nodes. It is far too slow and large for real clusters. The problem is a minimum-cost flow from shards through
+ * zones to nodes, solved by successive shortest paths.
  *
- * What is cheapest, each before all that follow:
- * 1. every node within its limits, every zone too (soft here: a caller that asks for the impossible gets the nearest);
- * 2. fewest shards placed where they are not at present;
- * 3. loads near the fair ones;
- * 4. nodes early in the shard's order of preference.
+ * The objectives, in order of priority:
+ * 1. every node and every zone is within its limits (a soft constraint: an infeasible problem gets the nearest
+ *    solution);
+ * 2. as few replicas as possible move;
+ * 3. loads are near the fair ones;
+ * 4. nodes are early in the shard's order of preference.
  *
- * Why paths over nodes alone are enough: a step `a -> b` hands one shard from a to b, the cheapest that may. A shortest
- * path with the fewest steps never uses a shard twice in a way that interferes, because the two uses have a shortcut.
+ * Paths over nodes alone are enough. A step `a -> b` hands the cheapest eligible shard from a to b. A shortest path
+ * with the fewest steps never uses a shard twice in a way that interferes, because the two uses have a shortcut.
  *
- * Invariant: between steps no cycle of hand-overs has a negative cost, so shortest paths exist and the end is optimal.
+ * Invariant: between steps no cycle of hand-overs has a negative cost, so shortest paths exist and the result is
+ * optimal.
  */
 import { assert } from '../../src/base/index.js';
 
@@ -24,7 +26,7 @@ export type AssignmentProblem = {
   /** Zone of each node, numbered from 0. */
   readonly zoneOf: readonly number[];
   readonly limits: readonly NodeLimits[];
-  /** Nodes each shard is to be on. */
+  /** The number of replicas of each shard. */
   readonly copies: number;
   /** 1 where the shard is now. */
   readonly present: Uint8Array;
@@ -88,7 +90,7 @@ class Assignment {
     return this.held;
   }
 
-  /** Begins with all that is placed now and breaks neither the number of copies nor the zone rule. */
+  /** Starts from every current placement that violates neither the replica count nor the zone rule. */
   private keepPresent(): void {
     const { shardCount, present, copies, zoneOf, allowed } = this.problem;
     for (let shard = 0; shard < shardCount; shard++) {
@@ -126,7 +128,7 @@ class Assignment {
     (this.load[node] as number)--;
   }
 
-  /** Of the shard being on the node. */
+  /** The cost of placing the shard on the node. */
   private placeCost(shard: number, node: number): number {
     const at = shard * this.nodeCount + node;
     return this.problem.present[at] === 1 ? 0 : this.moveCost + (this.problem.rank[at] as number);
@@ -137,7 +139,7 @@ class Assignment {
     return this.held[at] === 0 && this.problem.allowed?.[at] !== 0;
   }
 
-  /** Of `load` becoming one more; never falls with the load. */
+  /** The marginal cost of one more replica at `load`. It never decreases as the load grows. */
   private loadCost(node: number, load: number): number {
     const { least, most, fair } = this.problem.limits[node] as NodeLimits;
     const ratio = Math.min(ratioMost, Math.round((ratioScale * (load + 0.5)) / Math.max(fair, 1e-3)));
@@ -146,7 +148,7 @@ class Assignment {
     return load < most ? near : near + this.breachCost * Math.min(distanceMost, load - most + 1);
   }
 
-  /** Of the shard going from one node to another; unreachable where it may not. */
+  /** The cost of moving the shard from one node to another, or unreachable if that is not allowed. */
   private handOverCost(shard: number, from: number, to: number): number {
     if (this.held[shard * this.nodeCount + from] === 0 || !this.mayTake(shard, to)) return unreachable;
     const cost = this.placeCost(shard, to) - this.placeCost(shard, from);
@@ -188,7 +190,7 @@ class Assignment {
     }
   }
 
-  /** Takes one replica from where it costs most to where it costs least, while that pays. */
+  /** Moves one replica from where it costs most to where it costs least, if that lowers the total cost. */
   private relieve(): boolean {
     for (let node = 0; node < this.nodeCount; node++) {
       const load = this.load[node] as number;
@@ -200,7 +202,7 @@ class Assignment {
     return true;
   }
 
-  /** Gives the shard one node more, others making room where that is cheaper. */
+  /** Adds one replica of the shard, displacing other shards if that is cheaper. */
   private fill(shard: number): void {
     for (let node = 0; node < this.nodeCount; node++) {
       const mayTake = this.mayTake(shard, node);
@@ -220,7 +222,10 @@ class Assignment {
     this.parent[node] = -1;
   }
 
-  /** Bellman-Ford from what `begin` set: the best last node, and the cost of the whole with its load there. */
+  /**
+   * Runs Bellman-Ford from the sources that `begin` set. Returns the best last node, and the total cost including its
+   * load.
+   */
   private shortest(): readonly [number, number] {
     for (let round = 0, hasChanged = true; hasChanged; round++) {
       assert(round <= this.nodeCount, 'a cycle of hand-overs has a negative cost');

@@ -1,4 +1,7 @@
-/** What the oracle (`exact-assignment.ts`) makes of a placement: how few moves its rules and bounds allow. */
+/**
+ * Uses the oracle (`exact-assignment.ts`) to find the minimum number of moves that a placement's rules and bounds
+ * allow.
+ */
 import type { PlacedShard, PlacementNode, PlacementPlan } from '../../src/protocol/ring/index.js';
 import { assign, type NodeLimits } from './exact-assignment.js';
 
@@ -12,11 +15,11 @@ export const tableOf = (
     shards.flatMap(({ replicas }) => nodes.map(({ id }) => (replicas.slice(0, take).includes(id) ? 1 : 0))),
   );
 
-/** Holdings of an assignment that are none at present. */
+/** The number of placements in an assignment that do not exist at present. */
 export const placedAnew = (held: Uint8Array, present: Uint8Array): number =>
   held.filter((value, at) => value === 1 && present[at] === 0).length;
 
-/** Fewest replicas that any plan within the bounds of `plan` moves. */
+/** The minimum number of replicas that any plan within the bounds of `plan` moves. */
 export function fewestMoves(
   { replicasPerNode }: PlacementPlan,
   shards: readonly PlacedShard[],

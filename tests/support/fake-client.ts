@@ -1,4 +1,4 @@
-/** A client over a map in memory, and one run of kvctl against it: no cluster, no process. */
+/** A fake client over an in-memory map, and a way to run kvctl against it without a cluster or a process. */
 import { PassThrough, Readable } from 'node:stream';
 import { type Clock, RingraftError } from '../../src/base/index.js';
 import type { ChangePage, JetStreamEntry } from '../../src/client/connection/index.js';
@@ -49,11 +49,11 @@ export class FakeClient extends KeyMethods implements RingraftClient {
   /** When set, every operation fails with it. */
   failure: Error | undefined;
   closed = 0;
-  /** What every transaction comes to. */
+  /** The result of every transaction. */
   transacted: TransactionResult = { succeeded: true, results: [] };
   /** There is no cluster unless a test says what it looks like. */
   clusterMap: ClusterMapAnswer | undefined;
-  /** Asked anew each time. */
+  /** Called for each status request. */
   statusOf: ((nodeId: string, shardId?: number) => NodeStatus) | undefined;
   private revision = 0;
 
@@ -150,7 +150,7 @@ export class FakeClient extends KeyMethods implements RingraftClient {
     return keys;
   }
 
-  /** Whatever is asked of the index, all there is, in the order of the keys. */
+  /** Ignores the query and returns everything, in key order. */
   async *find(
     bucket: string,
     where: Where,
@@ -278,7 +278,10 @@ export class FakeClient extends KeyMethods implements RingraftClient {
     this.note('rebuildReplica', `${shardId}`, { nodeId });
   }
 
-  /** What a node tells of the shards it leads; those that are ordered are in the calls. */
+  /**
+   * The replica comparisons that a node reports for the shards it leads. Requested comparisons are recorded in the
+   * calls.
+   */
   comparisonsOf: (nodeId: string, order: readonly number[], leaderlessOrder: readonly number[]) => NodeComparisons =
     () => {
       throw new RingraftError('BAD_REQUEST', 'unknown operation "comparisons"');
@@ -315,7 +318,7 @@ export class FakeClient extends KeyMethods implements RingraftClient {
     return 'ringraft_up 1\n';
   }
 
-  /** What the manager answers; a RingraftError thrown here is the answer as well. */
+  /** The manager's response. A RingraftError thrown here is a response as well. */
   onManage: (request: ManagerRequest) => ManagerAnswer | Promise<ManagerAnswer> = () => {
     throw new RingraftError('NO_LEADER', 'no manager');
   };
@@ -338,26 +341,29 @@ export type Ran = {
 };
 
 export type RunOptions = {
-  /** What a bucket of JetStream holds. */
+  /** The content of a JetStream bucket. */
   readonly jetStream?: readonly JetStreamEntry[];
-  /** What a watch is told; then it waits for Ctrl-C. */
+  /** The changes that a watch receives before it waits for Ctrl-C. */
   readonly changes?: AsyncIterable<ChangePage>;
   readonly client?: FakeClient;
   readonly input?: readonly Uint8Array[];
   readonly env?: Record<string, string>;
   readonly isTTY?: boolean;
-  /** Of standard error. */
+  /** Whether standard error is a terminal. */
   readonly errIsTTY?: boolean;
   /** Stands for Ctrl-C. */
   readonly signal?: AbortSignal;
-  /** Where waiting matters: time that passes as soon as somebody waits. */
+  /** For commands that wait: a clock that advances as soon as they do. */
   readonly clock?: Clock;
   readonly processes?: LocalProcesses;
   /** Called when something is printed on standard output. */
   readonly onOutput?: () => void;
 };
 
-/** Each wait takes as long as it says and no time at all; everything that can happen meanwhile does. */
+/**
+ * A clock on which each wait advances virtual time in full but takes no real time. Everything that can happen meanwhile
+ * does.
+ */
 export function hastyClock(): Clock {
   let nowMs = 0;
   return {
@@ -384,7 +390,7 @@ function sink(isTTY: boolean): { stream: PassThrough & { isTTY: boolean }; read:
 // Loading a command takes real time, which a virtual clock does not wait for: here all are loaded before any runs.
 await loadCommands(undefined);
 
-/** Nobody is asked there: the client is a fake. */
+/** This server is never contacted, because the client is a fake. */
 export const namedServer = { NATS_URL: 'nats://fake:1' };
 
 /** Runs kvctl in this process; the environment names a server unless a test has its own. */

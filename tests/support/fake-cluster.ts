@@ -1,6 +1,6 @@
 /**
- * Nodes as a client sees them, without consensus: they own one store, know who leads, remember the outcome of every
- * (client, sequence) by shard as the real ones do, and do to single operations whatever a test's script says.
+ * Fake nodes as a client sees them, without consensus. They share one store, know the leaders, remember the outcome of
+ * every (client, sequence) per shard as real nodes do, and let a test's script decide the fate of single operations.
  */
 import {
   type Clock,
@@ -43,7 +43,10 @@ import { aClusterMap, aMapShard } from './maps.js';
 import { wallStartMs } from './virtual-clock.js';
 
 export type Received = { readonly node: NodeId; readonly batch: OperationBatch };
-/** undefined: serve it; a result: answer that; 'lost': never answer; 'unanswered': execute it and lose the answer. */
+/**
+ * undefined: serve the operation; a result: respond with it; 'lost': never respond; 'unanswered': execute it and lose
+ * the response.
+ */
 export type Verdict = OperationResult | 'lost' | 'unanswered' | undefined;
 type Session = { ackedBelow: number; readonly outcomes: Map<number, OperationResult> };
 
@@ -57,7 +60,7 @@ export const result = (requestId: number, fields: Partial<OperationResult> = {})
 export const refusal = (requestId: number, code: ErrorCode, fields: Partial<OperationResult> = {}): OperationResult =>
   result(requestId, { code: codeNumber(code), ...fields });
 
-/** What a key holds after the operation, and the number that is its answer. */
+/** The key's value after the operation, and the number that the operation returns. */
 function changed({ kind, value }: Operation, old: Buffer | undefined): { value: Buffer; number: number } {
   switch (kind) {
     case OperationKind.Increment: {
@@ -75,7 +78,7 @@ function changed({ kind, value }: Operation, old: Buffer | undefined): { value: 
   }
 }
 
-/** As a node pages: whole pairs up to `maxBytes`, and one at least. */
+/** Fills a page as a node does: whole pairs up to `maxBytes`, and at least one. */
 function fittingPrefix(pairs: ScanPair[], maxBytes: number): ScanPair[] {
   const pairOverheadBytes = 24;
   let bytes = 0;
@@ -101,22 +104,22 @@ export class FakeCluster {
   /** Writes that took effect, `client:sequence`, in order. */
   readonly applied: string[] = [];
   readonly data = new Map<string, ScanPair>();
-  /** By the same names; the nodes' own clocks stand still. */
+  /** The expiry time of each stored key. The nodes' own clocks stand still. */
   readonly expiries = new Map<string, number>();
   script: (operation: Operation, node: NodeId) => Verdict = () => undefined;
-  /** Most pairs of one page of a scan. */
+  /** The maximum number of pairs in one page of a scan. */
   scanPagePairs = 1000;
-  /** Most keys that one page looks at, of any shard. */
+  /** The maximum number of keys that one page examines, of any shard. */
   scanPageEntries = Number.POSITIVE_INFINITY;
-  /** Other keys are looked at and left out, as expired ones are. */
+  /** Other keys are examined and skipped, as expired ones are. */
   isShownInScans: (key: Buffer) => boolean = () => true;
   scanRequests = 0;
-  /** Nodes serve scans of shards that others lead, too, as those do that hear from the leaders. */
+  /** Whether nodes also serve scans of shards that they do not lead, as followers in contact with the leader do. */
   servesReplicas = false;
   mapRequests = 0;
-  /** `shard on node`. */
+  /** The requested rebuilds, as `shard on node`. */
   readonly rebuilds: string[] = [];
-  /** What a leader answers to a transfer instead of going along. */
+  /** The error with which a leader refuses a leadership transfer. */
   transferRefusal: ErrorCode | undefined;
   private revision = 0;
   private starts: readonly number[];
@@ -148,7 +151,7 @@ export class FakeCluster {
     return arcAt(this.starts, ringHash(key));
   }
 
-  /** Cuts a shard's arc in two, by its position: the upper half is a new shard's, which begins with the sessions there are. */
+  /** Splits the shard at position `at`. The upper half of its arc goes to a new shard, which inherits the sessions. */
   cut(at: number): void {
     const { shards, epoch } = this.map;
     const lower = shards[at] as MapShard;
@@ -199,7 +202,7 @@ export class FakeCluster {
     this.subscriptions.delete(node);
   }
 
-  /** To a node that is in the client's process. It is open while the node runs. */
+  /** The channel to a node in the client's process. It is open while the node runs. */
   doorOf(nodeId: NodeId, clock: Pick<Clock, 'defer'>): LocalChannel {
     const isRunning = (): boolean => this.subscriptions.has(nodeId);
     return {
@@ -207,7 +210,7 @@ export class FakeCluster {
       get isOpen() {
         return isRunning();
       },
-      // Who has stopped answers nobody.
+      // A stopped node does not respond.
       take: (batch, tell) => {
         if (isRunning()) this.serve(nodeId, batch, (results) => clock.defer(() => tell(results)));
       },
@@ -299,7 +302,7 @@ export class FakeCluster {
     return result(requestId, { ...told, revision, number });
   }
 
-  /** As nodes of the first release do not. */
+  /** Whether scans report expiry times. Nodes of the first release do not. */
   scansTellExpiry = true;
 
   private scan(node: NodeId, payload: Buffer, replyTo: string): void {

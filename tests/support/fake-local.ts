@@ -1,6 +1,6 @@
 /**
- * A local cluster without processes: its state file and configuration are real, in a directory of its own; its processes
- * are numbers, and its client answers for those that run.
+ * A local cluster without processes. Its state file and configuration are real, in a directory of its own. Its
+ * processes are just ids, and its client responds for those that run.
  */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -21,16 +21,16 @@ const natsUrl = 'nats://127.0.0.1:4999';
 export class FakeLocal {
   readonly directory = mkdtempSync(join(tmpdir(), 'ringraft-local-'));
   readonly client = new FakeClient();
-  /** Command lines, in order, without what every node has. */
+  /** The command lines of started nodes, in order, without the flags that every node has. */
   readonly started: string[][] = [];
   readonly signals: string[] = [];
-  /** How often a process that was told to stop is still found running. */
+  /** The number of polls for which a signalled process is still running. */
   looksToStop = 0;
   /** Whether a started process stays. */
   staysUp: (id: string) => boolean = () => true;
-  /** What a test changes of a replica's status. */
+  /** Overrides for a replica's status. */
   shardOf: (id: string) => Parameters<typeof aShard>[0] = () => ({});
-  /** The process that a node's status names. */
+  /** The process id that a node's status reports. */
   pidTold: (id: string, pid: number) => number = (_id, pid) => pid;
   members = [...founding];
   private readonly running = new Map<number, { id: string; looksLeft: number | undefined }>();
@@ -96,7 +96,7 @@ export class FakeLocal {
     },
   };
 
-  /** Ends without being asked. */
+  /** Makes the node's process die unexpectedly. */
   kill(id: string): void {
     for (const [pid, { id: its }] of this.running) if (its === id) this.running.delete(pid);
   }
@@ -129,7 +129,7 @@ export class FakeLocal {
     return [...this.running].find(([, found]) => found.id === id && found.looksLeft === undefined)?.[0];
   }
 
-  /** The first of the founding nodes that runs leads shard 7. */
+  /** The first running bootstrap node leads shard 7. */
   private get leader(): string | undefined {
     return founding.find((id) => this.pidOf(id) !== undefined);
   }

@@ -1,6 +1,6 @@
 /**
- * Leaderless buckets as fake nodes have them: all nodes share one memory, so nothing is ever apart. A context is the number of the last write
- * that was seen; entries up to it are what it replaces.
+ * Leaderless buckets for fake nodes. All nodes share one memory, so replicas never diverge. A causal context is the
+ * number of the last write that was seen, and a write replaces the entries up to it.
  */
 import type { BucketId } from '../../src/base/index.js';
 import {
@@ -21,7 +21,7 @@ type Entry = { readonly kind: EntryKind; readonly field: string; readonly value:
 
 const firstId = 10;
 
-/** One bucket for each kind of merging, which has the name of the kind. */
+/** One bucket for each merge kind, named after the kind. */
 export const mergingBuckets: readonly MapBucket[] = mergeKinds.map((kind, at) =>
   aBucket({
     id: (firstId + at) as BucketId,

@@ -1,4 +1,4 @@
-/** A cluster of words alone, as fault injection sees it: links that are open or not, processes that run or do not. */
+/** A fake cluster as fault injection sees it: links that are open or cut, and processes that run or are stopped. */
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -21,7 +21,7 @@ export class FakeGround implements FaultGround {
   /** What was done, in order. */
   readonly done: string[] = [];
   links: LinkFault[] = [];
-  /** Whether links do what they are told. */
+  /** Whether injected faults take effect on the links. */
   obeys = true;
   refusedWrites = 0;
   private timeMs = 0;

@@ -1,4 +1,4 @@
-/** The object that every room of the host is given, over groups that a test made up. */
+/** The object that every submodule of the host receives, over Raft groups that a test made up. */
 import type { Clock } from '../../src/base/index.js';
 import type { Group } from '../../src/node/multiraft/groups/group.js';
 import { RaftGroups } from '../../src/node/multiraft/groups/groups.js';

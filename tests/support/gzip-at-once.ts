@@ -16,7 +16,7 @@ export const gzipAtOnce: typeof gzip = {
 
 const real = { ...gzip };
 
-/** Until the test ends. */
+/** Installs the synchronous gzip until the test ends. */
 export function useGzipAtOnce(t: ExecutionContext): void {
   Object.assign(gzip, gzipAtOnce);
   t.teardown(() => void Object.assign(gzip, real));

@@ -1,2 +1,5 @@
-/** Ends a file of system tests that hangs. No threshold for what works: on a slow machine a file takes minutes. */
+/**
+ * The timeout that ends a hanging system test file. It is not a performance threshold: on a slow machine a file takes
+ * minutes.
+ */
 export const hangGuardMs = 1_800_000;

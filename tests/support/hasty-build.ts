@@ -1,11 +1,13 @@
-/** A kvd whose patience is short: what it waits for by the minute takes seconds. It runs unbundled, as builds do that are broken on purpose. */
+/**
+ * Builds a kvd with short timeouts: what normally takes minutes takes seconds. It runs unbundled, as mutant builds do.
+ */
 import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const distribution = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
 
-/** By file of `src`: constants, with what they are to be. */
+/** The constants to override and their new values, by file of `src`. */
 export type Haste = Readonly<Record<string, Readonly<Record<string, number>>>>;
 
 export function hastyBuild(haste: Haste): { readonly kvd: string; remove(): void } {

@@ -1,10 +1,10 @@
-/** The engine in memory, whose writes take as long as a test wants. */
+/** The in-memory engine, with writes that stay pending until the test finishes them. */
 import type { EngineBatch } from '../../src/storage/engine/index.js';
 import { type MemoryEngine, memoryEngine } from '../../src/storage/engine/memory-engine.js';
 
 export type HeldEngine = { readonly engine: MemoryEngine; readonly writes: { finish(error?: Error): void }[] };
 
-/** A write changes the engine, and ends, when it is finished. */
+/** A write changes the engine and completes only when the test finishes it. */
 export function heldEngine(): HeldEngine {
   const inner = memoryEngine();
   const writes: HeldEngine['writes'] = [];

@@ -20,7 +20,7 @@ export const refused = (expected: Value, value: string, seen?: Value): Call => (
 });
 export const unknown = ({ input }: Call): Call => ({ input, output: { kind: 'unknown' } });
 
-/** A call that runs from one stamp to another, on key `k`; one of unknown outcome has no end. */
+/** A call on key `k` from one timestamp to another. A call with an unknown outcome has no end. */
 export const span = (invoked: number, completed: number, call: Call, key = 'k'): OperationRecord => ({
   client: invoked,
   invoked,
@@ -37,9 +37,9 @@ export type Workload = {
   readonly operations: number;
   readonly clients: number;
   readonly keys?: number;
-  /** One in so many operations has an unknown outcome; 0: none. */
+  /** One in this many operations has an unknown outcome; 0 means none. */
   readonly unknownEvery?: number;
-  /** How many values there are; as many as writes when not given. */
+  /** The number of distinct values. By default every write has its own. */
   readonly values?: number;
 };
 
@@ -102,7 +102,7 @@ function applyTo(state: Map<string, string>, key: string, input: OperationInput,
   return input.op === 'delete' && randomBetween(random, 0, 1) === 0 ? { kind: 'ok', found: before !== null } : ok;
 }
 
-/** Any few operations at all on one key, overlapping in any way, most of them impossible together. */
+/** A few arbitrary operations on one key that overlap in any way. Most such histories are not linearizable. */
 export function anyHistory(maxLength: number): fc.Arbitrary<OperationRecord[]> {
   const value = fc.constantFrom('a', 'b', 'c');
   const seen = fc.option(value);
@@ -124,8 +124,8 @@ export function anyHistory(maxLength: number): fc.Arbitrary<OperationRecord[]> {
 }
 
 /**
- * The definition, word for word, and hopelessly slow: is there an order of all completed operations and some of the
- * unknown ones that respects who came before whom, and in which a register would have answered so?
+ * Linearizability by its definition, in exponential time: is there an order of all completed operations and some of the
+ * unknown ones that respects real-time precedence, and in which a register returns the recorded results?
  */
 export function isLinearizableByBruteForce(history: History): boolean {
   const tryAll = (order: History, rest: History): boolean => {

@@ -12,7 +12,7 @@ export type Summary = {
   readonly expired?: number;
 };
 
-/** As a file is read. */
+/** The chunk size in which a file is read. */
 const pieceBytes = 64 * 1024;
 
 export async function imported(

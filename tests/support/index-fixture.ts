@@ -1,4 +1,4 @@
-/** Indexes over the state machine of a test, and what they should have: found out from the data, in the plainest way. */
+/** Secondary indexes over a test's state machine, and their expected content, computed naively from the data. */
 import { type Conditions, keyOfPlace, parseSource, placesFor } from '../../src/protocol/indexes/index.js';
 import type { FieldIndex } from '../../src/storage/state-machine/index.js';
 import { bucket, type StoreFixture, theShard } from './store-fixture.js';
@@ -16,7 +16,7 @@ export type Asked = {
 
 const nothing = Buffer.alloc(0);
 
-/** Page by page, and counted. */
+/** Runs a query page by page, and also counts its results. */
 export async function findAll(fixture: StoreFixture, index: FieldIndex, asked: Asked = {}): Promise<Found> {
   const { conditions = {}, reverse = false, limit = 7, nowMs = 1000 } = asked;
   const wanted = placesFor(conditions);
@@ -70,7 +70,7 @@ function plainValues(on: string, key: string, text: string): readonly Plain[] {
   return all.filter((each): each is Plain => each === null || ['boolean', 'number', 'string'].includes(typeof each));
 }
 
-/** Keys in the order of what `isMet` leaves of their values, each once. */
+/** The expected keys, each once, ordered by their values that satisfy `isMet`. */
 export function plainKeys(
   on: string,
   pairs: Iterable<readonly [string, string]>,

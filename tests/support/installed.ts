@@ -1,4 +1,4 @@
-/** What users have: a directory with the package in its node_modules, which came there by `npm install`. */
+/** Checks of the package as users have it: installed into a directory's node_modules by `npm install`. */
 import { execFile } from 'node:child_process';
 import { cpSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -12,7 +12,7 @@ export const readJson = <T>(path: string): T => JSON.parse(readFileSync(path, 'u
 
 type Ran = { readonly code: number | string; readonly stdout: string; readonly stderr: string };
 
-/** As from a user's shell: without what the npm that runs the tests tells its scripts. */
+/** The environment of a user's shell, without the variables that the npm running the tests sets for its scripts. */
 const shellEnvironment = (): NodeJS.ProcessEnv => {
   const own = Object.entries(process.env).filter(([name]) => !/^(npm_|NATS_URL$|KVCTL_)/.test(name));
   return Object.fromEntries(own);
@@ -25,7 +25,7 @@ export const runCommand = (cwd: string, command: string, ...args: string[]): Pro
     );
   });
 
-/** What npm prints is told when it fails. */
+/** Runs npm, and reports its output if it fails. */
 export async function npm(cwd: string, ...args: string[]): Promise<void> {
   const { code, stderr } = await runCommand(cwd, 'npm', ...args, '--no-audit', '--no-fund', '--loglevel=error');
   if (code !== 0) throw new Error(`npm ${args.join(' ')} failed: ${stderr}`);
@@ -33,7 +33,7 @@ export async function npm(cwd: string, ...args: string[]): Promise<void> {
 
 export const install = (cwd: string, source: string): Promise<void> => npm(cwd, 'install', '--prefer-offline', source);
 
-/** Paths of all files below a directory, from there. */
+/** The relative paths of all files below a directory. */
 export const filesIn = (directory: string): readonly string[] =>
   readdirSync(directory, { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile())
@@ -60,7 +60,7 @@ await nats.close();
 await store.close();
 `;
 
-/** A program that uses the library: its types hold for both ways to find modules, and it does what it says. */
+/** Checks that a program using the library type-checks under both module resolutions, and runs correctly. */
 export async function checkLibrary(t: Test, directory: string, name: string, server: string): Promise<void> {
   // The compiler and the types of Node, as a project has them; nothing else.
   for (const each of ['@types/node', 'undici-types']) {
@@ -125,7 +125,7 @@ export async function checkPrograms(
   }
 }
 
-/** Nothing is installed that only the work on the store needs. */
+/** Checks that nothing is installed that is needed only to develop the store. */
 export function checkContents(t: Test, directory: string): void {
   const files = filesIn(join(directory, 'node_modules', 'ringraft'));
   const unwanted = files.filter((path) => /^tests\/|\.test\.|\.map$|cities|(?<!\.d)\.ts$/.test(path));

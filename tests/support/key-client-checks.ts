@@ -1,6 +1,6 @@
 /**
- * What every client of a bucket's keys does, whichever subjects it speaks on. Each check has keys of its own, below `root`, so that
- * several clients can go through all of them on one cluster.
+ * Shared checks for every key client, whichever subjects it uses. Each check has its own keys below `root`, so that
+ * several clients can run all of them on one cluster.
  */
 import assert from 'node:assert/strict';
 import { isRingraftError } from '../../src/base/index.js';
@@ -8,7 +8,7 @@ import type { BatchOperation, KeyClient, Settled } from '../../src/client/direct
 
 export type Check = (client: KeyClient, bucket: string, root: string) => Promise<void>;
 
-/** Forms differ in what they say, not in what they mean. */
+/** Request forms word a refusal differently, so only its meaning is compared. */
 async function refusalOf(outcome: Promise<unknown> | (() => Promise<unknown>)): Promise<object> {
   try {
     await (typeof outcome === 'function' ? outcome() : outcome);
@@ -251,7 +251,7 @@ export const keyClientChecks: Readonly<Record<string, Check>> = {
   },
 };
 
-/** Of those that NATS lets name keys in bodies. */
+/** Checks for users whom NATS allows to name keys in request bodies. */
 export const anyKeyChecks: Readonly<Record<string, Check>> = {
   async 'any bytes are a key'(client, bucket, root) {
     const odd = ['a b', ' ends ', 'a..b', '.', '>', 'a.*', 'Zürich', '\ufffd', 'x'.repeat(4000 - root.length)];
@@ -275,7 +275,7 @@ export const anyKeyChecks: Readonly<Record<string, Check>> = {
   },
 };
 
-/** Of those who may ask for any bucket. */
+/** Checks for users who may access any bucket. */
 export const anyBucketChecks: Readonly<Record<string, Check>> = {
   async 'there is no such bucket'(client, _bucket, root) {
     for (const bucket of ['nowhere', 'not.a.bucket']) {

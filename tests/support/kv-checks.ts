@@ -1,8 +1,11 @@
-/** What programs that were written for `@nats-io/kv` count on: each holds for that package over JetStream, and for ours over Ringraft. */
+/**
+ * Behaviour that programs written for `@nats-io/kv` rely on. Each check holds for that package over JetStream, and for
+ * `ringraft/kv`.
+ */
 import type { Test } from 'tap';
 import { type KV, KvWatchInclude } from '../../src/client/nats-kv/index.js';
 
-/** Of both packages, as far as programs use them alike. */
+/** The part of the interface that both packages share. */
 export type AnyKv = Omit<KV, 'status' | 'delete' | 'purge'> & {
   delete(key: string, options?: { previousSeq: number }): Promise<void>;
   purge(key: string): Promise<void>;

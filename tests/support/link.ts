@@ -1,4 +1,4 @@
-/** The way between two sites, on loopback: a port that leads to another one, and can be cut. */
+/** A TCP proxy on loopback that links two sites and can be partitioned. */
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 
 export class Link {

@@ -1,6 +1,6 @@
 /**
- * A bus inside one test: every message takes `latencyMs` of the test's clock, and a filter may lose any of them.
- * Nobody listening on a subject answers with "no responders", as NATS does.
+ * An in-process bus. Every message takes `latencyMs` on the test's clock, and a filter may drop any of them. A request
+ * to a subject without subscribers gets "no responders", as in NATS.
  */
 import { type Clock, emptyBytes, RingraftError } from '../../src/base/index.js';
 import type { Bus, BusMessage, BusSubscription, Lane, PublishOptions } from '../../src/protocol/transport/index.js';
@@ -24,7 +24,7 @@ export class LocalBus implements Bus {
   private inboxes = 0;
   private connected = true;
   closed = false;
-  /** False: the message is lost. */
+  /** Returns false to drop the message. */
   filter: (message: Published) => boolean = () => true;
   /** Milliseconds that a message takes. */
   delayMs: (message: Published) => number;
@@ -108,14 +108,17 @@ export class LocalBus implements Bus {
     this.onRefusal.push(listener);
   }
 
-  /** What NATS says when permissions do not let a message or a subscription through; the test sees to the rest. */
+  /**
+   * Emits the permission violation that NATS reports for a message or a subscription. The test must do the dropping
+   * itself.
+   */
   refuseUser(subject: string): void {
     const error = new RingraftError('DENIED', `not permitted: ${subject}`, { fields: { subject } });
     this.refusals.set(subject, error);
     for (const listener of this.onRefusal) listener('client', error);
   }
 
-  /** Permissions were changed. */
+  /** Simulates a change of permissions that allows the subject again. */
   permitUser(subject: string): void {
     this.refusals.delete(subject);
   }
@@ -134,7 +137,7 @@ export class LocalBus implements Bus {
     this.closed = true;
   }
 
-  /** Requests and answers as any client would make them. */
+  /** Sends a request and waits for the response, as any client would. */
   request(subject: string, payload: Buffer, headers?: Readonly<Record<string, string>>): Promise<BusMessage> {
     return new Promise((resolve) => {
       const replyTo = this.newInbox();

@@ -31,7 +31,7 @@ export class LockStore {
   private readonly sortedKeys: string[] = [];
   /** Every request fails with this. */
   failure: RingraftError | undefined;
-  /** Watches report nothing, as at a node that is cut off. */
+  /** Watches report nothing, as on a partitioned node. */
   areWatchesSilent = false;
 
   /** Writes a key, or removes it if there is no value. */

@@ -1,4 +1,4 @@
-/** Cluster maps for tests: what a test does not say is as in a small healthy cluster. */
+/** Cluster maps for tests. The defaults describe a small healthy cluster. */
 import { type BucketId, type NodeId, seededRandom, systemShardId } from '../../src/base/index.js';
 import { drawIdentities } from '../../src/node/cluster/identities.js';
 import {
@@ -64,7 +64,7 @@ export function aClusterMap(
   };
 }
 
-/** The map of a cluster that nobody manages: founded, and without the system shard. */
+/** The map of an unmanaged cluster: bootstrapped, but without the system shard. */
 export const withoutSystem = (map: ClusterMap): ClusterMap => ({
   ...map,
   epoch: 1,

@@ -1,8 +1,9 @@
 /**
- * The disk port in memory, where a crash loses exactly what a real machine may lose.
+ * An in-memory implementation of the disk port, in which a crash loses exactly what a real machine may lose.
  *
- * Every file has the bytes a reader sees and the bytes that are durable. What the port promises to be durable is so when
- * its callback or promise runs, never before: a crash in between loses it, or leaves a part of it (a torn write).
+ * Every file has the bytes that a reader sees and the bytes that are durable. Data that the port promises to be durable
+ * becomes so when its callback or promise runs, never before: a crash in between loses it, or leaves a part of it (a
+ * torn write).
  */
 import type { Disk, DiskFile } from '../../src/storage/wal/index.js';
 
@@ -22,15 +23,15 @@ export class MemoryDisk implements Disk {
   private generation = 0;
   /** Bytes that may still be allocated. */
   freeBytes = Number.POSITIVE_INFINITY;
-  /** The nth durable write from now on fails with EIO (1: the next); 0: none. Those after it go through. */
+  /** The nth durable write from now fails with EIO (1: the next; 0: none). Later writes succeed. */
   failWrite = 0;
-  /** Fails the removal, or the renaming, of a path that is there. */
+  /** Selects the existing paths whose removal or renaming fails. */
   failRemove: ((path: string) => boolean) | undefined;
-  /** How many turns until an operation is durable: a disk may take independent ones in any order. */
+  /** The number of turns until an operation is durable. A disk may complete independent operations in any order. */
   turns: () => number = () => 1;
   readonly counts = { writes: 0, creates: 0, removes: 0 };
 
-  /** From here on nothing, or no write, becomes durable until `release`. */
+  /** From now on no operation, or no write, becomes durable until `release`. */
   hold(what: 'writes' | 'all' = 'all'): void {
     this.held = what;
   }
@@ -40,14 +41,14 @@ export class MemoryDisk implements Disk {
     for (const operation of this.underway.splice(0)) operation.settle();
   }
 
-  /** How many operations wait. */
+  /** The number of pending operations. */
   get waiting(): number {
     return this.underway.length;
   }
 
   /**
-   * The machine stops. What was not durable is gone, but the first `tornBytes` of a write under way reached the disk.
-   * Handles opened before are dead: their callbacks never run.
+   * Simulates a power failure. Data that was not durable is lost, but the first `tornBytes` of a write in flight reach
+   * the disk. Handles opened before are dead: their callbacks never run.
    */
   crash(tornBytes = 0): void {
     this.generation++;

@@ -1,6 +1,6 @@
 /**
- * What every client of keys does with leaderless buckets, whichever subjects it speaks on. Each kind of merging has a bucket of its name. Each
- * check has keys of its own, below `root`.
+ * Shared checks of leaderless buckets for every key client, whichever subjects it uses. Each merge kind has a bucket of
+ * its name. Each check has its own keys below `root`.
  */
 import assert from 'node:assert/strict';
 import { isRingraftError } from '../../src/base/index.js';
@@ -8,7 +8,7 @@ import type { KeyClient, ScanItem } from '../../src/client/direct/index.js';
 
 export type MergingCheck = (client: KeyClient, root: string) => Promise<void>;
 
-/** A node that is busy may be passed over: that is told, and no fault. */
+/** A busy node may be skipped. The result reports that, and it is not a failure. */
 const quorums = ['met', 'missed'];
 
 const textOf = (value: Buffer | undefined): string | undefined => value?.toString();
@@ -26,7 +26,7 @@ async function refused(ask: () => Promise<unknown>, reason: RegExp): Promise<voi
   assert.fail(`it was not refused: ${reason}`);
 }
 
-/** A scan shows what the nodes that it asks have by then. */
+/** A scan shows what the queried nodes have at that time, so it may need retries. */
 const maxScans = 1000;
 
 async function scanned(client: KeyClient, prefix: string, count: number): Promise<readonly ScanItem[]> {

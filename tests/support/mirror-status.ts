@@ -1,4 +1,4 @@
-/** What `kvctl mirror status` says, and waiting for it. */
+/** Reads `kvctl mirror status`, and waits for a given status. */
 import type { TestCluster } from './cluster.js';
 import { until } from './until.js';
 

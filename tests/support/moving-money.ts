@@ -1,11 +1,14 @@
-/** Money that moves between accounts in all shards, by transactions: whatever is of one moment has all of it. */
+/**
+ * The bank workload: transactions move money between accounts in all shards, so every consistent snapshot has the same
+ * total.
+ */
 import { isRingraftError } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/direct/index.js';
 
 const count = 12;
 export const accounts = Array.from({ length: count }, (_, at) => `account-${at}`);
 
-/** With 100 each. The bucket `bank` is there. */
+/** Opens the accounts with 100 each. The bucket `bank` must exist. */
 export async function openAccounts(client: RingraftClient): Promise<void> {
   const settled = await client.putMany(
     'bank',
@@ -14,7 +17,7 @@ export async function openAccounts(client: RingraftClient): Promise<void> {
   for (const one of settled) if (!one.ok) throw one.error;
 }
 
-/** Gives how often it moved while `work` was done. `movers`: how many move some at the same time. */
+/** Returns the number of transfers made during `work`. `movers` is the number of concurrent transfer loops. */
 export async function whileMoneyMoves(client: RingraftClient, work: () => Promise<void>, movers = 3): Promise<number> {
   let isOver = false;
   let moved = 0;

@@ -14,9 +14,9 @@ export type NatsServer = {
   stop(): Promise<void>;
   /** Starts it again on the same port. */
   start(): Promise<void>;
-  /** Another configuration from now on, also for the server that runs. */
+  /** Replaces the configuration, also for the running server. */
   reload(config: string): void;
-  /** As an operator does before an update: its clients are asked to go elsewhere (lame duck mode). */
+  /** Enters lame duck mode, as an operator does before an upgrade: the server asks its clients to go elsewhere. */
   askToLeave(): void;
 };
 

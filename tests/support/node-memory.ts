@@ -1,4 +1,4 @@
-/** What processes on this machine use, as Linux and macOS tell it. */
+/** The memory use of processes on this machine, as Linux and macOS report it. */
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 
@@ -9,7 +9,9 @@ export function residentBytes(pid: number): number {
   return kilobytes * 1024;
 }
 
-/** The most that was resident since the process began, in bytes. Without /proc: what is resident now. NaN for a zombie. */
+/**
+ * Peak resident memory since the process started, in bytes. Without /proc it is the current value. NaN for a zombie.
+ */
 export function peakResidentBytes(pid: number): number {
   if (!existsSync('/proc/self/status')) return residentBytes(pid);
   return 1024 * Number(/VmHWM:\s*(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]);

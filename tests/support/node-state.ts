@@ -1,4 +1,4 @@
-/** The state of a node with a few shards in a real engine, and what it holds by shard. */
+/** The state of a node with a few shards in a real engine, and its content by shard. */
 import { createHash } from 'node:crypto';
 import { type NodeId, type ShardId, shardId, systemClock, systemShardId } from '../../src/base/index.js';
 import { encodeSavedMap } from '../../src/node/cluster/map-follower.js';
@@ -15,7 +15,7 @@ const nodes = ['n1', 'n2', 'n3'] as NodeId[];
 const shards = 4;
 const keys = 300;
 
-/** Of a length that makes a few dozen blocks a shard, and does not compress. */
+/** An incompressible value, long enough for a few dozen blocks per shard. */
 const noise = (key: string): string =>
   createHash('shake256', { outputLength: 500 }).update(key).digest().toString('latin1');
 
@@ -33,7 +33,7 @@ export async function openStore(engine: Engine): Promise<StateMachine> {
   return StateMachine.open(engine, { clock: systemClock, cacheBytes: 100_000, files: new MemoryFiles(), onFailure });
 }
 
-/** Fills the engine that is to be there, and closes it; all is in table files. */
+/** Creates and fills the engine at `path`, and closes it with all data in table files. */
 export async function fillState(type: EngineType, path: string): Promise<void> {
   const map = await aNodeMap();
   const engine = openEngine(type, path);
@@ -75,7 +75,7 @@ export async function fillState(type: EngineType, path: string): Promise<void> {
 const starts = equalArcs(shards).map(({ start }) => start);
 const shardOfKey = (key: Buffer): ShardId => shardId(1 + arcAt(starts, ringHash(key)));
 
-/** Of a key in the engine; undefined: the node's own. */
+/** The shard of an engine key, or undefined for the node's own keys. */
 function shardOf(key: Buffer): ShardId | undefined {
   const [tag, kind] = [String.fromCharCode(key[0] as number), key[3] as number];
   if (tag === 's') return kind > 4 && kind < 9 ? undefined : shardId(key.readUInt16BE(1));
@@ -90,7 +90,7 @@ export async function pairsByShard(engine: Engine): Promise<ReadonlyMap<ShardId 
   const found = new Map<ShardId | undefined, string[]>();
   for (const [key, value] of await drain(engine.iterate(everything))) {
     const bytes = Buffer.from(key, 'latin1');
-    // What a synced batch ends with, in both parts of the engine.
+    // A synced batch ends with a marker, in both parts of the engine.
     const inPart = key.startsWith('L') ? key.slice(1) : key;
     if (inPart[0] === 's' && inPart.charCodeAt(3) === 5) continue;
     const shard = shardOf(bytes);

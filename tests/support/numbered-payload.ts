@@ -1,4 +1,4 @@
-/** Payloads that tell their number and whether they arrived unchanged. */
+/** Payloads that carry their number and show whether they arrived unchanged. */
 export function numberedPayload(at: number, bytes: number): Buffer {
   const payload = Buffer.alloc(bytes, at & 255);
   payload.writeUInt32BE(at, 0);

@@ -6,7 +6,7 @@ import { until } from './until.js';
 export const patienceMs = 120_000;
 export const keys = Array.from({ length: 40 }, (_, at) => `key-${at}`);
 
-/** Until the map has these nodes, as `id@host`, each with a replica, and nothing moves. */
+/** Waits until the map has these nodes, as `id@host`, each with a replica, and no move is in progress. */
 export async function untilSpread(client: RingraftClient, wanted: string): Promise<void> {
   await until(wanted, async () => {
     const { map } = (await client.manage({ op: 'map' })) as { map: ClusterMap };

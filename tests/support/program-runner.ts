@@ -1,22 +1,22 @@
 /**
- * How a long program of tests/ ends. Exit codes: 0 all checks held, 1 one did not or the program failed, 2 usage,
- * 130 stopped by a signal, after what was started has been stopped.
+ * Runs a long-running program of tests/ and sets its exit code: 0 if all checks held, 1 if one did not or the program
+ * failed, 2 for a usage error, and 130 after a signal, once everything that it started has been stopped.
  */
 
-/** Somebody asked for the end of the run. */
+/** The run was stopped by a signal. */
 export class Stopped extends Error {}
 
 export type ProgramRun = {
-  /** The exit code. `stop` is aborted, with `Stopped`, by SIGINT, SIGTERM and SIGHUP. */
+  /** Returns the exit code. SIGINT, SIGTERM and SIGHUP abort `stop` with `Stopped`. */
   run(stop: AbortSignal): Promise<number>;
-  /** What to say of an error that is a mistake of the caller; undefined when it is none. */
+  /** The message for a usage error, or undefined for any other error. */
   usageOf(error: unknown): string | undefined;
 };
 
-/** Runs the program of this process and ends it. */
+/** Runs the program and then exits the process. */
 export function runToEnd({ run, usageOf }: ProgramRun): void {
   const stopping = new AbortController();
-  // The first one stops the run; a second one changes nothing, since what was started must be stopped.
+  // The first signal stops the run. A second one changes nothing, because the child processes must still be stopped.
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
     process.on(signal, () => stopping.abort(new Stopped()));
   }
@@ -32,7 +32,7 @@ export function runToEnd({ run, usageOf }: ProgramRun): void {
   );
 }
 
-/** What `work` yields, unless the run is stopped before; `work` then goes on unheard. */
+/** Returns the result of `work`, unless the run is stopped first; `work` then continues and its result is ignored. */
 export async function unlessStopped<T>(stop: AbortSignal, work: () => Promise<T>): Promise<T> {
   stop.throwIfAborted();
   const stopped = new Promise<never>((_, reject) => {

@@ -1,4 +1,7 @@
-/** A real Prometheus for tests: that of the machine, else Debian's package unpacked into the checkout, where nothing is installed. */
+/**
+ * A real Prometheus for tests: the machine's own, or else Debian's package, unpacked into the checkout without
+ * installing it.
+ */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -9,7 +12,7 @@ import { freePorts, programPath } from '../../src/tools/local-cluster/index.js';
 const unpacked = join(packageRoot(), '.build', 'prometheus');
 const unpackedPrograms = join(unpacked, 'usr', 'bin');
 
-/** undefined: there is none on this machine, and apt does not give one. */
+/** Returns undefined if the program is neither on this machine nor available from apt. */
 export function findProgram(name: 'prometheus' | 'promtool'): string | undefined {
   const installed = programPath(name, process.env);
   if (installed !== undefined) return installed;
@@ -37,7 +40,10 @@ export class Prometheus {
     private readonly child: ChildProcess,
   ) {}
 
-  /** Asks `target` every three seconds, since a node that is silent is waited for, and judges the rules every second. */
+  /**
+   * Scrapes `target` every three seconds, because a scrape waits for unresponsive nodes, and evaluates the rules every
+   * second.
+   */
   static async start(program: string, directory: string, target: string, ruleFile: string): Promise<Prometheus> {
     const [port] = await freePorts(1);
     const config = {

@@ -1,4 +1,7 @@
-/** The messages of the hot path as protobufjs' generated code writes and reads them: what ours are compared with. */
+/**
+ * The hot-path messages as protobufjs' generated code encodes and decodes them: the reference for the project's own
+ * codecs.
+ */
 import { crc32 } from 'node:zlib';
 import { emptyBytes, mapKey, type NodeId, type ReplicaId, type ShardId } from '../../src/base/index.js';
 import { messages } from '../../src/protocol/proto/index.js';
@@ -72,10 +75,10 @@ const batchFields = ['clientId', 'ackedBelow', 'mapEpoch', 'operations', 'notAft
 const factsFields = ['replicaId', 'touchedIndex', 'voters', 'outgoing'];
 
 type Fields = Record<string, unknown>;
-/** Few messages have it. Where it is empty it is not there. */
+/** Few messages have this field. It is absent when empty. */
 const isAbsent = ([name, value]: readonly [string, unknown]): boolean =>
   ['lease', 'trace', 'fullBuckets'].includes(name) && (value as Uint8Array).length === 0;
-/** Absent fields stand on the prototype. */
+/** protobufjs keeps absent fields on the prototype. */
 const named = (message: unknown, names: readonly string[]): Fields =>
   Object.fromEntries(
     names.map((name) => [name, (message as Fields)[name]] as const).filter((field) => !isAbsent(field)),
@@ -242,7 +245,10 @@ const snapshotOf = ({ snapshot }: WireMessage) => {
   };
 };
 
-/** Counted up one by one, as ours are: beyond 2^53, in damaged bytes, that is not the sum. */
+/**
+ * Indexes are incremented one by one, as in the project's codec. Beyond 2^53, in damaged input, that differs from a
+ * sum.
+ */
 const entriesOf = ({ index: previous, entries }: WireMessage) => {
   let index = previous;
   return (entries ?? []).map((entry) => {
@@ -281,7 +287,7 @@ function fromWire(message: WireMessage): Message | undefined {
   }
 }
 
-/** With the checksum it should have in its last four bytes. */
+/** Returns the bytes with the correct checksum in their last four. */
 export function sealed(bytes: Uint8Array): Buffer {
   const envelope = Buffer.from(bytes);
   const end = envelope.length - 4;
@@ -294,7 +300,7 @@ export const envelopeReference = {
     // protobufjs leaves a checksum of 0 out.
     return sealed(written(messages.Envelope, { ...envelope, messages: items.map(toWire), checksum: 1 }));
   },
-  /** What is sealed; the checksum is not looked at. */
+  /** Decodes a sealed payload without verifying the checksum. */
   decode: (payload: Buffer): unknown => {
     const {
       messages: all,

@@ -1,7 +1,7 @@
 import { type BucketId, emptyBytes } from '../../src/base/index.js';
 import { type Operation, OperationKind } from '../../src/protocol/wire/index.js';
 
-/** A put of one key as it comes from a client, but for what is said otherwise. */
+/** A put of one key as a client sends it, with `fields` as overrides. */
 export const putOperation = (fields: Partial<Operation> = {}): Operation => ({
   requestId: 7,
   kind: OperationKind.Put,

@@ -1,4 +1,4 @@
-/** A bare connection to a NATS server: sends what no client library would. */
+/** A raw connection to a NATS server, for sending what no client library would. */
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 
@@ -15,7 +15,10 @@ export class RawNats {
     return new RawNats(socket);
   }
 
-  /** The subject's characters are its bytes. `headers` are all the bytes between subject line and body, right or wrong. */
+  /**
+   * Each character of the subject is one byte. `headers` are all the bytes between the subject line and the body, valid
+   * or not.
+   */
   publish(subject: string, body: Buffer, options: { readonly replyTo?: string; readonly headers?: Buffer } = {}): void {
     const { replyTo, headers } = options;
     const target = replyTo === undefined ? subject : `${subject} ${replyTo}`;
@@ -28,7 +31,7 @@ export class RawNats {
     );
   }
 
-  /** Resolves once the server has taken what was published so far off this process's hands. */
+  /** Resolves once everything published so far has left this process. */
   async drained(): Promise<void> {
     if (this.socket.writableNeedDrain) await once(this.socket, 'drain');
   }

@@ -1,11 +1,13 @@
-/** Whether anybody still holds an object: the collector is asked, not the amount of memory. */
+/** Leak checks that ask the garbage collector whether an object is reachable, instead of measuring memory. */
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 
 setFlagsFromString('--expose-gc');
 const collect = runInNewContext('gc') as () => void;
 
-/** How many of the objects are reachable. What the caller's own stack holds counts: make them in a function of its own. */
+/**
+ * Counts the objects that are still reachable. The caller's stack counts too, so create them in a separate function.
+ */
 export async function countHeld(objects: readonly WeakRef<object>[]): Promise<number> {
   for (let round = 0; round < 3; round++) {
     await new Promise((resolve) => setImmediate(resolve));

@@ -7,7 +7,7 @@ import type { TestCluster } from './cluster.js';
 import { until } from './until.js';
 
 export const shards = 4;
-/** The smallest segments there may be, so that a few thousand keys fill many. */
+/** The minimum segment size, so that a few thousand keys fill many segments. */
 export const settings = { wal: { segmentBytes: 65_536 } };
 const writerPauseMs = 10;
 const filler = 'x'.repeat(160);
@@ -53,7 +53,7 @@ export function keepWriting(client: RingraftClient, written: Written, prefix: st
   };
 }
 
-/** Asks until the status is as wanted. */
+/** Polls until the status satisfies the predicate. */
 export function untilStatus(
   cluster: TestCluster,
   client: RingraftClient,

@@ -1,8 +1,8 @@
-/** What a restore makes of backups that build on each other. */
+/** Computes what a restore writes from a chain of incremental backups. */
 import { LatestLines } from '../../src/tools/backup/latest-lines.js';
 import type { Line } from '../../src/tools/backup/records.js';
 
-/** Of one backup. `whole`: buckets of which older ones count for nothing. */
+/** The content of one backup. `whole` lists the buckets for which older backups are ignored. */
 export type Copied = {
   readonly lines: readonly Line[];
   readonly gone: readonly Line[];

@@ -12,7 +12,7 @@ import { until } from './until.js';
 
 const count = 2000;
 
-/** Gives the time of a point that has this value of a key. */
+/** Returns the time of a recovery point at which a key has this value. */
 async function archiveWith(client: RingraftClient, store: Storage, value: string): Promise<number> {
   const ending = new AbortController();
   const taken: number[] = [];

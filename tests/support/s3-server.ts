@@ -1,6 +1,7 @@
 /**
- * A server that speaks as much S3 as backups need, strictly: it takes no request whose signature or checksum is wrong. Like a bucket with
- * Object Lock it needs Content-MD5, and like an old server it refuses what newer SDKs send by default.
+ * A strict server for the part of S3 that backups need. It refuses any request whose signature or checksum is wrong.
+ * Like a bucket with Object Lock it needs Content-MD5, and like an old server it refuses what newer SDKs send by
+ * default.
  */
 import { createHash, createHmac } from 'node:crypto';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
@@ -17,7 +18,7 @@ const sha256 = (bytes: Buffer | string): string => createHash('sha256').update(b
 const md5 = (bytes: Buffer): string => createHash('md5').update(bytes).digest('base64');
 const hmac = (key: Buffer | string, text: string): Buffer => createHmac('sha256', key).update(text).digest();
 
-/** As AWS describes its Signature Version 4. */
+/** Computes AWS Signature Version 4. */
 function signatureOf(request: IncomingMessage, signedHeaders: string, region: string): string {
   const { pathname, searchParams } = new URL(request.url ?? '/', 'http://host');
   const encode = (text: string): string =>
@@ -36,7 +37,7 @@ function signatureOf(request: IncomingMessage, signedHeaders: string, region: st
 export const errorDocument = (code: string, more = ''): string =>
   `<Error><Code>${code}</Code><Message>as the server says</Message>${more}</Error>`;
 
-/** True: it has taken the request, which the server then leaves alone. */
+/** Returns true if it has handled the request, which the server then ignores. */
 export type Interceptor = (request: IncomingMessage, response: ServerResponse, body: Buffer) => boolean;
 
 const isTooNew = ({ headers, url = '' }: IncomingMessage): boolean =>
@@ -46,9 +47,9 @@ const isTooNew = ({ headers, url = '' }: IncomingMessage): boolean =>
 export class S3Server {
   /** By `bucket/key`. */
   readonly objects = new Map<string, Buffer>();
-  /** So many of the next requests are answered with 503. */
+  /** The number of upcoming requests that get a 503. */
   refusals = 0;
-  /** So many of the next connections end without an answer. */
+  /** The number of upcoming connections that end without a response. */
   cuts = 0;
   requests = 0;
   region = s3Env.AWS_REGION;
@@ -121,7 +122,7 @@ export class S3Server {
     }
   }
 
-  /** Two keys a page. */
+  /** Returns one page of a listing, with two keys. */
   private page(query: URLSearchParams): string {
     const keys = [...this.objects.keys()].map((name) => name.slice('backups/'.length)).sort();
     const after = Buffer.from(query.get('continuation-token') ?? '', 'base64').toString();

@@ -36,7 +36,7 @@ export class SecureCluster {
     return kvctl(['--state-dir', this.stateDirectory, ...args]);
   }
 
-  /** What kvctl prints. Throws where it fails. */
+  /** Returns what kvctl prints. Throws if it fails. */
   async output(...args: readonly string[]): Promise<string> {
     const { code, stdout, stderr } = await this.kvctl(...args);
     if (code !== 0) throw new Error(`kvctl ${args.join(' ')}: exit code ${code}\n${stderr}`);
@@ -57,7 +57,10 @@ export class SecureCluster {
     return connection;
   }
 
-  /** Returns what `kvctl down` said. The directory stays if that fails, since it says which processes still run. */
+  /**
+   * Returns the output of `kvctl down`. The directory is kept if that fails, because it records which processes still
+   * run.
+   */
   async stop(): Promise<string> {
     await Promise.all(this.connections.map((connection) => connection.close()));
     const { code, stderr } = await this.kvctl('down');

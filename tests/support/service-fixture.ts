@@ -7,7 +7,7 @@ import { type Fixture, type FixtureOptions, startFixture } from './client-fixtur
 
 export type ServiceFixture = Fixture & {
   readonly service: Service;
-  /** Sends a request and gives its answer: body as text, headers. */
+  /** Sends a request and returns the response: its body as text, and its headers. */
   readonly ask: (subject: string, body?: string | Buffer | object, headers?: Record<string, string>) => Promise<Asked>;
 };
 export type Asked = { readonly body: string; readonly headers: Record<string, string>; readonly message: BusMessage };

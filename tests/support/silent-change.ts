@@ -1,4 +1,4 @@
-/** Damage that no checksum shows. */
+/** Silent corruption, which no checksum detects. */
 import { bucketId } from '../../src/base/index.js';
 import { initHash, ringHash } from '../../src/protocol/ring/index.js';
 import type { Engine } from '../../src/storage/engine/index.js';
@@ -8,7 +8,7 @@ import { writeBatch } from '../../src/storage/state-machine/records/ranges.js';
 import { readAllSoundly } from '../../src/storage/state-machine/records/sound-reads.js';
 import { engineIn } from './engine-calls.js';
 
-/** Changes a value, with the checksum that belongs to it, and takes a key away; of a node that has stopped. */
+/** On a stopped node, changes a value together with its checksum, and removes a key. */
 export async function changeSilently(
   state: string,
   [changed, removed]: readonly [string, string],

@@ -5,7 +5,7 @@ type File = { durable: Buffer; current: Buffer };
 
 export class SimpleDisk implements Disk {
   readonly files = new Map<string, File>();
-  /** Writes so far; each was durable when it was reported. */
+  /** The number of writes so far. Each was durable when it was acknowledged. */
   writes = 0;
   /** Fails the next writes with this. */
   writeError: NodeJS.ErrnoException | undefined;
@@ -25,8 +25,8 @@ export class SimpleDisk implements Disk {
   }
 
   /**
-   * What a machine that stops now finds at its next start; of an unfinished write the first `keep` bytes may have reached the disk.
-   * What still runs in the test keeps the old disk, and changes nothing on the new one.
+   * The disk as a machine that crashes now finds it at its next start. The first `keep` bytes of an unfinished write
+   * may have reached it. Code that is still running in the test keeps the old disk, and cannot change the new one.
    */
   afterCrash(keep = 0): SimpleDisk {
     const next = new SimpleDisk();

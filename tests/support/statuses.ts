@@ -1,4 +1,4 @@
-/** A cluster as its nodes tell of it: what tests of kvctl start from. */
+/** Node statuses of a fake cluster, from which tests of kvctl start. */
 import { nodeId, RingraftError, replicaId, shardId } from '../../src/base/index.js';
 import type {
   ClusterMapAnswer,
@@ -91,7 +91,7 @@ const aMap = (): ClusterMapAnswer => ({
   leaders: [nodeId('n1')],
 });
 
-/** What a node tells, or why it tells nothing. */
+/** A node's status, or the reason why it reports none. */
 export type Told = NodeStatus | 'down' | 'silent';
 
 /** Three nodes and shard 7 on all of them. */

@@ -1,4 +1,4 @@
-/** A state machine over the engine in memory, with short ways to make entries. */
+/** A state machine over the in-memory engine, with shorthands for building entries. */
 import { bucketId, replicaId, type ShardId, shardId, systemClock } from '../../src/base/index.js';
 import { initHash, ringSize } from '../../src/protocol/ring/index.js';
 import {
@@ -37,12 +37,12 @@ const nothing = Buffer.alloc(0);
 const isSystem = (key: Buffer, kind: SystemKind): boolean => key[0] === 0x73 && key[3] === kind;
 
 export type CommandSpec = {
-  /** 1 unless told. */
+  /** Defaults to 1. */
   readonly bucketId?: number;
-  /** The bucket is dropped, whatever else stands here. */
+  /** Drops the bucket, whatever the other fields say. */
   readonly drop?: true;
   readonly key: string;
-  /** undefined: delete. */
+  /** Undefined means a delete. */
   readonly value?: string | undefined;
   readonly absent?: boolean;
   readonly ifRevision?: number | undefined;
@@ -55,7 +55,7 @@ export type CommandSpec = {
   readonly maxOldValueBytes?: number;
   readonly maxVersions?: number;
   readonly versionsTtlMs?: number;
-  /** Without a condition: which lease, or which write of the key, is meant. */
+  /** For a command without a condition: the revision of the lease, or of the write of the key, that it refers to. */
   readonly revision?: number;
   /** Name of a lease, and the revision of its grant. */
   readonly lease?: readonly [name: string, revision: number];
@@ -93,7 +93,7 @@ export function command(spec: CommandSpec): Command {
 
 export type EntrySpec = {
   readonly timeMs?: number;
-  /** Absent: the first. */
+  /** Defaults to the first level. */
   readonly featureLevel?: number;
   /** Eight characters. */
   readonly client?: string;
@@ -182,7 +182,7 @@ export class StoreFixture {
     return position.appliedIndex;
   }
 
-  /** A new process over the same engine; gives the applied index. */
+  /** Simulates a restart over the same engine, and returns the applied index. */
   restart(): Promise<number> {
     return this.open();
   }
@@ -191,7 +191,7 @@ export class StoreFixture {
     return new Promise((resolve) => this.store.apply(theShard, entries, resolve));
   }
 
-  /** Applies one entry; gives its outcomes. */
+  /** Applies one entry and returns its outcomes. */
   async apply(spec: EntrySpec): Promise<AppliedEntry['outcomes']> {
     const [applied] = await this.applyEntries([entryAt(this.nextIndex++, spec)]);
     return (applied as AppliedEntry).outcomes;
@@ -239,8 +239,8 @@ export class StoreFixture {
   }
 
   /**
-   * The engine's pairs, the sync marker and hints left out, and the records of outcomes as one: how many entries are in each
-   * depends on when batches were written.
+   * The engine's pairs without the sync marker and the hints. The outcome records are joined into one, because the
+   * number of entries in each depends on when batches were written.
    */
   dump(): readonly string[] {
     const pairs = this.engine.dump().filter(([key]) => !isSystem(key, SystemKind.Marker) && key[0] !== expiryTag);
@@ -256,12 +256,12 @@ export class StoreFixture {
     return records.map(([key, bytes]) => ({ index: key.readUIntBE(4, 6), bytes }));
   }
 
-  /** How many keys are noted with the time they expire; such notes may outlive what they are about. */
+  /** The number of expiry hints. A hint may outlive its key. */
   get expiryHints(): number {
     return this.engine.dump().filter(([key]) => key[0] === expiryTag).length;
   }
 
-  /** Takes a snapshot and stages it in `to`; gives its path and what it is. */
+  /** Takes a snapshot and stages it in `to`. Returns its path and its description. */
   async stageSnapshot(to: MemoryFiles = this.files, chunkBytes = 100) {
     const source = await this.store.createSnapshot(theShard);
     const file = await to.create(theShard);

@@ -1,4 +1,4 @@
-/** Whether a subject is one of those a subscription means; both cut at their dots. `*` is one token, `>` all that follow. */
+/** Whether a subject matches a subscription, both split at their dots. `*` matches one token, `>` all that follow. */
 export const matches = (pattern: readonly string[], tokens: readonly string[]): boolean => {
   for (const [at, part] of pattern.entries()) {
     if (part === '>') return tokens.length > at;

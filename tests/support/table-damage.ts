@@ -1,4 +1,4 @@
-/** Harm to the table files of a real engine that is closed. */
+/** Corrupts the table files of a real engine that is closed. */
 import { readdirSync, readFileSync, renameSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 

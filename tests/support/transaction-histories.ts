@@ -1,4 +1,4 @@
-/** Histories of operations on several keys: made by hand, made by a real store, and any at all. */
+/** Histories of multi-key operations: written out, recorded from a correct store, or arbitrary. */
 
 import { type Random, randomBetween } from '../../src/base/index.js';
 import type {
@@ -23,7 +23,7 @@ export const at = (invoked: number, completed: number, { input, output }: Call):
   output,
 });
 
-/** One after the other. */
+/** A history of sequential calls. */
 export const oneByOne = (...calls: readonly Call[]): readonly TransactionRecord[] =>
   calls.map((call, place) => at(2 * place, 2 * place + 1, call));
 
@@ -32,7 +32,7 @@ export const put = (key: string, value: string): KeyOperation => ({ op: 'put', k
 export const remove = (key: string): KeyOperation => ({ op: 'delete', key });
 export const add = (key: string, by: number): KeyOperation => ({ op: 'increment', key, by });
 
-/** Without comparisons. `came`: what its operations came to, where that is known. */
+/** A transaction without comparisons. `came` holds the results of its operations, if known. */
 export const does = (operations: readonly KeyOperation[], came: readonly KeyOutcome[] = []): Call => ({
   input: { comparisons: [], thenDo: operations, elseDo: [] },
   output: { kind: 'ok', branch: 'then', outcomes: operations.map((_, place) => came[place] ?? {}) },
@@ -51,10 +51,10 @@ export const when = (comparisons: readonly KeyComparison[], { input, output }: C
   output,
 });
 
-/** The comparisons did not hold, and nothing else was to be done. */
+/** The same transaction with failed comparisons and an empty else branch. */
 export const otherwise = ({ input }: Call): Call => ({ input, output: { kind: 'ok', branch: 'else', outcomes: [] } });
 
-/** A store that does one transaction at a time. */
+/** A store that executes one transaction at a time. */
 export class PlainStore {
   private values = new Map<string, string>();
 
@@ -92,7 +92,10 @@ export class PlainStore {
   }
 }
 
-/** The definition, word for word: is there an order that respects time, and in which a store would have answered so? */
+/**
+ * Strict serializability by its definition: is there an order that respects real time, and in which a store returns the
+ * recorded results?
+ */
 export function isSerializableByBruteForce(history: readonly TransactionRecord[]): boolean {
   const answersSo = (order: readonly TransactionRecord[]): boolean => {
     const store = new PlainStore();
@@ -112,7 +115,7 @@ export function isSerializableByBruteForce(history: readonly TransactionRecord[]
   return goesOn([], history);
 }
 
-/** What was told is what happened, as far as it was told. */
+/** Whether the reported output matches the actual one, as far as it was reported. */
 function isSame(told: TransactionOutput, done: TransactionOutput): boolean {
   if (told.kind === 'unknown') return true;
   if (told.kind !== 'ok' || done.kind !== 'ok') return told.kind === done.kind;
@@ -125,7 +128,7 @@ function isSame(told: TransactionOutput, done: TransactionOutput): boolean {
 
 const keys = ['a', 'b', 'c'];
 
-/** Any few at all, most of them impossible together. */
+/** A few arbitrary transactions. Most such histories are not serializable. */
 export function anyTransactions(maxLength: number): fc.Arbitrary<TransactionRecord[]> {
   const key = fc.constantFrom(...keys);
   const value = fc.constantFrom('1', '2', 'x');
@@ -185,11 +188,14 @@ export type TransactionWorkload = {
   readonly operations: number;
   readonly clients: number;
   readonly keys: number;
-  /** One in so many has an unknown outcome; 0: none. */
+  /** One in this many transactions has an unknown outcome; 0 means none. */
   readonly unknownEvery?: number;
 };
 
-/** What a store of accounts did: each operation takes effect at a random instant while it is open, some unanswered ones much later. */
+/**
+ * The history of a correct store of accounts. Each operation takes effect at a random instant while it is open, and
+ * some unanswered ones much later.
+ */
 export function recordedTransactions(workload: TransactionWorkload): HistoryRecord[] {
   const { random, operations, clients, unknownEvery = 0 } = workload;
   const chance = (oneIn: number): boolean => oneIn > 0 && randomBetween(random, 1, oneIn) === 1;

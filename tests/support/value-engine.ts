@@ -1,4 +1,4 @@
-/** A real engine with value files in a directory, for tests: every key may have its value apart. */
+/** A real engine with value files in a directory, for tests. Any key may have its value stored separately. */
 import { join } from 'node:path';
 import { silentLogger, systemClock } from '../../src/base/index.js';
 import { openEngine } from '../../src/storage/engine/index.js';

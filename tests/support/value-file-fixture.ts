@@ -6,7 +6,7 @@ import { inPieces } from '../../src/tools/load-generator/index.js';
 import type { TestCluster } from './cluster.js';
 
 export const mebibyte = 1024 * 1024;
-/** So small a cache makes reads go to the files. */
+/** The cache is so small that reads go to the files. */
 export const settings = { engine: { cacheBytes: mebibyte } };
 const sizes = [600, 5000, 70_000, 300_000];
 
@@ -14,7 +14,7 @@ export async function valueFileFixture(cluster: TestCluster, keys: number) {
   const client = await cluster.client();
   let round = 0;
 
-  /** Noise and text by turns. */
+  /** Alternates between random bytes and text. */
   function valueAt(at: number): Buffer {
     const bytes = sizes[at % sizes.length] as number;
     if (at % 8 >= 4) return Buffer.alloc(bytes, `{"key":${at},"round":${round}},`);

@@ -1,13 +1,13 @@
 /**
- * What every client tells of versions, whichever subjects it speaks on. The bucket keeps three of each value; each check has keys of its
- * own, below `root`.
+ * Shared checks of version history for every client, whichever subjects it uses. The bucket keeps three versions of
+ * each key. Each check has its own keys below `root`.
  */
 import assert from 'node:assert/strict';
 import { isRingraftError } from '../../src/base/index.js';
 import type { KeyClient } from '../../src/client/direct/index.js';
 import type { Check } from './key-client-checks.js';
 
-/** What was done, and the value where one was left. */
+/** The operation of each version, and its value if it left one. */
 export async function historyOf(
   client: KeyClient,
   bucket: string,

@@ -1,4 +1,4 @@
-/** What a manager answers in tests: what a test does not say is as in a small healthy cluster. */
+/** Manager responses for tests. The defaults describe a small healthy cluster. */
 import { nodeId, shardId } from '../../src/base/index.js';
 import type { ClusterView, ManagerAnswer, ManagerRequest, MoveView, NodeView } from '../../src/protocol/wire/index.js';
 import { usualSettings } from './maps.js';
@@ -41,7 +41,7 @@ export const aMove = (fields: Partial<MoveView> = {}): MoveView => ({
 
 type Turn = ClusterView | Error;
 
-/** A manager that answers views one after the other, the last one for ever, and orders as `onOrder` says. */
+/** A fake manager that returns the views in order, repeats the last one, and passes admin commands to `onOrder`. */
 export function managing(
   turns: readonly Turn[],
   onOrder: (request: ManagerRequest) => ManagerAnswer = () => ({ done: true, epoch: 43 }),

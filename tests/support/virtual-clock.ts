@@ -1,9 +1,9 @@
-/** Time that moves only when a test says so. Between two events all promises that can settle do. */
+/** A virtual clock that only the test advances. Between two events, every promise that can settle does. */
 import type { Clock, Timer } from '../../src/base/index.js';
 
 type Scheduled = { readonly atMs: number; readonly order: number; readonly action: () => void; cancelled: boolean };
 
-/** The wall clock when a virtual one begins. */
+/** The wall-clock time at which a virtual clock starts. */
 export const wallStartMs = 1_700_000_000_000;
 
 export class VirtualClock implements Clock {
@@ -11,7 +11,7 @@ export class VirtualClock implements Clock {
   private order = 0;
   private timers: Scheduled[] = [];
   private deferred: (() => void)[] = [];
-  /** How long the machine has slept: the wall clock alone knows. */
+  /** How long the machine was suspended. Only the wall clock includes it. */
   sleptMs = 0;
 
   nowMs(): number {
@@ -41,7 +41,7 @@ export class VirtualClock implements Clock {
     return this.timers.filter((timer) => !timer.cancelled).length;
   }
 
-  /** Time passes in which nothing runs: what was due comes late. */
+  /** Advances the time without running anything, so that due timers fire late. */
   skip(durationMs: number): void {
     this.time += durationMs;
   }
@@ -67,12 +67,12 @@ export class VirtualClock implements Clock {
     return promise;
   }
 
-  /** Runs what was deferred by now, and not what that defers. */
+  /** Runs the callbacks deferred so far, but not those that they defer. */
   async turn(): Promise<void> {
     if (this.deferred.length > 0) await this.step(this.time);
   }
 
-  /** One event; false when none is due by `endMs`. */
+  /** Runs one event. Returns false if none is due by `endMs`. */
   private async step(endMs: number): Promise<boolean> {
     await letPromisesSettle();
     if (this.deferred.length > 0) {

@@ -1,4 +1,4 @@
-/** The log with promises and short ways to make entries, for tests. */
+/** The write-ahead log with promises, and shorthands for building entries. */
 import { noReplica, replicaId, type ShardId, shardId, systemClock } from '../../src/base/index.js';
 import { type Configuration, type Entry, EntryType, type SnapshotMetadata } from '../../src/raft/index.js';
 import { type Disk, openWal, type RecoveredGroup, type Wal, type WalOptions } from '../../src/storage/wal/index.js';
@@ -14,7 +14,7 @@ export const configuration: Configuration = {
 export const snapshotAt = (index: number, term = 1): SnapshotMetadata => ({ index, term, configuration });
 export const shard = (number: number): ShardId => shardId(number);
 
-/** Entries from `first` on, one a text. */
+/** One entry per text, numbered from `first`. */
 export const entriesOf = (first: number, texts: readonly string[], term = 1): Entry[] =>
   texts.map((text, at) => ({ term, index: first + at, type: EntryType.Normal, data: Buffer.from(text) }));
 
@@ -32,7 +32,7 @@ export const segmentNames = async (disk: Disk): Promise<readonly number[]> =>
     .filter((name) => name.startsWith('wal-'))
     .map((name) => Number.parseInt(name.slice(4, 20), 16));
 
-/** Lets everything under way on a simulated disk finish. */
+/** Lets all operations in flight on a simulated disk finish. */
 export async function settled(turns = 20): Promise<void> {
   for (let turn = 0; turn < turns; turn++) await new Promise((resolve) => setImmediate(resolve));
 }

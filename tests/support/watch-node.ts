@@ -1,4 +1,6 @@
-/** Nodes that answer `kv.watch` from a list of changes, as far as a client can tell: with tokens, beats, and a death. */
+/**
+ * Fake nodes that serve `kv.watch` from a list of changes. They have resume tokens and heartbeats, and can be killed.
+ */
 import { type Clock, type RingraftError, seededRandom } from '../../src/base/index.js';
 import { Watcher } from '../../src/client/api/index.js';
 import type { GetResult, Key, KeyClient } from '../../src/client/direct/index.js';
@@ -17,11 +19,11 @@ export type Told = {
   readonly expiresAtMs?: number;
 };
 
-/** What all nodes know. */
+/** The state that all nodes share. */
 export class WatchedKeys {
   readonly changes: Told[] = [];
   private readonly listeners = new Set<() => void>();
-  /** Tokens of another one are good for nothing. */
+  /** Tokens of another generation are invalid. */
   generation = 1;
   resetReason: ResetReason | undefined;
   private revision = 0;
@@ -34,7 +36,7 @@ export class WatchedKeys {
     this.add({ op: 'put', key, value, revision: ++this.revision, ...(expiresAtMs > 0 ? { expiresAtMs } : {}) });
   }
 
-  /** No answer has room for the value. */
+  /** Puts a value that is too long for a response. */
   putLong(key: string): void {
     this.add({ op: 'put', key, revision: ++this.revision });
   }
@@ -53,12 +55,12 @@ export class WatchedKeys {
     return () => this.listeners.delete(listener);
   }
 
-  /** Whoever watches has to begin anew. */
+  /** Forgets the changes, so that every watcher has to start over. */
   forget(): void {
     this.generation++;
   }
 
-  /** All keys are gone, and revisions are given again. */
+  /** Removes all keys, and reuses their revisions. */
   rollBack(): void {
     this.changes.length = 0;
     this.revision = 0;
@@ -66,7 +68,7 @@ export class WatchedKeys {
     this.forget();
   }
 
-  /** Of each key the newest; in the beginning none that is gone. */
+  /** The newest change of each key. An initial listing leaves out deleted keys. */
   since(revision: number, prefix: string): readonly Told[] {
     const newest = new Map<string, Told>();
     for (const change of this.changes) {
@@ -93,20 +95,20 @@ type Request = {
 type Asked = { readonly prefix: string; readonly since: string | undefined; readonly fresh: boolean };
 
 export class WatchNode {
-  /** Each request that came here. */
+  /** The requests that this node received. */
   readonly asked: Asked[] = [];
-  /** How many requests wait, by the subject of their beat. */
+  /** The number of waiting requests, by their heartbeat subject. */
   private readonly waiting = new Map<string, number>();
   private readonly ends: (() => void)[] = [];
   private readonly subscriptions: readonly BusSubscription[];
   private isDead = false;
   private isHung = false;
   beats = true;
-  /** Most events of an answer. */
+  /** The maximum number of events in a response. */
   maxEvents = 1000;
-  /** Whether the last answer was that of a request that had to wait. */
+  /** Whether the last response was to a request that had to wait. */
   lastWaited = false;
-  /** Answered with this error instead, while there is one. */
+  /** While set, requests get this error. */
   error: string | undefined;
 
   constructor(
@@ -114,7 +116,7 @@ export class WatchNode {
     private readonly clock: Clock,
     private readonly keys: WatchedKeys,
     private readonly name: string,
-    /** Requests cannot name it. */
+    /** Whether this is a node of an older release, which requests cannot name. */
     private readonly isOlder = false,
   ) {
     const receive = (message: BusMessage): void => this.receive(message);
@@ -212,19 +214,19 @@ export class WatchNode {
     });
   }
 
-  /** Requests come, and nothing leaves. */
+  /** The node still receives requests, but sends nothing. */
   hang(): void {
     this.isHung = true;
     this.beats = false;
     for (const end of this.ends) end();
   }
 
-  /** New requests go to others. */
+  /** New requests go to other nodes. */
   leave(): void {
     for (const subscription of this.subscriptions) subscription.unsubscribe();
   }
 
-  /** As SIGKILL does it: nobody hears of it. */
+  /** Like SIGKILL: no client is notified. */
   kill(): void {
     this.isDead = true;
     for (const subscription of this.subscriptions) subscription.unsubscribe();
@@ -232,12 +234,12 @@ export class WatchNode {
   }
 }
 
-/** A bucket of texts whose watches these nodes answer; what else it can do nobody is there for. */
+/** A bucket of strings whose watches these nodes serve. Its other operations have no responder. */
 export function watchedBucket(valueCodec: Codec<string> = text, keyCodec: Codec<string> = text) {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
   const keys = new WatchedKeys();
-  /** Values that were too long for an answer. */
+  /** Values that were too long for a response. */
   const long = new Map<string, GetResult>();
   const client = { get: async (_: string, key: Key) => long.get(String(key)) } as unknown as KeyClient;
   const prefix = async (): Promise<string> => 'kv';

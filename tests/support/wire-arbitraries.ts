@@ -15,7 +15,7 @@ export const number = fc.oneof(fc.nat({ max: 300 }), fc.maxSafeNat(), edge, fc.c
 export const u32 = fc.oneof(fc.integer({ min: 0, max: 0xffff_ffff }), edge.map(atMost(0xffff_ffff)), fc.constant(0));
 
 const few = fc.uint8Array({ maxLength: 30 }).map((each) => Buffer.from(each));
-/** Around what the length before them takes, and what a large value has. */
+/** Sizes around those at which the length prefix grows, and the size of a large value. */
 const many = fc
   .tuple(fc.constantFrom(127, 128, 16_383, 16_384, 65_536), fc.nat({ max: 255 }))
   .map(([length, byte]) => Buffer.alloc(length, byte));
@@ -38,7 +38,7 @@ const write = {
   expectedValue: bytes,
 };
 
-/** Few have one. */
+/** A field that few messages have. */
 const rare = (name: string) => fc.option(fc.record({ [name]: bytes.filter(({ length }) => length > 0) }), { nil: {} });
 const withLeaseAnd = <T extends object>(name: string, message: fc.Arbitrary<T>) =>
   fc.tuple(message, rare('lease'), rare(name)).map(([fields, lease, more]) => ({ ...fields, ...lease, ...more }) as T);
@@ -240,7 +240,7 @@ export const envelopeItem: fc.Arbitrary<wire.EnvelopeItem> = fc.record({
 });
 const nodeName = fc.oneof(
   fc.constantFrom('n1', 'node-17', 'n'.repeat(63)).map(nodeId),
-  // What another version might allow.
+  // Node ids that another version might allow.
   text.map((name) => name as wire.Envelope['fromNode']),
 );
 export const envelope: fc.Arbitrary<wire.Envelope> = fc.record({

@@ -1,7 +1,7 @@
 /**
- * A program: `write-until-killed.js ENGINE DIRECTORY [last-synced]`. Writes batches, 0, 1, 2 and so on, until the engine has left a log
- * behind and written one more batch, and kills itself before that log has gone. With `last-synced` that batch is written with sync. Prints how
- * many batches there were.
+ * A program: `write-until-killed.js ENGINE DIRECTORY [last-synced]`. It writes batches 0, 1, 2 and so on, until the
+ * engine has switched to a new log and written one more batch, and kills itself before the old log is deleted. With
+ * `last-synced` that batch is written with sync. It prints the number of batches.
  */
 import { readdirSync, writeSync } from 'node:fs';
 import { type EngineType, openEngine } from '../../src/storage/engine/index.js';
@@ -25,7 +25,7 @@ for (let batch = 0; ; batch++) {
   await write(batch);
   if (logs() < 2) continue;
   await write(++batch, last === 'last-synced');
-  // Its table was written meanwhile: the next log is as good.
+  // The old log was flushed to a table meanwhile, so wait for the next one.
   if (logs() < 2) continue;
   writeSync(1, String(batch + 1));
   process.kill(process.pid, 'SIGKILL');

@@ -1,6 +1,7 @@
 /**
- * Goal: what a backup has comes back as it was, in a cluster of another shape, and is of one moment though transactions go on. Method: real nodes
- * under kvctl, money that moves between accounts in all shards while the backup is taken, and a second cluster.
+ * Goal: a backup restores exactly, into a cluster of another shape, and is a consistent snapshot although transactions
+ * continue. Method: real nodes under kvctl, transfers between accounts in all shards during the backup, and a second
+ * cluster.
  */
 import { appendFileSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -77,7 +78,7 @@ t.test('a backup is taken while money moves', async (t) => {
   t.match(await kvctl(cluster, 'backup', 'verify', directory), /all as they were written/);
 });
 
-t.test('it comes back in a cluster with another number of nodes and shards', async (t) => {
+t.test('a backup restores into a cluster with a different number of nodes and shards', async (t) => {
   const other = await readyCluster(t, { nodes: 1, shards: 3 });
   t.match(await kvctl(other, 'backup', 'restore', directory), /^settings: maxMoves=7$/m, 'not zones that it lacks');
   t.match(await kvctl(other, 'cluster', 'settings'), /maxMoves +7/);
@@ -109,7 +110,7 @@ t.test('it comes back in a cluster with another number of nodes and shards', asy
   t.ok((put?.revision ?? 0) > highest, 'later revisions are above all that were given out');
 });
 
-t.test('one bucket, or some keys of it, come back in a cluster that runs', async (t) => {
+t.test('one bucket, or some of its keys, can be restored into a running cluster', async (t) => {
   const before = await scannedText(cluster, 'default');
   await kvctl(cluster, 'del', 'key-7', 'key-8');
   const refused = await cluster.kvctl(['backup', 'restore', directory, 'default']);
@@ -129,7 +130,7 @@ t.test('one bucket, or some keys of it, come back in a cluster that runs', async
   t.equal(await kvctl(cluster, 'get', 'key-8'), 'v8');
 });
 
-t.test('a changed file is found', async (t) => {
+t.test('a modified file is detected', async (t) => {
   const { newest } = await findMoment(openStorage(directory, { env: {} }));
   const { id, buckets, files } = newest.manifest;
   const bank = buckets.find(({ name }) => name === 'bank')?.id as number;
@@ -141,7 +142,7 @@ t.test('a changed file is found', async (t) => {
   t.match((await cluster.kvctl(['backup', 'restore', directory, 'bank', '--as', 'other'])).stderr, /CORRUPT/);
 });
 
-t.test('a damaged backup is named, is not built on, and gives way to no older one unasked', async (t) => {
+t.test('a damaged backup is named, is not used as a base, and is not silently replaced by an older one', async (t) => {
   const take = async () => JSON.parse(await kvctl(cluster, 'backup', 'create', directory, '-o', 'json'));
   const sound = await take();
   t.match(sound, { isFull: true, fullBecause: /bytes instead of/ });
@@ -161,7 +162,7 @@ t.test('a damaged backup is named, is not built on, and gives way to no older on
   t.equal(await kvctl(cluster, 'get', 'key-2'), 'live');
 });
 
-t.test('no kind of backup puts plain text beside an encrypted one unasked', async (t) => {
+t.test('no kind of backup puts plain text beside an encrypted one unless requested', async (t) => {
   const [secret, keyFile] = ['secret', 'backup.key'].map((name) => join(cluster.directory, name)) as [string, string];
   writeFileSync(keyFile, 'k'.repeat(32));
   await kvctl(cluster, 'backup', 'create', secret, '--key-file', keyFile);

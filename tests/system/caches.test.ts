@@ -1,6 +1,6 @@
 /**
- * Goal: a bucket with a bound evicts or refuses, through every door, also after a node died. Method: a cluster of real nodes; what
- * `kvctl bucket info` says is compared with what a scan finds.
+ * Goal: a bucket with a quota evicts or refuses, through every API, also after a node died. Method: a cluster of real
+ * nodes; the output of `kvctl bucket info` is compared with what a scan finds.
  */
 import t from 'tap';
 import { text } from '../../src/client/sdk/codecs.js';
@@ -20,14 +20,14 @@ const maxBytes = 256 * 1024;
 const page = 'x'.repeat(1000);
 const pages = administrators.bucket('pages', { codec: text });
 
-/** Once every leader has told, and no shard is beyond its share. */
+/** The bucket's usage once every leader has reported and no shard exceeds its share. */
 const usedAtRest = (bucket: string): Promise<UsedOfBucket> =>
   until(`bucket ${bucket} is within its bound`, async () => {
     const { used } = JSON.parse(await cluster.output('bucket', 'info', bucket, '-o', 'json')) as { used: UsedOfBucket };
     return used.part === 1 && used.fullest <= 1 && used;
   });
 
-/** Twice what the bucket holds. */
+/** Writes twice the bucket's quota. */
 async function overfill(name: string): Promise<void> {
   for (let round = 0; round < 5; round++) {
     await pages.putMany(Array.from({ length: 100 }, (_, at) => [`${name}/${round}/${at}`, page] as const));
@@ -40,7 +40,7 @@ async function scannedBytes(): Promise<number> {
   return bytes;
 }
 
-t.test('a full bucket evicts, and tells its watchers', async (t) => {
+t.test('a full bucket evicts, and notifies its watchers', async (t) => {
   await cluster.output('bucket', 'create', 'pages', '--max-bytes', '256KiB', '--evict');
   await pages.put('cold', page);
   const changes = pages.watch({ prefix: 'cold' });
@@ -57,7 +57,7 @@ t.test('a full bucket evicts, and tells its watchers', async (t) => {
   t.match(await cluster.output('bucket', 'info', 'pages'), /evict +s3fifo\n(.*\n)*used +.* keys/);
 });
 
-t.test('the bound holds after a node died and came back, and the replicas are equal', async (t) => {
+t.test('the quota holds after a node died and came back, and the replicas are equal', async (t) => {
   await cluster.signal('n1', 'SIGKILL');
   await overfill('second');
   cluster.startNode('n1');
@@ -72,7 +72,7 @@ t.test('the bound holds after a node died and came back, and the replicas are eq
   t.match(await cluster.kvctl(['shard', 'check']), { code: 0 });
 });
 
-t.test('without a policy every door refuses what adds, and takes deletes', async (t) => {
+t.test('without an eviction policy every API refuses writes that add data, and accepts deletes', async (t) => {
   await cluster.output('bucket', 'create', 'quota', '--max-bytes', '4500');
   const [direct, asked] = [administrators, applications].map((store) => store.bucket('quota', { codec: text }));
   await cluster.output('put', '-b', 'quota', '{a}1', page);

@@ -1,6 +1,7 @@
 /**
- * Goal: with real processes, an increment takes effect once whatever dies, a write under a request id once however often it
- * is asked for, and reads without a leader answer and say what they are worth. Method: SIGKILL to nodes under load.
+ * Goal: with real processes, an increment takes effect once whichever node dies, a write with a request id takes effect
+ * once however often it is retried, and reads without a leader respond and report their consistency level. Method:
+ * SIGKILL to nodes under load.
  */
 import t from 'tap';
 import { isRingraftError } from '../../src/base/index.js';
@@ -66,7 +67,7 @@ t.test('the total of increments is exact though their leader is killed again and
   t.ok(total >= acknowledged && total <= acknowledged + open, `${acknowledged} <= ${total} <= ${acknowledged + open}`);
 });
 
-t.test('a request id makes a write happen once, by whichever client and over the death of its leader', async (t) => {
+t.test('a request id makes a write happen once, across clients and across the death of its leader', async (t) => {
   const one = await cluster.client(20_000);
   const other = await cluster.client(20_000);
   t.teardown(() => Promise.all([one.close(), other.close()]));
@@ -79,30 +80,33 @@ t.test('a request id makes a write happen once, by whichever client and over the
   cluster.startNode(leaders[0] as string);
 });
 
-t.test('with one node of three alive, available reads answer and say so, others fail and say why', async (t) => {
-  const client = await cluster.client(5000);
-  t.teardown(() => client.close());
-  for (let at = 0; at < 20; at++) await client.put(bucket, `key-${at}`, `${at}`);
-  const quorum = await client.lookUp(bucket, 'key-3', { consistency: 'quorum' });
-  t.equal(quorum.consistency, 'quorum');
-  t.equal(quorum.item?.value.toString(), '3');
-  const appliedOf = async (id: string) => (await client.nodeStatus(id)).shards.find(({ shardId }) => shardId === 1);
-  await until('all replicas have applied the writes', async () => {
-    const replicas = await Promise.all(cluster.nodeIds.map(appliedOf));
-    return new Set(replicas.map((replica) => replica?.appliedIndex)).size === 1;
-  });
-  await cluster.signal('n2', 'SIGKILL');
-  await cluster.signal('n3', 'SIGKILL');
-  for (let at = 0; at < 20; at++) {
-    const found = await client.lookUp(bucket, `key-${at}`, { available: true });
-    t.equal(found.item?.value.toString(), `${at}`);
-    t.equal(found.consistency, 'one');
-    t.ok(found.maybeStale);
-  }
-  await Promise.all([
-    t.rejects(client.get(bucket, 'key-1'), { name: 'RingraftError' }),
-    t.rejects(client.get(bucket, 'key-1', { consistency: 'quorum' }), { code: 'NO_QUORUM' }),
-    t.rejects(client.get(bucket, 'key-1', { consistency: 'one', maxStalenessMs: 1 }), { code: 'TOO_STALE' }),
-    t.rejects(client.put(bucket, 'key-1', 'x'), { name: 'RingraftError' }),
-  ]);
-});
+t.test(
+  'with one node of three alive, available reads succeed and say so, and other reads fail with the reason',
+  async (t) => {
+    const client = await cluster.client(5000);
+    t.teardown(() => client.close());
+    for (let at = 0; at < 20; at++) await client.put(bucket, `key-${at}`, `${at}`);
+    const quorum = await client.lookUp(bucket, 'key-3', { consistency: 'quorum' });
+    t.equal(quorum.consistency, 'quorum');
+    t.equal(quorum.item?.value.toString(), '3');
+    const appliedOf = async (id: string) => (await client.nodeStatus(id)).shards.find(({ shardId }) => shardId === 1);
+    await until('all replicas have applied the writes', async () => {
+      const replicas = await Promise.all(cluster.nodeIds.map(appliedOf));
+      return new Set(replicas.map((replica) => replica?.appliedIndex)).size === 1;
+    });
+    await cluster.signal('n2', 'SIGKILL');
+    await cluster.signal('n3', 'SIGKILL');
+    for (let at = 0; at < 20; at++) {
+      const found = await client.lookUp(bucket, `key-${at}`, { available: true });
+      t.equal(found.item?.value.toString(), `${at}`);
+      t.equal(found.consistency, 'one');
+      t.ok(found.maybeStale);
+    }
+    await Promise.all([
+      t.rejects(client.get(bucket, 'key-1'), { name: 'RingraftError' }),
+      t.rejects(client.get(bucket, 'key-1', { consistency: 'quorum' }), { code: 'NO_QUORUM' }),
+      t.rejects(client.get(bucket, 'key-1', { consistency: 'one', maxStalenessMs: 1 }), { code: 'TOO_STALE' }),
+      t.rejects(client.put(bucket, 'key-1', 'x'), { name: 'RingraftError' }),
+    ]);
+  },
+);

@@ -1,6 +1,6 @@
 /**
- * Goal: a bucket with a history keeps versions of its values: through the NATS API, the client and kvctl, over restarts, and on a replica
- * that was filled by a snapshot.
+ * Goal: a bucket with a history keeps versions of its values: through the NATS API, the client and kvctl, across
+ * restarts, and on a replica that was filled by a snapshot.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
@@ -18,7 +18,7 @@ const client = await cluster.client();
 
 const kvctl = (...args: string[]): Promise<string> => cluster.output(...args);
 
-t.test('buckets have a history, or none', async (t) => {
+t.test('history is a setting of each bucket', async (t) => {
   await kvctl('bucket', 'create', 'notes', '--history', '3');
   await kvctl('bucket', 'create', 'calm', '--mode', 'available');
   t.match(JSON.parse(await kvctl('bucket', 'info', 'notes', '-o', 'json')), { bucket: { history: 3 } });
@@ -35,7 +35,7 @@ for (const [at, [title, check]] of Object.entries(versionChecks).entries()) {
   t.test(title, (t) => t.resolves(check(client, 'notes', `check/${at}/`)));
 }
 
-t.test('a program reads versions as values of its own', async (t) => {
+t.test('a program reads versions as typed values', async (t) => {
   const store = await connect({ config: cluster.configPath, servers: [cluster.nats.url], timeout: '60s' });
   const notes = store.bucket('notes', { codec: json<{ readonly text: string }>() });
   const { revision } = await notes.put('program', { text: 'one' });
@@ -68,7 +68,7 @@ t.test('kvctl shows versions, reads one, and purges', async (t) => {
   t.match(await cluster.kvctl(['-b', 'notes', 'history', 'colour']), { code: 3, stderr: /no such key/ });
 });
 
-t.test('the NATS API has it in all its forms', async (t) => {
+t.test('the NATS API serves history in all its forms', async (t) => {
   const bus = await connectNats({ servers: [cluster.nats.url], name: 'asker' }, ['client']);
   const ask = async (subject: string, body = '', headers: Record<string, string> = {}) => {
     const inbox = bus.newInbox();
@@ -98,7 +98,7 @@ t.test('the NATS API has it in all its forms', async (t) => {
   await bus.close();
 });
 
-t.test('an end by time is a version, also where the next write comes first', async (t) => {
+t.test('an expiry is a version, also when the next write comes first', async (t) => {
   await client.put('notes', 'short', 'a', { ttlMs: 50 });
   await sleep(100);
   await client.put('notes', 'short', 'b', { ttlMs: 50 });
@@ -107,7 +107,7 @@ t.test('an end by time is a version, also where the next write comes first', asy
   t.equal(await client.count('notes', { prefix: Buffer.from('short') }), 0);
 });
 
-t.test('in a bucket with a time to live nothing is left of a key in the end', async (t) => {
+t.test('in a bucket with a TTL a key and its history eventually disappear', async (t) => {
   await kvctl('bucket', 'create', 'brief', '--history', '5', '--ttl', '2s');
   await client.put('brief', 'ended', 'a');
   await client.put('brief', 'deleted', 'b');

@@ -1,6 +1,6 @@
 /**
- * Goal: indexes find what is there, through kvctl, the NATS API and the client, over deaths of nodes, and say so while they cannot. Method: a
- * cluster of real nodes; answers are compared with what a scan shows.
+ * Goal: secondary indexes return correct results through kvctl, the NATS API and the client, across node failures, and
+ * say so while they cannot. Method: a cluster of real nodes; results are compared with a scan.
  */
 import t from 'tap';
 import { connectRequests } from '../../src/client/api/index.js';
@@ -30,7 +30,7 @@ async function keysOf(items: AsyncIterable<{ readonly key: string }>): Promise<s
   return keys;
 }
 
-/** What a scan has, sorted as the index should have it. */
+/** The matching keys of a scan, in the order that the index should have. */
 async function expected(isMet: (user: User) => boolean): Promise<string[]> {
   const found: { readonly key: string; readonly age: number }[] = [];
   for await (const { key, value } of users.scan()) if (isMet(value)) found.push({ key, age: value.age });
@@ -38,7 +38,7 @@ async function expected(isMet: (user: User) => boolean): Promise<string[]> {
   return found.map(({ key }) => key);
 }
 
-t.test('an index is made over what is there', async (t) => {
+t.test('an index is built over existing data', async (t) => {
   await kvctl('bucket', 'create', 'users');
   const pairs = Array.from({ length: count }, (_, at): [string, User] => [
     `${at % 2 === 0 ? 'eu' : 'us'}.${at}`,
@@ -83,7 +83,7 @@ t.test('the client finds, counts and ranks, in both directions and in pages', as
   await t.rejects(keysOf(users.find({ size: 5 })), { code: 'NOT_FOUND', message: /it has age, name, region, tag/ });
 });
 
-t.test('what is written is found at once, and what is gone is not', async (t) => {
+t.test('a written key is found at once, and a deleted one is not', async (t) => {
   for (let at = 0; at < 30; at++) {
     await users.put('eu.moving', { name: 'moving', age: 1000 + at });
     t.same(await keysOf(users.find({ age: { gte: 1000 } })), ['eu.moving']);
@@ -96,7 +96,7 @@ t.test('what is written is found at once, and what is gone is not', async (t) =>
   t.equal(await users.findCount({ age: 2000 }), 0);
 });
 
-t.test('kvctl finds', async (t) => {
+t.test('kvctl queries an index', async (t) => {
   const find = (...args: string[]) => kvctl('find', '-b', 'users', ...args);
   t.match(await find('name=n7'), /^KEY +REVISION +VALUE\nus\.7 /);
   t.match(JSON.parse(await find('name=n7', '-o', 'json')), [{ key: 'us.7', value: /"age":7/ }]);
@@ -114,7 +114,7 @@ t.test('kvctl finds', async (t) => {
   t.match(await cluster.kvctl(['find', '-b', 'users', 'name=1']), { code: 0, stderr: /nothing found; the text 1 is/ });
 });
 
-t.test('the NATS API finds in all its forms', async (t) => {
+t.test('the NATS API queries an index in all its forms', async (t) => {
   const bus = await connectNats({ servers: [cluster.nats.url], name: 'asker' }, ['client']);
   const ask = async (subject: string, body: unknown, headers: Record<string, string> = {}) => {
     const inbox = bus.newInbox();
@@ -183,7 +183,7 @@ t.test('both clients find, count and rank alike, with every option', async (t) =
   await t.rejects(application.count('users', { withOver: true }), { message: /withOver/ });
 });
 
-t.test('while nodes die and come back the answers are whole', async (t) => {
+t.test('results stay complete while nodes die and come back', async (t) => {
   for (const node of cluster.nodeIds) {
     await cluster.signal(node, 'SIGKILL');
     await users.put(`eu.${node}`, { name: node, age: 44 });
@@ -196,7 +196,7 @@ t.test('while nodes die and come back the answers are whole', async (t) => {
   }
 });
 
-t.test('leaderless buckets have none, and a dropped index is gone', async (t) => {
+t.test('leaderless buckets have no indexes, and a dropped index is gone', async (t) => {
   await kvctl('bucket', 'create', 'carts', '--mode', 'leaderless');
   t.match(await cluster.kvctl(['bucket', 'index', 'carts', 'a', '$.a']), { code: 2, stderr: /carts is leaderless/ });
   t.match(await cluster.kvctl(['find', '-b', 'carts', 'a=1']), { code: 2, stderr: /leaderless/ });

@@ -1,6 +1,7 @@
 /**
- * Goal: code written for JetStream's key-value buckets reads and writes buckets of Ringraft, with the option `domain` alone.
- * Method: the clients of the `nats` package, unchanged, against a real cluster; what they say is held against what they say of JetStream.
+ * Goal: code written for JetStream's key-value buckets reads and writes Ringraft buckets, with only the option `domain`
+ * added. Method: the unmodified clients of the `nats` package against a real cluster; their results are compared with
+ * those from JetStream.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -25,7 +26,7 @@ const buckets = [
   { name: 'carts', id: 3, mode: 'leaderless' },
 ];
 const streams = mkdtempSync(join(tmpdir(), 'ringraft-streams-'));
-/** JetStream is there as well, in a domain of its own. Clients that leave the domain out of writes need the mapping. */
+/** JetStream runs as well, in a domain of its own. Clients that omit the domain from writes need the mapping. */
 const natsConfig = (name: string): string => `
 jetstream { store_dir: "${join(streams, name)}", domain: hub }
 mappings { "$KV.orders.>": "$JS.ringraft.API.$KV.orders.>" }
@@ -95,7 +96,7 @@ for (const [how, allow_direct] of [
   });
 }
 
-t.test('what is written there is read under the public subjects, and the other way round', async (t) => {
+t.test('a write through the domain is read on the public subjects, and the other way round', async (t) => {
   const kv = await js.views.kv('orders', { bindOnly: true });
   const revision = await kv.put('a.b', 'from JetStream');
   const answer = await nats.request('kv.get.orders.a.b');
@@ -105,7 +106,7 @@ t.test('what is written there is read under the public subjects, and the other w
   t.equal((await kv.get('a.b'))?.string(), 'from Ringraft');
 });
 
-t.test('keys, watch and history say what serves them instead', async (t) => {
+t.test('keys, watch and history name their replacement', async (t) => {
   const kv = await js.views.kv('orders');
   for (const ask of [() => kv.keys(), () => kv.watch(), () => kv.history({ key: 'a' })]) {
     const { message, api_error } = await failureOf(ask());
@@ -114,7 +115,7 @@ t.test('keys, watch and history say what serves them instead', async (t) => {
   }
 });
 
-t.test('buckets are made by administrators: what is there is opened, all else is refused', async (t) => {
+t.test('only administrators create buckets: an existing one is opened, and any other is refused', async (t) => {
   const missing = await failureOf(js.views.kv('nowhere'));
   t.match(missing.message, /there is no bucket nowhere; .*kvctl bucket create nowhere/);
   const bound = await js.views.kv('nowhere', { bindOnly: true, allow_direct: true });
@@ -136,7 +137,7 @@ t.test('buckets are made by administrators: what is there is opened, all else is
   t.equal((await nats.request('kv.exists.carts.a')).string(), 'false', 'and nothing was written');
 });
 
-t.test('a version is found where the request names its key, as in .NET', async (t) => {
+t.test('a version is found if the request names its key, as in .NET', async (t) => {
   const kv = await js.views.kv('orders');
   const first = await kv.put('versions', 'one');
   await kv.put('versions', 'two');
@@ -150,7 +151,7 @@ t.test('a version is found where the request names its key, as in .NET', async (
   t.match(await get(first), { error: { err_code: 10037 } }, 'a purge removes all versions');
 });
 
-t.test('settings of a bucket are told, and the buckets there are', async (t) => {
+t.test('bucket settings and the list of buckets are reported', async (t) => {
   const kv = await js.views.kv('short');
   t.match(await kv.status(), { bucket: 'short', ttl: 60_000, maxValueSize: 100, history: 1, replicas: 3 });
   const manager = await js.jetstreamManager();
@@ -161,7 +162,7 @@ t.test('settings of a bucket are told, and the buckets there are', async (t) => 
   t.match(await manager.getAccountInfo(), { streams: 2, domain: 'ringraft' });
 });
 
-t.test('what the store refuses is told in its words, and nothing is written', async (t) => {
+t.test('a refusal by the store carries its message, and nothing is written', async (t) => {
   const kv = await js.views.kv('short');
   const { message, api_error } = await failureOf(kv.put('long', 'x'.repeat(101)));
   t.match(message, /TOO_LARGE: .*100/);
@@ -199,7 +200,7 @@ t.test('what the store refuses is told in its words, and nothing is written', as
   t.match(wrong.json(), { error: { err_code: 10025 } });
 });
 
-t.test('JetStream beside it serves its own buckets, and no other', async (t) => {
+t.test('JetStream on the same server serves only its own buckets', async (t) => {
   const own = await nats.jetstream().views.kv('own');
   await own.put('a', 'in JetStream');
   t.equal((await own.get('a'))?.string(), 'in JetStream');
@@ -209,13 +210,13 @@ t.test('JetStream beside it serves its own buckets, and no other', async (t) => 
   t.equal(await own.get('both'), null);
 });
 
-t.test('clients that leave the domain out of writes need a mapping of nats-server', async (t) => {
+t.test('clients that omit the domain from writes need a mapping in nats-server', async (t) => {
   const answer = await nats.request('$KV.orders.mapped', 'as Python writes it');
   t.match(answer.json(), { stream: 'KV_orders', domain: 'ringraft' });
   t.equal((await nats.request('kv.get.orders.mapped')).string(), 'as Python writes it');
 });
 
-t.test('a domain that nats-server has itself is warned of', async (t) => {
+t.test('a domain that nats-server itself has causes a warning', async (t) => {
   const taken = await TestCluster.start({
     nodes: 1,
     natsConfig: natsConfig('taken'),

@@ -1,6 +1,7 @@
 /**
- * Goal: a program that was written for `@nats-io/kv` does the same with `ringraft/kv`. Method: one list of checks, with that package over
- * JetStream, and with ours over a real cluster and connections of both lines of the NATS client.
+ * Goal: a program written for `@nats-io/kv` behaves the same with `ringraft/kv`. Method: one list of checks, run with
+ * that package over JetStream, and with `ringraft/kv` over a real cluster and connections from both release lines of
+ * the NATS client.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -32,7 +33,7 @@ t.teardown(async () => {
   await current.close();
 });
 
-/** What programs have in their hands keeps its type. */
+/** The objects that programs use keep their types. */
 type SameAsNats = Pick<
   NatsKv,
   'get' | 'put' | 'create' | 'update' | 'delete' | 'purge' | 'keys' | 'watch' | 'history' | 'destroy'
@@ -53,7 +54,7 @@ for (const [who, make] of Object.entries(makers)) {
 
 const kvm = new Kvm(current);
 
-t.test('a bucket is made with what was asked for, opened where it is there, listed and removed', async (t) => {
+t.test('a bucket is created with the requested settings, opened if it exists, listed and removed', async (t) => {
   const kv = await kvm.create('made', { history: 2, ttl: 60_000, maxValueSize: 1000, replicas: 3, timeout: 60_000 });
   await kv.put('a', 'b');
   t.match(await kv.status(), { bucket: 'made', values: 1, history: 2, ttl: 60_000, maxValueSize: 1000, replicas: 3 });
@@ -68,14 +69,14 @@ t.test('a bucket is made with what was asked for, opened where it is there, list
   await t.rejects((await kvm.open('five')).get('a'), { code: 10059 });
 });
 
-t.test('more buckets are listed than the nodes admit counts at once', async (t) => {
+t.test('a listing can have more buckets than the nodes admit concurrent counts', async (t) => {
   const many = await Promise.all(Array.from({ length: 16 }, (_, at) => kvm.create(`many-${at}`)));
   const listed = await kvm.list().next();
   t.equal(listed.filter(({ bucket }) => bucket.startsWith('many-')).length, many.length);
   await Promise.all(many.map((kv) => kv.destroy()));
 });
 
-t.test('what cannot be is refused in a sentence, and nothing is written', async (t) => {
+t.test('an unsupported request is refused with an explanation, and nothing is written', async (t) => {
   const nowhere = await kvm.open('nowhere');
   await t.rejects(nowhere.put('a', 'b'), { code: 10059, message: 'stream not found' });
   await t.rejects(kvm.open('no.name'), { message: 'invalid bucket name: no.name' });
@@ -87,14 +88,14 @@ t.test('what cannot be is refused in a sentence, and nothing is written', async 
   t.equal(await small.get('a'), null);
 });
 
-t.test('a value has the time to live that it is created with', async (t) => {
+t.test('a value has the TTL that it is created with', async (t) => {
   const kv = await kvm.open('default');
   await kv.create('short', 'x', '1m30s');
   const left = Number((await old.request('kv.ttl.default.short', '', { timeout: 60_000 })).string());
   t.ok(left > 60_000 && left <= 90_000, `${left} ms are left`);
 });
 
-t.test('several filters are one question', async (t) => {
+t.test('several filters are one request', async (t) => {
   const kv: SameAsNats = await kvm.create('filters');
   for (const key of ['a', 'a.b', 'a.x.c', 'b.b']) await kv.put(key, key);
   t.same(await collect(kv.keys(['a.x.*', 'b.b'])), ['a.x.c', 'b.b']);
@@ -104,7 +105,7 @@ t.test('several filters are one question', async (t) => {
   await t.rejects(kv.keys('a.>.b'), { message: 'invalid key: a.>.b' });
 });
 
-t.test('a watch goes on where it was when servers and nodes come back', async (t) => {
+t.test('a watch resumes when servers and nodes come back', async (t) => {
   const kv = await kvm.open('default');
   let isInitialized = false;
   const watch = await kv.watch({ key: 'c.>', initializedFn: () => (isInitialized = true) });
@@ -123,7 +124,7 @@ t.test('a watch goes on where it was when servers and nodes come back', async (t
   await t.rejects((await kvm.open('nowhere')).watch(), { code: 10059 });
 });
 
-t.test('a watch without values, of one key, of a value that no answer holds', async (t) => {
+t.test('a watch works without values, on one key, and on a value that is too long for a response', async (t) => {
   const kv = await kvm.open('default');
   await kv.put('large', 'x'.repeat(500_000));
   await kv.put('large.not', 'x');
@@ -139,7 +140,7 @@ t.test('a watch without values, of one key, of a value that no answer holds', as
   await kv.delete('large');
 });
 
-t.test('codecs make keys of any characters', async (t) => {
+t.test('codecs allow keys with any characters', async (t) => {
   const kv = await kvm.open('default', { codec: { ...NoopKvCodecs(), key: Base64KeyCodec() } });
   await kv.put('two words.x', 'y');
   t.match(await kv.get('two words.x'), { key: 'two words.x', rawKey: 'dHdvIHdvcmRz.eA==' });
@@ -147,7 +148,7 @@ t.test('codecs make keys of any characters', async (t) => {
   await kv.delete('two words.x');
 });
 
-t.test('many keys come page by page, and whoever has enough stops', async (t) => {
+t.test('many keys arrive page by page, and the caller can stop early', async (t) => {
   const kv = await kvm.create('many');
   const count = 2100;
   const ops = Array.from({ length: 1000 }, (_, at) => ({ op: 'put', value: 'x', key: `k.${at}` }));

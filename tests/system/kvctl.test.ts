@@ -1,6 +1,6 @@
 /**
- * Goal: kvctl against a real cluster: what it prints, what it exits with, bytes that survive.
- * Method: one cluster for all tests, whose nodes the last tests kill.
+ * Goal: kvctl's output and exit codes are right against a real cluster, and bytes round-trip. Method: one cluster for
+ * all tests, whose nodes the last tests kill.
  */
 import { execFile, spawn } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -20,7 +20,7 @@ t.setTimeout(hangGuardMs);
 const cluster = await TestCluster.start({ shards: 4 });
 t.teardown(() => cluster.stop());
 
-t.test('several keys in one command, and all below a prefix', async (t) => {
+t.test('one command handles several keys, or all keys with a prefix', async (t) => {
   const kvctl = async (...args: string[]) => {
     const { code, stdout, stderr } = await cluster.kvctl(args);
     return [code, stdout.toString(), stderr] as const;
@@ -79,7 +79,7 @@ t.test('every exit code means what is documented', async (t) => {
   t.equal((await kvctl(['--server', nobody, '--cluster', 'test', '-t', '300ms', 'get', 'k'])).code, 1);
 });
 
-t.test('NATS that refuses the user is exit code 7', async (t) => {
+t.test('a user that NATS refuses gets exit code 7', async (t) => {
   const nats = await startNatsServer('authorization { user: admin, password: secret }');
   t.teardown(() => nats.stop());
   const { code, stderr } = await kvctl(['--server', nats.url, '--cluster', 'test', 'get', 'k']);
@@ -87,7 +87,7 @@ t.test('NATS that refuses the user is exit code 7', async (t) => {
   t.match(stderr, 'DENIED');
 });
 
-t.test('a configuration that merely lies in the directory sends nobody anywhere', async (t) => {
+t.test('a configuration that is merely in the working directory selects no server', async (t) => {
   let connections = 0;
   const listener = createServer((socket) => {
     connections++;
@@ -126,7 +126,7 @@ t.test('bash completes commands, and names that the cluster knows', async (t) =>
   const env = {
     ...process.env,
     ...{ NODE: process.execPath, KVCTL_PROGRAM: kvctlPath, KVCTL_SERVER: cluster.nats.url },
-    // The shell of the log-in is another one.
+    // The login shell is a different one.
     ...{ KVCTL_CONFIG: cluster.configPath, SHELL: '/bin/zsh' },
   };
   const replies = (await promisify(execFile)('bash', ['--norc', '-c', script, 'bash', ...lines], { env })).stdout;
@@ -194,7 +194,7 @@ t.test('bench reports what it measured, and what changed since', async (t) => {
   t.match(setting, { loop: 'open', operation: 'put', rate: 50 });
   t.equal(rate.neverSent, 0);
   t.equal(intervals.length, 1);
-  // 60 are due, in the warm-up and after it; nothing was due before.
+  // 60 operations are due in the warm-up and after it together, and none before.
   t.ok(ok > 0 && ok + failed + unknown <= 60, `${ok}, ${failed}, ${unknown}`);
   t.equal(change.figures.perSecond.earlier, result.perSecond);
 
@@ -255,73 +255,70 @@ t.test('a scan ends quietly when its reader has seen enough, in every form', asy
   }
 });
 
-t.test(
-  'shard ls, info, transfer-leader and node ls tell what is so, with a node down and without a quorum',
-  async (t) => {
-    const jsonOf = async (...args: string[]) =>
-      JSON.parse((await cluster.kvctl([...args, '-o', 'json'])).stdout.toString());
-    t.equal((await cluster.kvctl(['put', 'k', 'v'])).code, 0);
-    type Row = { readonly leader: string | null; readonly replicas: readonly unknown[] };
-    const list = async (): Promise<Row[]> => (await jsonOf('shard', 'ls')).shards;
-    // Just started, leaders are still moving home.
-    const shards = await until('every shard has a leader', async () => {
-      const rows = await list();
-      return rows.every(({ leader }) => leader !== null) && rows;
-    });
-    t.equal(shards.length, 4);
-    t.ok(shards.every(({ leader, replicas }) => leader !== null && replicas.length === 3));
-    t.match(
-      (await cluster.kvctl(['shard', 'ls', '--node', 'n2'])).stdout.toString(),
-      /^SHARD .*\n +0 {2}system .*\n +1 {2}00000000-3fffffff/,
-    );
-    t.equal((await cluster.kvctl(['shard', 'ls', '--node', 'n9'])).code, 2);
+t.test('shard ls, info, transfer-leader and node ls are accurate, with a node down and without a quorum', async (t) => {
+  const jsonOf = async (...args: string[]) =>
+    JSON.parse((await cluster.kvctl([...args, '-o', 'json'])).stdout.toString());
+  t.equal((await cluster.kvctl(['put', 'k', 'v'])).code, 0);
+  type Row = { readonly leader: string | null; readonly replicas: readonly unknown[] };
+  const list = async (): Promise<Row[]> => (await jsonOf('shard', 'ls')).shards;
+  // Right after the start, leadership is still moving to the preferred nodes.
+  const shards = await until('every shard has a leader', async () => {
+    const rows = await list();
+    return rows.every(({ leader }) => leader !== null) && rows;
+  });
+  t.equal(shards.length, 4);
+  t.ok(shards.every(({ leader, replicas }) => leader !== null && replicas.length === 3));
+  t.match(
+    (await cluster.kvctl(['shard', 'ls', '--node', 'n2'])).stdout.toString(),
+    /^SHARD .*\n +0 {2}system .*\n +1 {2}00000000-3fffffff/,
+  );
+  t.equal((await cluster.kvctl(['shard', 'ls', '--node', 'n9'])).code, 2);
 
-    const { preferred } = await jsonOf('shard', 'info', '3');
-    const other = cluster.nodeIds.find((id) => id !== preferred) as string;
-    const moved = await jsonOf('shard', 'transfer-leader', '3', '--to', other, '-t', '10s');
-    t.match(moved, { shard: 3, leader: other });
-    t.ok(moved.tookMs >= 0);
-    const { leader: manager } = await jsonOf('shard', 'info', '0');
-    const next = cluster.nodeIds.find((id) => id !== manager) as string;
-    t.match(await jsonOf('shard', 'transfer-leader', '0', '--to', next, '-t', '10s'), { leader: next, from: manager });
-    const { nodes } = await jsonOf('shard', 'info', '3');
-    t.strictSame(
-      nodes.map(({ state, replica }: { state: string; replica: { detail: { voters: number[] } } }) => [
-        state,
-        replica.detail.voters.length,
-      ]),
-      cluster.nodeIds.map(() => ['up', 3]),
-    );
-    for (const command of ['info', 'transfer-leader']) {
-      const args = command === 'info' ? ['99'] : ['99', '--to', 'n1'];
-      const { code, stderr } = await cluster.kvctl(['shard', command, ...args]);
-      t.equal(code, 1);
-      t.match(stderr, 'WRONG_SHARD');
-    }
-    t.equal((await cluster.kvctl(['shard', 'transfer-leader', '3'])).code, 2);
+  const { preferred } = await jsonOf('shard', 'info', '3');
+  const other = cluster.nodeIds.find((id) => id !== preferred) as string;
+  const moved = await jsonOf('shard', 'transfer-leader', '3', '--to', other, '-t', '10s');
+  t.match(moved, { shard: 3, leader: other });
+  t.ok(moved.tookMs >= 0);
+  const { leader: manager } = await jsonOf('shard', 'info', '0');
+  const next = cluster.nodeIds.find((id) => id !== manager) as string;
+  t.match(await jsonOf('shard', 'transfer-leader', '0', '--to', next, '-t', '10s'), { leader: next, from: manager });
+  const { nodes } = await jsonOf('shard', 'info', '3');
+  t.strictSame(
+    nodes.map(({ state, replica }: { state: string; replica: { detail: { voters: number[] } } }) => [
+      state,
+      replica.detail.voters.length,
+    ]),
+    cluster.nodeIds.map(() => ['up', 3]),
+  );
+  for (const command of ['info', 'transfer-leader']) {
+    const args = command === 'info' ? ['99'] : ['99', '--to', 'n1'];
+    const { code, stderr } = await cluster.kvctl(['shard', command, ...args]);
+    t.equal(code, 1);
+    t.match(stderr, 'WRONG_SHARD');
+  }
+  t.equal((await cluster.kvctl(['shard', 'transfer-leader', '3'])).code, 2);
 
-    const all = await jsonOf('node', 'ls');
-    t.match(all, { nodes: cluster.nodeIds.map((id) => ({ id, state: 'up', replicas: 5 })) });
-    t.ok(all.nodes.every(({ heardBy }: { heardBy: unknown[] }) => heardBy.length === 2));
-    await cluster.signal('n3', 'SIGKILL');
-    t.match(await jsonOf('node', 'ls'), { nodes: [{ state: 'up' }, { state: 'up' }, { id: 'n3', state: 'down' }] });
-    t.match((await cluster.kvctl(['shard', 'info', '3'])).stdout.toString(), 'warning: n3 is down');
-    const gone = await cluster.kvctl(['shard', 'transfer-leader', '3', '--to', 'n3']);
-    t.equal(gone.code, 1, 'who is not there cannot lead');
-    t.match(gone.stderr, 'UNREACHABLE');
+  const all = await jsonOf('node', 'ls');
+  t.match(all, { nodes: cluster.nodeIds.map((id) => ({ id, state: 'up', replicas: 5 })) });
+  t.ok(all.nodes.every(({ heardBy }: { heardBy: unknown[] }) => heardBy.length === 2));
+  await cluster.signal('n3', 'SIGKILL');
+  t.match(await jsonOf('node', 'ls'), { nodes: [{ state: 'up' }, { state: 'up' }, { id: 'n3', state: 'down' }] });
+  t.match((await cluster.kvctl(['shard', 'info', '3'])).stdout.toString(), 'warning: n3 is down');
+  const gone = await cluster.kvctl(['shard', 'transfer-leader', '3', '--to', 'n3']);
+  t.equal(gone.code, 1, 'who is not there cannot lead');
+  t.match(gone.stderr, 'UNREACHABLE');
 
-    await cluster.signal('n2', 'SIGKILL');
-    // A leader that is left alone goes with its next check of the quorum.
-    const left = await until('the leader has stepped down', async () => {
-      const info = await cluster.kvctl(['shard', 'info', '3']);
-      return info.code !== 0 && info;
-    });
-    t.equal(left.code, 5, 'nobody leads');
-    t.match(left.stdout.toString(), 'warning: no majority: 1 of 3 voters there');
-    const alone = await cluster.kvctl(['shard', 'transfer-leader', '3', '--to', 'n1', '-t', '3s']);
-    t.equal(alone.code, 5, alone.stderr);
-  },
-);
+  await cluster.signal('n2', 'SIGKILL');
+  // A leader without followers steps down at its next quorum check.
+  const left = await until('the leader has stepped down', async () => {
+    const info = await cluster.kvctl(['shard', 'info', '3']);
+    return info.code !== 0 && info;
+  });
+  t.equal(left.code, 5, 'nobody leads');
+  t.match(left.stdout.toString(), 'warning: no majority: 1 of 3 voters there');
+  const alone = await cluster.kvctl(['shard', 'transfer-leader', '3', '--to', 'n1', '-t', '3s']);
+  t.equal(alone.code, 5, alone.stderr);
+});
 
 t.test('without a quorum the exit code says whether the operation may have happened', async (t) => {
   const [read, write] = await Promise.all([

@@ -1,6 +1,6 @@
 /**
- * Goal: leaderless buckets are created, changed, written to files and read back, and removed as all others are.
- * Method: kvctl and the store's administration on a real cluster; what one bucket exports another of its kind imports, twice.
+ * Goal: leaderless buckets are created, changed, exported, imported and removed like all other buckets. Method: kvctl
+ * and the store's admin API on a real cluster; one bucket's export is imported twice into another of its kind.
  */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -33,7 +33,7 @@ const contents = {
   map: ['{"color":"red","seen":true,"tags":["a","b"],"visits":5}', '{"color":"blue"}'],
 } as const;
 
-t.test('the administration of a store makes and changes them', async (t) => {
+t.test('the admin API of a store creates and changes leaderless buckets', async (t) => {
   const made = await store.admin.createBucket('carts', { mode: 'leaderless', merge: 'set', writeQuorum: 1 });
   const asMade = { mode: 'leaderless', merge: 'set', writeQuorum: 1, readQuorum: 2, strict: false };
   t.match(made, asMade);
@@ -50,7 +50,7 @@ t.test('the administration of a store makes and changes them', async (t) => {
   t.notOk((await store.admin.buckets()).some(({ name }) => name === 'carts'));
 });
 
-t.test('a bucket that nobody wrote to is empty, strict or not', async (t) => {
+t.test('a bucket that was never written is empty, strict or not', async (t) => {
   const client = await cluster.client();
   for (const strict of [false, true]) {
     const name = strict ? 'strict' : 'lax';
@@ -75,7 +75,7 @@ for (const [kind, values] of Object.entries(contents)) {
           .split('\n')
           .slice(0, -1)
           .map((line) => (JSON.parse(line) as { readonly value: string }).value);
-      // An export shows one copy, which may get a write a moment after its answer.
+      // An export shows one replica, which may receive a write a moment after it was acknowledged.
       let found: readonly string[] = [];
       const isImported = async (): Promise<boolean> => {
         found = await exported();
@@ -86,7 +86,7 @@ for (const [kind, values] of Object.entries(contents)) {
   });
 }
 
-t.test('what is no value of the kind is refused with its line, or put aside', async (t) => {
+t.test('a value of the wrong kind is refused with its line, or put aside', async (t) => {
   const path = join(cluster.directory, 'wrong.ndjson');
   writeFileSync(path, '{"key":"k0","value":"1"}\n{"key":"b","value":"much"}\n{"key":"k1","value":"3"}\n');
   const { code, stderr } = await cluster.kvctl(['import', '-b', 'counter', path]);
@@ -134,7 +134,7 @@ t.test('members and fields keep their TTLs through an export and through a backu
     typeof value === 'number' ? Math.round((value - startMs) / hour) : value;
   const check = async (bucket: string, records: readonly object[]): Promise<void> => {
     let found: readonly { readonly value: string }[] = [];
-    // An export shows one copy, which may get a write a moment after its answer.
+    // An export shows one replica, which may receive a write a moment after it was acknowledged.
     const hasValues = async (): Promise<boolean> => {
       const lines = (await kvctl('export', '-b', bucket, '-')).split('\n').slice(0, -1);
       found = lines.map((line) => JSON.parse(line, inHours));

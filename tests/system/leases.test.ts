@@ -1,4 +1,7 @@
-/** Goal: a lease holds what hangs on it, over the death of the node that leads, and lets go soon after its holder; through the NATS API. */
+/**
+ * Goal: a lease keeps its keys across the death of the leader, and expires soon after its holder stops renewing it.
+ * Method: the NATS API on a real cluster.
+ */
 import t from 'tap';
 import { connectNats } from '../../src/protocol/transport/index.js';
 import { TestCluster } from '../support/cluster.js';
@@ -24,7 +27,7 @@ async function ask(subject: string, body = '', headers: Record<string, string> =
 const json = async (operation: string, fields: object) =>
   JSON.parse((await ask(`kv.${operation}.default`, JSON.stringify(fields))).payload.toString());
 
-t.test('in JSON', async (t) => {
+t.test('leases work in JSON', async (t) => {
   const key = '{mail}/worker';
   const { revision } = await json('grant', { key, ttlMs: 600_000 });
   t.match(await json('grant', { key, ttlMs: 600_000 }), {
@@ -57,7 +60,7 @@ t.test('in JSON', async (t) => {
   );
 });
 
-t.test('with the key in the subject', async (t) => {
+t.test('leases work with the key in the subject', async (t) => {
   const grant = await ask('kv.grant.default.{fax}.worker', '', { 'Kv-Ttl': '600000' });
   const revision = grant.headers?.['Kv-Revision'] as string;
   const put = await ask('kv.put.default.{fax}.address', '10.0.0.8', {
@@ -73,7 +76,7 @@ t.test('with the key in the subject', async (t) => {
   t.equal((await ask('kv.renew.default.{fax}.worker')).headers?.['Nats-Service-Error-Code'], '410');
 });
 
-t.test('leaderless buckets have none', async (t) => {
+t.test('leaderless buckets have no leases', async (t) => {
   t.equal((await cluster.kvctl(['bucket', 'create', 'loose', '--mode', 'leaderless'])).code, 0);
   const grant = client.grant('loose', '{a}/b', 5000);
   await t.rejects(grant, { code: 'BAD_REQUEST', message: /grant is not for bucket loose, .*leases need a leader/ });
@@ -81,7 +84,7 @@ t.test('leaderless buckets have none', async (t) => {
   await t.rejects(put, { code: 'BAD_REQUEST', message: /lease is not for a leaderless bucket/ });
 });
 
-t.test('the node that leads dies: what is renewed stays, and what nobody renews goes', async (t) => {
+t.test('after the leader dies a renewed lease stays, and an abandoned one expires', async (t) => {
   const [kept, left] = ['{jobs}/kept', '{jobs}/left'] as const;
   const ttlMs = 6000;
   const { leaders } = await cluster.untilLed();
@@ -92,7 +95,7 @@ t.test('the node that leads dies: what is renewed stays, and what nobody renews 
   }
   await client.renew('default', kept);
   await cluster.signal(leaders[0] as string, 'SIGKILL');
-  // How soon it goes is checked on the virtual clock, in tests/simulation/leases.test.ts.
+  // How soon it expires is checked on the virtual clock, in tests/simulation/leases.test.ts.
   await until('the lease that nobody renews is over', async () => {
     await client.renew('default', kept);
     return (await client.get('default', `${left}/key`)) === undefined;

@@ -1,6 +1,6 @@
 /**
- * Goal: one holds a lock at a time, in the order in which they came, and a later holder has a greater number: through the TypeScript client of
- * administrators and of applications, and kvctl, while the node that leads dies.
+ * Goal: a lock has one holder at a time, in FIFO order, and a later holder has a greater fencing token. Method: the
+ * TypeScript clients of administrators and of applications, and kvctl, while the leader dies.
  */
 import { spawn } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -28,7 +28,7 @@ async function leasesOf(lock: string): Promise<readonly { readonly key: string; 
   return leases.filter(({ key }: { key: string }) => key.includes(lock));
 }
 
-t.test('many want a lock: each gets it in turn, also while the node that leads dies', async (t) => {
+t.test('contenders get a lock in turn, also while the leader dies', async (t) => {
   let holders = 0;
   const numbers: number[] = [];
   const order: number[] = [];
@@ -58,7 +58,7 @@ t.test('many want a lock: each gets it in turn, also while the node that leads d
   cluster.startNode('n1');
 });
 
-t.test('who does not let go in time is told, and so is who waits in vain', async (t) => {
+t.test('a holder that loses its lock is notified, and so is a waiter that gives up', async (t) => {
   const held = await bucketAt(0).lock('report');
   await t.rejects(bucketAt(1).lock('report', { wait: 300 }), { code: 'TIMEOUT', happened: 'no' });
   const control = new AbortController();
@@ -67,8 +67,7 @@ t.test('who does not let go in time is told, and so is who waits in vain', async
   await t.rejects(given, { code: 'CLOSED' });
   const next = bucketAt(1).lock('report');
   const lost = new Promise((resolve) => held.signal.addEventListener('abort', resolve));
-  // As an administrator would who knows that its holder hangs.
-  // While a shard is handed over nobody lists its leases.
+  // Revoke the lease, as an administrator would for a hung holder. A shard's leases cannot be listed during a handover.
   const leases = await until('the holder and the waiter are listed', async () => {
     const listed = await leasesOf('report');
     return listed.length === 2 && listed;
@@ -83,7 +82,7 @@ t.test('who does not let go in time is told, and so is who waits in vain', async
   t.equal(await client.count('default', { prefix: Buffer.from('{report}') }), 0);
 });
 
-t.test('a semaphore has so many places, and an election one who leads', async (t) => {
+t.test('a semaphore has a fixed number of permits, and an election one leader', async (t) => {
   let [holders, most] = [0, 0];
   await Promise.all(
     Array.from({ length: 9 }, async (_, at) => {
@@ -109,7 +108,7 @@ t.test('a semaphore has so many places, and an election one who leads', async (t
   t.equal(await bucketAt(0).leaderOf('primary'), undefined);
 });
 
-t.test('a lease keeps what a program says of itself', async (t) => {
+t.test('a lease keeps the keys with which a program registers itself', async (t) => {
   const lease = await bucketAt(1).lease('{mail}/worker', { ttl: '6s' });
   await bucketAt(1).put('{mail}/address', '10.0.0.7', { lease });
   await sleep(9000);

@@ -13,7 +13,7 @@ import { until } from '../support/until.js';
 
 type Journal = { readonly acknowledged: Map<string, string>; failed: number; running: boolean };
 
-/** Writes numbered keys as fast as the answers come, `width` at a time, until told to stop. */
+/** Writes numbered keys as fast as the responses arrive, `width` at a time, until stopped. */
 function keepWriting(client: RingraftClient, prefix: string, width = 16): { journal: Journal; done: Promise<void> } {
   const journal: Journal = { acknowledged: new Map(), failed: 0, running: true };
   let next = 0;
@@ -46,7 +46,7 @@ const cluster = await TestCluster.start();
 t.teardown(() => cluster.stop());
 const client = await cluster.client(60_000);
 
-t.test('operations answer as documented', async (t) => {
+t.test('operations respond as documented', async (t) => {
   t.equal(await client.get('default', 'nothing'), undefined, 'a missing key is undefined');
   const { revision } = await client.put('default', 'k', 'v1');
   t.match(await client.get('default', 'k'), { value: Buffer.from('v1'), revision, consistency: 'linearizable' });

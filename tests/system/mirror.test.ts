@@ -1,6 +1,6 @@
 /**
- * Goal: a bucket follows one of another cluster through the death of the node that follows, and takes its place with nothing lost.
- * Method: two real clusters, each with a NATS of its own; a writer that goes on meanwhile.
+ * Goal: a mirror follows a bucket of another cluster across the death of the following node, and is promoted without
+ * losing data. Method: two real clusters, each with its own NATS, and a concurrent writer.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
@@ -21,7 +21,7 @@ async function contentOf(client: RingraftClient, bucket: string) {
   return found;
 }
 
-t.test('a mirror follows, outlives its node, and is promoted whole', async (t) => {
+t.test('a mirror follows, survives its node, and is complete when promoted', async (t) => {
   const paris = await readyCluster(t, { nodes: 1, shards: 2 });
   const oslo = await readyCluster(t, { shards: 3, settings: { remotes: { paris: { servers: [paris.nats.url] } } } });
   const [source, target] = [await paris.client(), await oslo.client()];

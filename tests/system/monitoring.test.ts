@@ -28,7 +28,7 @@ const scrape = async (): Promise<string> => (await fetch(exporter.url)).text();
 const valuesOf = (text: string, name: string): readonly number[] =>
   Array.from(text.matchAll(new RegExp(`^${name}(?:\\{.*\\})? (\\S+)$`, 'gm')), ([, value]) => Number(value));
 
-/** The data of the console's first server-sent event of this name that is as wanted. */
+/** Waits for the console's first matching server-sent event of this name, and returns its data. */
 async function untilEvent<T>(
   path: string,
   name: string,

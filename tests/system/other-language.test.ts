@@ -1,6 +1,6 @@
 /**
- * Goal: docs/api.md is enough to write a client from, in any language.
- * Method: one in Perl over a bare socket (other-language-client.pl), run against a real cluster; every line it prints.
+ * Goal: docs/api.md is enough to write a client in any language. Method: a Perl client over a bare socket
+ * (other-language-client.pl) runs against a real cluster, and every line of its output is checked.
  */
 import { spawn } from 'node:child_process';
 import { join } from 'node:path';

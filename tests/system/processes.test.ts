@@ -1,4 +1,7 @@
-/** Goal: one kvd runs several nodes and loses no key; a node with a bound on memory refuses writes and recovers. Method: real processes. */
+/**
+ * Goal: one kvd runs several nodes and loses no key; a node with a memory limit refuses writes and recovers. Method:
+ * real processes.
+ */
 import t from 'tap';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { allNew, TestCluster } from '../support/cluster.js';
@@ -9,7 +12,7 @@ import { until } from '../support/until.js';
 
 t.setTimeout(hangGuardMs);
 
-t.test('one machine founds three replicas, and another joins with two processes', async (t) => {
+t.test('one machine bootstraps three replicas, and another joins with two processes', async (t) => {
   const nodes = ['n1', 'n1-p2', 'n1-p3'].map((id) => ({ id, host: 'a' }));
   const cluster = await TestCluster.create({ nodes: 1, shards: 4, settings: { nodes, replication: 3 } });
   t.teardown(() => cluster.stop());
@@ -24,7 +27,7 @@ t.test('one machine founds three replicas, and another joins with two processes'
   t.equal(await cluster.signal('n2', 'SIGTERM'), 0, 'a signal for each process, as systemd sends them, counts once');
 });
 
-t.test('a node with a bound says BUSY to more than fits, and takes all of it in the end', async (t) => {
+t.test('a node with a memory limit responds BUSY to excess load, and eventually accepts all of it', async (t) => {
   const cluster = await readyCluster(t, {
     nodes: 1,
     shards: 4,

@@ -29,7 +29,7 @@ const segmentsWithBatches = (directory: string) =>
     .map((name) => ({ name, bytes: readFileSync(join(directory, name)) }))
     .filter(({ bytes }) => bytes.includes('BTCH'));
 
-/** Flips one bit in a batch in the middle of the log; the name of the segment it is in. */
+/** Flips one bit in a batch in the middle of the log. Returns the name of its segment. */
 function damageTheMiddle(directory: string): string {
   const segments = segmentsWithBatches(directory);
   const middle = segments[Math.floor(segments.length / 2)];

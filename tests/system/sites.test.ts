@@ -1,7 +1,8 @@
 /**
- * Goal: leaderless buckets that two sites write come to be the same on both: written before they were joined and after, while the link is cut, and
- * while the node that follows dies. Nothing is counted twice, and what was deleted stays deleted.
- * Method: two real clusters whose nodes have the same names, each with a NATS of its own, and links that are cut and healed.
+ * Goal: leaderless buckets that two sites write converge, for writes before and after the sites were joined, during a
+ * partition, and while the following node dies. Nothing is counted twice, and deleted data stays deleted.
+ * Method: two real clusters whose nodes have the same names, each with its own NATS, and links that are partitioned and
+ * healed.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
@@ -18,7 +19,7 @@ t.setTimeout(hangGuardMs);
 const kinds = ['siblings', 'counter', 'set', 'newest', 'map', 'flag'] as const;
 const writerPauseMs = 10;
 
-/** What every key of a bucket holds, with all that stands side by side. */
+/** The content of every key of a bucket, with all siblings. */
 async function contentOf(client: RingraftClient, bucket: string) {
   const found: Record<string, readonly string[]> = {};
   for await (const { key, value, siblings } of client.scan(bucket)) {
@@ -40,7 +41,7 @@ t.test('two sites write the same buckets', async (t) => {
     shards: 2,
     settings: { remotes: { oslo: { servers: [toOslo.url] } } },
   });
-  // Keys lie in other shards there.
+  // A different shard count puts the keys into different shards there.
   const oslo = await readyCluster(t, { shards: 3, settings: { remotes: { paris: { servers: [toParis.url] } } } });
   toParis.leadTo(paris.nats.url);
   toOslo.leadTo(oslo.nats.url);
@@ -84,7 +85,7 @@ t.test('two sites write the same buckets', async (t) => {
 
   await untilMirror(oslo, 'siblings', ({ otherBehindMs }) => (otherBehindMs ?? Number.POSITIVE_INFINITY) < 60_000);
 
-  // Cut, and written on both.
+  // Both sites write during a partition.
   toParis.cut();
   toOslo.cut();
   await here.delete('siblings', 'paris/0');
@@ -115,7 +116,7 @@ t.test('two sites write the same buckets', async (t) => {
   t.same(await contentOf(here, 'map'), { anna: ['{"age":"7","color":"red"}'] });
   t.same(await contentOf(there, 'flag'), { on: ['true'] });
 
-  // The node that follows dies in the midst of it.
+  // The following node dies during the writes.
   let isOver = false;
   const counts = [0, 0];
   const writers = sites.map(async (site, at) => {
@@ -147,7 +148,7 @@ t.test('two sites write the same buckets', async (t) => {
     Math.min(100, counts[0] as number),
   );
 
-  // One of them has lost its bucket. A plain one in its place would take all that was written here for deleted.
+  // One site loses its bucket. A plain bucket in its place would treat everything that this site wrote as deleted.
   await kvctl(paris, 'bucket', 'rm', 'set', '--yes');
   await kvctl(paris, 'bucket', 'create', 'set', '--mode', 'leaderless', '--merge', 'set');
   t.match(await paris.kvctl(['mirror', 'create', 'set', '--from', 'oslo']), { code: 4, stderr: /--merge set/ });
@@ -158,7 +159,7 @@ t.test('two sites write the same buckets', async (t) => {
   await until('it has all again', areEqual);
   t.same(await contentOf(here, 'set'), { tags: ['["blue","red"]'] });
 
-  // One of them follows no more.
+  // One site stops following.
   const promoted = await kvctl(paris, 'mirror', 'promote', 'siblings');
   t.match(promoted, /bucket siblings follows no more: it has all that its source had/);
   await untilMirror(oslo, 'siblings', ({ problem = '' }) => /follows nobody there/.test(problem));

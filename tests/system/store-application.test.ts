@@ -1,6 +1,7 @@
 /**
- * Goal: a program uses the store with the rights of an application, by the configuration it was given, and nothing else.
- * Method: `kvctl init --secure` writes the rights, `kvctl up --secure` runs the cluster. What an administrator may is tried beside it.
+ * Goal: a program can use the store with nothing but an application's configuration and permissions. Method: `kvctl
+ * init --secure` writes the permissions, `kvctl up --secure` runs the cluster. An administrator's calls are tried for
+ * comparison.
  */
 import t from 'tap';
 import { ConflictError, isRingraftError } from '../../src/base/index.js';
@@ -27,7 +28,7 @@ const failureOf = (work: () => unknown): Promise<unknown> =>
       (error: unknown) => error,
     );
 
-t.test('an application of a bucket: everything with its keys, nothing else', async (t) => {
+t.test('an application with a bucket can do everything with its keys, and nothing else', async (t) => {
   const store = await connect({ config: configOf('app-shop') });
   const users = store.bucket('users', { codec: json<User>() });
   const { revision } = await users.put('anna', { name: 'Anna', visits: 0 }, { ttl: '1h' });
@@ -58,7 +59,7 @@ t.test('an application of a bucket: everything with its keys, nothing else', asy
   await store.close();
 });
 
-t.test('an application of a part of the keys', async (t) => {
+t.test('an application with a key prefix reaches only those keys', async (t) => {
   const store = await connect({ config: configOf('app-web'), nkeySeedFile: undefined, tls: undefined });
   const carts = store.bucket('carts', { codec: text });
   await carts.put('web.7', 'a lamp');
@@ -99,7 +100,7 @@ t.test('an application of a part of the keys', async (t) => {
   await store.close();
 });
 
-t.test('an application of a part of the keys finds by its whole prefix, or is refused', async (t) => {
+t.test('an application with a key prefix queries an index by its whole prefix, or is refused', async (t) => {
   await cluster.output('bucket', 'index', 'carts', 'items', '$.items');
   const store = await connect({ config: configOf('app-web'), timeout: '60s' });
   t.teardown(() => store.close());
@@ -116,14 +117,14 @@ t.test('an application of a part of the keys finds by its whole prefix, or is re
     await t.rejects(carts.findCount(where, { prefix }), { code: 'DENIED', message: /prefix/ }, prefix);
 });
 
-t.test('the same names for an administrator, who may do more', async (t) => {
+t.test('an administrator uses the same interface, and may do more', async (t) => {
   const store = await connect({ config: configOf('admin') });
   t.equal((await store.bucket('carts', { codec: text }).get('web.7'))?.value, 'a lamp, a chair');
   t.match(await store.admin.createBucket('more'), { name: 'more' });
   await store.close();
 });
 
-t.test('an application hears the announcements of its bucket', async (t) => {
+t.test('an application receives the announcements of its bucket', async (t) => {
   await cluster.output('bucket', 'config', 'users', '--announce', 'on');
   const shop = await cluster.connectAs('app-shop');
   const announcements = shop.subscribe('kv-changed.users.>', { max: 1 });
@@ -134,7 +135,7 @@ t.test('an application hears the announcements of its bucket', async (t) => {
   await shop.close();
 });
 
-t.test('a fault that is injected stops the application, until it is healed', async (t) => {
+t.test('an injected fault stops the application until it is healed', async (t) => {
   const store = await connect({ config: configOf('app-shop') });
   const users = store.bucket('users', { codec: json<User>() });
   await cluster.output('fault', 'pause', 'n1', '--detach');

@@ -1,6 +1,6 @@
 /**
- * Goal: the TypeScript client as programs use it, against a real cluster.
- * Method: typed buckets, with every option that has a meaning of its own; two programs that change one value at once.
+ * Goal: the TypeScript client works as programs use it, against a real cluster. Method: typed buckets, with every
+ * option that has a meaning of its own, and two programs that change one value concurrently.
  */
 import t from 'tap';
 import { ConflictError, isRingraftError, RingraftError } from '../../src/base/index.js';
@@ -34,14 +34,14 @@ async function listOf<T>(items: AsyncIterable<T>): Promise<T[]> {
   return list;
 }
 
-t.test('the cluster is found by its servers alone, and a bucket can be made', async (t) => {
+t.test('the cluster is found by its servers alone, and a bucket can be created', async (t) => {
   t.equal(store.cluster, 'test');
   const made = await store.admin.createBucket('users', { ttl: '1d' });
   t.match(made, { name: 'users', ttlMs: 86_400_000, mode: 'consistent' });
   t.same((await store.admin.buckets()).map(({ name }) => name).sort(), ['default', 'other', 'users']);
 });
 
-t.test('values have a type: written, created, changed, listed, removed', async (t) => {
+t.test('typed values are written, created, changed, listed and removed', async (t) => {
   const users = store.bucket('users', { codec: json<User>() });
   const { revision } = await users.put('anna', { name: 'Anna', visits: 0 }, { ttl: '1h' });
   const anna = await users.get('anna');
@@ -78,7 +78,7 @@ t.test('values have a type: written, created, changed, listed, removed', async (
   t.match(await users.delete('bert'), { found: false });
 });
 
-t.test('updates of one value by many at once lose none', async (t) => {
+t.test('concurrent updates of one value are not lost', async (t) => {
   const counters = store.bucket('default', { codec: json<number>() });
   const others = await connect({ servers: [cluster.nats.url], cluster: 'test' });
   const same = others.bucket('default', { codec: json<number>() });
@@ -88,7 +88,7 @@ t.test('updates of one value by many at once lose none', async (t) => {
   await others.close();
 });
 
-t.test('several writes: each has an outcome, and one that failed is not passed over', async (t) => {
+t.test('each of several writes has an outcome, and a failure is not hidden', async (t) => {
   const words = store.bucket('other', { codec: text });
   const made = await words.putMany([
     ['one', '1'],
@@ -114,7 +114,7 @@ t.test('several writes: each has an outcome, and one that failed is not passed o
   t.equal(await words.count(), 0);
 });
 
-t.test('numbers, appended bytes and times to live', async (t) => {
+t.test('increments, appends and TTLs work', async (t) => {
   const plain = store.bucket('default');
   t.match(await plain.incr('visits', 41), { value: 41 });
   t.match(await plain.incr('visits', 1, { requestId: 'order-17' }), { value: 42 });
@@ -127,7 +127,7 @@ t.test('numbers, appended bytes and times to live', async (t) => {
   t.equal((await plain.exists('log'))?.expiresAtMs, undefined);
 });
 
-t.test('keys and values that are no text are never changed into some', async (t) => {
+t.test('binary keys and values are never converted to text', async (t) => {
   const raw = store.bucket('other', {
     codec: bytes,
     keys: { encode: (key: Buffer) => key, decode: (key: Buffer) => key },
@@ -154,7 +154,7 @@ t.test('a mistake is refused before anything happens', async (t) => {
   );
 });
 
-t.test('a caller can give up', async (t) => {
+t.test('a caller can abort a call', async (t) => {
   const plain = store.bucket('default');
   const signal = AbortSignal.abort(new Error('enough'));
   const before = await errorOf(plain.put('given-up', 'x', { signal }));

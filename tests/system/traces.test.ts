@@ -1,6 +1,6 @@
 /**
- * Goal: a call that a program makes within a trace is told to the collector by the node that did it, as a step of that trace.
- * Method: a node with a collector of the test's own, asked by both kinds of client.
+ * Goal: the node that serves a traced call reports it to the collector as a span of that trace. Method: a node with the
+ * test's own collector, called by both kinds of client.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { createServer } from 'node:http';
@@ -59,7 +59,7 @@ async function stepsOf(traceId: string, count: number): Promise<readonly string[
     .sort();
 }
 
-t.test('of a client that asks the nodes themselves', async (t) => {
+t.test('a call of the direct client is traced', async (t) => {
   const store = await connect({ servers: cluster.nats.url, traceparent });
   const bucket = store.bucket('default');
   const [one, other] = ['1'.repeat(32), '2'.repeat(32)];
@@ -76,7 +76,7 @@ t.test('of a client that asks the nodes themselves', async (t) => {
   await store.close();
 });
 
-t.test('of an application on the public subjects', async (t) => {
+t.test('a call on the public subjects is traced', async (t) => {
   const bus = await connectNats({ servers: [cluster.nats.url], name: 'test' }, ['client']);
   const client = connectRequests(bus, { prefix: 'kv', ownsBus: true, traceparent });
   const traceId = '3'.repeat(32);
@@ -85,6 +85,6 @@ t.test('of an application on the public subjects', async (t) => {
   await client.close();
 });
 
-t.test('and nobody else is told of', async (t) => {
+t.test('no other call is traced', async (t) => {
   t.same([...new Set(told.map(({ traceId }) => traceId[0]))].sort(), ['1', '2', '3']);
 });

@@ -1,6 +1,6 @@
 /**
- * Goal: a transaction over several shards happens as a whole or not at all, through kvctl, the NATS API and the client, also while a node dies.
- * Method: a real cluster; money moves between accounts in all shards, and every total as of one moment must be the same.
+ * Goal: a cross-shard transaction is atomic through kvctl, the NATS API and the client, also while a node dies. Method:
+ * a real cluster; money moves between accounts in all shards, and every consistent read must show the same total.
  */
 import { connect as connectNats } from 'nats';
 import t from 'tap';
@@ -17,7 +17,7 @@ const buckets = [
 ];
 const cluster = await readyCluster(t, { shards: 4, settings: { buckets } });
 
-t.test('kvctl does all of a transaction where its comparison holds, and otherwise nothing', async (t) => {
+t.test('kvctl applies all of a transaction if its comparison holds, and otherwise nothing', async (t) => {
   await cluster.output('put', 'stock', '1');
   const sell = () => cluster.kvctl(['txn'], { input: 'number(stock) > 0\n\nincr stock -1\nincr sold\n' });
   t.match(await sell(), { code: 0 });
@@ -36,7 +36,7 @@ t.test('over the NATS API a transaction with a request id happens once', async (
   t.equal(await cluster.output('get', 'items'), '3');
 });
 
-t.test('money is neither lost nor made while a node dies', async (t) => {
+t.test('money is neither lost nor created while a node dies', async (t) => {
   const client = await cluster.client();
   const store = await connect({ config: cluster.configPath, servers: [cluster.nats.url], timeout: '60s' });
   t.teardown(() => store.close());

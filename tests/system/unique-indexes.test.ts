@@ -1,6 +1,6 @@
 /**
- * Goal: a value of a unique index is that of one key, whoever writes and through whichever door, while nodes die; and existing equal values are
- * named. Method: a cluster of real nodes; what is left is compared with what was answered.
+ * Goal: each value of a unique index belongs to one key, through every API and while nodes die, and existing duplicates
+ * are reported. Method: a cluster of real nodes; the final state is compared with the responses.
  */
 import { join } from 'node:path';
 import t from 'tap';
@@ -27,7 +27,7 @@ const taken = { code: 'NOT_UNIQUE', happened: 'no' };
 
 const kvctl = (...args: string[]): Promise<string> => cluster.output(...args);
 
-t.test('equal values are named, and the index stays a plain one until there are none', async (t) => {
+t.test('duplicates are reported, and the index stays non-unique until there are none', async (t) => {
   await kvctl('bucket', 'create', 'users');
   await users.putMany([
     ['anna', { email: 'a@x', age: 31 }],
@@ -58,7 +58,7 @@ t.test('equal values are named, and the index stays a plain one until there are 
   }
 });
 
-t.test('nobody gets the value of another key, through any door', async (t) => {
+t.test('no API lets a key take the value of another key', async (t) => {
   for (const bucket of [users, others]) {
     await t.rejects(bucket.put('eve', { email: 'a@x' }), taken);
     await t.rejects(bucket.put('bob', { email: 'a@x' }), taken);
@@ -91,7 +91,7 @@ t.test('nobody gets the value of another key, through any door', async (t) => {
   t.match(answer.headers, { 'Nats-Service-Error-Code': '409' });
 });
 
-t.test('conditions, times to live, old values and transactions mean what they do elsewhere', async (t) => {
+t.test('conditions, TTLs, old values and transactions behave as they do elsewhere', async (t) => {
   const plain = administrators.bucket('users', { codec: text });
   await t.rejects(users.put('anna', { email: 'new@x' }, { ifAbsent: true }), { code: 'CONFLICT' });
   const { revision } = await users.put('kim', { email: 'k1@x' }, { ifAbsent: true });
@@ -125,7 +125,7 @@ t.test('conditions, times to live, old values and transactions mean what they do
   t.equal(await users.get('m1'), undefined);
 });
 
-t.test('many want the same few values, while nodes die', async (t) => {
+t.test('many writers compete for a few values while nodes die', async (t) => {
   const values = 12;
   let isOver = false;
   const told = { done: 0, taken: 0 };
@@ -183,7 +183,7 @@ t.test('a restore keeps a list that is too long for its unique index, and says s
   t.match(refused, { code: 4, stderr: /more than 256 different elements, which cannot all be compared: old/ });
 });
 
-t.test('without the index everything is as it was', async (t) => {
+t.test('dropping the index lifts the constraint', async (t) => {
   await kvctl('bucket', 'index', 'users', 'email', '--drop');
   await until('the value is taken twice', () => users.put('eve', { email: 'a@x' }));
   t.match((await users.get('eve'))?.value, { email: 'a@x' });

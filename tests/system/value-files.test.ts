@@ -22,7 +22,7 @@ await t.test('every node keeps large values in files', async (t) => {
   await until('every node has them in files', () => cluster.nodeIds.every((node) => bytesOf(node) > minFileBytes));
 });
 
-await t.test('a node whose files have flipped bits answers nothing wrong, and is mended', async (t) => {
+await t.test('a node whose files have flipped bits returns no wrong value, and is repaired', async (t) => {
   await cluster.signal('n2', 'SIGTERM');
   for (const path of filesOf('n2')) {
     const bytes = readFileSync(path);
@@ -36,7 +36,7 @@ await t.test('a node whose files have flipped bits answers nothing wrong, and is
   await until('n2 is repaired', async () => (await isWhole('n2')) && /damaged/.test(cluster.logOf('n2')));
 });
 
-await t.test('a node that lacks its files renews its state', async (t) => {
+await t.test('a node that lacks its files rebuilds its state', async (t) => {
   await cluster.signal('n3', 'SIGTERM');
   for (const path of filesOf('n3')) rmSync(path);
   cluster.startNode('n3');

@@ -1,6 +1,7 @@
 /**
- * Goal: whoever watches a bucket, or keeps a copy of it, has all of its changes, also while nodes die that hold his requests.
- * Method: a real cluster. Beats go to inboxes, where the test hears which node has the request: that one is killed.
+ * Goal: a watcher, or a local copy of a bucket, receives all changes, also when the nodes that hold its requests die.
+ * Method: a real cluster. The heartbeats on the inboxes show the test which node holds the request, and that node is
+ * killed.
  */
 import { spawn } from 'node:child_process';
 import { join } from 'node:path';
@@ -24,7 +25,7 @@ t.teardown(async () => {
   await cluster.stop();
 });
 
-/** Of the node that says so, since it was last asked. */
+/** The nodes that sent a heartbeat since the last check. */
 const heard = new Set<string>();
 spy.subscribe('client', '_INBOX.>', ({ payload }) => {
   const [, node] = /^\{"node":"(\w+)","waiting":\d+\}$/.exec(payload.subarray(0, 100).toString()) ?? [];
@@ -38,7 +39,7 @@ async function holders(): Promise<readonly string[]> {
   return [...heard];
 }
 
-t.test('what there is, then each change of these keys', async (t) => {
+t.test('a watch delivers the current state, then each change of its keys', async (t) => {
   const bucket = store.bucket('default', { codec: text });
   await bucket.putMany([
     ['s/1', 'a'],
@@ -106,7 +107,7 @@ t.test('a watch that is resumed after each undecodable value names each once, an
   }
 });
 
-t.test('a copy is what the bucket is, and reads of it are linearizable behind fresh()', async (t) => {
+t.test('a local copy equals the bucket, and its reads are linearizable after fresh()', async (t) => {
   const bucket = store.bucket('other', { codec: text });
   await bucket.putMany(Array.from({ length: 500 }, (_, at) => [`k${at}`, `${at}`] as const));
   const changes: string[] = [];
@@ -132,7 +133,7 @@ t.test('a copy is what the bucket is, and reads of it are linearizable behind fr
   t.throws(() => replica.size, { code: 'CLOSED' });
 });
 
-t.test('the node that has the request is killed: the next change is heard long before it would time out', async (t) => {
+t.test('when the node with the request is killed, the next change arrives long before the timeout', async (t) => {
   const bucket = store.bucket('default', { codec: text });
   const values: string[] = [];
   const control = new AbortController();
@@ -188,7 +189,7 @@ t.test('a bucket that is removed ends its watches', async (t) => {
   t.throws(() => replica.get('a'), { code: 'NOT_FOUND' });
 });
 
-t.test('kvctl watch goes on where it was stopped, and misses nothing', async (t) => {
+t.test('kvctl watch resumes where it was stopped, and misses nothing', async (t) => {
   const bucket = store.bucket('other', { codec: text });
   const file = join(cluster.directory, 'seen');
   const watch = async (isEnough: (output: string) => boolean, ...argv: string[]) => {
@@ -204,7 +205,7 @@ t.test('kvctl watch goes on where it was stopped, and misses nothing', async (t)
     });
     const code = new Promise<number | null>((resolve) => child.on('close', resolve));
     await until('kvctl has told enough, or has ended', () => isEnough(output) || child.exitCode !== null);
-    // The token is written behind what was told.
+    // The token is written after the change was printed.
     await sleep(500);
     child.kill('SIGINT');
     return { code: await code, output, said };
@@ -228,7 +229,7 @@ t.test('kvctl watch goes on where it was stopped, and misses nothing', async (t)
   t.equal((await cluster.kvctl(['watch', '-b', 'nowhere'])).code, 3);
 });
 
-t.test('a leaderless bucket is watched, and copied, with all values that stand side by side', async (t) => {
+t.test('a leaderless bucket is watched and copied with all siblings', async (t) => {
   await store.admin.createBucket('carts', { mode: 'leaderless', merge: 'siblings' });
   const carts = store.bucket('carts', { codec: text });
   await carts.put('ann', 'milk');
@@ -241,7 +242,7 @@ t.test('a leaderless bucket is watched, and copied, with all values that stand s
   const copy = carts.replica();
   await copy.ready;
   await until('what there is', () => events.length === 2);
-  // Neither has seen the other one.
+  // Neither write has seen the other.
   await carts.put('ann', 'tea', { context });
   await carts.put('ann', 'rice', { context });
   const last = () => events.findLast((event) => 'key' in event && event.key === 'ann');

@@ -1,16 +1,16 @@
 /**
- * Whether a program that knows the earlier answer can read the later one: all the fields it had, of the same meaning. Fields that
- * were added are no difference. What differs from moment to moment is masked first.
+ * Checks backward compatibility of responses: a later response must have all fields of the earlier one, with the same
+ * meaning. Added fields are not a difference. Volatile values are masked first.
  */
 
-/** Stands for what may be anything. */
+/** The placeholder for a masked value. */
 export const anything = '*';
 
 type Fields = Readonly<Record<string, unknown>>;
 const isFields = (value: unknown): value is Fields =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 
-/** What of `earlier` is not in `later`, by its path; nothing: all is. */
+/** The paths of `earlier` that are missing or different in `later`. Empty if they are compatible. */
 export function differencesOf(earlier: unknown, later: unknown, path = ''): readonly string[] {
   if (earlier === anything || later === anything) return [];
   if (isFields(earlier) && isFields(later)) {
@@ -28,11 +28,11 @@ export function differencesOf(earlier: unknown, later: unknown, path = ''): read
 const mapFields = (fields: Fields, change: (value: unknown, name: string) => unknown): Fields =>
   Object.fromEntries(Object.entries(fields).map(([name, value]) => [name, change(value, name)]));
 
-/** What an error says is for people, and may say more; programs go by its code, with which a text may begin. */
+/** Error messages are for people and may change. Programs rely on the code, with which a text may begin. */
 const maskMessage = (text: string): string => text.match(/\b[A-Z_]{4,}(?=: |")/)?.[0] ?? 'a message';
 const isMessage = (name: string): boolean => /^(message|said|Nats-Service-Error)$/.test(name);
 
-/** Numbers that no two runs share, where they say something; a revision of 0 and a time to live of -1 are answers. */
+/** Numbers that differ from run to run. A revision of 0 and a TTL of -1 have a meaning, and are not masked. */
 const passing =
   /^(revision|expectedRevision|epoch|expiresAtMs|ttlMs|number|Kv-Revision|Kv-Expires-At|tookMs|shownIndex|ttl_ms|leftMs|leaseRevision|writtenAtMs)$/;
 const isPassing = (name: string, value: unknown): boolean => passing.test(name) && Number(value) > 0;
@@ -40,10 +40,10 @@ const isPassing = (name: string, value: unknown): boolean => passing.test(name) 
 /** Tokens, and which nodes took part in a leaderless operation: only their presence and type are compared. */
 const opaque = /^(since|context|copies|quorum|overlap|shard|node)$/;
 
-/** A lease that has run out for a moment is no refusal: the read is linearizable the longer way, and says so. */
+/** If the leader's lease has briefly expired, the read falls back to the slower linearizable path and reports that. */
 const maskLease = (value: unknown): unknown => (value === 'lease' ? 'linearizable' : value);
 
-/** How old a replica's data are is a matter of the moment, wherever replicas were asked and not a leader. */
+/** Staleness varies from moment to moment whenever a replica served the read instead of a leader. */
 function maskStaleness(fields: Fields): Fields {
   const level = fields.consistency ?? fields['Kv-Consistency'];
   const { stalenessMs: _, 'Kv-Staleness': __, ...rest } = fields;
@@ -51,7 +51,7 @@ function maskStaleness(fields: Fields): Fields {
   return mapFields(rest, (value, name) => (/^(stale|maybeStale|Kv-Stale)$/.test(name) ? anything : value));
 }
 
-/** An answer about keys: exact, but for revisions and times. */
+/** Masks a response about keys: it stays exact, except for revisions and times. */
 export function maskKeyAnswer(value: unknown, name = ''): unknown {
   if (Buffer.isBuffer(value) || value instanceof Uint8Array) return Buffer.from(value).toString('latin1');
   if (Array.isArray(value)) return value.map((each) => maskKeyAnswer(each));
@@ -65,8 +65,8 @@ export function maskKeyAnswer(value: unknown, name = ''): unknown {
 }
 
 /**
- * An answer about the state of nodes and shards: its form. Numbers, and who leads what, change all the time; of a list the fields
- * that its members have.
+ * Reduces a response about nodes and shards to its shape, because numbers and leaders change all the time. A list is
+ * reduced to the fields of its members.
  */
 export function maskState(value: unknown, name = ''): unknown {
   if (value === null || value === undefined) return anything;
@@ -85,7 +85,7 @@ function merged(one: unknown, other: unknown): unknown {
   return Object.is(one, other) ? one : anything;
 }
 
-/** The headings of a table and the names at the beginning of lines, which people look for; in whatever order. */
+/** The headings of a table and the labels at the beginning of lines, which users look for, in any order. */
 export function headingOf(text: string): unknown {
   const columns = text.split('\n', 1)[0]?.match(/\b[A-Z]{2,}\b/g) ?? [];
   const names = text.split('\n').flatMap((line) => line.match(/^[a-z]+(?= )/g) ?? []);

@@ -1,6 +1,6 @@
 /**
- * The ways in which programs use a cluster: the TypeScript client, plain NATS requests, kvctl. Each does the same here, so that
- * one load and one set of checks fit them all. An operation that fails throws.
+ * The APIs through which programs use a cluster: the TypeScript client, plain NATS requests and kvctl. They share one
+ * interface here, so that one load and one set of checks fit them all. An operation that fails throws.
  */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -13,7 +13,7 @@ import type { Build } from './releases.js';
 /** Operations may be slow while nodes are replaced, on a machine that does other things as well; they may not fail. */
 export const operationTimeoutMs = 120_000;
 
-/** Of plain requests, which are sent again. */
+/** The timeout after which a plain request is resent. */
 const answerTimeoutMs = 20_000;
 const pauseBeforeNextMs = 50;
 
@@ -21,18 +21,20 @@ export type Door = {
   readonly name: string;
   /** Workers that write and read keys at the same time. */
   readonly writers: number;
-  /** After each operation: the load is steady, not all that the machine can do. */
+  /** The pause after each operation, which keeps the load steady instead of saturating the machine. */
   readonly pauseMs: number;
   put(key: string, value: string): Promise<void>;
   get(key: string): Promise<string | undefined>;
-  /** With a request id it happens once; without one it is what the way in makes of a single call. */
+  /** With a request id the increment happens once. Without one it has the API's guarantee for a single call. */
   incr(key: string, requestId?: string): Promise<number>;
   close(): Promise<void>;
 };
 
 export const loadBucket = 'load';
 
-/** One client for its whole life: its sessions are in the shards' state before the first node is replaced. */
+/**
+ * The client stays connected throughout, so its sessions are in the shards' state before the first node is replaced.
+ */
 export async function connectTo(url: string, build: Build): Promise<RingraftClient> {
   // Release 0.1 has no library, so programs import its modules.
   const { connectNats, connectClient } =
@@ -55,16 +57,16 @@ export async function clientDoor(url: string, build: Build): Promise<Door> {
   };
 }
 
-/** Statuses that mean "ask again" (docs/errors.md). */
+/** Statuses that mean "retry" (docs/errors.md). */
 const passingStatuses = ['429', '503', '504'];
 
 /**
- * Plain requests on keys of one bucket, as docs/api.md has them: each is sent again, a write under the same request id, when
- * nothing answers (NATS delivers at most once, and a node that stops drops what is on its way to it) or when the answer says so.
- * Any other refusal is thrown.
+ * Plain requests on the keys of one bucket, as docs/api.md describes them. A request is resent, a write with the same
+ * request id, if the response is retryable or if there is none (NATS delivers at most once, and a node that stops drops
+ * the requests in flight to it). Any other refusal is thrown.
  */
 export class Requester {
-  /** What was sent again, by why. */
+  /** The number of retries, by reason. */
   readonly again: Record<string, number> = {};
 
   constructor(

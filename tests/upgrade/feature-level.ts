@@ -33,7 +33,7 @@ async function kvctl(cluster: TestCluster, build: Build, ...args: string[]) {
 
 type Builds = { readonly released: Build; readonly present: Build };
 
-/** Of a cluster of three released nodes. It is left with present nodes, on the newest level. */
+/** Takes a cluster of three released nodes, and leaves it with this build's nodes, on the newest level. */
 export async function judgeFeatureLevel(t: Test, cluster: TestCluster, { released, present }: Builds): Promise<void> {
   const client = await connectTo(cluster.nats.url, present);
   t.teardown(() => client.close());

@@ -1,20 +1,20 @@
 /**
- * The load while nodes are replaced, and what it knows must hold. It owns the record of every write that was acknowledged.
+ * The load during a rolling upgrade, and its invariants. It records every acknowledged write.
  *
  * Invariants:
  * 1. No operation fails.
- * 2. What was acknowledged is read, by every way in: nothing is lost.
- * 3. A counter that one worker adds to is as high as the worker has counted: nothing is applied twice, with or without a
+ * 2. Every acknowledged write can be read through every API: nothing is lost.
+ * 3. A counter that one worker increments equals the worker's own count: nothing is applied twice, with or without a
  *    request id.
- * 4. A request id that is used again, at once or after the last node was replaced, gives the first answer.
+ * 4. A request id that is reused, at once or after the last node was replaced, gets the first response.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf } from '../../src/base/index.js';
 import type { Door } from './doors.js';
 
-/** Of each worker: bounds the load however long the upgrade takes. */
+/** Per worker. It bounds the load however long the upgrade takes. */
 const maxOperations = 4000;
-/** One id in so many is asked for once more at the end. */
+/** One in this many request ids is sent once more at the end. */
 const keptEvery = 10;
 
 type Answered = { readonly key: string; readonly requestId: string; readonly value: number };
@@ -25,7 +25,7 @@ const valueWritten = (key: string): string => `${key} ${'v'.repeat(100 + ((key.l
 export class UpgradeLoad {
   readonly failures: string[] = [];
   operations = 0;
-  /** The longest that an operation took, by what was done to the cluster when it ended. */
+  /** The maximum latency, by the upgrade step during which the operation ended. */
   readonly slowestMs = new Map<string, number>();
   private step = 'before';
   private readonly written: string[] = [];
@@ -44,7 +44,7 @@ export class UpgradeLoad {
     }
   }
 
-  /** Does something to the cluster; what fails meanwhile says so. */
+  /** Runs one upgrade step. Failures during it are labelled with its name. */
   async during<T>(step: string, work: () => Promise<T>): Promise<T> {
     this.step = step;
     return work();
@@ -65,7 +65,7 @@ export class UpgradeLoad {
     this.workers.push(loop());
   }
 
-  /** undefined: it failed, which is noted. */
+  /** Records a failure and returns undefined for it. */
   private async attempt<T>(what: string, operation: () => Promise<T>): Promise<T | undefined> {
     const startedMs = performance.now();
     this.operations++;
@@ -108,14 +108,14 @@ export class UpgradeLoad {
     await this.attempt(`${door.name} incr ${plain}`, async () => this.counted(plain, await door.incr(plain)));
   }
 
-  /** Goes on from what was found, so that one wrong number is one failure. */
+  /** Continues from the value that was found, so that one wrong number causes only one failure. */
   private counted(key: string, value: number): void {
     const expected = (this.counters.get(key) ?? 0) + 1;
     this.counters.set(key, value);
     if (value !== expected) throw new Error(`${value}, the worker counts ${expected}`);
   }
 
-  /** Reads everything back through one door, after the load has stopped; what is wrong. */
+  /** Reads everything back through one API after the load has stopped. Returns the problems. */
   async verify(door: Door): Promise<readonly string[]> {
     const wrong: string[] = [];
     const inParallel = 50;

@@ -1,6 +1,7 @@
 /**
- * Clients of different builds compete for one lock while nodes are replaced. Each holder reads counters in several shards, and
- * increments them in one transaction. Holders never overlap, fencing numbers rise, and each holder reads what the last one wrote.
+ * Clients of different builds compete for one lock while nodes are replaced. Each holder reads counters in several
+ * shards, and increments them in one transaction. Holders never overlap, fencing tokens rise, and each holder reads
+ * what the last one wrote.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf } from '../../src/base/index.js';
@@ -11,7 +12,7 @@ import { lockOptions } from './features/locks.js';
 
 const counters = ['guarded/a', 'guarded/b', 'guarded/c'];
 const holdMs = 100;
-/** Of each client. Bounds the load however long the upgrade takes. */
+/** Per client. It bounds the load however long the upgrade takes. */
 const maxTurns = 2000;
 
 export class LockContention {

@@ -62,7 +62,7 @@ t.test("changes of today's declarations are found", async (t) => {
     );
 });
 
-t.test('additions pass, and breaks are judged by the way in which values go', async (t) => {
+t.test('additions pass, and breaks are judged by the direction in which values flow', async (t) => {
   const cases: readonly (readonly [released: string, present: string, ...breaks: string[]])[] = [
     ['private a; m(other: C): C', 'private b; m(other: C): C; added(): void'],
     ['m(a: string): string | undefined', 'm(a: string | number, b?: number): string'],

@@ -1,6 +1,6 @@
 /**
- * What released programs get from a cluster: recorded from a released cluster first, from the upgraded one afterwards. The questions
- * are asked in a bucket of their own, made for them and removed again, so that both begin alike.
+ * Records the responses that released programs get, first from a released cluster and then from the upgraded one. The
+ * requests use a bucket that is created for them and removed again, so that both recordings start alike.
  */
 import { connect } from 'nats';
 import type { TestCluster } from '../support/cluster.js';

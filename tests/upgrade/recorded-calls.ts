@@ -1,4 +1,4 @@
-/** The TypeScript client as programs use it: every method, with what it answers or how it fails. */
+/** Calls every method of the TypeScript client as programs do, and records its result or error. */
 import type { BatchOperation, RingraftClient, ScanOptions } from '../../src/client/direct/index.js';
 import { maskKeyAnswer, maskState } from './comparison.js';
 import type { Recording } from './recording.js';

@@ -7,7 +7,7 @@ import { runKvctl } from './programs.js';
 import type { Recording } from './recording.js';
 import type { Build } from './releases.js';
 
-/** About keys: what is printed is compared word for word. */
+/** Commands on keys, whose output is compared word for word. */
 const keyCommands = [
   'get greeting',
   'put greeting hello',
@@ -37,10 +37,10 @@ const keyCommands = [
   'nonsense',
 ];
 
-/** About the cluster: fields, headings and exit codes are compared. */
+/** Commands on the cluster, whose fields, headings and exit codes are compared. */
 const stateCommands = [
   'cluster status',
-  // All of it: the newest changes alone may be of other kinds than before.
+  // The whole history, because the newest changes alone may be of other kinds than before.
   'cluster history --limit 1000',
   'cluster settings',
   'cluster set maxMoves=3',
@@ -66,7 +66,7 @@ const stateCommands = [
   'status',
 ];
 
-/** Of those about the cluster, which do not depend on each other. */
+/** The concurrency of the cluster commands, which do not depend on each other. */
 const programsAtOnce = 4;
 
 export async function recordPrograms(
@@ -95,7 +95,7 @@ export async function recordPrograms(
       const { code, printed } = await run(...command.split(' '), '-o', 'json');
       const answer = jsonIn(printed) ?? headingOf(printed);
       recording.add(`kvctl ${command}`, { code, answer: maskState(answer) });
-      // What is refused is refused alike.
+      // A command that is refused is refused in the same way in every form.
       if (code !== 0) continue;
       const asText = await run(...command.split(' '));
       recording.add(`kvctl ${command}, as text`, { code: asText.code, heading: headingOf(asText.printed) });

@@ -36,7 +36,7 @@ export class Requests {
     this.recording.add(`request ${++this.asked} in ${this.bucket}: ${question}`, answer);
   }
 
-  /** Key in the subject, raw bytes; the revision that was answered. */
+  /** Key in the subject, raw bytes. Returns the revision of the response. */
   async raw(operation: string, key: string, given: Given = {}): Promise<string> {
     const subject = `kv.${operation}.${this.bucket}${key === '' ? '' : `.${key}`}`;
     const { data, headers: found } = await this.ask(subject, given);
@@ -78,7 +78,7 @@ export class Requests {
     this.note(`${operation} of protobuf ${question}`, maskKeyAnswer({ headers: headersOf(found), body: read }));
   }
 
-  /** Administration and discovery: JSON that tells of nodes and shards. */
+  /** Administration and discovery: JSON about nodes and shards. */
   async state(subject: string, body: unknown = ''): Promise<void> {
     const text = body === '' ? '' : JSON.stringify(body);
     const { data } = await this.ask(subject, { body: text });

@@ -1,4 +1,4 @@
-/** What a cluster answers to a list of questions, by question: made twice, and compared. */
+/** A cluster's responses to a list of requests, keyed by request. It is recorded twice and compared. */
 import { differencesOf } from './comparison.js';
 
 export class Recording {
@@ -8,13 +8,13 @@ export class Recording {
     return this.answers.size;
   }
 
-  /** Every question is asked once; where one is to be asked again, `question` says what makes it another. */
+  /** Every request is recorded once. To repeat one, make its `question` label unique. */
   add(question: string, answer: unknown): void {
     if (this.answers.has(question)) throw new Error(`asked twice: ${question}`);
     this.answers.set(question, answer);
   }
 
-  /** What a program would miss that knows the answers of this recording, in those of a later one. */
+  /** What a program that relies on this recording's responses would miss in a later recording. */
   missingIn(later: Recording): readonly string[] {
     return [...this.answers].flatMap(([question, answer]) =>
       differencesOf(answer, later.answers.get(question)).map((difference) => `${question}: ${difference}`),

@@ -10,7 +10,7 @@ import { runKvctl } from './programs.js';
 import type { Build } from './releases.js';
 
 const lookEveryMs = 250;
-/** Not a demand on speed: what has not come about by then never will. */
+/** Only guards against a hang; it is not a performance threshold. */
 const patienceMs = 180_000;
 
 export async function until(
@@ -29,14 +29,14 @@ export async function until(
   throw new Error(`${what}: not in time: ${missing}\n${logs}`);
 }
 
-/** As `kvctl cluster status` of the build has it, by its exit code. */
+/** Waits until the build's `kvctl cluster status` exits with 0. */
 export const untilWell = (cluster: TestCluster, build: Build): Promise<void> =>
   until('the cluster is healthy', cluster, async () => {
     const { code, stdout, stderr } = await runKvctl(build, cluster, ['cluster', 'status']);
     return code === 0 ? undefined : `exit code ${code}\n${stdout}${stderr}`;
   });
 
-/** The exit code of the node that was there. */
+/** Returns the exit code of the replaced process. */
 export async function replaceNode(cluster: TestCluster, id: string, build: Build): Promise<number | null> {
   const code = await cluster.signal(id, 'SIGTERM');
   cluster.kvd = build.kvd;
@@ -47,7 +47,10 @@ export async function replaceNode(cluster: TestCluster, id: string, build: Build
 
 const replicaOn = ({ shards }: NodeStatus, shardId: number) => shards.find((shard) => shard.shardId === shardId);
 
-/** A shard that `leader` leads, made so where it is not: leaders go home after a while, so one whose home it is. */
+/**
+ * Returns a shard that `leader` leads, after a transfer if necessary. It picks one that prefers this node, because
+ * leadership returns to the preferred node after a while.
+ */
 async function shardLedBy(client: RingraftClient, leader: string): Promise<number> {
   const { map } = await client.map();
   const shard = map.shards.find(({ replicas }) => replicas[0]?.nodeId === leader);
@@ -56,7 +59,7 @@ async function shardLedBy(client: RingraftClient, leader: string): Promise<numbe
   return shard.id;
 }
 
-/** Has `to` replace its replica of a shard that `from` leads: a snapshot goes from one to the other. */
+/** Makes `to` rebuild its replica of a shard that `from` leads, so that a snapshot goes from one to the other. */
 export async function copyReplica(
   cluster: TestCluster,
   client: RingraftClient,
@@ -78,14 +81,14 @@ export async function copyReplica(
   });
 }
 
-/** Leadership of a shard goes there and back. */
+/** Transfers the leadership of a shard to the other node and back. */
 export async function passLeadership(client: RingraftClient, one: string, other: string): Promise<void> {
   const shardId = await shardLedBy(client, one);
   await client.transferLeader(shardId, other, patienceMs);
   await client.transferLeader(shardId, one, patienceMs);
 }
 
-/** Until every node has let go of the beginning of its log: what is older is in snapshots alone. */
+/** Waits until every node has trimmed its log, so that older data exists only in snapshots. */
 export const untilTrimmed = (cluster: TestCluster, client: RingraftClient): Promise<void> =>
   until('every log is trimmed', cluster, async () => {
     const statuses = await Promise.all(cluster.nodeIds.map((id) => client.nodeStatus(id)));

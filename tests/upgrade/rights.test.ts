@@ -1,7 +1,9 @@
 /**
- * Goal: `kvctl init --secure DIR --refresh` gives the users of a directory that a release wrote the rights of new
- * operations in place of their wildcards, and a nats-server that runs takes them by a reload. All else that was in its configuration goes on holding.
- * Method: a real nats-server with settings and a user that the operator added; what it lets through is asked before and after.
+ * Goal: `kvctl init --secure DIR --refresh` replaces the wildcards in a directory that a release wrote with the
+ * permissions of the new operations, and a running nats-server takes them by a reload. Everything else in its
+ * configuration stays in effect.
+ * Method: a real nats-server with settings and a user that the operator added; its permissions are probed before and
+ * after.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -19,13 +21,13 @@ import { presentBuild, type Release, releasedBuild, releases } from './releases.
 
 t.setTimeout(hangGuardMs);
 
-/** `permitted`, or what the server says of a message to the subject. */
+/** Returns `permitted`, or the server's error for a message to the subject. */
 async function verdict(user: NatsConnection, subject: string): Promise<string> {
   try {
     await user.request(subject, '', { timeout: 20_000 });
     return 'answered';
   } catch (error) {
-    // Nobody listens here: the server let the message through.
+    // No responders means that the server let the message through.
     const { code } = error as { code?: string };
     return code === '503' ? 'permitted' : String(code);
   }

@@ -1,9 +1,10 @@
 /**
- * Goal: a rolling upgrade of a released cluster under load goes unnoticed: no operation fails, nothing is lost, and nothing is
- * applied twice.
- * Method: each release founds a cluster and writes data of every kind that it has. This build's nodes take over its directories one
- * after another, while programs of the release and of this build work on it. Clients and kvctl must get no error. A plain request
- * on its way to the node that stops may get no response, or on an overloaded machine NO_LEADER or TIMEOUT, and is sent again.
+ * Goal: a rolling upgrade of a released cluster under load goes unnoticed: no operation fails, nothing is lost, and
+ * nothing is applied twice.
+ * Method: each release bootstraps a cluster and writes data of every kind that it has. This build's nodes take over its
+ * directories one after another, while programs of the release and of this build work on it. Clients and kvctl must get
+ * no error. A plain request in flight to the node that stops may get no response, or on an overloaded machine NO_LEADER
+ * or TIMEOUT, and is sent again.
  */
 import t, { type Test } from 'tap';
 import { TestCluster } from '../support/cluster.js';

@@ -1,7 +1,8 @@
 /**
- * Goal: a secured cluster that the released `kvctl up --secure` runs is upgraded by this build's `kvctl cluster rolling-restart`,
- * with the released keys and configurations, while an application works on it.
- * Method: the application sends plain requests, under request ids and again where nothing answers; what it was told is read back.
+ * Goal: a secured cluster that the released `kvctl up --secure` runs is upgraded by this build's `kvctl cluster
+ * rolling-restart`, with the released keys and configurations, while an application works on it.
+ * Method: the application sends plain requests with request ids, and retries those without a response. Its acknowledged
+ * writes are read back.
  */
 import { spawnSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';

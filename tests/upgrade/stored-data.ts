@@ -9,7 +9,7 @@ import type { IncrementResult, RingraftClient, Settled } from '../../src/client/
 import type { ManagerRequest } from '../../src/protocol/wire/index.js';
 import { differencesOf } from './comparison.js';
 
-/** The buckets a cluster of the upgrade tests is founded with; more are made while it runs. */
+/** The buckets with which the upgrade tests bootstrap a cluster. More are created while it runs. */
 export const foundingBuckets = [
   { name: 'default', id: 1 },
   { name: 'load', id: 2 },
@@ -24,7 +24,7 @@ const createdBuckets: readonly ManagerRequest[] = [
 const readBuckets = ['default', 'brief', 'small', 'open', 'reused'];
 
 export const largestValueBytes = 512 * 1024;
-/** Enough for a node to let go of the beginning of its log. */
+/** Enough for a node to trim its log. */
 const turnovers = 6;
 const keysTurnedOver = 400;
 
@@ -43,7 +43,7 @@ type Once = { readonly key: string; readonly by: number; readonly requestId: str
 
 export type Stored = {
   readonly contents: Contents;
-  /** Writes with a request id, and what they were answered. */
+  /** Writes with a request id, and their responses. */
   readonly once: readonly Once[];
   readonly settings: unknown;
   readonly buckets: unknown;
@@ -56,8 +56,8 @@ function resultOf<T>(settled: Settled<T> | undefined): T {
 }
 
 /**
- * An order to the manager; one that is refused is thrown. While the system shard gets another leader, as soon after the founding, it is
- * BUSY, which is to ask again: nothing has happened.
+ * Sends an admin command to the manager, and throws if it is refused. While the system shard changes its leader, as it
+ * does soon after bootstrap, the response is BUSY: nothing has happened, and the command is retried.
  */
 export async function order(client: RingraftClient, request: ManagerRequest): Promise<void> {
   for (let triesLeft = maxOrderTries; ; triesLeft--) {
@@ -66,7 +66,7 @@ export async function order(client: RingraftClient, request: ManagerRequest): Pr
       return;
     } catch (error) {
       const { code } = error as { code?: string };
-      // The client repeats an order whose response is late, and the repetition finds the work done.
+      // The client retries a command whose response is late, and the retry finds the work done.
       if (code !== undefined && code === refusalOfRepetition[request.op]) return;
       if (code !== 'BUSY' || triesLeft === 0) throw error;
       await sleep(orderPauseMs);
@@ -113,7 +113,7 @@ async function storeOnce(client: RingraftClient): Promise<readonly Once[]> {
   return once;
 }
 
-/** Fills a cluster that has the founding buckets. */
+/** Fills a cluster that has the bootstrap buckets. */
 export async function store(client: RingraftClient): Promise<Stored> {
   for (const request of createdBuckets) await order(client, request);
   await order(client, { op: 'configureBucket', name: 'small', maxValueBytes: 2048 });
@@ -148,7 +148,7 @@ async function contentsOf(client: RingraftClient): Promise<Contents> {
     for await (const { key } of client.scan(bucket, { keysOnly: true, consistency: 'linearizable' })) keys.push(key);
     const found = await client.getMany(bucket, keys, { consistency: 'linearizable' });
     for (const [at, key] of keys.entries()) {
-      // One whose time ended between scan and get is gone.
+      // A key whose TTL expired between the scan and the get is gone.
       const item = resultOf(found[at]);
       if (item === undefined) continue;
       const digest = createHash('sha256').update(item.value).digest('hex');
@@ -162,7 +162,7 @@ async function contentsOf(client: RingraftClient): Promise<Contents> {
   return contents;
 }
 
-/** What differs from what was stored; nothing when all is as it was. */
+/** The differences from what was stored. Empty if there are none. */
 export async function differences(client: RingraftClient, stored: Stored): Promise<readonly string[]> {
   const lastEndMs = Math.max(
     ...[...stored.contents].map(([key, item]) => (isShort(key) ? (item.expiresAtMs ?? 0) : 0)),

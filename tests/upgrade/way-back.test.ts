@@ -1,7 +1,8 @@
 /**
- * Goal: the advice of docs/upgrading.md keeps the way back to each release open, and one level more closes it.
- * Method: the steps are read from the page and followed with real processes. A cluster goes from the release to today's build and
- * back, and is written to at every stage.
+ * Goal: the advice of docs/upgrading.md keeps a downgrade to each release possible, and one feature level more prevents
+ * it.
+ * Method: the steps are read from the page and followed with real processes. A cluster goes from the release to today's
+ * build and back, and is written to at every stage.
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -37,7 +38,7 @@ class Site {
 
   private constructor(
     readonly cluster: TestCluster,
-    /** Of the nodes that are started from now on. */
+    /** The environment of the nodes that are started from now on. */
     readonly environment: Record<string, string>,
   ) {}
 
@@ -148,7 +149,7 @@ class Site {
   }
 }
 
-/** What today's kvctl saves at the newest level, the released one brings back. */
+/** Checks that the released kvctl restores what today's kvctl saves at the newest level. */
 async function judgeSavedData(t: Test, site: Site, released: Build): Promise<void> {
   const exported = join(site.cluster.directory, 'export.ndjson');
   await site.output('export', exported);

@@ -1,4 +1,7 @@
-/** Plain NATS requests: the key in the subject with headers, and the bucket in the subject with JSON or protobuf, alone or in a batch. */
+/**
+ * Adapters for plain NATS requests: the key in the subject with headers, or the bucket in the subject with JSON or
+ * protobuf, alone or in a batch.
+ */
 import { headers, type Msg, type NatsConnection } from 'nats';
 import { type Random, randomBetween, shownBytes } from '../../../src/base/index.js';
 import { sharedWithLists } from './client-doors.js';
@@ -55,7 +58,7 @@ function request(nats: NatsConnection, subject: string, body: Uint8Array | strin
   return nats.request(subject, body, { headers: sent, timeout: 2 * patienceMs });
 }
 
-/** These operations report a missing key as an error, and the others as `found: false`. */
+/** These operations report a missing key as an error; the rest report `found: false`. */
 const missingIsError: readonly Op[] = ['get', 'ttl', 'history', 'getdel', 'lease'];
 
 function resultOf(op: Op, fields: Fields): Outcome {
@@ -113,7 +116,7 @@ const responseHeaders = {
   overlap: 'Kv-Overlap',
 };
 
-/** The field that the body of a response is. */
+/** The result field that the body of a response carries. */
 const responseBodies: Partial<Record<Op, string>> = {
   history: 'versions',
   exists: 'found',
@@ -158,7 +161,7 @@ function rawDoor({ application }: Logins, toss: () => boolean): Door {
     if (op === 'edit') body = changesText(value);
     if (findOps.includes(op)) body = JSON.stringify(whereOf(call));
     if (call.mistake === undefined && toss()) {
-      // The other way to say the same: the amount as the body, and bytes in base64.
+      // The alternative encoding: the amount as the body, and bytes in base64.
       if (op === 'incr') body = String(given['Kv-By'] ?? '');
       delete given['Kv-By'];
       for (const name of ['Kv-Field', 'Kv-Lease', 'Kv-Gte', 'Kv-Lt'].filter((each) => each in given)) {
@@ -198,7 +201,7 @@ const readOptions: readonly Option[] = ['consistency', 'readQuorum', 'maxStalene
 /** A lease is always read from the leader, and a second renewal or revocation does no harm. */
 function ignores(op: Op): readonly Option[] {
   if (op === 'lease') return readOptions;
-  // A batch of reads is several of `get`, which has this option.
+  // A batch of reads is several `get` operations, and `get` has this option.
   if (op === 'getMany') return ['revision'];
   return op === 'renew' || op === 'revoke' ? ['requestId'] : (sharedWithLists[op] ?? []);
 }
@@ -298,7 +301,7 @@ async function alone(exchange: Exchange, logins: Logins, call: Call): Promise<Ou
   return resultOf(op, await exchange(logins.administrator, 'kv.txn', op, fields));
 }
 
-/** The last operation of each batch is wrong, which must spoil no other. */
+/** The last operation of each batch is invalid, which must not affect the rest. */
 async function inBatch(exchange: Exchange, { application }: Logins, call: Call): Promise<Outcome> {
   const op = singleOps[call.op] ?? call.op;
   const ops = (call.keys ?? [call.key]).map((key) => ({ op, ...fieldsOf({ ...call, op, key }) }));

@@ -1,4 +1,4 @@
-/** Time-outs and signals, which have no effect while calls are answered. */
+/** Cases for timeouts and abort signals, which have an effect only when calls get no response. */
 import { strict as assert } from 'node:assert';
 import { until } from '../until.js';
 import type { Cases } from './cases.js';
@@ -8,7 +8,10 @@ import { callOf, type Outcome, readOps } from './vocabulary.js';
 
 const endings = { timeoutMs: ['TIMEOUT', 'NO_LEADER', 'NO_QUORUM', 'UNREACHABLE'], signal: ['CLOSED'] };
 
-/** The usual time-out of the doors is longer than `until` waits, so a call whose option is dropped fails here on any machine. */
+/**
+ * The adapters' usual timeout is longer than `until` waits, so a call whose option is dropped fails here on any
+ * machine.
+ */
 async function outcomesOf(session: Session, steps: readonly Step[]): Promise<readonly (Outcome | undefined)[]> {
   const outcomes = new Map<Step, Outcome>();
   for (const step of steps)
@@ -60,8 +63,8 @@ export async function duringOutage(
 }
 
 /**
- * A read of two replicas waits in vain where there is one, and its error says for how long. That shows the time-out of doors whose requests
- * a stopped node would never answer. Returns the number of calls.
+ * A read with a quorum of two times out when there is one replica, and its error says after how long. That shows the
+ * timeout of APIs whose requests a stopped node would never answer. Returns the number of calls.
  */
 export async function withoutQuorum(session: Session, doors: readonly Door[]): Promise<number> {
   const options = { consistency: 'quorum', readQuorum: 2, timeoutMs: 300 };
@@ -72,7 +75,7 @@ export async function withoutQuorum(session: Session, doors: readonly Door[]): P
   const outcomes = await outcomesOf(session, steps);
   for (const [at, { door, call }] of steps.entries()) {
     const { code, happened, message } = outcomes[at]?.error ?? {};
-    // On a slow machine a client may give up before the node has answered, and with other words.
+    // On a slow machine a client may give up before the node has responded, with a different message.
     const waitedMs = Number(/(\d+) ms/.exec(String(message))?.[1] ?? 0);
     const isRight = endings.timeoutMs.includes(String(code)) && happened === 'no' && waitedMs <= options.timeoutMs;
     assert.ok(isRight, `${door.name}: ${described(call)} -> ${JSON.stringify(outcomes[at])}`);

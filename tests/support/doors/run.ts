@@ -1,4 +1,4 @@
-/** Starts a secured cluster, opens every door to it, and runs all cases in a random order. */
+/** Starts a secured cluster, connects through every API, and runs all cases in a random order. */
 import { seededRandom } from '../../../src/base/index.js';
 import { connect, connectClient, connectNats } from '../../../src/index.js';
 import { loadConfig } from '../../../src/protocol/config/index.js';
@@ -46,7 +46,7 @@ export async function openCluster(seed: number) {
 
 export type Opened = Awaited<ReturnType<typeof openCluster>>;
 
-/** Until the node has the newest map, and its shards have the indexes of that map. */
+/** Waits until the node has the newest map, and its shards have the indexes of that map. */
 async function settle({ client, administrator }: Opened): Promise<void> {
   const { epoch, buckets } = (await administrator.admin.map()).map;
   const wanted = buckets.flatMap(({ indexes = [], isRemoved }) => (isRemoved ? [] : indexes));
@@ -63,7 +63,7 @@ async function settle({ client, administrator }: Opened): Promise<void> {
 /** The share of the optional cases that run. A command of kvctl costs as much as twenty calls of a client. */
 export type Effort = { readonly percent: number; readonly kvctlPercent: number };
 
-/** Throws at the first difference from the model. Returns the number of steps of each door. */
+/** Throws at the first difference from the model. Returns the number of steps for each API. */
 export async function runDoors(opened: Opened, effort: Effort): Promise<ReadonlyMap<string, number>> {
   const { seed, random, cluster, administrator } = opened;
   const { direct, asData, admin, app, kvctl, kvctlJson } = opened.doors;

@@ -5,8 +5,8 @@ import type { Session } from './session.js';
 import { type Call, callOf } from './vocabulary.js';
 
 /**
- * A transaction writes, and reads more than a response can hold: first only in JSON, where each of these bytes takes six, then in any form.
- * A door may refuse it with TOO_LARGE, but then nothing must have changed.
+ * A transaction writes, and reads more than a response can hold: first only in JSON, where each of these bytes takes
+ * six, then in any form. An API may refuse it with TOO_LARGE, but then nothing must have changed.
  */
 export async function oversizedTransactions(session: Session, doors: readonly Door[], helper: Door): Promise<void> {
   const read = ['a.1', 'a.2', 'b.1'];
@@ -20,7 +20,10 @@ export async function oversizedTransactions(session: Session, doors: readonly Do
   }
 }
 
-/** Each door sends a write that a unique index refuses and one that it accepts. Both are repeated after the value is free, and after the index is gone. */
+/**
+ * Each API sends a write that a unique index refuses and one that it accepts. Both are retried after the value is free,
+ * and after the index is gone.
+ */
 export async function requestIdsWithUniqueIndex(session: Session, doors: readonly Door[], admin: Door): Promise<void> {
   const help = (...args: Parameters<typeof callOf>): Promise<unknown> =>
     session.run({ door: admin, call: callOf(...args) });

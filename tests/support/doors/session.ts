@@ -1,4 +1,4 @@
-/** One run: sends each call through a door, steps the model, and compares the outcome and then the state. */
+/** One run: sends each call through an API, steps the model, and compares the outcome and then the state. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { until } from '../until.js';
@@ -12,14 +12,17 @@ export type Step = { readonly door: Door; readonly call: Call };
 
 export type SessionParts = {
   readonly seed: number;
-  /** The door through which the state is read after a call. */
+  /** The API through which the state is read after a call. */
   readonly witnessOf: (read: Call) => Door;
   /** Resolves once nodes and clients know of a change of buckets or indexes. */
   readonly settle: () => Promise<void>;
 };
 
 const shownSteps = 25;
-/** A client sends a call again after 400 ms of silence at the earliest. Then a refusal is rightly `happened: unknown`. */
+/**
+ * A client resends a call after 400 ms of silence at the earliest. After that, `happened: unknown` is correct for a
+ * refusal.
+ */
 const resendMs = 350;
 
 const withAnyHappened = (outcome: Outcome): Outcome => {
@@ -38,7 +41,7 @@ export function described({ op, bucket, key, value, options, keys, parts, isElse
   return [...words, ...more].filter(Boolean).join(' ');
 }
 
-/** The model's prediction; undefined: it makes none. */
+/** The model's prediction, or undefined if it makes none. */
 export function predicted(state: State, call: Call): Transition | undefined {
   try {
     return step(state, call);
@@ -55,7 +58,7 @@ function isNamed({ door, call }: Step, { error }: Outcome): boolean {
   const { type, option } = part.mistake;
   const name = option === undefined ? unknownOption : (door.names(part.op)[option] ?? option);
   if (type === 'mistyped' || type === 'foreign' || isPositional(name)) return true;
-  // A misspelt name begins with the right one, which a door may report as missing instead.
+  // A misspelt name begins with the right one, which an API may report as missing instead.
   return [error?.message, error?.option ?? error?.field ?? name].every((said) => String(said).includes(name));
 }
 
@@ -76,7 +79,10 @@ export class Session {
     return door.send(this.bindings.concrete(call));
   }
 
-  /** `mayBeRefused`: the code with which the door may refuse the call in spite of the model, provided that nothing changes. */
+  /**
+   * `mayBeRefused` is the code with which the API may refuse the call in spite of the model, provided that nothing
+   * changes.
+   */
   async run({ door, call }: Step, mayBeRefused?: string): Promise<Outcome> {
     const sent = this.bindings.concrete(call);
     const beganMs = performance.now();
@@ -109,7 +115,7 @@ export class Session {
     return actual;
   }
 
-  /** A leaderless write that was sent again may count twice, so the model begins anew with its keys. */
+  /** A leaderless write that was resent may count twice, so its keys are reset. */
   private async clear({ bucket, key, keys = [key] }: Call): Promise<void> {
     for (const call of keys.map((each) => callOf('del', bucket, each))) {
       const door = this.parts.witnessOf(call);
@@ -118,7 +124,7 @@ export class Session {
     }
   }
 
-  /** Compares reads of the cluster with the model. `door` and `call` get the blame. */
+  /** Compares reads of the cluster with the model. A difference is attributed to `door` and `call`. */
   async check(reads: readonly Call[], door: Door, call: Call): Promise<void> {
     const outcomes = await Promise.all(reads.map((read) => this.parts.witnessOf(read).send(read)));
     for (const [at, read] of reads.entries()) {

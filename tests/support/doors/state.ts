@@ -1,4 +1,7 @@
-/** What the reference model knows. Revisions are its own: one counter for all writes, which `Bindings` maps to those of the cluster. */
+/**
+ * The state of the reference model. Its revisions are one counter for all writes, which `Bindings` maps to those of the
+ * cluster.
+ */
 import type { Options, Outcome } from './vocabulary.js';
 
 export type Version = { readonly op: 'put' | 'del' | 'expire'; readonly value: string; readonly revision: number };
@@ -41,14 +44,14 @@ export function refuseIf(isSo: boolean, code = 'BAD_REQUEST'): void {
   if (isSo) throw new Refusal(code);
 }
 
-/** The model does not say what the call does, so the generator draws another one. */
+/** Thrown when the model has no prediction for a call, so that the generator draws another one. */
 export const unmodelled = Symbol('unmodelled');
 
 export function skipIf(isSo: boolean): void {
   if (isSo) throw unmodelled;
 }
 
-/** In an expected outcome: a field that a door may leave out. */
+/** Marks a field of an expected outcome that an API may omit. */
 export const maybe = (value: unknown): object => ({ maybe: value });
 
 export class State {
@@ -61,7 +64,7 @@ export class State {
     public clock = 0,
   ) {}
 
-  /** The copy shares its buckets with this state until `bucket` gives them out. */
+  /** Copy on write: the copy shares each bucket with this state until `bucket` returns it. */
   copy(): State {
     return new State(new Map(this.buckets), this.remembered, this.clock);
   }

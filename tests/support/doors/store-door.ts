@@ -1,4 +1,7 @@
-/** `connect()`: an administrator's store, which uses the direct client, or an application's, which uses the public subjects. */
+/**
+ * Adapters for `connect()`: an administrator's store, which uses the direct client, or an application's, which uses the
+ * public subjects.
+ */
 import { type Random, randomBetween } from '../../../src/base/index.js';
 import { type Codec, PartlyFailedError, type Store } from '../../../src/index.js';
 import { clientKeyOps, isPastDeadline, methodOf, settledOutcome, type Untyped } from './client-doors.js';
@@ -34,7 +37,7 @@ import {
   withParts,
 } from './vocabulary.js';
 
-/** Refuses what is no string, as the codec of a typed program would. */
+/** Refuses anything but a string, as the codec of a typed program would. */
 const latin1: Codec<string> = {
   encode: (value) => (typeof value === 'string' ? bytesOf(value) : value),
   decode: (bytes) => bytes.toString('latin1'),
@@ -71,7 +74,7 @@ class StoreAdapter {
     return randomBetween(this.random, 0, 1) === 0;
   }
 
-  /** Every other time all options that are absent are there as undefined, which must mean the same. */
+  /** On every other call, absent options are passed as undefined, which must mean the same. */
   private absent(op: Op): object {
     const taken = this.toss() ? optionsTaken(this.door(), op).map((option) => names(op)[option] ?? '') : [];
     return Object.fromEntries(taken.filter((name) => !name.startsWith('(')).map((name) => [name, undefined]));
@@ -219,7 +222,7 @@ const dataOps: readonly Op[] = [
 ];
 
 function canMistype(op: Op, option: Option, value: unknown): boolean {
-  // Since its release a transaction takes null for the usual amount.
+  // As in every release, a transaction takes null for the default amount.
   if (op === 'txn.incr' && option === 'by') return value !== null;
   return option !== 'leaseRevision' && option !== 'inBucket' && !isPastDeadline(option, value);
 }

@@ -1,6 +1,6 @@
 /**
- * Everything public that the test knows, held against what the product has. What the model covers follows from the doors' operations. The
- * rest is listed here by name.
+ * Compares the public surface that the test knows with the product's. What the model covers follows from the adapters'
+ * operations. The rest is listed here by name.
  */
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -42,7 +42,7 @@ function classes({ direct, admin }: Opened['doors']): Comparison[] {
     txn: 'transaction',
   });
   const client = [...renamed(verbs(wholeOps(direct)), { txn: 'transact' }), ...words('lookUp run batch')];
-  /** Folder, class, the members that the model covers, and the others. */
+  /** Folder, class, the members that the model covers, and the remaining members. */
   const rows: readonly (readonly [string, string, readonly string[], string])[] = [
     ['client/sdk', 'Store', words('bucket transact admin'), 'cluster close asyncDispose'],
     ['client/sdk', 'Bucket', bucket, 'name coding watch replica lease lock semaphore elect leaderOf'],
@@ -82,7 +82,7 @@ async function descriptions({ direct, admin }: Opened['doors']): Promise<Compari
   const namesIn = (door: Door): string[] => door.ops.flatMap((op) => Object.values(door.names(op)));
   const outside = Object.values(optionsOutsideModel).flatMap(words);
   const rows = [
-    // `createBucket` takes back what `buckets` gave.
+    // `createBucket` accepts what `buckets` returned.
     ['client/sdk', [...namesIn(admin), 'ttlMs', 'mirror']],
     ['client/direct', namesIn(direct)],
     ['client/nats-kv', words('filter')],

@@ -25,7 +25,7 @@ const kvBucket =
   'timeout codec bindOnly streamName history ttl maxValueSize replicas description metadata storage compression allow_direct markerTTL ' +
   'max_bytes placement republish mirror sources maxBucketSize placementCluster backingStore';
 
-/** The options of each call. An empty text: it has none, and refuses an object in their place. */
+/** The options of each call. An empty string means that it has none, and refuses an object in their place. */
 export const optionsOutsideModel = {
   connect: `servers config cluster maxInFlight name traceparent timeout ${login}`,
   connectNats: `servers name connectTimeoutMs ${login}`,
@@ -140,7 +140,7 @@ async function callsOf({
   return [calls, () => replica.close()];
 }
 
-/** The message with which a call is refused as a bad request; undefined: it is not. */
+/** The message with which a call is refused as a bad request, or undefined if it is not. */
 async function refusalOf(call: () => unknown): Promise<string | undefined> {
   try {
     await call();
@@ -156,10 +156,10 @@ async function refusalOf(call: () => unknown): Promise<string | undefined> {
   }
 }
 
-/** NaN is a value of no option, except that in a header it is text. */
+/** No option accepts NaN, except that in a header it is text. */
 const takesAnyText = ['Kv-Since', 'Kv-Beat'];
 
-/** What is wrong with each call: nothing, if its list is empty. */
+/** The problems found with each call. An empty list means none. */
 export async function faultsOutsideModel(opened: Opened): Promise<ReadonlyMap<string, readonly string[]>> {
   const [calls, close] = await callsOf(opened);
   const faults = new Map<string, string[]>();

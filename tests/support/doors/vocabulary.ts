@@ -1,11 +1,11 @@
 /**
- * The operations and options that the model knows, by names of its own. Each door has a table from these names to its spelling. Keys and values
- * are Latin-1 strings, one character for each byte.
+ * The model's own names for operations and options. Each adapter has a table from these names to its API's spelling.
+ * Keys and values are Latin-1 strings, one character for each byte.
  */
 
 export type Scalar = string | number | boolean | null;
 
-/** The type of each option's value, which says how a door encodes it and what a mistyped value is. */
+/** The type of each option's value, which determines how an adapter encodes it and what a mistyped value is. */
 export const optionTypes = {
   ifAbsent: 'flag',
   ifRevision: 'count',
@@ -88,7 +88,7 @@ type ValueOfType = {
   any: string;
   operand: Scalar;
   callback: true;
-  /** `abortedMeanwhile`: by the function of a transaction. `abortedLater`: once the call is under way. */
+  /** `abortedMeanwhile`: by the function of a transaction. `abortedLater`: once the call is in flight. */
   signal: 'live' | 'aborted' | 'abortedMeanwhile' | 'abortedLater';
 };
 
@@ -123,7 +123,7 @@ const settings = [
   'strict',
 ] as const;
 
-/** The options of each operation, in any door. A name with a dot is a part of the operation before the dot. */
+/** The options of each operation, in any API. A name with a dot is a part of the operation before the dot. */
 export const operationOptions = {
   get: [...reading, 'revision'],
   history: [...calling, 'consistency', 'readQuorum', 'maxStalenessMs', 'available', 'revision'],
@@ -210,7 +210,7 @@ export const readOps: readonly Op[] = [
 ];
 
 export type Mistake =
-  /** A further option whose name resembles none, which makes a door list the ones that it knows. */
+  /** An extra option whose name resembles none, which makes an API list the ones that it knows. */
   | { readonly type: 'unknown'; readonly option?: never }
   /** The option has a good value. `foreign`: it belongs to other operations. */
   | { readonly type: 'misspelt' | 'foreign'; readonly option: Option }
@@ -225,7 +225,7 @@ export type Call = {
   /** Also a member, and the path of an index. */
   readonly value: string;
   readonly options: Options;
-  /** Of the calls on many keys. */
+  /** The keys of a multi-key call. */
   readonly keys?: readonly string[];
   /** The conditions of a find; the comparisons and operations of a transaction, in this order. */
   readonly parts?: readonly Call[];
@@ -270,7 +270,7 @@ export type Fields = Readonly<Record<string, unknown>>;
 export type Outcome = Fields & { readonly error?: Fields };
 
 export const hourMs = 3_600_000;
-/** No read shows the time to live of a member or a flag. So they get this one, which is over before the next call. */
+/** No read shows the TTL of a member or a flag. So they get this one, which expires before the next call. */
 export const instantMs = 1;
 /** No key reaches this revision. */
 export const futureRevision = 999_999_999;

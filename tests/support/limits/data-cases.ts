@@ -82,7 +82,7 @@ export const dataCases: LimitCases = {
       await p.refused('BUCKET_FULL', /the bucket is full/, [p.subject('put', '{a}2'), Buffer.alloc(14_000)]);
       await p.node.client.manage({ op: 'configureBucket', name: p.bucket, evict: 'fifo' });
       for (const key of ['{a}2', '{a}3', '{a}4']) await p.done(p.subject('put', key), value);
-      // A shard is within its share only once writes rest.
+      // A shard is within its share of the quota only once writes pause.
       await until('one key is left', async () => (await p.keys()).length === 1);
       p.t.same(await p.keys(), ['{a}4'], 'the older keys were evicted');
       await p.node.client.manage({ op: 'configureBucket', name: p.bucket, evict: 'none', history: 2 });

@@ -41,7 +41,7 @@ export const featureCases: LimitCases = {
   'watch requests that read': {
     async run(p) {
       for (let at = 0; at < 20; at++) await p.done(p.subject('put', `${at}`), Buffer.alloc(400_000, 'v'));
-      // No machine makes so many full pages in the 3 s that a request waits.
+      // No machine produces this many full pages in the 3 s that a request waits.
       const requests = times(3000, (): Request => [p.subject('watch'), { timeoutMs: patienceMs }]);
       p.checkBusy(await Promise.all(await p.node.sendTogether(requests)), /too many watchers are catching up/);
       const updates = await p.json<object>(p.subject('watch'), {}, { 'Ringraft-Updates-Only': 'true' });
@@ -216,7 +216,7 @@ export const featureCases: LimitCases = {
       const count = 2 * p.stated(2048);
       const wrong: unknown[] = [];
       let round = 0;
-      // Which time-out passes while a request waits depends on the machine's speed.
+      // Which timeout expires while a request waits depends on the machine's speed.
       await until('requests are refused, and others dropped', async () => {
         const timeoutMs = 2000 >> (round++ % 8);
         const asking = times(count, () => p.node.client.contains(p.bucket, 'k', 'm1', { timeoutMs }));

@@ -5,7 +5,7 @@ import { type LimitCases, type Probe, times } from './probe.js';
 
 const largeValue = Buffer.alloc(500_000, 'v');
 
-/** Through the direct client, which repeats what is BUSY. Every write must be applied once. */
+/** Appends through the direct client, which retries on BUSY. Every write must be applied once. */
 async function appendAll(p: Probe, count: number, value: Buffer): Promise<void> {
   const { t, node, bucket } = p;
   // The client learns the bucket and its leaders before the node is paused.
@@ -30,7 +30,7 @@ export const loadCases: LimitCases = {
       const { since } = await p.json<{ since: string }>(p.subject('watch'));
       const count = p.stated(20_000);
       const refusals: Failure[] = [];
-      // A node that stalls may end a watch early, or refuse its reads. A watcher then asks again.
+      // A node that stalls may end a watch early, or refuse its reads. A watcher then retries.
       const hearsOfWrite = async (): Promise<boolean> => {
         for (;;) {
           const { body, error } = await p.node.ask(p.subject('watch'), { since, timeoutMs: patienceMs / 2 });
@@ -65,7 +65,8 @@ export const loadCases: LimitCases = {
   'large responses waiting to be sent': {
     async run(p) {
       await p.done(p.subject('put', 'k'), largeValue);
-      // The node repeats a read whose turn has not come, until its time-out. A slow machine needs a longer one to get that far.
+      // The node retries a read whose turn has not come, until its timeout. A slow machine needs a longer one to get
+      // that far.
       let timeoutMs = 200;
       const responses = await until('a read is BUSY', async () => {
         timeoutMs *= 2;

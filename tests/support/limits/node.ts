@@ -8,7 +8,7 @@ import { allNew, TestCluster } from '../cluster.js';
 export const boundBytes = 256 * 2 ** 20;
 /** Lower than the default, which the limit on the bytes of writes in flight would hide. */
 export const maxInflightOperations = 4096;
-/** Only ends a hang. */
+/** A timeout that only guards against a hang. */
 export const patienceMs = 120_000;
 
 export type Failure = { readonly code: string; readonly message: string; readonly happened: string };
@@ -57,7 +57,7 @@ export class LimitedNode {
     return this.whilePaused(() => requests.map((request) => this.ask(...request)));
   }
 
-  /** The same for any client. The direct client sends at the end of a turn of the event loop. */
+  /** Pauses the node while any client sends. The direct client sends at the end of a turn of the event loop. */
   async whilePaused<T>(send: () => Promise<T>[]): Promise<Promise<T>[]> {
     process.kill(this.pid, 'SIGSTOP');
     try {

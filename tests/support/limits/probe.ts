@@ -7,14 +7,14 @@ import { type Failure, type LimitedNode, patienceMs, type Request, type Response
 import type { LimitRow } from './page.js';
 
 export type RealCase = { readonly bucket?: BucketWish; readonly run: (probe: Probe) => Promise<void> };
-/** A real node would take too long: this test, in this file, goes past the limit. */
+/** Names the test that exceeds the limit, for limits that would take too long to reach on a real node. */
 export type OtherTest = { readonly file: string; readonly title: string };
 /** By the first cell of the row in docs/limits.md. */
 export type LimitCases = Readonly<Record<string, RealCase | OtherTest>>;
 
 export const times = <T>(length: number, make: (at: number) => T): T[] => Array.from({ length }, (_, at) => make(at));
 
-/** Only ends a hang. */
+/** Only guards against a hang. */
 const maxFloods = 20;
 
 export class Probe {
@@ -49,7 +49,7 @@ export class Probe {
     return JSON.parse(await this.done(...request)) as T;
   }
 
-  /** The request, or the call of a client, is refused with this code and message, and changes nothing. */
+  /** Checks that the request, or the client call, is refused with this code and message, and changes nothing. */
   async refused(code: string, message: RegExp, attempt: Request | (() => Promise<unknown>)): Promise<void> {
     const before = await this.state();
     const failure = typeof attempt === 'function' ? await failureOf(attempt) : (await this.node.ask(...attempt)).error;
@@ -62,7 +62,7 @@ export class Probe {
     this.t.ok(this.row.beyond.includes(`\`${code}\``), `the page names ${code}`);
   }
 
-  /** Of a flood: every request was done or refused with BUSY, and one at least with this message. */
+  /** Checks that every request of a flood succeeded or was refused with BUSY, at least one with this message. */
   checkBusy(responses: readonly Response[], message: RegExp): void {
     const failures = responses.flatMap(({ error }) => error ?? []);
     const others = failures.filter(({ code, happened }) => code !== 'BUSY' || happened !== 'no');
@@ -82,7 +82,7 @@ export class Probe {
     }
   }
 
-  /** Puts so many new keys at once. Exactly those that were not refused must exist afterwards. */
+  /** Puts `count` new keys at once. Exactly those that were not refused must exist afterwards. */
   async floodWithPuts(count: number, value: Buffer, message: RegExp): Promise<void> {
     const headers = { 'Kv-Timeout': `${patienceMs}` };
     const responses: Response[] = [];

@@ -13,7 +13,7 @@ import {
 import { type Failure, patienceMs, type Request } from './node.js';
 import { type LimitCases, type Probe, times } from './probe.js';
 
-/** Sends so many requests for a page to the node's own subject, as direct clients do. */
+/** Sends `count` page requests to the node's own subject, as direct clients do. */
 async function askNode({ node, bucket }: Probe, count: number, fields: Partial<ScanRequest>): Promise<ScanPage[]> {
   const { map } = await node.client.map();
   const payload = encodeScanRequest({

@@ -49,7 +49,7 @@ async function archive(t: Test, { cluster, released }: Site, directory: string) 
   const exited = once(child, 'exit');
   const pointsMs: number[] = [];
   createInterface(child.stdout).on('line', (line) => pointsMs.push(JSON.parse(line).point?.takenAtMs ?? 0));
-  // The first line is the backup that the points stand on.
+  // The first line is the base backup of the points.
   await until('the archive has begun', () => pointsMs.length > 0);
   const points = [];
   for (const stage of [3, 4]) {

@@ -12,7 +12,7 @@ const pagesAtOnce = 20;
 const cacheOf = (store: Store) => store.bucket('cache', { codec: text });
 const pageOf = (key: string): string => key.padEnd(valueBytes, '.');
 
-/** Returns the keys that are left once the cache is within its bound. */
+/** Returns the keys that are left once the cache is within its quota. */
 async function overfill(store: Store, prefix: string): Promise<readonly string[]> {
   for (let first = 0; first < pages; first += pagesAtOnce) {
     const keys = Array.from({ length: pagesAtOnce }, (_, at) => `${prefix}/${first + at}`);

@@ -30,7 +30,10 @@ export async function connectPrograms(t: Test, cluster: TestCluster, build: Buil
   return { build, store, client, kvctl };
 }
 
-/** A released client repeats an order whose response is late, and is then told that its own bucket exists already. */
+/**
+ * A released client retries an admin command whose response is late, and then gets the error that its own bucket
+ * already exists.
+ */
 export const unlessRepeated =
   (build: Build) =>
   (error: unknown): void => {

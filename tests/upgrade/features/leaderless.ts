@@ -45,7 +45,7 @@ export const leaderless: Feature = async (t, { released }) => {
     await createBucket(released, `merge-${merge}`, { mode: 'leaderless', merge, writeQuorum: 3 });
   }
   await write(released.store);
-  // This returns once all copies are equal, so that no write is still on its way.
+  // This returns once all replicas are equal, so that no write is still in flight.
   await released.kvctl('shard', 'check');
   const before = await contentsOf(released.store);
   const { context } = (await bucketOf(released.store, 'siblings').get('anna')) ?? {};

@@ -26,7 +26,7 @@ async function handOver(t: Test, held: Held, waiter: Programs): Promise<Held> {
   const next = releasedAtEnd(t, acquiring);
   const places = () => bucket.count({ prefix: '{report}/lock/' });
   await until('the waiter is queued', async () => isAcquired || (await places()) === 2);
-  // A third client gives up behind both. That leaves the waiter time to take the lock, if it wrongly would.
+  // A third client queues behind both and times out. That leaves the waiter time to take the lock, if it wrongly would.
   await t.rejects(bucket.lock('report', { ...lockOptions, wait: '500ms' }), { code: 'TIMEOUT' });
   t.notOk(isAcquired, `the ${waiter.build.name} client waits`);
   t.ok(held.isHeld);

@@ -15,7 +15,7 @@ async function shardsOf({ client }: Programs) {
 const splitShard = async ({ kvctl }: Programs, shard: number): Promise<number> =>
   JSON.parse(await kvctl('shard', 'split', String(shard), '-o', 'json')).into;
 
-/** Each key is asked for at the shard that the map names for it. */
+/** Each key is requested from the shard that the map names for it. */
 async function readKeys(programs: Programs): Promise<readonly (string | undefined)[]> {
   return (await bucketOf(programs).getMany(keys)).map((entry) => entry?.value);
 }

@@ -5,7 +5,10 @@ import { createBucket, type Feature } from './feature.js';
 
 const bucketOf = (store: Store) => store.bucket('watched', { codec: text });
 
-/** The distinct events, sorted, and the token behind them. Reads until the watch has caught up and `minEvents` have come. */
+/**
+ * The distinct events, sorted, and the token after them. Reads until the watch has caught up and `minEvents` have
+ * arrived.
+ */
 async function follow(store: Store, minEvents: number, since?: string) {
   const watch = bucketOf(store).watch({ since, signal: AbortSignal.timeout(operationTimeoutMs) });
   const events = new Set<string>();

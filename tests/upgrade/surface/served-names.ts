@@ -1,4 +1,7 @@
-/** What a running node of a build offers: its subscriptions as nats-server lists them, its metrics, and the fields of its JSON answers. */
+/**
+ * What a running node of a build offers: its subscriptions as nats-server lists them, its metrics, and the fields of
+ * its JSON responses.
+ */
 import { levelOf } from '../../../src/protocol/wire/index.js';
 import { allLed, TestCluster } from '../../support/cluster.js';
 import { freePort } from '../../support/nats-server.js';

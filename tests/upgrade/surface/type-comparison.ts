@@ -16,7 +16,10 @@ import {
   type Symbol as TypeSymbol,
 } from 'typescript/unstable/sync';
 
-/** Which way values of a type go. `unknown` is for an exported type by itself; the functions that use it are compared as well. */
+/**
+ * The direction in which values of a type flow. `unknown` is for an exported type by itself; the functions that use it
+ * are compared as well.
+ */
 export type Flow = 'toProgram' | 'fromProgram' | 'unknown';
 
 type Breaks = readonly string[];

@@ -40,7 +40,7 @@ for (const [where, variables] of [
   ['the unit', variablesOf(unit, /^Environment=/)],
   ['the image', variablesOf(recipe, /^ENV /)],
 ] as const) {
-  test(`${where} gives kvd settings that there are, and the C library what kvctl up gives it`, (t) => {
+  test(`${where} gives kvd valid settings, and the C library the same settings as kvctl up`, (t) => {
     t.is(joinConfig(undefined, newcomer, { env: variables }).dataDirectory, dataDirectory);
     t.like(variables, allocatorSettings);
   });

@@ -70,7 +70,7 @@ const steps = fc
 
 for (const timing of timings) {
   const { heartbeatIntervalMs, voteHoldMs } = timing;
-  test(`no member hears nothing for as long as its promise lasts: ${heartbeatIntervalMs} of ${voteHoldMs} ms`, (t) => {
+  test(`every member gets a message before its promise not to vote ends: ${heartbeatIntervalMs} of ${voteHoldMs} ms`, (t) => {
     fc.assert(
       fc.property(steps, (drawn) => silenceOf(timing, drawn).longestMs < voteHoldMs),
       { numRuns: 300 },

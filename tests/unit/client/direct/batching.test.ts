@@ -159,7 +159,7 @@ test('a batch reports each key in request order, invalid keys included', async (
 });
 
 for (const consistency of ['linearizable', 'one'] as const) {
-  test(`calls gather for as long as answers take, and half as long again (${consistency})`, async (t) => {
+  test(`calls are batched for 1.5 response times (${consistency})`, async (t) => {
     const { clock, cluster, bus, client } = await startFixture({ nodes: 1 });
     bus.delayMs = () => 2;
     const get = (key: string): Promise<unknown> => client.get('default', key, { consistency });

@@ -328,7 +328,7 @@ test('a scan of given replicas returns the keys of those shards, and contacts no
 });
 
 for (const reverse of [false, true]) {
-  test(`no place is passed before all items up to it were given, ${reverse ? 'backwards' : 'forwards'}`, async (t) => {
+  test(`no position is passed before all items up to it were returned, ${reverse ? 'backwards' : 'forwards'}`, async (t) => {
     const fixture = await filled(60);
     const { cluster, client, clock } = fixture;
     cluster.scanPageEntries = 4;

@@ -112,7 +112,7 @@ for (const [tookMs, waitsMs] of [
   [0.1, 1],
   [500, 10],
 ] as const) {
-  test(`when answers take ${tookMs} ms a sending waits ${waitsMs} ms`, async (t) => {
+  test(`when responses take ${tookMs} ms a send waits ${waitsMs} ms`, async (t) => {
     const { clock, sent, call, answer } = pacingOf(2000);
     answer(1000, tookMs);
     call(1);

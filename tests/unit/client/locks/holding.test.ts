@@ -107,7 +107,7 @@ test('candidates outlast an outage of many TTLs, and enqueue again', async (t) =
 });
 
 for (const limit of [1, 2]) {
-  test(`a waiter whose place was deleted goes to the back of the line (limit ${limit})`, async (t) => {
+  test(`a waiter whose entry was deleted goes to the back of the queue (limit ${limit})`, async (t) => {
     const store = new LockStore();
     const take = (): Promise<Held> => semaphore(store.client(), 'job', limit, { ttlMs });
     const [first] = await Promise.all(Array.from({ length: limit }, take));

@@ -297,7 +297,7 @@ for (const mistake of [
   'nothing-of-what-was-told',
   'old-keys-stay',
 ] as const) {
-  test(`the judges find ${mistake}`, async (t) => {
+  test(`the checks detect ${mistake}`, async (t) => {
     for (let seed = 1; seed <= 600; seed++) {
       const fault = await faultOf(seed, mistake);
       if (fault === undefined) continue;

@@ -1,6 +1,6 @@
 /**
- * Goal: what is beyond a node's limits is answered BUSY at once, and what was taken in is not disturbed.
- * Method: a service whose nodes answer late, on a virtual clock.
+ * Goal: requests beyond a node's limits get BUSY at once, and admitted requests are not disturbed.
+ * Method: a service whose nodes respond slowly, on a virtual clock.
  */
 import test from '#ava';
 import { startServiceFixture } from '../../../support/service-fixture.js';
@@ -8,7 +8,7 @@ import { startServiceFixture } from '../../../support/service-fixture.js';
 const statusOf = ({ headers }: { readonly headers?: Readonly<Record<string, string>> | undefined }) =>
   headers?.['Nats-Service-Error-Code'];
 
-test('requests beyond the limit are BUSY without delay, those before them are answered, later ones as well', async (t) => {
+test('requests beyond the limit are BUSY without delay; earlier and later ones are served', async (t) => {
   const { bus, ask, clock } = await startServiceFixture({ limits: { maxRequests: 10, maxBytes: 1_000_000 } });
   bus.delayMs = ({ subject }) => (subject.startsWith('_kv.') ? 500 : 1);
   const beganMs = clock.nowMs();
@@ -24,7 +24,7 @@ test('requests beyond the limit are BUSY without delay, those before them are an
   t.is(statusOf(await ask('kv.put.default.k', 'v')), undefined);
 });
 
-test('bodies under way are bounded in bytes; one request is always taken in', async (t) => {
+test('bodies in flight are bounded in bytes; one request is always admitted', async (t) => {
   const { bus, ask, clock } = await startServiceFixture({ limits: { maxRequests: 100, maxBytes: 1000 } });
   t.is(statusOf(await ask('kv.put.default.big', 'x'.repeat(2000))), undefined);
   const some = Array.from({ length: 4 }, () => bus.request('kv.put.default.k', Buffer.alloc(400)));
@@ -32,7 +32,7 @@ test('bodies under way are bounded in bytes; one request is always taken in', as
   t.deepEqual(statuses, [undefined, undefined, '429', '429']);
 });
 
-test('a batch counts for its operations', async (t) => {
+test('a batch counts as the number of its operations', async (t) => {
   const { bus, ask, clock } = await startServiceFixture({ limits: { maxRequests: 20, maxBytes: 1_000_000 } });
   const ops = Array.from({ length: 60 }, (_, at) => ({ op: 'get', key: `k${at}` }));
   const batch = Buffer.from(JSON.stringify({ ops }));
@@ -41,7 +41,7 @@ test('a batch counts for its operations', async (t) => {
   t.is(statusOf(await ask('kv.batch.default', batch)), undefined);
 });
 
-test('a batch that is larger than all that may be under way is taken in alone', async (t) => {
+test('a batch larger than the whole limit is admitted alone', async (t) => {
   const { ask } = await startServiceFixture({ limits: { maxRequests: 5, maxBytes: 1_000_000 } });
   const ops = Array.from({ length: 60 }, (_, at) => ({ op: 'get', key: `k${at}` }));
   t.is(statusOf(await ask('kv.batch.default', { ops })), undefined);

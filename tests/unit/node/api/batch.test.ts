@@ -8,7 +8,7 @@ import { startServiceFixture } from '../../../support/service-fixture.js';
 
 type Results = readonly Record<string, never>[];
 
-test('every operation in a batch answers as it would alone', async (t) => {
+test('every operation in a batch responds as it would alone', async (t) => {
   const { ask } = await startServiceFixture();
   await ask('kv.put.default.there', 'v');
   const { body, headers } = await ask('kv.batch.default', {
@@ -49,7 +49,7 @@ test('every operation in a batch answers as it would alone', async (t) => {
   ]);
 });
 
-test('what is wrong with one operation of a batch spoils no other', async (t) => {
+test('an invalid operation in a batch does not affect the others', async (t) => {
   const { ask } = await startServiceFixture();
   const { body } = await ask('kv.batch.default', {
     ops: [
@@ -71,7 +71,7 @@ test('what is wrong with one operation of a batch spoils no other', async (t) =>
   t.is((await ask('kv.get.default.b')).headers['Nats-Service-Error-Code'], '404');
 });
 
-test('a batch that is wrong as a whole is refused before anything is done', async (t) => {
+test('a batch that is invalid as a whole is refused before anything is done', async (t) => {
   const { ask, cluster } = await startServiceFixture();
   const tooMany = Array.from({ length: 1001 }, () => ({ op: 'put', key: 'a', value: '' }));
   for (const [body, status] of [
@@ -89,7 +89,7 @@ test('a batch that is wrong as a whole is refused before anything is done', asyn
   t.is(cluster.batches.length, 0);
 });
 
-test('values that find no room in the answer are TOO_LARGE, the others are there', async (t) => {
+test('values that do not fit the response are TOO_LARGE, and the others are returned', async (t) => {
   const { ask } = await startServiceFixture({ maxPayloadBytes: 16_384 });
   for (let at = 0; at < 6; at++) await ask(`kv.put.default.k${at}`, 'x'.repeat(5000));
   const ops = ['k0', 'k1', 'k2', 'k3', 'none'].map((key) => ({ op: 'get', key }));
@@ -102,7 +102,7 @@ test('values that find no room in the answer are TOO_LARGE, the others are there
   );
 });
 
-test('as many outcomes of writes as a message has room for are told, however long their keys and errors', async (t) => {
+test('as many write outcomes as fit a message are returned, however long their keys and errors', async (t) => {
   const { ask, cluster } = await startServiceFixture({ maxPayloadBytes: 16_384 });
   const ops = Array.from({ length: 60 }, (_, at) => ({ op: 'put', key: `${at}`.padEnd(190, 'k'), value: '' }));
   cluster.script = ({ requestId, key }) =>
@@ -120,7 +120,7 @@ test('as many outcomes of writes as a message has room for are told, however lon
   t.regex(JSON.parse(refused.body).error.message, /room for 60 operations/);
 });
 
-test('values are read in rounds, and no further once one finds no room', async (t) => {
+test('values are read in rounds, which stop once a value does not fit', async (t) => {
   const { ask, cluster } = await startServiceFixture({ maxPayloadBytes: 262_144 });
   await ask('kv.put.default.big', 'x'.repeat(50_000));
   const asked = (): number => cluster.batches.reduce((sum, { batch }) => sum + batch.operations.length, 0);
@@ -136,7 +136,7 @@ test('values are read in rounds, and no further once one finds no room', async (
   t.is(asked() - before, 464);
 });
 
-test('a request id counts for its own operation; a batch without a reply subject is executed', async (t) => {
+test('a request id applies to its own operation; a batch without a reply subject is executed', async (t) => {
   const { ask, bus, clock, cluster } = await startServiceFixture();
   const ops = [
     { op: 'incr', key: 'n', requestId: 'once' },
@@ -150,7 +150,7 @@ test('a request id counts for its own operation; a batch without a reply subject
   t.is(cluster.applied.length, 3);
 });
 
-test('the batch’s time-out is that of the operations that have none', async (t) => {
+test('the batch’s timeout applies to operations without their own', async (t) => {
   const { ask, cluster, clock } = await startServiceFixture();
   cluster.script = () => 'lost';
   const beganMs = clock.nowMs();

@@ -1,6 +1,6 @@
 /**
- * Goal: docs/errors.md, docs/api.md and docs/protocol.md say what the code does.
- * Method: tables and protobuf blocks are compared with the sources, both ways.
+ * Goal: docs/errors.md, docs/api.md and docs/protocol.md match the code.
+ * Method: tables and protobuf blocks are compared with the sources, in both directions.
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -28,12 +28,12 @@ const errors = read('docs', 'errors.md');
 const api = read('docs', 'api.md');
 const protocol = read('docs', 'protocol.md');
 
-/** Code, meaning, happened, whether to try again, what to do, exit code, status. */
+/** The columns: code, meaning, happened, whether to retry, what to do, exit code, status. */
 const errorRows = [...errors.matchAll(/^\| <a id="(\w+)"><\/a>([A-Z_]+) \| (.+) \|$/gm)].map(
   ([, anchor = '', code = '', facts = '']) => ({ anchor, code, facts: facts.split(' | ') }),
 );
 
-test('docs/errors.md has one row a code, in the order of the code', (t) => {
+test('docs/errors.md has one row per code, in source order', (t) => {
   t.deepEqual(
     errorRows.map(({ code }) => code),
     [...errorCodes],
@@ -58,7 +58,7 @@ test('docs/protocol.md numbers the codes as the wire does', (t) => {
   for (const code of errorCodes) t.regex(protocol, new RegExp(`\\| ${codeNumber(code)} \\| ${code} \\|`), code);
 });
 
-/** Messages and enums by name, without comments and blanks. */
+/** Messages and enums by name, without comments and whitespace. */
 function definitions(text: string): Map<string, string> {
   const plain = text.replaceAll(/\/\/.*$/gm, '').replaceAll(/\s+/g, ' ');
   return new Map(
@@ -82,7 +82,7 @@ test('docs/api.md and docs/protocol.md have the messages of the schema, field by
   for (const [name, body] of described) t.is(body, schema.get(name) ?? `${name} is not in the schema`);
 });
 
-test('docs/api.md has every endpoint in every form, and the limits there are', (t) => {
+test('docs/api.md has every endpoint in every form, and the actual limits', (t) => {
   for (const { name, raw } of endpoints) {
     if (raw !== undefined) t.regex(api, new RegExp(`^\\| \`kv\\.${name}\\.<bucket>\\.<key`, 'm'), name);
     t.regex(api, new RegExp(`^\\| ${name} \\| .+ \\| .+ \\|$`, 'm'), name);

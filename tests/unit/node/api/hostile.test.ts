@@ -1,7 +1,8 @@
 /**
- * Goal: whatever is sent to a public subject, the answer is one typed error or a success, and the node goes on.
- * Method: fast-check, which prints the seed of a failure: random bytes, broken and nearly right bodies and headers, to every
- * endpoint in every form. A throw that is no operating error would be an unhandled rejection, and fail the run.
+ * Goal: any message to a public subject gets one typed error or a success, and the node keeps running.
+ * Method: fast-check, which prints the seed of a failure, sends random bytes and broken or nearly valid bodies and
+ * headers to every endpoint in every form. A throw that is not an operating error would be an unhandled rejection, and
+ * fail the run.
  */
 import test from '#ava';
 import { errorCodes } from '../../../../src/base/index.js';
@@ -70,7 +71,7 @@ const hostile: fc.Arbitrary<Sent> = fc
   .tuple(fc.constantFrom(...names), subjectRest, body, fc.option(headers, { nil: undefined }))
   .map(([name, rest, payload, some]) => ({ subject: `kv.${name}.${rest}`, body: payload, headers: some }));
 
-/** Between them, what friends send: it has to be served as ever. */
+/** Valid requests in between, which must be served as usual. */
 const friendly: fc.Arbitrary<Sent> = fc
   .constantFrom(
     ...['get', 'exists', 'del', 'incr', 'touch', 'scan', 'count'].map((name) => [`${name}.default.f`, ''] as const),
@@ -97,7 +98,7 @@ function errorIn(payload: Buffer, contentType: string | undefined): { code?: unk
   return (JSON.parse(payload.toString()) as { error: { code: unknown; happened: unknown } }).error;
 }
 
-test('whatever is sent to a public subject has one answer: a success or a typed error', async (t) => {
+test('any message to a public subject gets one response: a success or a typed error', async (t) => {
   const fixture = await startServiceFixture({ maxPayloadBytes: 16_384, timeoutMs: 300 });
   let errors = 0;
   let successes = 0;

@@ -1,4 +1,4 @@
-/** Goal: nobody is told that a node has his request unless it does, and hears of what happens. */
+/** Goal: a node sends a keepalive only while it holds the client's request and is still receiving messages. */
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
 import { Keepalives } from '../../../../src/node/api/keepalives.js';
@@ -13,7 +13,7 @@ function start() {
   return { clock, bus, heard, beats: new Keepalives(bus, clock, nodeId('n1'), (subject) => subject !== 'own') };
 }
 
-test('one message for all requests that name a subject, for as long as there are any', async (t) => {
+test('one keepalive covers all requests that name a subject, for as long as there are any', async (t) => {
   const { clock, heard, beats } = start();
   const held = [beats.hold('listener'), beats.hold('listener')];
   await clock.advance(1100);
@@ -28,7 +28,7 @@ test('one message for all requests that name a subject, for as long as there are
   t.throws(() => beats.hold('own'));
 });
 
-test('a node that hears nothing says nothing, also where all that it says arrives', async (t) => {
+test('a node that receives nothing sends no keepalive, even if its own messages arrive', async (t) => {
   const { clock, bus, heard, beats } = start();
   beats.hold('listener');
   await clock.advance(1100);
@@ -37,7 +37,7 @@ test('a node that hears nothing says nothing, also where all that it says arrive
   heard.length = 0;
   await clock.advance(5000);
   t.deepEqual(heard, []);
-  // What was held up comes all at once.
+  // The held-up messages all arrive at once.
   bus.filter = () => true;
   bus.delayMs = (message) => (isForListener(message) ? 1 : 2000);
   await clock.advance(5000);

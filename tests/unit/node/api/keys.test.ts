@@ -1,6 +1,6 @@
 /**
- * Goal: every key works through every form of request but, where it fits no subject, the one with the key in the subject, which says so.
- * Method: keys that others stumble over, and those of fast-check. Headers lose what NATS and its clients drop.
+ * Goal: every key works in every request form, except that the subject form refuses a key that fits no subject.
+ * Method: known awkward keys, and keys from fast-check. Headers lose the characters that NATS and its clients drop.
  */
 import test from '#ava';
 import { messages } from '../../../../src/protocol/proto/index.js';
@@ -41,7 +41,7 @@ async function store({ client, clock }: ServiceFixture, keys: readonly Buffer[])
 type Page = { readonly keys: readonly string[]; readonly next: object | undefined };
 type JsonField = { readonly [name: string]: string | undefined };
 
-/** Of an answer, as its reader is told to: the text, or the bytes where those are given. */
+/** Reads a field of a response as a client should: the bytes if they are given, or else the text. */
 const bytesIn = (fields: JsonField, name: string): string =>
   fields[`${name}B64`] ?? base64(Buffer.from(fields[name] as string));
 
@@ -55,10 +55,10 @@ function jsonPage(body: string, next: (answer: JsonField) => object): Page {
 const given = (answer: JsonField, name: string, text: string, bytes: string): object =>
   answer[`${name}B64`] === undefined ? { [text]: answer[name] } : { [bytes]: answer[`${name}B64`] };
 
-/** How a client asks for a page, in each form; `next` of one page goes into the request for the next. */
+/** How a client requests a page, in each form. `next` of one page goes into the request for the next. */
 const forms: Record<string, (fixture: ServiceFixture, limit: number, next: object) => Promise<Page>> = {
   subject: async ({ ask }, limit, next) => {
-    // What clients and servers do to a header.
+    // Alter the headers as clients and servers do.
     const sent = Object.entries({ 'Kv-Limit': String(limit), ...next }).map(([name, value]) => {
       if (/[\r\n]/.test(value)) throw new Error('no client sends this header');
       return [name, value.trim()];
@@ -102,7 +102,7 @@ for (const form of Object.keys(forms)) {
     }
   });
 
-  test(`so it does with any keys: ${form}`, async (t) => {
+  test(`paging ends and gives each key once, for any keys: ${form}`, async (t) => {
     const part = fc.constantFrom('a', ' ', '.', '\t', '\n', '*', '>', '\u00a0', '\ufeff', 'é', '\0', '"');
     const key = fc.array(part, { minLength: 1, maxLength: 4 }).map((parts) => Buffer.from(parts.join('')));
     const keys = fc.uniqueArray(key, { minLength: 1, maxLength: 12, selector: base64 });
@@ -132,7 +132,7 @@ test('every key is written, read and deleted through a body', async (t) => {
   }
 });
 
-test('a key that fits no subject is refused there, and the other form is named', async (t) => {
+test('the subject form refuses a key that fits no subject, and names the other form', async (t) => {
   const { ask, cluster } = await startServiceFixture();
   const refused: [key: string, why: RegExp][] = [
     ['a..b', /an empty token/],
@@ -170,7 +170,7 @@ test('a prefix of whole tokens ends with >, in scans and counts', async (t) => {
   t.deepEqual(await list('kv.scan.cities.>', { 'Kv-Reverse': 'true', 'Kv-Limit': '2' }), ['webshop.1', 'web.2.3']);
   t.is((await list('kv.scan.cities.web')).length, 5, 'any bytes may follow');
   t.is((await ask('kv.count.cities.web.>')).body, '3');
-  // Nothing widens it.
+  // No bound widens the prefix.
   t.deepEqual(
     await list('kv.scan.cities.web.>', { 'Kv-Gte': 'a', 'Kv-Lt': 'z', 'Kv-After': 'a' }),
     await list('kv.scan.cities.web.>'),

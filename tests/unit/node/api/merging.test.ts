@@ -1,4 +1,7 @@
-/** Goal: leaderless buckets over the public subjects: headers, JSON and batches. Method: a service with a real client against fake nodes. */
+/**
+ * Goal: leaderless buckets work over the NATS API: headers, JSON and batches. Method: a service with a real client
+ * against fake nodes.
+ */
 import test from '#ava';
 import { messages } from '../../../../src/protocol/proto/index.js';
 import { FakeMerging } from '../../../support/fake-merging.js';
@@ -13,7 +16,7 @@ async function start(): Promise<ServiceFixture> {
 const merged = { copies: 2, quorum: 'met' };
 const served = { consistency: 'quorum', stale: false };
 
-test('with the key in the subject options and facts are headers, and there is no revision', async (t) => {
+test('in the subject form options and metadata are headers, and there is no revision', async (t) => {
   const { ask } = await start();
   const put = await ask('kv.put.siblings.k', 'pears');
   t.deepEqual(put.headers, { 'Kv-Context': 'MQ', 'Kv-Copies': '2', 'Kv-Quorum': 'met' });
@@ -27,7 +30,7 @@ test('with the key in the subject options and facts are headers, and there is no
   t.is((await ask('kv.members.siblings.k')).body, '["pears","plums"]');
 });
 
-test('members are bodies', async (t) => {
+test('set members are sent as bodies', async (t) => {
   const { ask } = await start();
   await ask('kv.add.set.tags', 'red');
   await ask('kv.add.set.tags', Buffer.of(0xff));
@@ -46,7 +49,7 @@ test('fields of maps are text, or base64', async (t) => {
   t.is((await ask('kv.get.map', { key: 'anna', field: 'visits' })).body.includes('"value":"6"'), true);
 });
 
-test('in JSON all values are listed', async (t) => {
+test('a JSON response lists all siblings', async (t) => {
   const { ask } = await start();
   const json = async (subject: string, body: object): Promise<unknown> => JSON.parse((await ask(subject, body)).body);
   t.deepEqual(await json('kv.put.siblings', { key: 'k', value: 'pears' }), { key: 'k', context: 'MQ', ...merged });
@@ -83,7 +86,7 @@ test('in JSON all values are listed', async (t) => {
   );
 });
 
-test('a scan lists all values of a key, in JSON and in protobuf', async (t) => {
+test('a scan lists all siblings of a key, in JSON and in protobuf', async (t) => {
   const { ask } = await start();
   await ask('kv.put.siblings.a', 'pears');
   await ask('kv.put.siblings.a', Buffer.of(0xff), { 'Kv-Context': 'MA' });
@@ -101,7 +104,7 @@ test('a scan lists all values of a key, in JSON and in protobuf', async (t) => {
   t.deepEqual(b?.siblings, []);
 });
 
-test('what is misspelt, or means nothing there, is refused', async (t) => {
+test('misspelt and inapplicable options are refused', async (t) => {
   const { ask } = await start();
   const refusal = async (subject: string, headers: Record<string, string>): Promise<string> =>
     (await ask(subject, 'v', headers)).headers['Nats-Service-Error'] ?? '';

@@ -18,7 +18,7 @@ function start(bus = new LocalBus(new VirtualClock())) {
   return { bus, named, seen, send };
 }
 
-test('a restarted node drops the copies that name its earlier process', (t) => {
+test('a restarted node drops duplicates that name its earlier process', (t) => {
   const before = start();
   const after = start(before.bus);
   for (const { send } of [before, before, after]) send(`${before.named.pass} _INBOX.a`);

@@ -1,4 +1,4 @@
-/** Goal: what a request of the public API removes is in its answer, or it stays where it is. */
+/** Goal: a value that a NATS API request removes is in the response, or it is not removed. */
 import test from '#ava';
 import { levelFor } from '../../../../src/base/index.js';
 import { startServiceFixture } from '../../../support/service-fixture.js';
@@ -14,9 +14,9 @@ async function start() {
   return { ask, put, isThere };
 }
 
-test('a value that only some forms can carry is removed by those alone', async (t) => {
+test('a value that only some forms can carry is removed only by those', async (t) => {
   const { ask, put, isThere } = await start();
-  // In JSON each of them takes six characters.
+  // In JSON each of these bytes takes six characters.
   const value = '\u0001'.repeat(15_000);
   await put('k', value);
   const refused = JSON.parse((await ask('kv.getdel.default', { key: 'k' })).body);
@@ -26,7 +26,7 @@ test('a value that only some forms can carry is removed by those alone', async (
   t.false(await isThere('k'));
 });
 
-test('a batch removes what its answer has room for, whatever else it asks for', async (t) => {
+test('a batch removes only the values that fit its response, whatever else it requests', async (t) => {
   const { ask, put, isThere } = await start();
   const keys = Array.from({ length: 12 }, (_, at) => `k${at}`);
   for (const key of keys) await put(key, key.padEnd(key === 'k3' ? 2000 : 60, '.'));

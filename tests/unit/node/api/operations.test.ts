@@ -1,5 +1,5 @@
 /**
- * Goal: every operation on one key answers as docs/api.md says, with the key in the subject and in JSON.
+ * Goal: every single-key operation responds as docs/api.md says, in the subject form and in JSON.
  * Method: a service with a real client against fake nodes.
  */
 import test from '#ava';
@@ -11,7 +11,7 @@ import { wallStartMs } from '../../../support/virtual-clock.js';
 const statusOf = ({ headers }: { readonly headers: Record<string, string> }): string | undefined =>
   headers['Nats-Service-Error-Code'];
 
-test('incr: the amount is the body, a header or a field, and 1 where there is none; the answer is the number', async (t) => {
+test('incr: the amount is the body, a header or a field, and defaults to 1; the response is the new number', async (t) => {
   const { ask } = await startServiceFixture();
   t.is((await ask('kv.incr.default.n')).body, '1');
   t.is((await ask('kv.incr.default.n', '41')).body, '42');
@@ -32,7 +32,7 @@ test('incr: the amount is the body, a header or a field, and 1 where there is no
   t.is(statusOf(await ask('kv.incr.default.text')), '400');
 });
 
-test('append: the answer says how long the value is', async (t) => {
+test('append: the response has the length of the value', async (t) => {
   const { ask } = await startServiceFixture();
   t.deepEqual((await ask('kv.append.default.k', 'ab')).headers, { 'Kv-Revision': '1', 'Kv-Bytes': '2' });
   t.is((await ask('kv.append.default', { key: 'k', valueB64: 'Yw==' })).body, '{"key":"k","bytes":3,"revision":2}');
@@ -59,7 +59,7 @@ test('exists: true or false, never an error', async (t) => {
   );
 });
 
-test('touch and ttl: a time to live is given, told and taken away', async (t) => {
+test('touch and ttl: a TTL is set, read and removed', async (t) => {
   const { ask, clock } = await startServiceFixture();
   t.is(statusOf(await ask('kv.ttl.default.k')), '404');
   t.deepEqual((await ask('kv.touch.default.k', '', { 'Kv-Ttl': '5000' })).headers, {
@@ -92,7 +92,7 @@ test('putIfAbsent writes once', async (t) => {
   t.is((await ask('kv.get.default.k')).body, 'first');
 });
 
-test('a request id makes a write happen once, by whichever form it is asked for', async (t) => {
+test('a request id makes a write happen once, in whichever form it is repeated', async (t) => {
   const { ask, cluster } = await startServiceFixture();
   const headers = { 'Kv-Request-Id': 'order-17' };
   t.is((await ask('kv.incr.default.n', '', headers)).body, '1');
@@ -104,7 +104,7 @@ test('a request id makes a write happen once, by whichever form it is asked for'
   t.is(statusOf(await ask('kv.get.default.n', '', headers)), '400', 'a read has none');
 });
 
-test('the options of reads reach the client, and what was served is told', async (t) => {
+test('read options reach the client, and the response reports the level served', async (t) => {
   const { ask, client } = await startServiceFixture();
   const seen: unknown[] = [];
   client.run = async (_bucket, { options }) => {
@@ -142,7 +142,7 @@ test('the options of reads reach the client, and what was served is told', async
   t.is(statusOf(await ask('kv.get.default', { key: 'k', consistency: 'strong' })), '400');
 });
 
-test('a header of ours that means nothing here, or is spelt otherwise, is refused; others pass', async (t) => {
+test('an inapplicable or misspelt header of ours is refused; other headers pass', async (t) => {
   const { ask, cluster } = await startServiceFixture();
   for (const header of ['Kv-Expected-Revison', 'kv-expected-revision', 'Kv-Consistency', 'KV-TTL']) {
     const refused = await ask('kv.put.default.k', 'v', { [header]: '1' });
@@ -161,7 +161,7 @@ test('a body where none is expected is refused: it may hold a condition', async 
   t.is((await ask('kv.get.default.k')).body, 'v');
 });
 
-test('text that lost bytes on its way is refused, so that two keys never become one', async (t) => {
+test('text that lost bytes in transit is refused, so that two keys never become one', async (t) => {
   const { ask, cluster } = await startServiceFixture();
   t.is(statusOf(await ask('kv.put.default.\ufffd', 'v')), '400');
   t.is(statusOf(await ask('kv.put.default.k', 'v', { 'Kv-Request-Id': 'a\ufffd' })), '400');
@@ -197,7 +197,7 @@ test('scan and count take their bounds from headers as well', async (t) => {
   t.is(statusOf(await ask('kv.count.cities', { limit: 5 })), '400');
 });
 
-test('no answer is sent to a subject of the cluster itself, and what asked for it is not done', async (t) => {
+test('a request whose reply subject belongs to the cluster is neither executed nor answered', async (t) => {
   const { bus, clock, cluster } = await startServiceFixture();
   for (const replyTo of [
     'kv.put.default.forged',
@@ -235,7 +235,7 @@ test('an error that quotes a request as long as a message still fits into a mess
   }
 });
 
-test('what a node says at length is cut, not lost', async (t) => {
+test('a long error message of a node is truncated, not lost', async (t) => {
   const { ask, cluster } = await startServiceFixture({ maxPayloadBytes: 4096 });
   cluster.script = ({ requestId }) => result(requestId, { code: 9, message: 'ü'.repeat(1800) });
   const { body, headers } = await ask('kv.put.default.k', 'v');
@@ -243,7 +243,7 @@ test('what a node says at length is cut, not lost', async (t) => {
   t.true(JSON.parse(body).error.message.endsWith('...'));
 });
 
-test('scans and counts of level one say so, by request and where there is no leader; other levels are refused', async (t) => {
+test('scans and counts report level one, when requested and when there is no leader; other levels are refused', async (t) => {
   const { ask, client } = await startServiceFixture();
   const asked: unknown[] = [];
   client.scan = async function* (_bucket, { consistency, available, onLevel }: ScanOptions = {}) {

@@ -1,6 +1,6 @@
 /**
- * Goal: the protobuf form does all that JSON does, strictly as well.
- * Method: bodies from the compiled schema, to a service with a real client against fake nodes.
+ * Goal: the protobuf form does all that JSON does, and is as strict.
+ * Method: bodies from the compiled schema go to a service with a real client against fake nodes.
  */
 import test from '#ava';
 import { messages } from '../../../../src/protocol/proto/index.js';
@@ -15,7 +15,7 @@ const asker =
   (op: string, fields: RequestFields): Promise<Asked> =>
     ask(`kv.${op}.default`, Buffer.from(KvRequest.encode(fields).finish()), type);
 
-/** The fields that were sent, bytes as text. Lists are there, empty, whoever sent none. */
+/** The fields that were sent, with bytes as text. Empty lists are omitted, because decoding adds them. */
 function shown(message: object): Record<string, unknown> {
   const fields = Object.entries(message).filter(
     ([name, value]) => !name.startsWith('_') && name !== 'key' && !(Array.isArray(value) && value.length === 0),
@@ -91,7 +91,7 @@ test('protobuf: a batch and a scan', async (t) => {
   t.is(KvAnswer.decode(count.message.payload).count, 2);
 });
 
-test('protobuf: fields that mean nothing to the operation, are of another number or another type, are refused', async (t) => {
+test('protobuf: inapplicable fields, and fields of an unknown number or the wrong type, are refused', async (t) => {
   const { ask, cluster } = await startServiceFixture();
   const valid = Buffer.from(KvRequest.encode({ key: Buffer.from('k'), value: Buffer.from('v') }).finish());
   const wrong: [what: string, body: Buffer, message: RegExp][] = [

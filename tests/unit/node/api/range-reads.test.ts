@@ -1,6 +1,7 @@
 /**
- * Goal: scans and counts at the public API take turns, leave point operations their places, and end when their caller's time is over.
- * Method: a service whose nodes give short pages slowly, on a virtual clock.
+ * Goal: scans and counts of the NATS API take turns, leave capacity for point operations, and end at their caller's
+ * timeout.
+ * Method: a service whose nodes return short pages slowly, on a virtual clock.
  */
 import test from '#ava';
 import { pause } from '../../../../src/base/index.js';
@@ -35,12 +36,12 @@ test('a count ends 3 s after its time-out if others had to wait, and asks for no
   t.is(JSON.parse((await ask('kv.count.default')).body).count, 100, 'without one it goes on while pages come');
 });
 
-test('a count whose pages keep coming may outlast its time-out, as in release 0.2', async (t) => {
+test('a count whose pages keep coming may outlast its timeout, as in release 0.2', async (t) => {
   const { ask } = await slowFixture();
   t.like(JSON.parse((await ask('kv.count.default', { timeoutMs: 500 })).body), { count: 100 });
 });
 
-test('a count that waits for its turn is dropped at its time-out', async (t) => {
+test('a queued count is dropped at its timeout', async (t) => {
   const { bus, ask, clock, service } = await slowFixture();
   const running = Array.from({ length: 4 }, () => bus.request('kv.count.default', Buffer.alloc(0)));
   t.is(codeIn((await ask('kv.count.default', { timeoutMs: 500 })).body), 'TIMEOUT');
@@ -48,7 +49,7 @@ test('a count that waits for its turn is dropped at its time-out', async (t) => 
   await clock.until(Promise.all(running));
 });
 
-test('a scan that may be stale stays linearizable when its page runs out of time while leaders answer', async (t) => {
+test('a scan that may be stale stays linearizable when its page times out while leaders respond', async (t) => {
   const { ask } = await slowFixture();
   for (const timeoutMs of [1050, 60_000]) {
     const page = JSON.parse((await ask('kv.scan.default', { available: true, timeoutMs })).body);
@@ -68,7 +69,7 @@ test('a slow scan ends after two seconds with a place to resume from', async (t)
   t.deepEqual(found, keys);
 });
 
-test('a scan that finds nothing in its time says how far it came', async (t) => {
+test('a scan that finds nothing in time reports how far it got', async (t) => {
   const { ask, cluster } = await slowFixture();
   cluster.scanPageEntries = 2;
   cluster.isShownInScans = (key) => key.toString() === 'k99';
@@ -77,7 +78,7 @@ test('a scan that finds nothing in its time says how far it came', async (t) => 
   t.deepEqual([last.items.map(({ key }) => key), last.more], [['k99'], false]);
 });
 
-test('a crowd of scans and counts waits or gets BUSY, and refuses no point operation', async (t) => {
+test('excess scans and counts wait or get BUSY, and no point operation is refused', async (t) => {
   const { bus, ask, clock, cluster, service } = await slowFixture();
   const send = (subject: string) => bus.request(subject, Buffer.from('{"timeoutMs":60000}'));
   const crowd = Array.from({ length: 600 }, () => [send('kv.scan.default'), send('kv.count.default')]).flat();
@@ -103,7 +104,7 @@ test('pages are shorter while many share the memory', async (t) => {
   t.is((await lengthsOf(8))[0], 3);
 });
 
-test('a find with a key prefix in the subject tells no place of another key', async (t) => {
+test('a find with a key prefix in the subject reveals no position of another key', async (t) => {
   const { ask, client, clock } = await startServiceFixture();
   const place = Buffer.from('the indexed value and key of another user');
   const find = (_bucket: string, _where: unknown, options: FindOptions): AsyncIterable<never> => {

@@ -1,5 +1,5 @@
 /**
- * Goal: the public API answers as docs/api.md says, byte for byte.
+ * Goal: the NATS API responds as docs/api.md says, byte for byte.
  * Method: a service with a real client against fake nodes; requests as any NATS client would make them.
  */
 import test from '#ava';
@@ -21,7 +21,7 @@ test('key in the subject: put, get, delete', async (t) => {
   t.deepEqual((await ask('kv.del.cities.paris')).headers, { 'Kv-Revision': '0', 'Kv-Found': 'false' });
 });
 
-test('key in the subject: everything behind the bucket is the key, dots and all', async (t) => {
+test('key in the subject: everything after the bucket is the key, including dots', async (t) => {
   const { ask, cluster } = await startServiceFixture();
   await ask('kv.put.default.a.b.c', 'x');
   t.deepEqual([...cluster.data.keys()], ['1/a.b.c']);
@@ -100,7 +100,7 @@ test('JSON: put, get, delete', async (t) => {
   t.is((await ask('kv.get.cities', { key: 'paris' })).headers['Nats-Service-Error-Code'], '404');
 });
 
-test('JSON: bytes that are not UTF-8 go and come as base64', async (t) => {
+test('JSON: bytes that are not UTF-8 are base64 in both directions', async (t) => {
   const { ask } = await startServiceFixture();
   const put = await ask('kv.put.default', { keyB64: '/wA=', valueB64: 'gIE=' });
   t.is(put.body, '{"keyB64":"/wA=","revision":1}');
@@ -123,7 +123,7 @@ test('JSON: conditions', async (t) => {
   t.is(await status('put', { key: 'k', value: '3', ifAbsent: true, expectedRevision: 2 }), '400');
 });
 
-test('JSON: what is wrong with a body is said', async (t) => {
+test('JSON: the error for an invalid body says what is wrong', async (t) => {
   const { ask, cluster } = await startServiceFixture();
   const wrong: [body: string, message: RegExp][] = [
     ['', /not JSON/],
@@ -195,7 +195,7 @@ test('scan gives pages that can be continued', async (t) => {
   t.is((await ask('kv.scan.cities', { limit: 10_001 })).headers['Nats-Service-Error-Code'], '400');
 });
 
-test('a scan’s answer stops where the message is full', async (t) => {
+test('a scan’s response stops when the message is full', async (t) => {
   const { ask, client, clock, bus } = await startServiceFixture({ maxPayloadBytes: 8192 });
   const value = 'x'.repeat(1000);
   await clock.until(
@@ -212,7 +212,7 @@ test('a scan’s answer stops where the message is full', async (t) => {
   t.true(Buffer.byteLength(body) < bus.maxPayloadBytes);
 });
 
-test('a value too large is 413 and names the limit; so is an answer that fits no message', async (t) => {
+test('a value too large is 413 and names the limit; so is a response that fits no message', async (t) => {
   const { ask } = await startServiceFixture({ maxPayloadBytes: 2000 });
   const put = await ask('kv.put.default.k', 'x'.repeat(1900));
   t.is(put.headers['Nats-Service-Error-Code'], '413');
@@ -242,7 +242,7 @@ test('errors of the cluster have their status', async (t) => {
   t.is((await ask('kv.get.none.k')).headers['Nats-Service-Error-Code'], '404');
 });
 
-test('a request’s own time-out is obeyed', async (t) => {
+test('a request’s own timeout is obeyed', async (t) => {
   const { ask, cluster, clock } = await startServiceFixture();
   cluster.script = () => 'lost';
   const beganMs = clock.nowMs();
@@ -251,7 +251,7 @@ test('a request’s own time-out is obeyed', async (t) => {
   t.is((await ask('kv.get.default', { key: 'k', timeoutMs: 100 })).headers['Nats-Service-Error-Code'], '504');
 });
 
-test('a time-out of 30 days is "as long as it takes"', async (t) => {
+test('a timeout of 30 days is "as long as it takes"', async (t) => {
   const { ask, cluster } = await startServiceFixture();
   await ask('kv.put.default.k', 'v');
   const timeoutMs = 30 * 86_400_000;
@@ -319,7 +319,7 @@ test('a watch that names a node is answered by that node alone', async (t) => {
   t.is(bus.published.length, before + 1);
 });
 
-test('stop answers what is under way and takes nothing new', async (t) => {
+test('stop answers requests in flight and accepts no new ones', async (t) => {
   const { ask, bus, clock, service } = await startServiceFixture();
   const put = bus.request('kv.put.default.k', Buffer.from('v'));
   await clock.advance(1);

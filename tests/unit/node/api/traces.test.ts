@@ -1,4 +1,4 @@
-/** Goal: requests that are part of a trace are told to whoever gathers it, and no others. */
+/** Goal: traced requests, and no others, are reported to the trace collector. */
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import test from '#ava';
@@ -11,7 +11,7 @@ const traceId = '4bf92f3577b34da6a3ce929d0e0e4736';
 const spanId = '00f067aa0ba902b7';
 const traceparent = `00-${traceId}-${spanId}-01`;
 
-test('a traced request is noted with its caller, whether it does well or not', async (t) => {
+test('a traced request is recorded with its caller, whether it succeeds or fails', async (t) => {
   const spans: Span[] = [];
   const { ask } = await startServiceFixture({ tracer: { note: (span) => spans.push(span) } });
   await ask('kv.put.cities.paris', 'capital', { traceparent });
@@ -28,7 +28,7 @@ test('a traced request is noted with its caller, whether it does well or not', a
   );
 });
 
-test('steps go to the collector that is asked for, and are lost where it is away', async (t) => {
+test('spans go to the configured collector, and are dropped while it is down', async (t) => {
   const asked: { url: string | undefined; key: unknown; login: unknown; body: never }[] = [];
   const server = createServer((request, response) => {
     let text = '';

@@ -1,4 +1,6 @@
-/** Goal: an order does what it says, once however often it is given, and a wrong one is refused with a code that says why. */
+/**
+ * Goal: an admin command does what it says and is idempotent, and an invalid one is refused with a code that says why.
+ */
 import test from '#ava';
 import { isRingraftError, type NodeId, newestFeatureLevel, systemShardId } from '../../../../src/base/index.js';
 import * as orders from '../../../../src/node/cluster/admin-commands.js';
@@ -19,7 +21,7 @@ const refusal = (run: () => unknown): string => {
   }
 };
 
-/** The map after the draft, which must be one. */
+/** The map after applying the draft, which must be defined. */
 function after(map: ClusterMap, draft: ChangeDraft | undefined): ClusterMap {
   if (draft === undefined) throw new Error('no change');
   return applyChange(map, { ...draft, epoch: map.epoch + 1, atMs: 0 });
@@ -33,13 +35,13 @@ const be = (map: ClusterMap, id: NodeId, condition: MapNode['condition']): Clust
 const joining = (id: string, zone: unknown = 'z', weight: unknown = 1) =>
   ({ op: 'join', node: { id, zone, weight } }) as Parameters<typeof orders.join>[1];
 
-test('join: a new node is up and has what it said; one that is in the map is left as it is', (t) => {
+test('join: a new node is up with its reported attributes; a known node is unchanged', (t) => {
   const joined = after(four, orders.join(four, joining('n5', 'east', 2.5)));
   t.deepEqual(nodeIn(joined, n5), { id: n5, zone: 'east', weight: 2.5, condition: 'up' });
   t.is(orders.join(joined, joining('n5', 'west', 9)), undefined);
 });
 
-test('join: a node that speaks less than the records may be of is refused for good, known or not', (t) => {
+test("join: a node that does not support the records' feature level is permanently refused, known or not", (t) => {
   const asking = (id: string, level?: number) =>
     ({ op: 'join', node: { id, zone: 'z', weight: 1, ...(level === undefined ? {} : { level }) } }) as const;
   const risen: ClusterMap = { ...four, level: 2 };
@@ -59,7 +61,7 @@ test('join: a node that speaks less than the records may be of is refused for go
   t.is(orders.join(four, asking('n5'))?.kind, 'nodeJoined');
 });
 
-test('join: names, zones and weights that cannot be are refused', (t) => {
+test('join: invalid names, zones and weights are refused', (t) => {
   for (const id of ['', 'N5', 'n 5', 'n.5', '-n5', 'x'.repeat(64)])
     t.is(
       refusal(() => orders.join(four, joining(id))),
@@ -89,14 +91,14 @@ test('join: a cluster has no more nodes than its failure detector can watch', (t
   t.throws(() => orders.join(full, joining('n5')), { code: 'BAD_REQUEST', message: /at most 1024 nodes/ });
 });
 
-test('drain: the node is draining; said again, nothing', (t) => {
+test('drain: the node is draining; a repeat changes nothing', (t) => {
   const drained = after(four, orders.drain(four, 'n2'));
   t.is(nodeIn(drained, n2)?.condition, 'draining');
   t.is(orders.drain(drained, 'n2'), undefined);
   t.is(orders.drain(be(four, n2, 'drained'), 'n2'), undefined);
 });
 
-test('drain: refused where too few nodes would be left for the replicas; a node that holds nothing may always go', (t) => {
+test('drain: refused if too few nodes would remain for the replicas; an empty node may always go', (t) => {
   const three = aMap(4, [n1, n2, n3]);
   t.is(
     refusal(() => orders.drain(three, 'n2')),
@@ -135,7 +137,7 @@ test('recommission: a drained or draining node is up again; one that is up stays
   );
 });
 
-test('decommission: a node that holds something is drained, one that holds nothing is removed, the last one never', (t) => {
+test('decommission: a node with replicas is drained, an empty one is removed, the last one never', (t) => {
   const draining = after(four, orders.decommission(four, 'n2'));
   t.is(nodeIn(draining, n2)?.condition, 'draining');
   t.is(orders.decommission(draining, 'n2'), undefined, 'it is being drained already');
@@ -153,12 +155,12 @@ test('decommission: a node that holds something is drained, one that holds nothi
   );
 });
 
-test('decommission: a node that something still leaves is not removed', (t) => {
+test('decommission: a node that replicas are still leaving is not removed', (t) => {
   const map = moving(be(four, n4, 'draining'), 1, [n1, n2, n3], [n4]);
   t.is(orders.decommission(map, 'n4'), undefined);
 });
 
-test('setNode: zone and weight are changed, together or alone; the same again is nothing', (t) => {
+test('setNode: zone and weight change together or alone; a repeat changes nothing', (t) => {
   const set = (fields: object) => orders.setNode(four, { op: 'setNode', node: 'n2', ...fields });
   t.like(nodeIn(after(four, set({ zone: 'b' })), n2), { zone: 'b', weight: 1 });
   t.like(nodeIn(after(four, set({ weight: 3 })), n2), { zone: 'z', weight: 3 });
@@ -182,7 +184,7 @@ test('setNode: zone and weight are changed, together or alone; the same again is
 const move = (map: ClusterMap, shard: number, from: string, to: string) =>
   orders.move(map, { op: 'move', shard, from, to });
 
-test('move: the replica goes, its place in the order stays; said again, nothing', (t) => {
+test('move: the replica moves and keeps its position in the order; a repeat changes nothing', (t) => {
   const moved = after(four, move(four, 1, 'n2', 'n4'));
   const [shard] = moved.shards;
   t.deepEqual(shard === undefined ? [] : [homesOf(shard), shard.leaving], [[n1, n4, n3], [n2]]);
@@ -190,7 +192,7 @@ test('move: the replica goes, its place in the order stays; said again, nothing'
   t.deepEqual(after(four, move(four, systemShardId, 'n1', 'n4')).system.leaving, [n1], 'the system shard too');
 });
 
-test('move: each thing that is wrong has its code', (t) => {
+test('move: each kind of invalid request has its code', (t) => {
   t.is(
     refusal(() => move(four, 99, 'n1', 'n4')),
     'WRONG_SHARD',
@@ -234,7 +236,7 @@ test('move: each thing that is wrong has its code', (t) => {
 const early = aReport(1, { phase: 'copying', missing: [n4], epoch: 1 });
 const underWay = moving(four, 1, [n4, n2, n3], [n1]);
 
-test('cancelMove: the replicas are to be where they were; said again, or of a shard that stays, nothing', (t) => {
+test('cancelMove: the replicas return to where they were; a repeat, or a shard that is not moving, changes nothing', (t) => {
   for (const phase of ['waiting', 'copying'] as const) {
     const cancelled = after(underWay, orders.cancelMove(underWay, 1, { ...early, phase }));
     const [shard] = cancelled.shards;
@@ -243,7 +245,7 @@ test('cancelMove: the replicas are to be where they were; said again, or of a sh
   t.is(orders.cancelMove(four, 1, undefined), undefined);
 });
 
-test('cancelMove: CONFLICT once voters change, or while no leader has told, or when what it leaves is going', (t) => {
+test('cancelMove: CONFLICT once voters change, before a leader has reported, or when the source node is leaving', (t) => {
   const cancel = (report: Parameters<typeof orders.cancelMove>[2], map = underWay): string =>
     refusal(() => orders.cancelMove(map, 1, report));
   t.is(cancel({ ...early, phase: 'swapping' }), 'CONFLICT');
@@ -259,7 +261,7 @@ test('cancelMove: CONFLICT once voters change, or while no leader has told, or w
   );
 });
 
-test('settings: those that are named change, together; the same again is nothing', (t) => {
+test('settings: the named settings change together; a repeat changes nothing', (t) => {
   const set: Partial<ClusterSettings> = {
     downAfterMs: 5000,
     maxMoves: 9,
@@ -273,7 +275,7 @@ test('settings: those that are named change, together; the same again is nothing
   t.is(orders.settings(four, usualSettings), undefined);
 });
 
-test('settings: values that cannot be and names that are none are refused, inherited ones too', (t) => {
+test('settings: invalid values and unknown names are refused, inherited ones too', (t) => {
   const wrong: readonly (readonly [string, unknown])[] = [
     ...[999, 1.5, '5000', null, -1].map((value) => ['downAfterMs', value] as const),
     ...[0, 1.5, Number.POSITIVE_INFINITY].map((value) => ['maxMoves', value] as const),
@@ -292,7 +294,7 @@ test('settings: values that cannot be and names that are none are refused, inher
   }
 });
 
-test('settings: a level holds the cluster there, never below the one in force, nor above what this version has', (t) => {
+test('settings: a level pins the cluster, never below the current level or above what this version supports', (t) => {
   const risen: ClusterMap = { ...four, level: 2 };
   t.is(after(four, orders.settings(four, { level: 1 })).settings.level, 1);
   t.is(after(risen, orders.settings(risen, { level: 2 })).settings.level, 2);

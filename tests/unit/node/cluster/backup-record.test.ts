@@ -1,6 +1,6 @@
 /**
  * Goal: the cluster knows its last good backup, and reporting one never harms a backup.
- * Method: the record over a system shard that the test sets, and the reporter over a manager that the test plays.
+ * Method: the record runs over a fake system shard, and the reporter over a fake manager.
  */
 import test from '#ava';
 import { levelFor, RingraftError, silentLogger } from '../../../../src/base/index.js';
@@ -99,7 +99,7 @@ test('with a leaderless bucket only the backups of an archive count', async (t) 
   t.deepEqual<unknown, unknown>(seen.requests, [reportOf('backup', 70)]);
 });
 
-test('a report that fails is named once and sent again, and an older cluster is no failure', async (t) => {
+test('a failed report is logged once and resent, and an older cluster is not a failure', async (t) => {
   const { clock, seen, reporter, archive } = reporting([{ merging: {} as never, isRemoved: false }]);
   seen.error = new RingraftError('NO_LEADER', 'no manager');
   reporter.onBackup(clock.wallMs());

@@ -1,6 +1,6 @@
 /**
- * Goal: a node marks its data directory for the level of a map before the map is in there, wherever it has it from, and does
- * not begin with one whose level it does not speak. Method: a store and a directory that note the order of what happens.
+ * Goal: a node marks its data directory with a map's feature level before it saves that map, whatever the map's source,
+ * and does not start with an unsupported level. Method: a store and a directory that record the order of events.
  */
 import test from '#ava';
 import { isRingraftError, silentLogger } from '../../../../src/base/index.js';
@@ -47,7 +47,7 @@ test('the directory is marked before the map is saved: joining, found by an empt
   t.deepEqual(await begin(found, 2, risen), ['marked for 2']);
 });
 
-test('a node that does not speak the level begins with nothing', async (t) => {
+test('a node that does not support the level does not start', async (t) => {
   const refusal = ['CONFIG cluster test has feature level 2, this kvd speaks 1: start a newer version of it'];
   t.deepEqual(await begin(join, 1), refusal);
   t.deepEqual(await begin(found, 1), refusal);

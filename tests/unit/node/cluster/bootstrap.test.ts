@@ -1,4 +1,4 @@
-/** Goal: a cluster is founded once. Method: inquiries over a bus on a virtual clock, among nodes that answer as a test says. */
+/** Goal: a cluster is bootstrapped once. Method: scripted nodes answer inquiries over a bus on a virtual clock. */
 import test from '#ava';
 import { isRingraftError, type NodeId, silentLogger } from '../../../../src/base/index.js';
 import { type Beginning, type BootstrapParts, decideBeginning } from '../../../../src/node/cluster/bootstrap.js';
@@ -29,7 +29,7 @@ class Place {
     });
   }
 
-  /** A node that runs, and answers so. */
+  /** Adds a running node that responds with this state. */
   answers(node: NodeId, founding: FoundingState): void {
     this.bus.subscribe('client', adminSubject('test', node), ({ replyTo }) => {
       if (replyTo !== undefined) this.bus.publish('client', replyTo, Buffer.from(JSON.stringify({ founding })));
@@ -42,7 +42,7 @@ class Place {
     });
   }
 
-  /** What came of it within so long; undefined: nothing yet. */
+  /** The result within `ms`, or undefined if there is none yet. */
   async within(ms: number, asked: Promise<Beginning>): Promise<Beginning | undefined> {
     let outcome: Beginning | undefined;
     void asked.then((beginning) => {
@@ -53,19 +53,19 @@ class Place {
   }
 }
 
-test('nodes that are all new and all there found at once', async (t) => {
+test('nodes that are all new and all reachable bootstrap at once', async (t) => {
   const place = new Place(five);
   const asked = five.map((node) => place.ask(node));
   const outcomes = await Promise.all(asked.map((each) => place.within(500, each)));
   for (const outcome of outcomes) t.deepEqual(outcome, { map: foundingOf(five), mayFound: true });
 });
 
-test('a single founding node founds at once, where nobody has a map', async (t) => {
+test('a single founding node bootstraps at once if no node has a map', async (t) => {
   const place = new Place([n1]);
   t.true((await place.within(200, place.ask(n1)))?.mayFound);
 });
 
-test('founding nodes that are all new begin empty when others, who joined later, have the cluster', async (t) => {
+test('founding nodes that are all new start empty when nodes that joined later have the cluster', async (t) => {
   const map = aMap(2, [n4, n5, n3], { epoch: 30 });
   for (const founders of [[n1], [n1, n2, n3]]) {
     const place = new Place(founders);
@@ -75,7 +75,7 @@ test('founding nodes that are all new begin empty when others, who joined later,
   }
 });
 
-test('nobody founds while one founding node keeps silent, however long: it may be the only one that knows', async (t) => {
+test('no node bootstraps while a founding node is silent, however long: it may be the only one with the cluster', async (t) => {
   const place = new Place(five);
   place.answers(n2, 'new');
   place.answers(n3, 'founding');
@@ -86,7 +86,7 @@ test('nobody founds while one founding node keeps silent, however long: it may b
   t.true((await place.within(500, asked))?.mayFound);
 });
 
-test('one word of an established cluster, and nobody founds; its map is begun with once it comes', async (t) => {
+test('one response from an established cluster prevents a bootstrap; its map is adopted once it arrives', async (t) => {
   const place = new Place(five);
   for (const node of [n2, n3, n4]) place.answers(node, 'new');
   place.answers(n5, 'established');
@@ -97,7 +97,7 @@ test('one word of an established cluster, and nobody founds; its map is begun wi
   t.deepEqual(await place.within(500, asked), { map, mayFound: false });
 });
 
-test('a map of a founded cluster is enough; one that a node has from its configuration is nothing', async (t) => {
+test("a map of a bootstrapped cluster is enough; a map from a node's configuration does not count", async (t) => {
   const place = new Place(five);
   place.serves(foundingOf(five));
   const asked = place.ask(n1);
@@ -108,7 +108,7 @@ test('a map of a founded cluster is enough; one that a node has from its configu
   t.deepEqual(await other.within(500, other.ask(n1)), { map, mayFound: false });
 });
 
-test('a node that has lost its state but not its log keeps those from founding that have lost everything', async (t) => {
+test('a node that lost its state but not its log keeps nodes that lost everything from bootstrapping', async (t) => {
   const place = new Place([n1, n2, n3]);
   const asked = [place.ask(n1, 'none', true), place.ask(n2), place.ask(n3)];
   for (const each of asked) t.is(await place.within(20_000, each), undefined);
@@ -117,16 +117,16 @@ test('a node that has lost its state but not its log keeps those from founding t
   for (const each of asked) t.deepEqual(await place.within(500, each), { map, mayFound: false });
 });
 
-test('where all have lost their state, they go on with their logs, and none founds', async (t) => {
+test('if all nodes lost their state, they continue with their logs, and none bootstraps', async (t) => {
   const place = new Place([n1, n2, n3]);
   const asked = [n1, n2, n3].map((node) => place.ask(node, 'none', true));
-  // One that comes up answers as a node that runs: the others need not have asked by then.
+  // A node that has started responds as a running node, since the others may not have asked by then.
   for (const each of asked) {
     t.deepEqual(await place.within(500, each), { map: foundingOf([n1, n2, n3]), mayFound: false });
   }
 });
 
-test('answers that do not read, errors and silence count for nothing', async (t) => {
+test('unreadable responses, errors and silence are ignored', async (t) => {
   const place = new Place([n1, n2, n3]);
   for (const [node, text] of [
     [n2, '{'],
@@ -139,14 +139,14 @@ test('answers that do not read, errors and silence count for nothing', async (t)
   t.is(await place.within(20_000, place.ask(n1)), undefined);
 });
 
-test('a first start that was broken off is gone on with, and asks nobody', async (t) => {
+test('an interrupted first start resumes without asking other nodes', async (t) => {
   const place = new Place(five);
   t.deepEqual(await place.within(1, place.ask(n1, 'begun')), { map: foundingOf(five), mayFound: true });
   t.deepEqual(await place.within(1, place.ask(n1, 'done')), { map: foundingOf(five), mayFound: false });
   t.deepEqual(place.bus.published, []);
 });
 
-test('while it asks a node says that it is new, and serves nothing else', async (t) => {
+test('during the inquiry a node reports that it is new, and serves nothing else', async (t) => {
   const place = new Place(five);
   const asked = place.ask(n1);
   await place.within(1, asked);
@@ -158,7 +158,7 @@ test('while it asks a node says that it is new, and serves nothing else', async 
   for (const other of ['{"op":"status"}', '{', 'null']) t.like(await tell(other), { error: { code: 'NO_LEADER' } });
 });
 
-test('a node that is told to stop stops asking', async (t) => {
+test('a stopped node ends its inquiry', async (t) => {
   const place = new Place(five);
   const asked = place.ask(n1);
   await place.within(1000, asked.catch(() => undefined) as Promise<Beginning>);
@@ -168,7 +168,7 @@ test('a node that is told to stop stops asking', async (t) => {
   t.is(place.clock.armed, 0, 'and nothing is left behind');
 });
 
-test('a configuration is compared with what the cluster was founded with, not with what has changed since', (t) => {
+test('a configuration is compared with the bootstrap settings, not with later changes', (t) => {
   const founded = aMap(8, [n1, n2, n3], { epoch: 9 });
   const refusal = (own: ClusterMap, known = founded): string => {
     try {
@@ -194,7 +194,7 @@ test('a configuration is compared with what the cluster was founded with, not wi
   }
 });
 
-test('a cluster that is founded with a leaderless bucket begins at the feature level that has them', async (t) => {
+test('a cluster bootstrapped with a leaderless bucket starts at the feature level that supports it', async (t) => {
   await initHash();
   const found = (mode: 'consistent' | 'leaderless'): ClusterMap =>
     foundingMap({

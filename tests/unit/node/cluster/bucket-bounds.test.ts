@@ -1,4 +1,7 @@
-/** Goal: orders give buckets bounds and policies, and refuse what cannot go together. Method: orders to a map. */
+/**
+ * Goal: admin commands set bucket quotas and eviction policies, and refuse incompatible settings. Method: commands are
+ * applied to a map.
+ */
 import test from '#ava';
 import { levelFor, nodeId } from '../../../../src/base/index.js';
 import { configureBucket, createBucket } from '../../../../src/node/cluster/bucket-commands.js';
@@ -28,7 +31,7 @@ function boundsAfter(wish: BucketWish, map = cache): object | undefined {
   return bucket && boundsOfBucket(bucket);
 }
 
-test('what is not named stays, and a policy goes with what it is for', (t) => {
+test('unnamed settings stay, and a policy is removed with its quota or cache share', (t) => {
   t.is(cache.level, levelFor('caches'));
   t.deepEqual(boundsAfter({ ttlMs: 5 }), { maxBytes: 1000, evict: 's3fifo', cacheEvict: 'lfu' });
   t.deepEqual(boundsAfter({ evict: 'none', cacheEvict: 'lru' }), { maxBytes: 1000, cacheEvict: 'lru' });
@@ -37,7 +40,7 @@ test('what is not named stays, and a policy goes with what it is for', (t) => {
   t.is(boundsAfter({ evict: 's3fifo' }), undefined, 'nothing changes');
 });
 
-test('what cannot go together is refused by name', (t) => {
+test('incompatible settings are refused by name', (t) => {
   const refuses = (wish: BucketWish, message: RegExp, map = cache): unknown =>
     t.throws(() => createBucket(map, { op: 'createBucket', name: 'other', ...wish }), { code: 'BAD_REQUEST', message });
   refuses({ mode: 'leaderless', maxBytes: 1 }, /a leaderless bucket takes no maxBytes/);

@@ -1,4 +1,4 @@
-/** Goal: an order about a bucket does what it says, and a wrong one is refused with a code and words that say why. */
+/** Goal: a bucket command does what it says, and an invalid one is refused with a code and a message that say why. */
 import test from '#ava';
 import { bucketId, isRingraftError } from '../../../../src/base/index.js';
 import {
@@ -21,13 +21,13 @@ const refusal = (run: () => unknown): string => {
   }
 };
 
-/** The map after the draft, which must be one. */
+/** The map after applying the draft, which must be defined. */
 function after(map: ClusterMap, draft: ChangeDraft | undefined): ClusterMap {
   if (draft === undefined) throw new Error('no change');
   return applyChange(map, { ...draft, epoch: map.epoch + 1, atMs: 0 });
 }
 
-test('createBucket: a new id above all that ever were, settings as said, and a change that tells', (t) => {
+test('createBucket: a new id above all earlier ones, the given settings, and a change that describes it', (t) => {
   const marks = aMap(1, [n1, n2, n3], {
     buckets: [aBucket(), aBucket({ id: bucketId(9), name: 'old', isRemoved: true })],
   });
@@ -47,7 +47,7 @@ test('createBucket: a new id above all that ever were, settings as said, and a c
     );
 });
 
-test('changes are announced from feature level 6 on, and not of leaderless buckets', (t) => {
+test('changes are announced from feature level 6 on, and not for leaderless buckets', (t) => {
   const old = aMap(1, [n1, n2, n3], { level: 5 });
   const create = { op: 'createBucket', name: 'loud', announce: true } as const;
   const configure = { op: 'configureBucket', name: 'default', announce: true } as const;
@@ -71,7 +71,7 @@ test('changes are announced from feature level 6 on, and not of leaderless bucke
   });
 });
 
-test('createBucket: after the last id the first that nobody ever had; up to feature level 2 at most 1000 buckets in a life', (t) => {
+test('createBucket: after the last id comes the first unused one; up to feature level 2 at most 1000 buckets ever', (t) => {
   const top = aMap(1, [n1, n2, n3], {
     buckets: [1, 2, 0xffff].map((id) => aBucket({ id: bucketId(id), name: `b${id}` })),
   });
@@ -111,12 +111,12 @@ test('createBucket: from feature level 3 on 1000 buckets at a time, and 65,534 i
   t.is(createIn(gap, 'x').buckets.at(-1)?.id, bucketId(41));
 });
 
-test('after 20,000 buckets that were removed again the map is as small as before, and finds the next id', (t) => {
+test('after 20,000 buckets were created and removed the map is as small as before, and finds the next id', (t) => {
   let map = aMap(1, [n1, n2, n3], { level: 3 });
   const { length } = JSON.stringify(map);
   for (let i = 0; i < 20_000; i++) {
     map = after(map, createBucket(map, { op: 'createBucket', name: `run-${i}` }));
-    // Of those that tests left behind one stays for a while.
+    // Like buckets that tests leave behind, each one stays for a while.
     if (i > 0) map = after(map, removeBucket(map, { op: 'removeBucket', name: `run-${i - 1}` }));
   }
   t.true(JSON.stringify(map).length < length + 300, `${JSON.stringify(map).length} bytes after ${length}`);
@@ -153,7 +153,7 @@ const configure = (map: ClusterMap, wish: BucketWish): ClusterMap =>
   after(map, configureBucket(map, { op: 'configureBucket', name: 'carts', ...wish }));
 const carts = ({ buckets }: ClusterMap): MapBucket | undefined => buckets.at(-1);
 
-test('a leaderless bucket has what was said of it, and else siblings, a majority, and nothing strict', (t) => {
+test('a leaderless bucket has the given settings, and defaults to siblings, majority quorums and not strict', (t) => {
   const usual = { kind: 'siblings', writeQuorum: 2, readQuorum: 2, isStrict: false } as const;
   const mode = 'leaderless';
   t.like(carts(create({ mode })), { mode, defaultLevel: 'quorum', merging: usual });
@@ -164,7 +164,7 @@ test('a leaderless bucket has what was said of it, and else siblings, a majority
   t.false('merging' in (carts(create({})) ?? {}), 'one with leaders has nothing of it');
 });
 
-test('a leaderless bucket gets other quorums while it is in use, and what is not said stays', (t) => {
+test('the quorums of a leaderless bucket change while it is in use, and unnamed settings stay', (t) => {
   const made = create({ mode: 'leaderless', merge: 'set', writeQuorum: 3 });
   const strict = configure(made, { readQuorum: 1, strict: true, ttlMs: 7 });
   t.like(carts(strict), { ttlMs: 7, merging: { kind: 'set', writeQuorum: 3, readQuorum: 1, isStrict: true } });
@@ -173,7 +173,7 @@ test('a leaderless bucket gets other quorums while it is in use, and what is not
   t.is(configureBucket(made, again), undefined);
 });
 
-test('what cannot go together is refused, in words that say what to do', (t) => {
+test('incompatible settings are refused with a message that says what to do', (t) => {
   const mode = 'leaderless';
   const wrong: readonly (readonly [BucketWish, RegExp])[] = [
     [{ merge: 'set' }, /^merge is for leaderless buckets, which are created with mode leaderless$/],
@@ -202,7 +202,7 @@ test('below feature level 5 there is no leaderless bucket, and the refusal says 
   t.throws(() => create({ mode: 'leaderless' }, { ...risen, level: 4 }), { code: 'BAD_REQUEST', message });
 });
 
-test('a history is kept from feature level 6 on, and never without leaders', (t) => {
+test('a history is kept from feature level 6 on, and never in a leaderless bucket', (t) => {
   const map = aMap(1, [n1, n2, n3], { buckets: [aBucket()], level: 5 });
   const order = { op: 'createBucket', name: 'notes', history: 3 } as const;
   t.throws(() => createBucket(map, order), { message: /a history needs feature level 6, and the cluster has 5/ });

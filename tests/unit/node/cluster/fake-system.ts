@@ -1,6 +1,6 @@
 /**
- * What the manager is built on, without consensus: records in a map that a test may let fail, sights of nodes that a test
- * sets, and a host that only follows the map.
+ * Fakes of the manager's dependencies, without consensus: records in a map whose writes a test may fail, node liveness
+ * that a test sets, and a host that only follows the cluster map.
  */
 import { type NodeId, nodeId, RingraftError, type ShardId, shardId } from '../../../../src/base/index.js';
 import type { NodeSight, NodeWatch } from '../../../../src/node/cluster/node-watch.js';
@@ -18,7 +18,7 @@ export const [n1, n2, n3, n4, n5] = ['n1', 'n2', 'n3', 'n4', 'n5'].map(nodeId) a
   NodeId,
 ];
 
-/** Of the node that manages. */
+/** The feature levels of the manager's node. */
 export const ownLevels = { highestLevel: 2, directoryLevel: fixedDirectoryLevel };
 
 export const notLeader = (): RingraftError => new RingraftError('NOT_LEADER', 'not any more', { happened: 'unknown' });
@@ -26,11 +26,11 @@ export const busy = (): RingraftError => new RingraftError('BUSY', 'not now');
 
 export class FakeSystem {
   readonly records = new Map<string, string>();
-  /** What was written at once, in order. */
+  /** The records of each write, in order. */
   readonly writes: (readonly SystemRecord[])[] = [];
   leaderTerm = 1;
   hasRecords = false;
-  /** What the next writes come to; empty: they succeed. `applied` and failing: the answer is lost. */
+  /** The outcomes of the next writes. When the list is empty, writes succeed. */
   readonly fates: (RingraftError | 'ok')[] = [];
 
   get shard(): SystemShard {
@@ -71,7 +71,7 @@ export class FakeSystem {
 export class FakeWatch implements NodeWatch {
   private readonly sights = new Map<NodeId, NodeSight>();
 
-  /** All of them are alive. */
+  /** All nodes start alive. */
   constructor(nodes: readonly NodeId[]) {
     for (const node of nodes) this.see(node, 'alive');
   }
@@ -85,7 +85,7 @@ export class FakeWatch implements NodeWatch {
   }
 }
 
-/** Follows maps as the real one does; no replicas. */
+/** A host that follows maps as the real one does, but has no replicas. */
 export function fakeHost(
   map: ClusterMap,
   system: FakeSystem,
@@ -101,7 +101,7 @@ export function fakeHost(
   return { host: { maps, system, adoptMap, confirmMap: adoptMap, slowDisks } as unknown as Host, adopted };
 }
 
-/** `count` shards, their replicas on three of the nodes each, in turn. */
+/** `count` shards, with replicas assigned to the nodes round-robin. */
 export function spreadShards(count: number, nodes: readonly NodeId[], replication = 3): readonly MapShard[] {
   return equalArcs(count).map(({ shardId: id, start, end }, at) => {
     const homes = Array.from({ length: replication }, (_, step) => nodes[(at + step) % nodes.length] as NodeId);
@@ -126,7 +126,7 @@ export const aReport = (id: number, fields: Partial<ShardReport> = {}): ShardRep
 export const homesIn = (map: ClusterMap, id: number): readonly NodeId[] =>
   ([map.system, ...map.shards].find((shard) => shard.id === id)?.replicas ?? []).map(({ nodeId: home }) => home);
 
-/** The map in which this shard is on its way to other nodes. */
+/** The map in which this shard is moving to other nodes. */
 export function moving(map: ClusterMap, id: number, homes: readonly NodeId[], leaving: readonly NodeId[]): ClusterMap {
   const change = (shard: MapShard): MapShard =>
     shard.id === id ? { ...shard, replicas: homes.map((home) => ({ nodeId: home })), leaving } : shard;

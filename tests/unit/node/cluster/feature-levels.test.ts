@@ -1,6 +1,7 @@
 /**
- * Goal: the feature level rises when every node speaks the next one and has marked its directory for it, and never before.
- * Method: nodes that answer what a test says, over a bus on a virtual clock.
+ * Goal: the feature level rises when every node supports the next one and has marked its directory for it, and never
+ * before.
+ * Method: scripted nodes over a bus on a virtual clock.
  */
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
@@ -19,7 +20,7 @@ import { aMap, n1, n2, n3, n4 } from './fake-system.js';
 
 type FakeNode = { readonly level: number; prepared: number; readonly canMark?: boolean };
 
-/** What a kvd of the first release says to an operation it does not know. */
+/** The response of a first-release kvd to an unknown operation. */
 const unknownOperation: AdminAnswer = { error: { code: 'BAD_REQUEST', message: 'unknown operation', happened: 'no' } };
 const beginning: AdminAnswer = { error: { code: 'NO_LEADER', message: 'only beginning', happened: 'no' } };
 
@@ -45,7 +46,7 @@ class Fixture {
     this.levels = new FeatureLevels({ clock, bus, highestLevel, map: () => this.map, onCertain });
   }
 
-  /** One that speaks the second level, in a new directory. */
+  /** Adds a node that supports level 2 and has a new directory. */
   add(id: NodeId): void {
     this.nodes.set(id, { level: 2, prepared: 1 });
     this.bus.subscribe('client', adminSubject('test', id), ({ payload, replyTo }) => {
@@ -74,7 +75,7 @@ class Fixture {
 
 const three = aMap(2, [n1, n2, n3]);
 
-test('where every node speaks the next level all mark their directories, and the map names it at once', async (t) => {
+test('when every node supports the next level all mark their directories, and the map names it at once', async (t) => {
   const fixture = new Fixture(three);
   await fixture.clock.advance(100);
   t.is(fixture.map.level, 2);
@@ -82,7 +83,7 @@ test('where every node speaks the next level all mark their directories, and the
   t.deepEqual(fixture.levels.view(fixture.map), { current: 2, highest: 2, heldAt: null, behind: [] });
 });
 
-test('no directory is marked while one node speaks less, is away or only beginning; and it is said which', async (t) => {
+test('no directory is marked while a node is older, down or still starting, and that node is named', async (t) => {
   for (const [answer, level] of [
     [unknownOperation, 1],
     [beginning, null],
@@ -126,7 +127,7 @@ test('a node that joins after the others answered is asked before the map names 
   t.deepEqual(fixture.prepared(), [2, 2, 2, 2]);
 });
 
-test('held, it stays, and nobody marks anything; once it is let go it rises', async (t) => {
+test('a pinned level stays and no directory is marked; once unpinned it rises', async (t) => {
   const fixture = new Fixture({ ...three, settings: { ...usualSettings, level: 1 } });
   await fixture.clock.advance(60_000);
   t.is(fixture.map.level, undefined);
@@ -138,7 +139,7 @@ test('held, it stays, and nobody marks anything; once it is let go it rises', as
   t.is(fixture.map.level, 2);
 });
 
-test('the level is the greatest that all speak, the manager too', async (t) => {
+test('the level is the highest that all nodes support, including the manager', async (t) => {
   for (const [highest, speaks, level] of [
     [4, 3, 3],
     [3, 4, 3],
@@ -150,7 +151,7 @@ test('the level is the greatest that all speak, the manager too', async (t) => {
   }
 });
 
-test('once it has risen each node is asked four times a minute; one that speaks less is a problem', async (t) => {
+test('once the level has risen each node is polled four times a minute; an older one is reported as a problem', async (t) => {
   const fixture = new Fixture(three);
   await fixture.clock.advance(1000);
   const before = fixture.asked;

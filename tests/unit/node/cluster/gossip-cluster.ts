@@ -1,6 +1,6 @@
 /**
- * Failure detectors of many nodes in the simulated world: one virtual clock, one seed, links that can be cut or lose
- * messages one direction at a time. After every timer set: no node has a second one.
+ * The failure detectors of many simulated nodes, with one virtual clock and one seed. Links can be partitioned or lose
+ * messages in each direction separately. Setting a timer asserts that the node has no other.
  */
 import { type Clock, type NodeId, nodeId, silentLogger } from '../../../../src/base/index.js';
 import {
@@ -33,7 +33,7 @@ export const factsOf = (changes: Partial<NodeFacts> = {}): NodeFacts => ({
   ...changes,
 });
 
-/** One node saw another's state change. */
+/** A state change of one node, as another node observed it. */
 export type Sighting = {
   readonly period: number;
   readonly observer: NodeId;
@@ -73,7 +73,7 @@ export class GossipCluster {
     };
   }
 
-  /** All of them, each told the names of all. */
+  /** Starts `count` nodes that all know each other's names. */
   static async started(
     seed: number,
     count: number,
@@ -118,7 +118,7 @@ export class GossipCluster {
     this.world.note(Math.round(this.world.nowMs * 1000) + state.length);
   }
 
-  /** The process is gone: NATS says so to whoever asks. */
+  /** Kills the process. NATS then answers requests to it with "no responders". */
   crash(id: NodeId): void {
     const { life, endpoint } = this.at(id);
     life.end();
@@ -126,7 +126,7 @@ export class GossipCluster {
     this.nodes.delete(id);
   }
 
-  /** What reaches `id`, or comes of it, is lost at this rate. */
+  /** Drops messages to and from `id` at this rate. */
   loseAround(id: NodeId, rate: number): void {
     for (const other of this.names) {
       this.loss.set(`${id}>${other}`, rate);
@@ -134,7 +134,10 @@ export class GossipCluster {
     }
   }
 
-  /** Both ways; `noticed`: the NATS servers say that nobody listens, instead of saying nothing. */
+  /**
+   * Partitions the two sets in both directions. With `noticed`, NATS reports "no responders" instead of dropping
+   * messages silently.
+   */
   cutBetween(some: readonly NodeId[], others: readonly NodeId[], noticed = false): void {
     for (const one of some) {
       for (const other of others) {
@@ -148,7 +151,7 @@ export class GossipCluster {
     await this.world.runUntil(this.world.nowMs + count * periodMs, isDone);
   }
 
-  /** Periods until it holds; throws when that takes more than `most`. */
+  /** Runs protocol periods until `isDone` holds. Throws if that takes more than `most`. */
   async periodsUntil(most: number, isDone: () => boolean, what: string): Promise<number> {
     const start = this.period;
     await this.periods(most, isDone);
@@ -156,7 +159,7 @@ export class GossipCluster {
     return this.period - start;
   }
 
-  /** Whether every running node, or each of `observers`, takes `id` to be in this state. */
+  /** Whether every running node, or each of `observers`, sees `id` in this state. */
   allSee(id: NodeId, state: MemberState, observers: Iterable<NodeId> = this.nodes.keys()): boolean {
     return [...observers].every((observer) => observer === id || this.at(observer).detector.stateOf(id) === state);
   }

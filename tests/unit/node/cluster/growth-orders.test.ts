@@ -1,4 +1,7 @@
-/** Goal: orders about replicas, hosts and regions do what they say or say why not, and a status tells what a loss would cost. */
+/**
+ * Goal: admin commands about replication, hosts and regions do what they say or are refused with a reason, and the
+ * status reports what a failure would cost.
+ */
 import test from '#ava';
 import { isRingraftError, levelFor, nodeId, systemShardId } from '../../../../src/base/index.js';
 import * as orders from '../../../../src/node/cluster/admin-commands.js';
@@ -54,7 +57,7 @@ const joined = (map: ClusterMap, said: Said) =>
     node: { id: 'n9', zone: 'z', weight: 1, level: levelFor('hostsAndRegions'), ...said },
   });
 
-test('replication is 1, 3 or 5, on as many nodes that are up', (t) => {
+test('replication is 1, 3 or 5, and needs that many nodes up', (t) => {
   t.is(resized(running(five), 5), 'done');
   t.is(resized(running(five), 4), 'BAD_REQUEST replication cannot be 4');
   const map = after(running(five), orders.drain(running(five), 'n5'));
@@ -64,7 +67,7 @@ test('replication is 1, 3 or 5, on as many nodes that are up', (t) => {
   );
 });
 
-test("replication stays where a leaderless bucket's quorums would not fit, or a strict one's would not meet", (t) => {
+test("replication stays if a leaderless bucket's quorums would not fit, or a strict bucket's would not overlap", (t) => {
   const leaderless = (wish: BucketWish, replication = 3) => running(five, replication, { mode: 'leaderless', ...wish });
   t.regex(
     resized(leaderless({ writeQuorum: 1 }), 1),
@@ -76,7 +79,7 @@ test("replication stays where a leaderless bucket's quorums would not fit, or a 
   t.is(resized(leaderless({ strict: true }, 1), 3), 'done');
 });
 
-test('what older nodes would decide otherwise waits for the feature level', (t) => {
+test('changes that older nodes would handle differently wait for the feature level', (t) => {
   const map = { ...running(five), level: levelFor('hostsAndRegions') - 1 };
   const all = [
     () => orders.settings(map, { replication: 5 }),
@@ -88,7 +91,7 @@ test('what older nodes would decide otherwise waits for the feature level', (t) 
   t.is(founded(onHosts('a', 'b', 'c')).level, levelFor('hostsAndRegions'));
 });
 
-test('a configuration may name any replication once an order has set it', (t) => {
+test('a configuration may name any replication once an admin command has set it', (t) => {
   const map = after(running(five), orders.settings(running(five), { replication: 5 }));
   t.is(map.replication, 5);
   for (const replication of [3, 5])
@@ -98,7 +101,7 @@ test('a configuration may name any replication once an order has set it', (t) =>
     );
 });
 
-test('a shard that grows cannot be stopped, nor moved by hand', (t) => {
+test('a shard that is gaining replicas cannot be stopped or moved manually', (t) => {
   const map = running(five);
   const growing = {
     ...map,
@@ -114,7 +117,7 @@ test('a shard that grows cannot be stopped, nor moved by hand', (t) => {
   );
 });
 
-test('hosts and regions are taken, checked, and taken away', (t) => {
+test('hosts and regions are set, validated and removed', (t) => {
   const map = running(five);
   const set = (on: ClusterMap, said: Said) => orders.setNode(on, { op: 'setNode', node: 'n1', ...said });
   const named = after(map, set(map, { host: 'm1', region: 'eu' }));
@@ -137,7 +140,7 @@ test('hosts and regions are taken, checked, and taken away', (t) => {
   );
 });
 
-test('the system shard moves to a third region that comes', (t) => {
+test('the system shard moves to a newly added third region', (t) => {
   const two = running(inRegions('eu', 'eu', 'us', 'us'));
   t.false(plannedShards(two).some(({ shardId }) => shardId === systemShardId));
   const homes =

@@ -1,4 +1,4 @@
-/** Goal: an order about an index does what it says, and a wrong one is refused with a code and words that say why. */
+/** Goal: an index command does what it says, and an invalid one is refused with a code and a message that say why. */
 import test from '#ava';
 import { bucketId, levelFor } from '../../../../src/base/index.js';
 import { configureBucket } from '../../../../src/node/cluster/bucket-commands.js';
@@ -21,7 +21,7 @@ function after(before: ClusterMap, draft: ChangeDraft | undefined): ClusterMap {
   return applyChange(before, { ...draft, epoch: before.epoch + 1, atMs: 0 });
 }
 
-test('an index has the epoch of its first map as id, stays when settings change, and has another id when it comes back', (t) => {
+test('an index has the epoch of its first map as id, survives changes of settings, and gets a new id when recreated', (t) => {
   const first = after(map, createIndex(map, create('email', '$.email')));
   t.deepEqual(first.buckets[0]?.indexes, [{ name: 'email', on: '$.email', id: first.epoch }]);
   t.is(createIndex(first, create('email', '$.email')), undefined, 'said again, nothing');
@@ -39,7 +39,7 @@ test('an index has the epoch of its first map as id, stays when settings change,
   t.is(after(none, createIndex(none, create('email', '$.email'))).buckets[0]?.indexes?.[0]?.id, none.epoch + 1);
 });
 
-test('what cannot be an index is refused', (t) => {
+test('an invalid index definition is refused', (t) => {
   const first = after(map, createIndex(map, create('email', '$.email')));
   const refused = (run: () => unknown, code: string, message: RegExp) => t.throws(run, { code, message });
   refused(() => createIndex(map, create('email', '$.email', 'carts')), 'BAD_REQUEST', /carts is leaderless/);
@@ -54,7 +54,7 @@ test('what cannot be an index is refused', (t) => {
   refused(() => createIndex(full, create('more', '$.a')), 'BAD_REQUEST', /at most 16/);
 });
 
-test('an index is unique in steps, none of which can be left out, and one that is plain can become so', (t) => {
+test('an index becomes unique in steps that cannot be skipped, and a plain index can become unique', (t) => {
   const unique = { ...create('email', '$.email'), unique: true };
   t.throws(() => createIndex(map, unique), { message: /unique indexes need feature level 8, and the cluster has 7/ });
   const newer = { ...map, level: levelFor('uniqueIndexes') };

@@ -1,4 +1,7 @@
-/** Goal: a node that joins gets the map it is in, asks for as long as it takes, and takes no for an answer only where it is one. */
+/**
+ * Goal: a joining node gets a map that includes it, retries for as long as it takes, and gives up only on a permanent
+ * refusal.
+ */
 import test from '#ava';
 import { isRingraftError, type Logger, silentLogger } from '../../../../src/base/index.js';
 import { joinCluster } from '../../../../src/node/cluster/joining.js';
@@ -29,7 +32,7 @@ function fixture() {
 
 const failure = (code: string): string => JSON.stringify({ error: { code, message: `it is ${code}`, happened: 'no' } });
 
-test('the map of the answer is what is begun with; the request says who asks', async (t) => {
+test('a node starts with the map in the response; the request identifies the node', async (t) => {
   const { clock, asked, answer, requests } = fixture();
   answer(() => JSON.stringify({ map }));
   t.deepEqual(await clock.until<ClusterMap>(asked), map);
@@ -37,7 +40,7 @@ test('the map of the answer is what is begun with; the request says who asks', a
   t.is(clock.armed, 0);
 });
 
-test('with nobody there it asks on, says so, and is taken in by whoever comes', async (t) => {
+test('without a manager a node keeps retrying, logs that, and joins once one appears', async (t) => {
   const { clock, asked, answer, said } = fixture();
   await clock.advance(13_000);
   t.is(said.length, 2, 'after 2 s, then every 10');
@@ -46,7 +49,7 @@ test('with nobody there it asks on, says so, and is taken in by whoever comes', 
   t.deepEqual(await clock.until(asked), map);
 });
 
-test('passing refusals and answers that do not read are met with another question, and told', async (t) => {
+test('transient refusals and unreadable responses are logged and retried', async (t) => {
   const { clock, asked, answer, said } = fixture();
   const answers = [...['NOT_LEADER', 'NO_LEADER', 'BUSY', 'TIMEOUT', 'NO_QUORUM'].map(failure), '{', 'null', '{}', '7'];
   for (let time = 0; time < 2; time++) answers.push(failure('BUSY'));
@@ -56,7 +59,7 @@ test('passing refusals and answers that do not read are met with another questio
   t.deepEqual(said, ['the manager gave an answer of another kind']);
 });
 
-test('a refusal that stays is the end', async (t) => {
+test('a permanent refusal ends the join', async (t) => {
   const { clock, asked, answer } = fixture();
   answer(() => failure('BAD_REQUEST'));
   const error = await clock.until(asked.catch((reason: unknown) => reason));
@@ -64,7 +67,7 @@ test('a refusal that stays is the end', async (t) => {
   t.regex(String(error), /the cluster refuses this node: it is BAD_REQUEST/);
 });
 
-test('a node that is told to stop stops asking', async (t) => {
+test('a stopped node stops retrying its join', async (t) => {
   const { clock, asked, stopping } = fixture();
   await clock.advance(1000);
   stopping.abort();

@@ -1,6 +1,6 @@
 /**
- * Goal: what the manager does with a map leads to where it should be, whatever order its changes come in. Method: a manager
- * over a system shard that only remembers, on a virtual clock; every move that begins is reported done some time later.
+ * Goal: the manager's changes converge to the intended map, in whatever order they come. Method: a manager over an
+ * in-memory system shard, on a virtual clock; every move is reported done some time after it begins.
  */
 import test from '#ava';
 import { nodeId, silentLogger } from '../../../../src/base/index.js';
@@ -39,7 +39,7 @@ async function begin(clock: VirtualClock): Promise<Manager> {
   return Manager.begin(parts as never, keeping as never, async () => founding);
 }
 
-/** Every move under way is reported done. */
+/** Reports every move in progress as done. */
 function finishMoves(manager: Manager): void {
   const moving = allShards(manager.map).filter(({ leaving }) => leaving.length > 0);
   manager.takeReports(
@@ -58,7 +58,7 @@ function finishMoves(manager: Manager): void {
 const loadsOf = ({ map }: Manager): readonly number[] =>
   nodes.map((id) => map.shards.filter(({ replicas }) => replicas.some((one) => one.nodeId === id)).length);
 
-test('a drain is taken back at any moment: in the end every node holds its share, within a tenth', async (t) => {
+test('a drain may be cancelled at any moment: every node ends with its share, within a tenth', async (t) => {
   for (let waitMs = 0; waitMs <= 3000; waitMs += 250) {
     for (const node of nodes) {
       const clock = new VirtualClock();

@@ -1,6 +1,6 @@
 /**
- * Goal: whatever is asked of the manager gets an answer that is true, and nothing that is asked stops the node or makes
- * nonsense of the map. Method: requests over a bus on a virtual clock, to a server over a system shard that a test sets.
+ * Goal: every request to the manager gets a correct response, and no request stops the node or corrupts the map.
+ * Method: requests over a bus on a virtual clock, to a server over a fake system shard.
  */
 import test from '#ava';
 import { bucketId, seededRandom, silentLogger } from '../../../../src/base/index.js';
@@ -35,12 +35,12 @@ type Fixture = {
   readonly server: ManagerServer;
   readonly adopted: ClusterMap[];
   readonly fatal: unknown[];
-  /** What anybody may publish; the answer as it came. */
+  /** Publishes an arbitrary payload and returns the raw response. */
   ask(payload: unknown): Promise<ManagerAnswer>;
   askRaw(payload: string): Promise<ManagerAnswer>;
 };
 
-/** Four nodes, no shard of which wants to be elsewhere by itself. */
+/** Four nodes, with rebalancing off so that no shard moves by itself. */
 const still = aMap(4, [n1, n2, n3, n4], { epoch: 0, settings: { ...usualSettings, rebalance: false } });
 
 async function start(
@@ -97,7 +97,7 @@ const codeOf = (answer: ManagerAnswer): string =>
   'error' in answer ? answer.error.code : `no error: ${JSON.stringify(answer).slice(0, 200)}`;
 const messageOf = (answer: ManagerAnswer): string => ('error' in answer ? answer.error.message : '');
 
-test('what is no request is BAD_REQUEST, and says what is wrong', async (t) => {
+test('a malformed request is BAD_REQUEST, and the error says what is wrong', async (t) => {
   const { ask, askRaw } = await start();
   for (const payload of ['', '{', '[]', 'null', '7', '"view"', '{}', '{"op":7}', '{"op":null}']) {
     t.is(codeOf(await askRaw(payload)), 'BAD_REQUEST', payload);
@@ -162,7 +162,7 @@ const wrongFields: readonly (readonly [string, object])[] = [
   ].map((fields) => ['report', { node: 'n1', shards: [{ ...aReport(1), ...fields }] }] as const),
 ];
 
-test('a field of another type is BAD_REQUEST, whatever the operation, and changes nothing', async (t) => {
+test('a field of the wrong type is BAD_REQUEST, whatever the operation, and changes nothing', async (t) => {
   const { ask, adopted, fatal } = await start();
   const before = adopted.length;
   for (const [op, fields] of wrongFields) {
@@ -172,7 +172,7 @@ test('a field of another type is BAD_REQUEST, whatever the operation, and change
   t.deepEqual(fatal, []);
 });
 
-test('whatever JSON is asked, there is an answer, the node goes on, and the map is one', async (t) => {
+test('any JSON request gets a response, the node keeps running, and the map stays valid', async (t) => {
   const { ask, server, fatal, adopted } = await start();
   const ops = ['report', 'view', 'map', 'history', 'join', 'drain', 'recommission', 'decommission', 'setNode', 'move'];
   const value = fc.oneof(fc.jsonValue(), fc.constantFrom('n1', 'n2', 'n4', 1, 2, 0, -0, 1e9));
@@ -212,7 +212,7 @@ test('whatever JSON is asked, there is an answer, the node goes on, and the map 
   server.stop();
 });
 
-test('orders are answered with the epoch in which they stand, and announced to all', async (t) => {
+test('admin commands are answered with their epoch, and announced to all nodes', async (t) => {
   const { clock, bus, ask, adopted } = await start();
   const announced: MapChange[] = [];
   bus.subscribe('client', mapChangeSubject('test'), ({ payload }) => announced.push(JSON.parse(payload.toString())));
@@ -236,7 +236,7 @@ test('orders are answered with the epoch in which they stand, and announced to a
   t.is('view' in view ? view.view.epoch : view, 3);
 });
 
-test('a refused order leaves the plan as it is', async (t) => {
+test('a refused admin command leaves the plan unchanged', async (t) => {
   const map = aMap(12, [n1, n2, n3], { epoch: 0, settings: { ...usualSettings, maxMoves: 1 } });
   const grown = { ...map, nodes: [n1, n2, n3, n4].map((id) => aMapNode(id)) };
   const { clock, ask } = await start(grown);
@@ -253,7 +253,7 @@ test('a refused order leaves the plan as it is', async (t) => {
   t.deepEqual(await waiting(), [1, 8]);
 });
 
-test('join: a new node gets the map with it; a name that is in use by a running node is BUSY until that is gone', async (t) => {
+test('join: a new node gets a map that includes it; the name of a running node is BUSY until that node is gone', async (t) => {
   const { ask, watch } = await start();
   const join: ManagerRequest = { op: 'join', node: { id: 'n5', zone: 'z5', weight: 1 } };
   for (const time of ['first', 'again, its answer was lost']) {
@@ -309,7 +309,7 @@ test('the level rises when all nodes are ready, and is announced so that nodes o
   server.stop();
 });
 
-test('a leaderless bucket waits for a level that rises, and is refused where a node is behind', async (t) => {
+test('a leaderless bucket waits for a rising level, and is refused if a node is behind', async (t) => {
   const asked = async (speaks: number): Promise<readonly [ManagerAnswer, number]> => {
     const clock = new VirtualClock();
     const bus = new LocalBus(clock);
@@ -355,7 +355,7 @@ test('a leaderless bucket waits for a level that rises, and is refused where a n
   t.true(atMs < 1000, 'it is known by then that one is behind');
 });
 
-test('a disk that is much slower than the others is a problem of the cluster, and named', async (t) => {
+test('a disk that is much slower than the others is reported by name as a cluster problem', async (t) => {
   const disk = { nodeId: n2, writeMs: 740, othersWriteMs: 3, isSlow: true };
   const { ask } = await start(still, undefined, [disk]);
   const answer = await ask({ op: 'view' });
@@ -363,7 +363,7 @@ test('a disk that is much slower than the others is a problem of the cluster, an
   t.deepEqual('view' in answer ? answer.view.problems : answer, problems);
 });
 
-test('decommission: BUSY while the node holds something, done once it is gone, and done again', async (t) => {
+test('decommission: BUSY while the node holds replicas, done once it is gone, and idempotent', async (t) => {
   const { ask } = await start({ ...still, nodes: [...still.nodes, aMapNode('n5' as never)] });
   t.like(await ask({ op: 'decommission', node: 'n5' }), { done: true });
   t.like(await ask({ op: 'decommission', node: 'n5', force: true }), { done: true });
@@ -385,14 +385,14 @@ test('reports settle moves', async (t) => {
   t.deepEqual('view' in view ? view.view.moves : view, []);
 });
 
-test('a system shard that is busy is passed on, and the next order is taken', async (t) => {
+test('BUSY from the system shard is passed on, and the next admin command is accepted', async (t) => {
   const { ask, system } = await start();
   system.fates.push(busy());
   t.is(codeOf(await ask({ op: 'settings', set: { maxMoves: 9 } })), 'BUSY');
   t.like(await ask({ op: 'settings', set: { maxMoves: 9 } }), { done: true });
 });
 
-test('whoever leads the system shard no more answers NOT_LEADER, then nobody listens there; who leads again answers again', async (t) => {
+test('a former system shard leader responds NOT_LEADER and then unsubscribes; re-elected, it responds again', async (t) => {
   const { clock, ask, system } = await start();
   system.leaderTerm = 0;
   t.is(codeOf(await ask({ op: 'settings', set: { maxMoves: 9 } })), 'NOT_LEADER');
@@ -404,7 +404,7 @@ test('whoever leads the system shard no more answers NOT_LEADER, then nobody lis
   t.true('map' in (await ask({ op: 'map' })));
 });
 
-test('an answer that no message can carry is TOO_LARGE', async (t) => {
+test('a response that fits no message is TOO_LARGE', async (t) => {
   const { ask } = await start({ ...still, shards: aMap(64, [n1, n2, n3, n4]).shards }, 4096);
   for (const op of ['map', 'view'] as const) {
     const answer = await ask({ op });
@@ -412,7 +412,7 @@ test('an answer that no message can carry is TOO_LARGE', async (t) => {
   }
 });
 
-test('nothing is founded, and nobody manages, before every founding node has its founding replicas', async (t) => {
+test('there is no bootstrap and no manager before every founding node has its founding replicas', async (t) => {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
   const system = new FakeSystem();
@@ -446,7 +446,7 @@ test('nothing is founded, and nobody manages, before every founding node has its
   server.stop();
 });
 
-test('records that do not read stop the node: no later term can make that good', async (t) => {
+test('unreadable records stop the node: no later term can repair them', async (t) => {
   const clock = new VirtualClock();
   const system = new FakeSystem();
   system.records.set('cluster', '{');
@@ -472,7 +472,7 @@ test('records that do not read stop the node: no later term can make that good',
   t.regex(String(fatal[0]), /record cluster of the system shard is not JSON/);
 });
 
-test('orders about buckets are answered with the bucket, when they are certain', async (t) => {
+test('bucket commands are answered with the bucket once they are certain', async (t) => {
   const { ask, adopted, system, fatal } = await start();
   const created = (await ask({ op: 'createBucket', name: 'b', ttlMs: 5 })) as { bucket: MapBucket; epoch: number };
   t.deepEqual(created.bucket, aBucket({ id: bucketId(2), name: 'b', ttlMs: 5 }));

@@ -1,6 +1,6 @@
 /**
- * Goal: the manager takes one safe step after the other, whatever is reported and whatever fails, and no more at a time
- * than it may. Method: a virtual clock, sights of nodes and a system shard that a test sets.
+ * Goal: the manager takes one safe step after another, despite any reports and failures, and stays within its limit of
+ * concurrent moves. Method: a virtual clock, with fake node liveness and a fake system shard.
  */
 import test from '#ava';
 import { type NodeId, type ShardId, seededRandom, shardId, silentLogger } from '../../../../src/base/index.js';
@@ -15,7 +15,7 @@ import { aMap, aReport, busy, FakeSystem, FakeWatch, moving, n1, n2, n3, n4, n5,
 
 test.before(() => initHash());
 
-/** The longest there is between two steps. */
+/** The maximum interval between two steps. */
 const stepMs = 1000;
 
 class Fixture {
@@ -34,7 +34,7 @@ class Fixture {
     return fixture;
   }
 
-  /** Another manager, over what the last one left. */
+  /** Starts a new manager on the state that the last one left. */
   async begin(founding?: ClusterMap): Promise<void> {
     const { clock, watch, system } = this;
     const parts = {
@@ -77,7 +77,7 @@ class Fixture {
     this.manager.takeReports(shards.map(({ id, epoch }) => aReport(id, { epoch })));
   }
 
-  /** Leaders report every move done until there are none. */
+  /** Reports every move as done, as leaders would, until none is left. */
   async untilSettled(): Promise<number> {
     let most = 0;
     for (let round = 0; round < 200; round++) {
@@ -94,7 +94,7 @@ const five = (shards = 10, fields: Partial<ClusterMap> = {}): ClusterMap => aMap
 const settledKinds = (fixture: Fixture): readonly string[] =>
   fixture.kinds().filter((kind) => kind !== 'leadersSpread');
 
-test('a node that is gone for downAfterMs is down, and not a moment before; once it is back it is up', async (t) => {
+test('a node is marked down after exactly downAfterMs, and up once it is back', async (t) => {
   const fixture = await Fixture.start(five());
   for (const state of ['dead', 'left', 'unknown'] as const) {
     fixture.watch.see(n5, state, 59_999);
@@ -115,7 +115,7 @@ test('a node that is gone for downAfterMs is down, and not a moment before; once
   t.is(fixture.node(n5).condition, 'up', 'who is suspected is not gone');
 });
 
-test('nodes that drain or are drained are not called down', async (t) => {
+test('draining and drained nodes are not marked down', async (t) => {
   const map = five(10, {
     nodes: [n1, n2, n3, n4, n5].map((id) => aMapNode(id, id === n5 ? { condition: 'drained' } : {})),
   });
@@ -125,7 +125,7 @@ test('nodes that drain or are drained are not called down', async (t) => {
   t.is(fixture.node(n5).condition, 'drained');
 });
 
-test('what a dead node held moves to others, maxMoves at a time, until nothing is left there', async (t) => {
+test('the replicas of a dead node move to other nodes, maxMoves at a time, until none is left', async (t) => {
   const settings = { ...usualSettings, maxMoves: 2 };
   const fixture = await Fixture.start(five(10, { settings }));
   fixture.watch.see(n5, 'dead', 60_000);
@@ -153,7 +153,7 @@ test('replicas of a node that drains move away, and then it is drained', async (
   t.is(fixture.kinds().filter((kind) => kind === 'nodeChanged').length, 2);
 });
 
-/** One move under way: shard 1 from n1 to n5. */
+/** A fixture with one move in progress: shard 1 from n1 to n5. */
 async function oneMove(): Promise<Fixture> {
   const spread = aMap(4, [n1, n2, n3, n4], { nodes: [n1, n2, n3, n4, n5].map((id) => aMapNode(id)) });
   const still = { ...spread, settings: { ...usualSettings, rebalance: false } };
@@ -165,7 +165,7 @@ async function oneMove(): Promise<Fixture> {
   return fixture;
 }
 
-test('a move is done by a report that it is settled, about this entry of the map and no earlier one', async (t) => {
+test('a move completes on a settled report about the current map entry, not an earlier one', async (t) => {
   const fixture = await oneMove();
   const { epoch } = fixture.shard(1);
   t.is(epoch, 2);
@@ -187,7 +187,7 @@ test('a move is done by a report that it is settled, about this entry of the map
   t.is(fixture.changes.at(-1)?.summary, 'shard 1 off n1');
 });
 
-test('a report of an earlier term does not replace one of a later leader, and shards there are none of are not kept', async (t) => {
+test('a report of an earlier term does not replace a later one, and reports of unknown shards are dropped', async (t) => {
   const fixture = await oneMove();
   fixture.manager.takeReports([aReport(1, { epoch: 2, term: 7, phase: 'copying', matchIndex: 5 })]);
   fixture.manager.takeReports([aReport(1, { epoch: 2, term: 6, phase: 'settled' }), aReport(4000)]);
@@ -210,7 +210,7 @@ test('a node that fails while replicas move to it is replaced, and what it may h
   t.deepEqual(fixture.shard(1).leaving, []);
 });
 
-test('a step that the system shard was too busy for is taken again, with nothing left out', async (t) => {
+test('a step that the busy system shard refused is repeated in full', async (t) => {
   const fixture = await Fixture.start(five(10));
   fixture.watch.see(n5, 'dead', 60_000);
   fixture.system.fates.push(busy(), 'ok', busy(), busy());
@@ -220,7 +220,7 @@ test('a step that the system shard was too busy for is taken again, with nothing
   t.deepEqual(fixture.fatal, []);
 });
 
-test('after a write of unknown fate nothing more is changed in this term, and the next manager goes on', async (t) => {
+test('after a write with an unknown outcome nothing more changes in this term, and the next manager continues', async (t) => {
   const fixture = await Fixture.start(five(10));
   await fixture.clock.advance(2 * stepMs);
   const before = fixture.changes.length;
@@ -236,7 +236,7 @@ test('after a write of unknown fate nothing more is changed in this term, and th
   t.true(fixture.map.shards.every((shard) => !homesOf(shard).includes(n5)));
 });
 
-test('moves that one manager began the next one goes on with, and begins no more than there is room for', async (t) => {
+test('a new manager continues the moves of the previous one, and starts no more than the limit allows', async (t) => {
   const settings = { ...usualSettings, maxMoves: 3 };
   const fixture = await Fixture.start(five(10, { settings }));
   fixture.watch.see(n5, 'dead', 60_000);
@@ -255,7 +255,7 @@ test('moves that one manager began the next one goes on with, and begins no more
   t.is(await fixture.untilSettled(), 3);
 });
 
-test('with no node to move to nothing is begun, the view says why, and a node that comes is used at once', async (t) => {
+test('without a target node no move starts, the view says why, and a new node is used at once', async (t) => {
   const fixture = await Fixture.start(aMap(4, [n1, n2, n3]));
   fixture.watch.see(n3, 'dead', 60_000);
   await fixture.clock.advance(4 * stepMs);
@@ -271,13 +271,13 @@ test('with no node to move to nothing is begun, the view says why, and a node th
   t.deepEqual(fixture.view().problems, ['n3 is down']);
 });
 
-test('a node that is about to be replaced is said so, with the time that is left', async (t) => {
+test('a node that is about to be replaced is reported, with the time left', async (t) => {
   const fixture = await Fixture.start(five());
   fixture.watch.see(n2, 'dead', 45_200);
   t.deepEqual(fixture.view().problems, ['n2 is dead; its replicas are moved elsewhere in 15 s']);
 });
 
-test('leaders are spread once nothing moves, once for each set of nodes, and again for other zones', async (t) => {
+test('leaders are balanced once nothing moves, once per set of nodes, and again when zones change', async (t) => {
   const led = (map: ClusterMap): ClusterMap => ({
     ...map,
     shards: map.shards.map((shard) => ({ ...shard, replicas: [n1, n2, n3].map((nodeId) => ({ nodeId })) })),
@@ -296,7 +296,7 @@ test('leaders are spread once nothing moves, once for each set of nodes, and aga
   t.is(fixture.kinds().at(-1), 'leadersSpread');
 });
 
-test('however often it is woken, one step is made at a time and one timer waits for the next', async (t) => {
+test('however often the manager is woken, it runs one step at a time and keeps one timer', async (t) => {
   const fixture = await Fixture.start(five());
   await fixture.clock.advance(2 * stepMs);
   let atOnce = 0;
@@ -328,7 +328,7 @@ test('however often it is woken, one step is made at a time and one timer waits 
   t.is(fixture.clock.armed, 0);
 });
 
-test('an error that no later term can make good stops the node', async (t) => {
+test('an error that no later term can repair stops the node', async (t) => {
   const fixture = await Fixture.start(five());
   fixture.watch.sightOf = () => {
     throw new TypeError('a bug');
@@ -337,7 +337,7 @@ test('an error that no later term can make good stops the node', async (t) => {
   t.regex(String(fixture.fatal[0]), /a bug/);
 });
 
-test('the view: what moves, from where, how far it is, and what waits', async (t) => {
+test('the view shows each move with its source and progress, and the moves that wait', async (t) => {
   const settings = { ...usualSettings, maxMoves: 1 };
   const fixture = await Fixture.start(five(10, { settings }));
   fixture.watch.see(n5, 'dead', 60_000);

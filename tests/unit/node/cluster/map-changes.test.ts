@@ -1,4 +1,4 @@
-/** Goal: a change makes the next map and no other one, and nothing that cannot be is taken for a map. */
+/** Goal: a change produces exactly the next map, and an invalid map is never accepted. */
 import test from '#ava';
 import { bucketId, type NodeId, systemShardId } from '../../../../src/base/index.js';
 import { applyChange, checkMap } from '../../../../src/node/cluster/map-changes.js';
@@ -54,7 +54,7 @@ test('a change that does not follow the map is refused', (t) => {
   for (const epoch of [0, 1, 3]) t.throws(() => applyChange(map, change({ epoch })), { message: /does not follow/ });
 });
 
-test('what cannot be is refused: nodes and replicas twice, replicas nowhere, none at all', (t) => {
+test('invalid maps are refused: duplicate nodes and replicas, replicas on unknown nodes, no replicas', (t) => {
   const wrong: readonly (readonly [ClusterMap, RegExp])[] = [
     [{ ...map, nodes: [...map.nodes, aMapNode(n1)] }, /a node is in the map twice/],
     [moving(map, 1, [n1, n1, n2], []), /shard 1 is twice on a node/],
@@ -83,7 +83,7 @@ test('from feature level 3 on the map remembers removed buckets by their ids alo
   });
 });
 
-test('buckets come in order of their ids, one that is named again is replaced, and two of one name cannot be', (t) => {
+test('buckets are ordered by id, one that is named again is replaced, and names are unique', (t) => {
   const five = aBucket({ id: bucketId(5), name: 'five' });
   const next = applyChange(map, change({ kind: 'bucketCreated', buckets: [five] }));
   t.deepEqual(next.buckets, [...map.buckets, five]);

@@ -1,4 +1,4 @@
-/** Goal: a node has the newest map soon, whatever it missed, keeps it, and takes nothing else for a map. */
+/** Goal: a node soon has the newest map whatever it missed, saves it, and accepts nothing else as a map. */
 import test from '#ava';
 import { silentLogger } from '../../../../src/base/index.js';
 import { applyChange } from '../../../../src/node/cluster/map-changes.js';
@@ -70,7 +70,7 @@ async function start(own: ClusterMap = first) {
   return { clock, bus, follower, adopted, confirmed, saved, fatal, announce, serve, asked, epoch };
 }
 
-test('a change that follows is applied, an older one changes nothing', async (t) => {
+test('the next change is applied, and an older one is ignored', async (t) => {
   const { announce, adopted, asked } = await start();
   for (const epoch of [2, 2, 1, 3]) await announce(changeTo(epoch));
   t.deepEqual(adopted, [mapAt(2), mapAt(3)]);
@@ -89,7 +89,7 @@ test('after a gap the whole map is fetched, not more often than every half secon
   t.is(asked(mapSubject('test')), 2);
 });
 
-test('changes that came while the map before them was being fetched are applied without another question', async (t) => {
+test('changes that arrive while the map is being fetched are applied without another request', async (t) => {
   const { clock, bus, announce, epoch, asked } = await start();
   let replyTo = '';
   bus.subscribe('client', mapSubject('test'), (question) => {
@@ -102,14 +102,14 @@ test('changes that came while the map before them was being fetched are applied 
   t.deepEqual([epoch(), asked(mapSubject('test'))], [6, 1]);
 });
 
-test('a change that founds is fetched whole', async (t) => {
+test('a bootstrap change causes a fetch of the whole map', async (t) => {
   const { announce, serve, epoch } = await start({ ...first, epoch: 0 });
   serve(mapSubject('test'), () => first);
   await announce({ epoch: 1, atMs: 0, kind: 'founded', summary: '' });
   t.is(epoch(), 1);
 });
 
-test('a change that raises the level is announced as one that founds, and taken over all the same', async (t) => {
+test('a change that raises the level is announced as a bootstrap change, and still adopted', async (t) => {
   const { announce, adopted, asked } = await start();
   await announce({ epoch: 2, atMs: 0, kind: 'founded', summary: '', level: 2 });
   t.deepEqual(adopted, [{ ...first, epoch: 2, level: 2 }]);
@@ -118,7 +118,7 @@ test('a change that raises the level is announced as one that founds, and taken 
   t.is(adopted.at(-1)?.level, 2, 'what does not name it leaves it');
 });
 
-test('an epoch heard of is fetched from the node that has it, a lower one is not', async (t) => {
+test('a higher epoch is fetched from the node that has it, a lower one is not', async (t) => {
   const { clock, follower, serve, epoch, asked } = await start(mapAt(3));
   serve(adminSubject('test', n2), () => mapAt(8));
   follower.heardOf(3, n2);
@@ -131,7 +131,7 @@ test('an epoch heard of is fetched from the node that has it, a lower one is not
   t.deepEqual([epoch(), asked(adminSubject('test', n2))], [8, 1]);
 });
 
-test('the manager is asked until it has answered, and its map alone is confirmed', async (t) => {
+test('the manager is asked until it responds, and only its map counts as confirmed', async (t) => {
   const { clock, announce, serve, confirmed, asked } = await start();
   serve(mapSubject('test'), () => mapAt(5));
   await announce(changeTo(4));
@@ -146,7 +146,7 @@ test('the manager is asked until it has answered, and its map alone is confirmed
   t.is(asked(managerSubject('test')), before);
 });
 
-test('an adopted map is saved at once; of those that come while one is being saved, the last', async (t) => {
+test('an adopted map is saved at once; of the maps that arrive during a save, only the last', async (t) => {
   const { clock, announce, saved } = await start();
   await announce(changeTo(2));
   await announce(changeTo(3));
@@ -156,7 +156,7 @@ test('an adopted map is saved at once; of those that come while one is being sav
   t.deepEqual(saved, [mapAt(2), mapAt(4)]);
 });
 
-test('what is no change and no map is dropped: the node goes on and asks for the whole', async (t) => {
+test('a malformed change or map is dropped: the node keeps running and requests the whole map', async (t) => {
   const { clock, announce, serve, epoch, fatal } = await start();
   const [shard] = first.shards;
   const nowhere = { ...changeTo(2), shards: [{ ...shard, replicas: [{ nodeId: 'n9' }] }] };
@@ -176,7 +176,7 @@ test('what is no change and no map is dropped: the node goes on and asks for the
   t.is(epoch(), 6);
 });
 
-test('a map of another cluster, or one that places keys otherwise, stops the node', async (t) => {
+test('a map of another cluster, or one that places keys differently, stops the node', async (t) => {
   for (const wrong of [
     { ...mapAt(9), cluster: 'other' },
     { ...aMap(3, [n1, n2, n3]), epoch: 9 },
@@ -189,7 +189,7 @@ test('a map of another cluster, or one that places keys otherwise, stops the nod
   }
 });
 
-test('a follower that is stopped changes nothing any more', async (t) => {
+test('a stopped follower changes nothing', async (t) => {
   const { clock, announce, follower, epoch } = await start();
   follower.stop();
   await announce(changeTo(2));

@@ -1,4 +1,4 @@
-/** Goal: changes of the map follow each other, are announced when they are durable, and end with the term. */
+/** Goal: map changes are serialized, are announced once they are durable, and end with the term. */
 import test from '#ava';
 import { isRingraftError, seededRandom } from '../../../../src/base/index.js';
 import { type ChangeDraft, MapKeeper } from '../../../../src/node/cluster/map-keeper.js';
@@ -38,7 +38,7 @@ const codeOf = async (promise: Promise<unknown>): Promise<string> => {
   }
 };
 
-test('the first to open founds the map as epoch 1; the next reads it, with what became of it', async (t) => {
+test('the first keeper bootstraps the map as epoch 1; the next reads it with its later changes', async (t) => {
   const system = new FakeSystem();
   const { keeper, announced } = await open(system, founding);
   t.deepEqual(keeper.current, { ...founding, epoch: 1 });
@@ -57,7 +57,7 @@ test('the first to open founds the map as epoch 1; the next reads it, with what 
   );
 });
 
-test('a founding that failed halfway is done anew by the next', async (t) => {
+test('the next keeper repeats a bootstrap that failed halfway', async (t) => {
   const system = new FakeSystem();
   const large = { ...aMap(600, [n1, n2, n3]), epoch: 0 };
   system.fates.push('ok', notLeader());
@@ -68,14 +68,14 @@ test('a founding that failed halfway is done anew by the next', async (t) => {
   t.deepEqual((await open(system, undefined)).keeper.current, keeper.current, 'as the records say');
 });
 
-test('who has no founding map does not found, and who is in another term does not read', async (t) => {
+test('a keeper without a founding map does not bootstrap, and one in another term does not read', async (t) => {
   const system = new FakeSystem();
   t.is(await codeOf(open(system, undefined)), 'NOT_FOUND');
   t.is(await codeOf(open(system, founding, 2)), 'NOT_LEADER');
   t.deepEqual(system.writes, []);
 });
 
-test('changes asked for at once are made one after the other, each from the map before it', async (t) => {
+test('concurrent changes are applied in sequence, each to the previous map', async (t) => {
   const system = new FakeSystem();
   const { keeper, announced } = await open(system, founding);
   const seen: number[] = [];
@@ -91,7 +91,7 @@ test('changes asked for at once are made one after the other, each from the map 
   );
 });
 
-test('entries of shards that change are of the epoch of the change', async (t) => {
+test('changed shard entries get the epoch of the change', async (t) => {
   const { keeper } = await open(new FakeSystem(), founding);
   await keeper.change(setMoves(9));
   const [shard] = keeper.current.shards;
@@ -102,7 +102,7 @@ test('entries of shards that change are of the epoch of the change', async (t) =
   );
 });
 
-test('no change is drawn up: the epoch stays, and nothing is written or announced', async (t) => {
+test('an empty draft keeps the epoch, and nothing is written or announced', async (t) => {
   const system = new FakeSystem();
   const { keeper, announced } = await open(system, founding);
   const writes = system.writes.length;
@@ -119,7 +119,7 @@ test('BUSY is passed on, changes nothing, and the keeper goes on', async (t) => 
   t.is(await keeper.change(setMoves(8)), 2);
 });
 
-test('after a change that failed otherwise no more is made, and none was announced', async (t) => {
+test('after any other failure of a change no more are made, and none is announced', async (t) => {
   const system = new FakeSystem();
   const { keeper, announced } = await open(system, founding);
   system.fates.push(notLeader());
@@ -130,7 +130,7 @@ test('after a change that failed otherwise no more is made, and none was announc
   t.is(keeper.current.epoch, 1);
 });
 
-test('a draft that makes no map, or throws, fails alone', async (t) => {
+test('a draft that gives an invalid map, or throws, fails alone', async (t) => {
   const { keeper } = await open(new FakeSystem(), founding);
   const [broken] = moving(founding, 1, [n1, n2, n4], []).shards;
   const draft: ChangeDraft = { kind: 'moveBegan', summary: '', shards: broken === undefined ? [] : [broken] };
@@ -146,7 +146,7 @@ test('a draft that makes no map, or throws, fails alone', async (t) => {
   t.is(await keeper.change(setMoves(5)), 2);
 });
 
-test('history is the newest first, bounded, and from before an epoch where one is given', async (t) => {
+test('history is newest first and bounded, and starts before an epoch if one is given', async (t) => {
   const { keeper } = await open(new FakeSystem(), founding);
   for (let at = 1; at <= keptChanges + 5; at++) await keeper.change(setMoves(at));
   const epochs = (limit: number, before?: number): readonly number[] =>

@@ -1,4 +1,4 @@
-/** Goal: the records of the system shard are the map, whole, whenever there is one. Method: fast-check draws maps and changes. */
+/** Goal: the records of the system shard hold a complete map or none. Method: fast-check draws maps and changes. */
 import test from '#ava';
 import { bucketId, isRingraftError, type NodeId, nodeId, systemShardId } from '../../../../src/base/index.js';
 import { applyChange } from '../../../../src/node/cluster/map-changes.js';
@@ -42,7 +42,7 @@ const nodes: fc.Arbitrary<readonly MapNode[]> = fc.uniqueArray(
   { selector: ({ id }) => id, minLength: 3, maxLength: 12 },
 );
 
-/** Some of the nodes, the first ones home and the others leaving. */
+/** A subset of the nodes: the first ones hold the replicas, and the rest are leaving. */
 const placement = (all: readonly MapNode[]): fc.Arbitrary<Pick<MapShard, 'replicas' | 'leaving' | 'epoch'>> =>
   fc
     .tuple(
@@ -95,7 +95,7 @@ function recordsOf(portions: readonly (readonly SystemRecord[])[]): Map<string, 
   return records;
 }
 
-test('any map comes back from its records as it was, in whatever portions it was written', (t) => {
+test('any map round-trips through its records, in whatever portions it was written', (t) => {
   fc.assert(
     fc.property(maps, fc.integer({ min: 1, max: 60 }), (map, perEntry) => {
       const portions = foundingRecords(map, founded(map.epoch), perEntry);
@@ -107,10 +107,10 @@ test('any map comes back from its records as it was, in whatever portions it was
   t.pass();
 });
 
-test('what a change writes over the records of a map are the records of the next one', (t) => {
+test('a change written over the records of a map gives the records of the next map', (t) => {
   fc.assert(
     fc.property(maps, maps, (before, other) => {
-      // The other map gives new entries for shards that both have; its nodes come along.
+      // The other map supplies new entries for the shards that both have, together with its nodes.
       const had = new Map(before.shards.map((shard) => [shard.id, shard]));
       const shards = other.shards.flatMap((shard) => {
         const old = had.get(shard.id);
@@ -132,7 +132,7 @@ test('what a change writes over the records of a map are the records of the next
   t.pass();
 });
 
-test('until its last portion is written a founded map is none', (t) => {
+test('a bootstrapped map does not exist until its last portion is written', (t) => {
   const portions = foundingRecords(aMap(10, [n1, n2, n3]), founded(), 4);
   t.is(portions.length, 5, '14 records in portions of 4, and what makes them valid');
   for (let written = 0; written < portions.length; written++) {
@@ -140,7 +140,7 @@ test('until its last portion is written a founded map is none', (t) => {
   }
 });
 
-test('a founding that was broken off leaves nothing to the one that is begun again from another configuration', (t) => {
+test('an interrupted bootstrap leaves nothing to a later one from another configuration', (t) => {
   const first = aMap(10, [n1, n2, n3, 'x' as NodeId]);
   const second = aMap(4, [n1, n2, n3]);
   const records = recordsOf(foundingRecords(first, founded(), 4).slice(0, -1));
@@ -183,7 +183,7 @@ test('records of another format, broken ones, and a map without the system shard
   t.true(isCorrupt(headless));
 });
 
-test('fields that a later version added are passed over', (t) => {
+test('fields that a later version added to the records are ignored', (t) => {
   const map = aMap(2, [n1, n2, n3]);
   const records = recordsOf(foundingRecords(map, founded(), 100));
   const node = JSON.parse(records.get('node/n2') ?? '') as object;
@@ -192,7 +192,7 @@ test('fields that a later version added are passed over', (t) => {
   t.is(mapOfRecords(records)?.nodes[1]?.weight, 1);
 });
 
-test('buckets of an earlier version, which had a name and an id alone, are as usual', (t) => {
+test('buckets of an earlier version, with only a name and an id, get the default settings', (t) => {
   const map = aMap(2, [n1, n2, n3]);
   const records = new Map(
     foundingRecords(map, founded(), 10)

@@ -1,4 +1,7 @@
-/** Goal: a cluster map that orders have filled stays readable, and the cluster can still replace a node and free space in it. */
+/**
+ * Goal: a cluster map that admin commands have filled stays readable, and the cluster can still replace a node and free
+ * space in the map.
+ */
 import test from '#ava';
 import { newestFeatureLevel } from '../../../../src/base/index.js';
 import { drain, join, settings } from '../../../../src/node/cluster/admin-commands.js';
@@ -19,7 +22,7 @@ const maxPayloadBytes = 32_768;
 const after = (map: ClusterMap, draft: ChangeDraft | undefined): ClusterMap =>
   draft === undefined ? map : applyChange(map, { ...draft, epoch: map.epoch + 1, atMs: 0 });
 
-/** Takes the numbered orders until one is refused. */
+/** Applies the numbered admin commands until one is refused. */
 function fill(start: ClusterMap, order: (map: ClusterMap, at: number) => ChangeDraft | undefined): ClusterMap {
   for (let map = start, at = 0; ; at++) {
     const draft = order(map, at);
@@ -28,7 +31,7 @@ function fill(start: ClusterMap, order: (map: ClusterMap, at: number) => ChangeD
   }
 }
 
-/** Buckets fill it, and then small changes of them. */
+/** A map filled with buckets, and then with small changes to them. */
 function fullMap(): ClusterMap {
   const empty = aMap(8, [n1, n2, n3], { level: newestFeatureLevel });
   const map = fill(empty, (map, at) => createBucket(map, { op: 'createBucket', name: `b${at}` }));

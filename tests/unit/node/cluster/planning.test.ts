@@ -1,4 +1,6 @@
-/** Goal: replicas leave nodes that go, the most urgent first, fill nodes that come, and stay where they are otherwise. */
+/**
+ * Goal: replicas move off leaving nodes, the most urgent first, move onto new nodes, and otherwise stay where they are.
+ */
 import test from '#ava';
 import { type NodeId, type ShardId, systemShardId } from '../../../../src/base/index.js';
 import {
@@ -31,7 +33,7 @@ test('a map in balance stays as it is', (t) => {
   t.deepEqual(plannedShards(aMap(12, [n1, n2, n3])), []);
 });
 
-test('a node that comes gets its share, and the system shard stays where it is', (t) => {
+test('a new node gets its share, and the system shard stays where it is', (t) => {
   const map = withNodes(aMap(12, [n1, n2, n3]), aMapNode(n4));
   const planned = plan(map);
   t.is(planned.size, 9, 'a quarter of 36 replicas');
@@ -42,7 +44,7 @@ test('a node that comes gets its share, and the system shard stays where it is',
   }
 });
 
-test('without rebalancing a node that comes gets nothing, and one that goes loses all the same', (t) => {
+test('without rebalancing a new node gets nothing, and a leaving node is still emptied', (t) => {
   const still = { ...usualSettings, rebalance: false };
   const grown = withNodes(aMap(12, [n1, n2, n3], { settings: still }), aMapNode(n4));
   t.deepEqual(plannedShards(grown), []);
@@ -50,7 +52,7 @@ test('without rebalancing a node that comes gets nothing, and one that goes lose
   t.is(plannedShards(draining).length, 13, 'every shard and the system shard had a replica there');
 });
 
-test('the shards of a node that goes are planned, all of them, and no others lose a replica', (t) => {
+test('all shards of a leaving node are planned, and no other node loses a replica', (t) => {
   const map = condition(aMap(20, [n1, n2, n3, n4, n5]), n2, 'draining');
   const planned = plan(map);
   for (const { id } of map.shards.filter((shard) => homesOf(shard).includes(n2))) {
@@ -66,7 +68,7 @@ test('with fewer nodes than replicas nothing is planned', (t) => {
   }
 });
 
-test('the system shard goes first, then shards on more nodes that are down, then those on nodes that go, then the rest', (t) => {
+test('the system shard moves first, then shards with more nodes down, then those on leaving nodes, then the rest', (t) => {
   const six = [n1, n2, n3, n4, n5, 'n6' as NodeId];
   const whole = aMap(6, six);
   // Shard 1 is on n1 n2 n3, shard 2 on n2 n3 n4, ... shard 6 on n6 n1 n2.
@@ -80,7 +82,7 @@ test('the system shard goes first, then shards on more nodes that are down, then
   t.is(rest[3], 2, 'on the one that is draining');
 });
 
-test('a shard that is being moved is left alone, unless what it moves to has gone meanwhile', (t) => {
+test('a moving shard is left alone, unless its target node has gone meanwhile', (t) => {
   const grown = withNodes(aMap(12, [n1, n2, n3]), aMapNode(n4), aMapNode(n5));
   const map = moving(grown, 1, [n4, n2, n3], [n1]);
   t.false(plan(map).has(1));
@@ -88,7 +90,7 @@ test('a shard that is being moved is left alone, unless what it moves to has gon
   t.true(stuck !== undefined && !stuck.includes(n4) && stuck.length === 3);
 });
 
-test('the system shard moves to another zone with the least load, and only off nodes that go', (t) => {
+test('the system shard moves to another zone with the least load, and only off leaving nodes', (t) => {
   const zones = new Map([
     [n1, 'a'],
     [n2, 'b'],
@@ -105,7 +107,7 @@ test('the system shard moves to another zone with the least load, and only off n
   t.deepEqual(plan(condition(map, n2, 'down')).get(systemShardId), [n1, n3, n5], 'no zone is free: the emptiest');
 });
 
-test('a redirected shard keeps as leaving whatever it had and is not to have', (t) => {
+test('a redirected shard lists as leaving every node that it had and is no longer assigned to', (t) => {
   const shard = aMapShard({ id: 1 as ShardId, arcStart: 0, arcEnd: 1 }, [n1, n2, n3]);
   const once = redirected(shard, [n4, n2, n3]);
   t.deepEqual([homesOf(once), once.leaving], [[n4, n2, n3], [n1]]);
@@ -129,7 +131,7 @@ test('a redirected shard keeps as leaving whatever it had and is not to have', (
   t.true(isMoving(back));
 });
 
-test('moves under way are the replicas that are to go, the system shard with them', (t) => {
+test("the moves in progress are the leaving replicas, including the system shard's", (t) => {
   const map = moving(moving(aMap(4, [n1, n2, n3, n4, n5]), 1, [n5, n2, n3], [n1]), 0, [n4, n2, n5], [n1, n3]);
   t.is(movesUnderWay(map), 3);
   t.false(holdsNothing(map, n1));
@@ -158,7 +160,7 @@ test('leaders are spread evenly over nodes that are up, and a spread map stays a
     t.deepEqual(homesOf(shard).toSorted(), [n1, n2, n3], 'only the order changes');
 });
 
-test('any nodes that come and go: what is planned is possible, complete, and takes no more steps than one plan', (t) => {
+test('for any nodes that join and leave, the plan is feasible, complete, and takes no more steps than one plan', (t) => {
   const conditions = fc.constantFrom<MapNode['condition']>('up', 'up', 'up', 'draining', 'drained', 'down');
   const cluster = fc.record({
     shards: fc.integer({ min: 1, max: 24 }),

@@ -1,6 +1,6 @@
 /**
- * Goal: the manager knows the load of shards and nodes, and idle nodes cost it nothing. Method: a meter, a reporter and the manager's side,
- * joined by the JSON of the request, under a clock that the test moves.
+ * Goal: the manager knows the load of shards and nodes, and idle nodes cost it nothing. Method: a meter, a reporter and
+ * the manager's side are connected through the JSON of the request, on a manual clock.
  */
 import test from '#ava';
 import { levelFor, shardId } from '../../../../src/base/index.js';
@@ -83,7 +83,7 @@ test('rates, the share of the hottest key, sizes and processor time are known af
   t.deepEqual(loads.ofNode(n2), { node: n2, operationsPerSecond: 0, processorShare: 0 });
 });
 
-test('a node that falls idle sends nothing and asks its engine nothing, and its load goes to zero', async (t) => {
+test('an idle node sends nothing and does not query its engine, and its load drops to zero', async (t) => {
   const fixture = new Fixture();
   await fixture.run(40, fixture.work);
   const { sent, measured } = fixture;
@@ -94,7 +94,7 @@ test('a node that falls idle sends nothing and asks its engine nothing, and its 
   t.like(fixture.loads.ofShard(first), { operationsPerSecond: 0, bytes: 1000 });
 });
 
-test('where shards split by themselves an idle node tells their sizes once a minute', async (t) => {
+test('with automatic splits an idle node reports shard sizes once a minute', async (t) => {
   const fixture = new Fixture();
   const settings = { ...fixture.map.settings, autoSplit: true };
   fixture.map = { ...fixture.map, settings };
@@ -109,7 +109,7 @@ test('nothing is sent to a manager that may be older', async (t) => {
   t.is(fixture.sent, 0);
 });
 
-test('a report that is too large for a message comes in parts, and nothing counts twice', async (t) => {
+test('a report too large for a message comes in parts, and nothing counts twice', async (t) => {
   const fixture = new Fixture(512);
   fixture.maxPayloadBytes = 16_384;
   await fixture.run(40, () => {
@@ -121,7 +121,7 @@ test('a report that is too large for a message comes in parts, and nothing count
   t.true(fixture.map.shards.every(({ id }) => fixture.loads.ofShard(id)?.bytes === 1000 * id));
 });
 
-test('of a shard with a new arc nothing is told until the load of the old one has left the window', async (t) => {
+test('a shard with a new arc is not reported until the load of the old one has left the window', async (t) => {
   const fixture = new Fixture();
   await fixture.run(40, fixture.work);
   fixture.map = { ...fixture.map, shards: spreadShards(8, [n1, n2, n3]) };

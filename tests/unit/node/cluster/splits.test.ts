@@ -27,7 +27,7 @@ const settled = (map: ClusterMap): ClusterMap =>
 
 const arcsOf = (shards: ClusterMap['shards']) => shards.map(({ id, arcStart, arcEnd }) => [id, arcStart, arcEnd]);
 
-test('shards grow to the number asked for, none more than twice as wide as another, and every earlier layout is known', (t) => {
+test('shards split up to the requested number, none more than twice as wide as another, and every earlier layout is known', (t) => {
   let map = mapOf(3, { minShards: 50 });
   const earlier = [map];
   for (let draft = growthSplits(map); draft !== undefined; draft = growthSplits(map)) {
@@ -44,7 +44,7 @@ test('shards grow to the number asked for, none more than twice as wide as anoth
   t.deepEqual(arcsOf(foundingShards(map)), arcsOf(mapOf(3).shards));
 });
 
-test('nothing is split below the feature level, or while its last split is under way', (t) => {
+test('nothing is split below the feature level, or while its last split is in progress', (t) => {
   const old = { ...mapOf(2, { minShards: 4 }), level: levelFor('splits') - 1 };
   t.is(growthSplits(old), undefined);
   t.throws(() => split(old, 1, 0x50000), { code: 'CONFIG' });
@@ -70,7 +70,7 @@ test('nothing is split while a bucket with leaders is a mirror', (t) => {
   t.not(growthSplits(map), undefined);
 });
 
-/** What is split when shard 1 of four has the load at every look for so long. */
+/** What gets split when shard 1 of four has this load at every check for the given time. */
 function splitAfter(
   forMs: number,
   loadAt: (nowMs: number) => Partial<ShardLoad>,
@@ -86,7 +86,7 @@ function splitAfter(
   return undefined;
 }
 
-test('a shard that stays hot or large is split, where that is on', (t) => {
+test('a shard that stays hot or large is split, if automatic splits are on', (t) => {
   const hot = () => ({ operationsPerSecond: 900 });
   t.is(splitAfter(splitCalmMs, hot), 'shard 1 into 1 and 5, it has 900 operations a second');
   t.is(
@@ -113,7 +113,7 @@ test('bursts, an even load and one hot key split nothing', (t) => {
   );
 });
 
-test('an order for more shards is refused if their map would not fit into a message, and taken if it clearly does', (t) => {
+test('a command for more shards is refused if the map would not fit into a message, and accepted if it clearly does', (t) => {
   const start = mapOf(3);
   const order: ChangeDraft = { kind: 'settingsChanged', summary: '', settings: { ...start.settings, minShards: 200 } };
   let map = after(start, order);

@@ -1,6 +1,6 @@
 /**
- * Goal: what comes in can be anything, and stops nobody; what goes out is bounded and readable. Method: fast-check,
- * against the codec and against a running node.
+ * Goal: no incoming SWIM message stops a node, and outgoing ones are bounded and decodable. Method: fast-check, against
+ * the codec and against a running node.
  */
 import test from '#ava';
 import {
@@ -84,11 +84,11 @@ test('a message is read as it was written', (t) => {
   });
 });
 
-test('fields of a later version are passed over', (t) => {
+test('message fields of a later version are ignored', (t) => {
   t.not(decodeMessage(wireOf({ later: { a: 1 } })), undefined);
 });
 
-test('what does not fit is no message', (t) => {
+test('a value that does not match the schema is not a message', (t) => {
   const bad: readonly [string, unknown][] = [
     ['v', 2],
     ['type', 'shout'],
@@ -128,7 +128,7 @@ test('what does not fit is no message', (t) => {
   t.is(decodeMessage(Buffer.alloc(2 * 1024 * 1024, ' ')), undefined);
 });
 
-test('malformed messages are counted, told of once a period, and change nothing', async (t) => {
+test('malformed messages are counted, logged once per period, and change nothing', async (t) => {
   const { clock, bus, warnings, detector } = setUp();
   await clock.advance(10);
   const before = detector.members();
@@ -169,7 +169,7 @@ const hostileMessage = fc.record({
   heartbeats: fc.array(fc.tuple(fc.constantFrom('n1', 'n2', 'n5'), someCount, someCount), { maxLength: 5 }),
 });
 
-test('well-formed lies stop nobody: the node stays alive in its life, and what it sends stays readable', async (t) => {
+test('well-formed false messages stop no node: it stays alive in its incarnation, and its messages stay decodable', async (t) => {
   const { clock, bus, detector } = setUp();
   let understood = 0;
   await fc.assert(
@@ -192,7 +192,7 @@ test('well-formed lies stop nobody: the node stays alive in its life, and what i
   t.true(detector.members().length <= 8);
 });
 
-test('a node contradicts what is said of its life, and nothing said of another', async (t) => {
+test('a node refutes claims about its own incarnation, and not about another', async (t) => {
   const { clock, bus, detector } = setUp();
   const say = async (changes: Partial<MemberRecord>): Promise<number | undefined> => {
     const news = encodeRecord(recordOf({ nodeId: own, life: 5, ...changes }), false);
@@ -209,7 +209,7 @@ test('a node contradicts what is said of its life, and nothing said of another',
   t.is(detector.counters.refutations, 3);
 });
 
-test('only an answer to this very probe ends it', async (t) => {
+test('only a response to the same probe ends it', async (t) => {
   for (const wrong of [1, 0]) {
     const { clock, bus, detector } = setUp();
     const other = 'n2' as NodeId;
@@ -226,7 +226,7 @@ test('only an answer to this very probe ends it', async (t) => {
   }
 });
 
-test('whom a node suspects it asks in every period', async (t) => {
+test('a node probes a suspect in every period', async (t) => {
   const { clock, bus, detector } = setUp();
   const silent = 'n2' as NodeId;
   const others = namesOf(20);
@@ -249,7 +249,7 @@ test('whom a node suspects it asks in every period', async (t) => {
   t.true(pings - before >= 5);
 });
 
-test('a node whose timers come late suspects nobody whom it had no time to ask others for', async (t) => {
+test('a node with late timers suspects no member that it had no time to probe indirectly', async (t) => {
   const clock = new VirtualClock();
   const late: Clock = {
     nowMs: () => clock.nowMs(),
@@ -262,7 +262,7 @@ test('a node whose timers come late suspects nobody whom it had no time to ask o
   const detector = new FailureDetector(parts, { cluster: 'test', nodeId: own, life: 1, pingTimeoutMs: 450 });
   bus.subscribe('raft', gossipSubject('test', 'n2' as NodeId), () => {});
   detector.start(['n2' as NodeId]);
-  // Something comes in all the time: the link is not to blame.
+  // Messages keep arriving, so the link is not at fault.
   for (let at = 0; at < 200; at++) {
     bus.publish('raft', subject, encodeMessage({ ...head, type: 'echo' }, recordOf({ nodeId: own }), 0));
     await clock.advance(100);
@@ -291,7 +291,7 @@ test('a timer that fires a fraction early is not set again and again', async (t)
   t.true(detector.counters.periods > 100);
 });
 
-test('more members than there can be are not taken in', async (t) => {
+test('members beyond the maximum are not added', async (t) => {
   const { clock, bus, detector } = setUp();
   for (let at = 0; at < maxMembers + 20; at++) {
     bus.publish('raft', subject, encodeMessage(head, recordOf({ nodeId: `x${at}` as NodeId }), 0));
@@ -301,7 +301,7 @@ test('more members than there can be are not taken in', async (t) => {
   t.is(detector.counters.membersRefused, 20);
 });
 
-test('a full exchange of 1,000 members comes in parts that the bus takes', async (t) => {
+test('a full exchange of 1,000 members comes in parts that fit the bus', async (t) => {
   const { clock, bus, detector } = setUp();
   const names = Array.from({ length: 1000 }, (_, at) => `x${at}` as NodeId);
   for (const nodeId of names) {
@@ -327,7 +327,7 @@ test('a full exchange of 1,000 members comes in parts that the bus takes', async
   t.is(detector.members().length, 1001);
 });
 
-test('facts that no node would read are refused where they are set', (t) => {
+test('metadata that no node could read are refused when they are set', (t) => {
   const { detector } = setUp();
   t.throws(() => detector.setFacts(factsOf({ zone: 'x'.repeat(200) })), { message: /facts that no node would read/ });
   t.throws(() => detector.setFacts(factsOf({ weight: Number.NaN })));

@@ -1,4 +1,7 @@
-/** Goal: however news comes, nodes that heard the same know the same, and never less than before. Method: fast-check. */
+/**
+ * Goal: nodes that received the same gossip, in any order, know the same, and their knowledge only grows. Method:
+ * fast-check.
+ */
 import test from '#ava';
 import { type NodeId, seededRandom } from '../../../../src/base/index.js';
 import { pickSome, shuffled } from '../../../../src/node/cluster/swim/choice.js';
@@ -19,7 +22,7 @@ import { factsOf, namesOf } from './gossip-cluster.js';
 
 const member = 'n1' as NodeId;
 
-/** Small numbers, so that lives, refutations and versions often are equal. */
+/** Small numbers, so that incarnations, refutations and versions are often equal. */
 const anyRecord: fc.Arbitrary<MemberRecord> = fc
   .record({
     life: fc.nat(2),
@@ -91,7 +94,7 @@ const alive: MemberRecord = {
   facts: undefined,
 };
 
-test('a death is doubted by who has seen more of the member, and believed by who has not', (t) => {
+test('a death report is doubted by a node with newer knowledge of the member, and believed otherwise', (t) => {
   const roster = new Roster(noCounts());
   roster.learn(alive, 0);
   roster.learn({ ...alive, state: 'dead', heartbeat: 9 }, 1);
@@ -107,7 +110,7 @@ test('a death is doubted by who has seen more of the member, and believed by who
   t.like(roster.get(member), { record: { state: 'alive', heartbeat: 50 }, lastHeardMs: 4, sinceMs: 4 });
 });
 
-test('a suspicion is half as long with all accusers, and never shorter', (t) => {
+test('the suspicion timeout halves with all accusers, and is never shorter', (t) => {
   t.is(suspicionTimeoutMs(2000, 1, 5), 2000);
   t.is(suspicionTimeoutMs(2000, 4, 5), 1000);
   t.is(suspicionTimeoutMs(2000, 4, 100), 1000);
@@ -125,7 +128,7 @@ test('a suspicion is half as long with all accusers, and never shorter', (t) => 
   t.deepEqual([1, 5, 20, 100].map(timesToSend), [3, 9, 15, 21]);
 });
 
-test('news is sent so many times, the least often sent and the newest first', (t) => {
+test('an update is gossiped a fixed number of times, the least sent and the newest first', (t) => {
   const [a, b, c] = namesOf(3) as [NodeId, NodeId, NodeId];
   const queue = new NewsQueue();
   queue.add(a);
@@ -176,7 +179,7 @@ test('every member is probed once a round, newcomers within the round', (t) => {
   );
 });
 
-test('a choice takes different ones, and all of them when it may', (t) => {
+test('a random pick returns distinct members, and all of them if enough are requested', (t) => {
   fc.assert(
     fc.property(fc.nat(), fc.nat(12), (seed, count) => {
       const chosen = pickSome(seededRandom(seed), namesOf(8), count);

@@ -9,7 +9,7 @@ import { until } from '../../../support/until.js';
 
 const gibibyte = 1024 ** 3;
 
-test('an engine that refuses writes for good is reopened on a disk with free space', (t) =>
+test('an engine that permanently refuses writes is reopened on a disk with free space', (t) =>
   inDirectory('engine-room', async (directory) => {
     let nowMs = 0;
     const clock = { nowMs: () => nowMs } as Clock;

@@ -1,4 +1,4 @@
-/** Goal: a data directory is opened by the node it belongs to, in a version that reads what is in it, and by nobody else. */
+/** Goal: a data directory is opened only by its own node, in a version that can read its format. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';

@@ -1,4 +1,6 @@
-/** Goal: flags, configuration and what earlier starts have left decide which nodes a kvd runs, and with how much memory. */
+/**
+ * Goal: flags, configuration and the files of earlier starts decide which nodes a kvd runs, and with how much memory.
+ */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import test from '#ava';
@@ -8,7 +10,7 @@ import { inDirectory } from '../../../support/temporary-directory.js';
 const mebibyte = 1024 * 1024;
 const cores = 3;
 
-/** `files`: below the data directory. */
+/** `files` are paths below the data directory. */
 const membersFor = (line: string, nodes: readonly object[] = [{ id: 'n1' }], files: readonly string[] = []) =>
   inDirectory('members', async (directory) => {
     const path = join(directory, 'cluster.config.json');
@@ -39,7 +41,7 @@ test('siblings have the host that is given, or the name of the first', async (t)
   await t.throwsAsync(membersFor('--node n1 --host b'), { message: /--host goes with --join/ });
 });
 
-test('siblings that are no longer asked for leave, and nodes that only have such a name are left alone', async (t) => {
+test('siblings that are no longer requested leave, and nodes that merely have such a name are left alone', async (t) => {
   const files = ['n1-p2/sibling', 'n1-p3/identity.json', 'n1-p10/sibling'];
   t.deepEqual(await rolesFor('--node n1 --processes 2', undefined, files), [
     'n1 first n1',
@@ -48,7 +50,7 @@ test('siblings that are no longer asked for leave, and nodes that only have such
   ]);
 });
 
-test('a sibling in the configuration founds, if it is on the same host', async (t) => {
+test('a sibling in the configuration is a founding node, if it is on the same host', async (t) => {
   const together = [
     { id: 'n1', host: 'a' },
     { id: 'n1-p2', host: 'a' },
@@ -62,7 +64,7 @@ test('a sibling in the configuration founds, if it is on the same host', async (
   });
 });
 
-test('memory is shared out, and too little is refused with the least that works', async (t) => {
+test('memory is divided among the nodes, and too little is refused with the minimum', async (t) => {
   const shares = async (flags: string) =>
     (await membersFor(`--node n1 ${flags}`)).map(({ memoryBytes = 0 }) => memoryBytes / mebibyte);
   t.deepEqual(await shares('--memory 192MiB'), [192]);
@@ -74,7 +76,7 @@ test('memory is shared out, and too little is refused with the least that works'
   });
 });
 
-test('what is no count and no size is refused', async (t) => {
+test('an invalid count or size is refused', async (t) => {
   for (const count of ['0', '257', '1.5', 'many'])
     await t.throwsAsync(membersFor(`--node n1 --processes ${count}`), {
       code: 'CONFIG',

@@ -1,4 +1,7 @@
-/** Goal: a node at its bound refuses what would take more, and nothing for good. Method: a gauge that the test sets, in virtual time. */
+/**
+ * Goal: a node at its memory limit refuses work that needs more, but never permanently. Method: a fake gauge, in
+ * virtual time.
+ */
 import test from '#ava';
 import { silentLogger } from '../../../../src/base/index.js';
 import { MemoryGuard } from '../../../../src/node/daemon/index.js';
@@ -41,7 +44,7 @@ test('garbage is collected before anything is refused', async (t) => {
   t.is(guard.refusalOf(10, 0), undefined);
 });
 
-test('writes are refused at the bound, and taken again though the C library keeps what was freed', async (t) => {
+test('writes are refused at the limit, and accepted again although the C library retains freed memory', async (t) => {
   const { clock, guard, set, collections } = fixture();
   await set({ resident: 210, alive: 150 });
   t.regex(guard.refusalOf(10, 0) ?? '', /^nothing was written: the node is at the bound/);
@@ -69,7 +72,7 @@ test('writes in flight are limited, but one alone always fits', (t) => {
   t.regex(guard.refusalOf(401, 600) ?? '', /in flight/);
 });
 
-test('close to the bound replicas take small appends, and a large one now and then', async (t) => {
+test('near the limit replicas accept small appends, and occasionally a large one', async (t) => {
   const { clock, guard, set } = fixture();
   const taken = () => [large, large, small].map((entries) => guard.takesEntries(entries));
   await set({ resident: 210, alive: 150 });

@@ -35,7 +35,7 @@ test('eviction orders take at most half of the heap together, and fit into a Map
   }
 });
 
-test('under a bound the cache grows with it, and its policies take no more than a fifth', (t) => {
+test('under a memory limit the cache grows with the limit, and its policies take at most a fifth', (t) => {
   const freeBytes = 10 * gibibyte;
   t.is(planOf(undefined, 64 * gibibyte, 96 * mebibyte + freeBytes).store.cacheBytes, 2 * gibibyte);
   t.is(planOf(200 * mebibyte, 64 * gibibyte, 496 * mebibyte).store.policyBytes, 80 * mebibyte);

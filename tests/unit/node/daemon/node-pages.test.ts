@@ -22,7 +22,7 @@ test('a node is ready once it takes part in all of its shards', (t) => {
   t.deepEqual(ready({ ...view([shard(1)]), isStopping: () => true }), [503, 'the node is stopping']);
 });
 
-test('a node that starts lives, and has no figures yet', async (t) => {
+test('a starting node is live, and has no metrics yet', async (t) => {
   const pages = nodePages({ isStopping: () => false });
   t.is(pages['/livez']().status, 200);
   t.is((await pages['/metrics']()).status, 503);

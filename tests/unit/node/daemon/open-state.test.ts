@@ -1,6 +1,6 @@
 /**
- * Goal: a damaged state is renewed, and nothing but what does not read is missing afterwards; where that would lose something,
- * nothing changes. Method: real engines whose files are harmed.
+ * Goal: a damaged state is rebuilt, and only the unreadable data are missing afterwards. If a rebuild would lose data,
+ * nothing changes. Method: real engines whose files the test damages.
  */
 import { cpSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -28,7 +28,7 @@ const partsFor = (type: EngineType, directory: string, more: Partial<StateParts>
   ...more,
 });
 
-/** Of each engine one state for all tests, which is copied. */
+/** One intact state per engine, which each test copies. */
 const whole = new Map<EngineType, string>();
 type Pairs = Awaited<ReturnType<typeof pairsByShard>>;
 const wholePairs = new Map<EngineType, Pairs>();
@@ -52,7 +52,7 @@ const withState = (type: EngineType, work: (directory: string) => Promise<void>)
     await work(directory);
   });
 
-/** Opens the state, and gives what it holds with which shards were lost. */
+/** Opens the state, and returns its content and the shards that were lost. */
 async function opened(parts: StateParts) {
   const state = await openState(parts);
   if (state === undefined) throw new Error('it was told to stop');
@@ -65,12 +65,12 @@ async function opened(parts: StateParts) {
 
 const pairsOf = (type: EngineType): Pairs => wholePairs.get(type) as Pairs;
 
-/** Every file with its bytes, but for what an engine writes whenever it is opened. */
+/** Every file with its bytes, except those that an engine writes on every open. */
 const filesIn = (directory: string): readonly string[] =>
   tablesIn(join(directory, 'state')).map((path) => `${path} ${readFileSync(path).toString('base64')}`);
 
 for (const type of engineTypes) {
-  test(`${type}: a whole state is opened as it is, and copied as it is when somebody asks for a new one`, (t) =>
+  test(`${type}: an intact state is opened unchanged, and copied unchanged when a rebuild is requested`, (t) =>
     withState(type, async (directory) => {
       const expected = pairsOf(type);
       t.deepEqual([...expected.keys()].sort(), [0, 1, 2, 3, 4, undefined]);
@@ -83,7 +83,7 @@ for (const type of engineTypes) {
       t.deepEqual((await opened(parts)).lost, [], 'once');
     }));
 
-  test(`${type}: shards with a damaged block are left out as a whole, the others are there as they were`, async (t) => {
+  test(`${type}: shards with a damaged block are dropped entirely, and the others are unchanged`, async (t) => {
     const expected = pairsOf(type);
     let kept = 0;
     for (const part of [0, 0.2, 0.4, 0.6]) {
@@ -102,7 +102,7 @@ for (const type of engineTypes) {
     t.true(kept >= 8, `${kept} of 20 are kept`);
   });
 
-  test(`${type}: a node that ends again and again looks at every block`, (t) =>
+  test(`${type}: a node that crashes repeatedly checks every block`, (t) =>
     withState(type, async (directory) => {
       const [path] = tablesIn(join(directory, 'state'));
       bend(path as string, Math.floor(readFileSync(path as string).length * 0.5), 5000);
@@ -119,7 +119,7 @@ for (const type of engineTypes) {
       t.is(await parts.place.beginLife(), 0);
     }));
 
-  test(`${type}: where a file is missing, or what names the files, the node begins with what is left`, (t) =>
+  test(`${type}: if a data file or the manifest is missing, the node starts with what is left`, (t) =>
     withState(type, async (directory) => {
       const [path] = tablesIn(join(directory, 'state'));
       removeTable(path as string);
@@ -132,7 +132,7 @@ for (const type of engineTypes) {
       t.is(tablesIn(join(directory, 'state.damaged')).length, before.length, 'the newest damage is kept');
     }));
 
-  test(`${type}: nothing changes where nobody else has the shards, where there is no room, or after SIGTERM`, (t) =>
+  test(`${type}: nothing changes without other replicas, without free space, or after SIGTERM`, (t) =>
     withState(type, async (directory) => {
       const expected = pairsOf(type);
       const place = new StateDirectory(directory);
@@ -158,13 +158,13 @@ for (const type of engineTypes) {
     }));
 }
 
-test('a second process does not touch what the first one renews', (t) =>
+test('a second process does not touch a state that the first is rebuilding', (t) =>
   withState('rocksdb', async (directory) => {
     const { place } = partsFor('rocksdb', directory);
     place.ask('a value does not match its checksum');
     let second: unknown;
     const freeBytes = async (): Promise<number> => {
-      // The first one is about to build.
+      // The first process is about to build the new state.
       second = await openState(partsFor('rocksdb', directory)).catch((error: unknown) => error);
       return 1e12;
     };
@@ -172,7 +172,7 @@ test('a second process does not touch what the first one renews', (t) =>
     t.true(isRingraftError(second, 'LOCKED'));
   }));
 
-test('a state of the other engine is no damage', async (t) => {
+test('a state of the other engine is not taken for damage', async (t) => {
   for (const [written, configured] of [['rocksdb', 'classic-level'] as const, ['classic-level', 'rocksdb'] as const]) {
     await withState(written, async (directory) => {
       const before = filesIn(directory);

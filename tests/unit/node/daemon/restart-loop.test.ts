@@ -1,10 +1,10 @@
-/** Goal: a node begins anew as often as it wants to, and ends when it is told to, wherever it is. */
+/** Goal: a node restarts in its process as often as it needs to, and stops on request at any stage. */
 import test from '#ava';
 import { runRestartLoop } from '../../../../src/node/daemon/index.js';
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-test('a life ends in good order before the next one begins', async (t) => {
+test('an incarnation shuts down cleanly before the next one starts', async (t) => {
   const events: string[] = [];
   const stopping = new AbortController();
   const ends: (() => void)[] = [];
@@ -20,7 +20,7 @@ test('a life ends in good order before the next one begins', async (t) => {
   }, stopping.signal);
   await turn();
   ends[0]?.();
-  // Whoever asks twice asks for one.
+  // Two restart requests cause one restart.
   ends[0]?.();
   for (let count = 0; count < 5; count++) await turn();
   t.deepEqual(events, ['begin 1', 'end 1', 'begin 2']);
@@ -29,7 +29,7 @@ test('a life ends in good order before the next one begins', async (t) => {
   t.deepEqual(events, ['begin 1', 'end 1', 'begin 2', 'end 2']);
 });
 
-test('told to stop while it begins, a node ends once it has begun; while it ends, there is no next life', async (t) => {
+test('a node stopped during startup shuts down once started; stopped during shutdown, it does not restart', async (t) => {
   for (const isBeginning of [true, false]) {
     const stopping = new AbortController();
     let lives = 0;
@@ -49,7 +49,7 @@ test('told to stop while it begins, a node ends once it has begun; while it ends
   }
 });
 
-test('a node that cannot begin says so', async (t) => {
+test('a node that cannot start reports the error', async (t) => {
   const failing = runRestartLoop(() => Promise.reject(new Error('no')), new AbortController().signal);
   await t.throwsAsync(failing, { message: 'no' });
 });

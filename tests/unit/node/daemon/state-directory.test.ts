@@ -1,4 +1,7 @@
-/** Goal: whatever a crash leaves of an exchange of engines, the next start finds one that is whole. Method: it breaks off at every step. */
+/**
+ * Goal: wherever a crash interrupts an engine swap, the next start finds a complete engine. Method: the swap is
+ * interrupted at every step.
+ */
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
@@ -10,13 +13,13 @@ function make(directory: string, name: string, mark: string): void {
   writeFileSync(join(directory, name, mark), '');
 }
 
-/** What is there, with the marks in it. */
+/** Lists the directory, with the marker files in its subdirectories. */
 const contents = (directory: string): readonly string[] =>
   readdirSync(directory, { withFileTypes: true })
     .map((entry) => (entry.isDirectory() ? `${entry.name}: ${readdirSync(join(directory, entry.name))}` : entry.name))
     .sort();
 
-/** Does so many steps, and of the next one nothing or all. */
+/** Performs `steps` steps and then crashes, before or after the next one. */
 function breakingOffAfter(steps: number, isLastDone: boolean): DirectoryWork {
   const { work } = new StateDirectory('');
   let done = 0;
@@ -31,7 +34,7 @@ function breakingOffAfter(steps: number, isLastDone: boolean): DirectoryWork {
   };
 }
 
-test('an exchange that breaks off is undone before the new engine is whole, and finished afterwards', async (t) => {
+test('an interrupted swap is rolled back before the new engine is complete, and finished afterwards', async (t) => {
   const outcomes = new Set<string>();
   for (let steps = 0, isThrough = false; !isThrough; steps++) {
     for (const isLastDone of [false, true]) {

@@ -1,4 +1,7 @@
-/** Goal: the processes of a machine are started, started again and stopped as promised. Method: children that are played, in virtual time. */
+/**
+ * Goal: the processes of a machine are started, restarted and stopped as documented. Method: fake child processes, in
+ * virtual time.
+ */
 import test from '#ava';
 import { nodeId, silentLogger } from '../../../../src/base/index.js';
 import type { Member } from '../../../../src/node/daemon/index.js';
@@ -26,7 +29,7 @@ function fixture(...roles: readonly Member['role'][]) {
   return { clock, supervisor, child, ended: supervisor.run(), since: () => happened.splice(0) };
 }
 
-test('a new sibling waits until the first node serves, and one that the cluster has does not', (t) => {
+test('a new sibling waits until the first node serves, and one that is already a member does not', (t) => {
   const { child, since } = fixture('first', 'joined', 'new');
   t.deepEqual(since(), ['start p1', 'start p2']);
   child('p2').onWord({ type: 'serving' });
@@ -36,7 +39,7 @@ test('a new sibling waits until the first node serves, and one that the cluster 
   t.deepEqual(since(), ['start p3']);
 });
 
-test('pauses between starts double up to 30 s, and begin anew after a steady life', async (t) => {
+test('the restart backoff doubles up to 30 s, and resets after a stable run', async (t) => {
   const { clock, child, since } = fixture('first', 'joined');
   since();
   for (const pauseMs of [250, 500, 1000, 2000, 4000, 8000, 16_000, 30_000, 30_000]) {
@@ -52,7 +55,7 @@ test('pauses between starts double up to 30 s, and begin anew after a steady lif
   t.deepEqual(since(), ['start p2']);
 });
 
-test('a wrong configuration stops all at the start, and nobody later', async (t) => {
+test('an invalid configuration stops all children at startup, and none later', async (t) => {
   const early = fixture('first', 'joined');
   early.child('p1').onEnd(2);
   t.is(early.since().at(-1), 'SIGTERM p2');
@@ -67,7 +70,7 @@ test('a wrong configuration stops all at the start, and nobody later', async (t)
   t.deepEqual(late.since(), ['start p1']);
 });
 
-test('a stop starts nobody again, and its exit code tells of a child that failed', async (t) => {
+test('a stop restarts no child, and its exit code reports a failed child', async (t) => {
   for (const [ending, exitCode] of [
     [0, 0],
     ['SIGTERM', 0],
@@ -85,7 +88,7 @@ test('a stop starts nobody again, and its exit code tells of a child that failed
   }
 });
 
-test('who has left is stopped for good, and who is silent makes the whole unready', async (t) => {
+test('a node that has left is stopped permanently, and a silent one makes the supervisor unready', async (t) => {
   const { clock, supervisor, child, since } = fixture('first', 'joined', 'leaving');
   since();
   child('p3').onWord({ type: 'left' });

@@ -1,6 +1,6 @@
 /**
- * Goal: a node does what its faults file says, whoever writes it and however badly, and tells so. Method: real files, and
- * time that moves when the test says so.
+ * Goal: a node applies its faults file, however badly that is written, and reports what it applied. Method: real files
+ * and a manual clock.
  */
 import { readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -24,7 +24,7 @@ type Followed = {
   readonly file: FaultFile;
   readonly clock: VirtualClock;
   readonly lines: readonly string[];
-  /** So many looks at the file. */
+  /** Lets the node poll the file `count` times. */
   readonly looks: (count: number) => Promise<void>;
   readonly seen: () => Promise<NodeFaultsSeen>;
 };
@@ -41,7 +41,7 @@ const following = (body: (followed: Followed) => Promise<void>): Promise<void> =
     const looks = async (count: number): Promise<void> => {
       for (let look = 0; look < count; look++) {
         await clock.advance(50);
-        // The next look is planned once the files of this one are closed.
+        // The next poll is scheduled once this one has closed its files.
         while (clock.armed === 0) await new Promise((resolve) => setImmediate(resolve));
       }
     };
@@ -57,7 +57,7 @@ const following = (body: (followed: Followed) => Promise<void>): Promise<void> =
     }
   });
 
-test('no file, no faults; one that comes, changes and goes is followed and told', (t) =>
+test('no file means no faults; creating, changing and removing the file is followed and reported', (t) =>
   following(async ({ path, file, looks, seen }) => {
     t.deepEqual((await seen()).inForce, {});
     t.is((await seen()).pid, process.pid);
@@ -75,7 +75,7 @@ test('no file, no faults; one that comes, changes and goes is followed and told'
     t.deepEqual((await seen()).inForce, {});
   }));
 
-test('faults that stand in the file before the node starts are in force when it does', (t) =>
+test('faults that are in the file before the node starts apply from its start', (t) =>
   inDirectory('faults', async (directory) => {
     const path = join(directory, 'n1.json');
     await writeNodeFaults(path, { disk: { full: true } });
@@ -88,7 +88,7 @@ test('faults that stand in the file before the node starts are in force when it 
     t.deepEqual(readdirSync(directory).sort(), ['n1.json', 'n1.json.seen'], 'nothing else is left behind');
   }));
 
-test('a half-written or wrong file changes nothing, and is complained about once a content', (t) =>
+test('a half-written or invalid file changes nothing, and is logged once per content', (t) =>
   following(async ({ path, file, lines, looks, seen }) => {
     await writeNodeFaults(path, { clockOffsetMs: 5 });
     await looks(1);
@@ -106,7 +106,7 @@ test('a half-written or wrong file changes nothing, and is complained about once
     t.deepEqual((await seen()).inForce, {});
   }));
 
-test('counters are told, though not oftener than every 100 ms', (t) =>
+test('counters are reported at most every 100 ms', (t) =>
   following(async ({ file, path, looks, seen }) => {
     await looks(4);
     file.inForce.refusedWrites = 1;
@@ -124,7 +124,7 @@ test('counters are told, though not oftener than every 100 ms', (t) =>
     t.is(await readNodeFaultsSeen(path), undefined, 'without news nothing is written');
   }));
 
-test('several faults of a node are one: any that fills its disk, all delays, all offsets', (t) => {
+test('several faults of a node combine: any full disk, all delays, all offsets', (t) => {
   const all: readonly NodeFaults[] = [
     { disk: { writeDelayMs: 20 }, clockOffsetMs: 1000 },
     { disk: { full: true } },

@@ -1,4 +1,4 @@
-/** Goal: a disk told to be full or slow is what the log would see of a real one, and is itself again afterwards. */
+/** Goal: to the log, an injected full or slow disk looks like a real one, and it is normal again afterwards. */
 import test from '#ava';
 import { replicaId } from '../../../../src/base/index.js';
 import { FaultsInForce, faultyClock, faultyDisk } from '../../../../src/node/faults/index.js';
@@ -79,7 +79,7 @@ test('a log on a full disk goes on to the end of its segments, then waits, and l
   t.deepEqual(textsOf((await openLog(memory)).recovered.get(one)), texts);
 });
 
-test('a slow disk reports every write so much later, and not before it is durable', async (t) => {
+test('a slow disk completes every write after the delay, and not before it is durable', async (t) => {
   const { wal, faults, clock, committed, memory } = await log();
   const first = committed();
   await settled();
@@ -97,7 +97,7 @@ test('a slow disk reports every write so much later, and not before it is durabl
   t.is(faults.delayedWrites, 1);
 });
 
-test('what a slow disk holds back is let go when it is told to be faster', async (t) => {
+test('a slow disk releases delayed writes when its delay is lowered', async (t) => {
   const { wal, faults, clock, committed } = await log();
   await settled();
   faults.replace({ disk: { writeDelayMs: 600_000 } });
@@ -120,7 +120,7 @@ test('what a slow disk holds back is let go when it is told to be faster', async
   t.is(clock.armed, 0);
 });
 
-test('a clock that is off is off by its wall time alone, and whole', async (t) => {
+test('a clock offset changes only the wall time, by a whole number', async (t) => {
   const { clock, faults } = faulty();
   const seen = faultyClock(clock, faults);
   await clock.advance(7);

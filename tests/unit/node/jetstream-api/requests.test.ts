@@ -19,7 +19,7 @@ async function start(limits?: Limits): Promise<ServiceFixture & { readonly door:
 const put = '$JS.d.API.$KV.cities.paris';
 const directGet = '$JS.d.API.DIRECT.GET.KV_cities.$KV.cities.paris';
 
-test('a value comes with what clients read it by, and its absence as a status', async (t) => {
+test('a value comes with the headers that clients need, and a missing value as a status', async (t) => {
   const { ask, bus } = await start();
   await ask(directGet);
   t.deepEqual(bus.published.at(-1)?.options.status, { code: 404, description: 'Message Not Found' });
@@ -46,7 +46,7 @@ test('a subject in the body stands for a key of the bucket that the request name
   t.regex(String((await get('KV_cities', { seq: 1 })).error?.description), /leave the revision out/);
 });
 
-test('what is too much for the node is refused in the form of the request, with the places of the public subjects', async (t) => {
+test('overload is refused in the form of the request, under the same limit as the public subjects', async (t) => {
   const { ask, bus, clock } = await start({ maxRequests: 1, maxBytes: 1000 });
   bus.delayMs = ({ subject }) => (subject.startsWith('_kv.') ? 500 : 1);
   void bus.request('kv.get.cities.paris', Buffer.alloc(0));
@@ -66,7 +66,7 @@ test('a write without a reply subject is done; one with a reply subject of the c
   t.is((await ask(directGet)).body, 'c');
 });
 
-test('who stops takes no more requests, and answers those under way', async (t) => {
+test('a stopping service accepts no more requests, and answers those in flight', async (t) => {
   const { clock, door, bus } = await start();
   bus.delayMs = ({ subject }) => (subject.startsWith('_kv.') ? 100 : 1);
   const asked = bus.request(put, Buffer.from('capital'));

@@ -1,4 +1,7 @@
-/** Goal: one wrong wall clock moves neither the cluster's time nor the stamps of writes. Method: a node's clocks and its readings, set by hand. */
+/**
+ * Goal: one wrong wall clock moves neither cluster time nor the timestamps of writes. Method: the test sets a node's
+ * clocks and its readings of peers.
+ */
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
 import { ClusterTime } from '../../../../src/node/leaderless/nodes/cluster-time.js';
@@ -8,7 +11,7 @@ const hourMs = 3_600_000;
 const [n1, n2, n3] = [nodeId('n1'), nodeId('n2'), nodeId('n3')];
 const all = [n1, n2, n3];
 
-/** Node n1. */
+/** Creates node n1. */
 function newNode(errorMs = 0, peers = [n2, n3]) {
   const state = { nowMs: 5000, errorMs };
   const trueMs = (): number => 1_800_000_000_000 + state.nowMs;
@@ -47,7 +50,7 @@ for (const errorMs of [5000, -5000, 20_000 * hourMs, -20_000 * hourMs]) {
   });
 }
 
-test('where most clocks move, the time moves', (t) => {
+test('cluster time moves when a majority of the clocks move', (t) => {
   const { state, time, read, trueMs } = newNode();
   for (const node of [n2, n3]) read(node);
   read(n2, hourMs);
@@ -115,7 +118,7 @@ test('a node that starts alone with a clock behind its data knows the time once 
   t.deepEqual([time.isUnknown, time.wallMs()], [false, trueMs()]);
 });
 
-test('stamps grow, follow what was seen unless it is far ahead, and return after a clock was corrected', (t) => {
+test('timestamps grow, follow observed ones unless those are far ahead, and return after a clock is corrected', (t) => {
   const { state, times, trueMs } = newNode(0, []);
   t.deepEqual([times.next(), times.next()], [trueMs() * 1000, trueMs() * 1000 + 1]);
   times.see((trueMs() + 1000) * 1000);
@@ -127,7 +130,7 @@ test('stamps grow, follow what was seen unless it is far ahead, and return after
   t.is(times.next(), trueMs() * 1000);
 });
 
-test('copies are compared as of the clock that is furthest ahead', (t) => {
+test('replicas are compared as of the clock that is furthest ahead', (t) => {
   const { times, trueMs } = newNode();
   times.noteWallOf(n2, trueMs() + hourMs);
   t.is(times.latestMs, trueMs() + hourMs);

@@ -1,6 +1,7 @@
 /**
- * Goal: a copy that lost a value does not have it deleted elsewhere, and one that has not heard of a deletion does not bring it back.
- * Method: what copies show, made by hand.
+ * Goal: a replica that lost a value does not cause its deletion elsewhere, and one that missed a deletion does not
+ * resurrect the value.
+ * Method: replica states that the test constructs.
  */
 import test from '#ava';
 import { believable, type Shown } from '../../../../src/node/leaderless/coordinator/contradictions.js';
@@ -15,14 +16,14 @@ const shown = (seen: number, ...entries: readonly Entry[]): Shown => ({
   isWhole: true,
 });
 
-test('what a copy lost counts as unseen there, once another one shows that nothing deleted it', (t) => {
+test('a value that a replica lost counts as unseen there, once another replica shows that nothing deleted it', (t) => {
   const [good, odd] = [shown(5, apple), shown(5)];
   const [first, second] = believable([good, odd], nowMs);
   t.is(first, good);
   t.deepEqual(second?.seen, new Map());
 });
 
-test('a deletion, a write on its way, and a copy that is being filled are believed', (t) => {
+test('a deletion, a write in flight, and a replica that is being filled are trusted', (t) => {
   const over = { ...apple, expiresAtMs: nowMs + 1000 };
   for (const all of [
     [shown(3, apple), shown(4)],

@@ -1,4 +1,6 @@
-/** Goal: what every replica has is remembered for a while: whoever watches may have been cut off for a moment. */
+/**
+ * Goal: dots that every replica has are remembered for a while, because a watcher may have been briefly disconnected.
+ */
 import test from '#ava';
 import type { BucketId } from '../../../../src/base/index.js';
 import { DotKeyMap } from '../../../../src/node/leaderless/replicas/dot-key-map.js';
@@ -11,7 +13,7 @@ function known(log: DotKeyMap): readonly number[] {
   return numbers;
 }
 
-test('events that every replica has are remembered, the last ones of them', (t) => {
+test('the latest of the dots that every replica has are remembered', (t) => {
   const log = new DotKeyMap();
   log.maxRecentEvents = 1000;
   for (let at = 1; at <= 3000; at++) {

@@ -31,7 +31,7 @@ import { fc } from '../../../support/fast-check.js';
 import { putOperation } from '../../../support/put-operation.js';
 
 const { Put, Delete, Increment, Add, Remove, Enable, Disable, Edit } = OperationKind;
-/** Of a key, with the default `max_payload`. */
+/** The size limit of a key with the default `max_payload`. */
 const maxBytes = 261_888;
 
 const bucketId = 1 as BucketId;
@@ -133,7 +133,7 @@ test('an edit that contradicts itself, or its bucket, is refused with the reason
   t.is(new Key('set').edit([part(Add, 'field', ['x'])]), 'BAD_REQUEST');
 });
 
-test('an encoded edit that is cut short, too long, or of too many items is refused', (t) => {
+test('an encoded edit that is truncated, too long, or has too many items is refused', (t) => {
   const whole = encodeEdit([part(Add, 'tags', ['a', '']), part(Put, 'name', ['Anna'])]);
   for (let length = 0; length < whole.length; length++) {
     t.throws(() => decodeEdit(whole.subarray(0, length)), { code: 'BAD_REQUEST' });
@@ -145,7 +145,7 @@ test('an encoded edit that is cut short, too long, or of too many items is refus
   t.throws(() => decodeEdit(many), { code: 'TOO_LARGE' });
 });
 
-test('copies that removed different members of one edit differ, and merge', (t) => {
+test('replicas that removed different members of one edit differ, and merge', (t) => {
   const first = new Key('set');
   first.edit([part(Add, '', ['a', 'b', 'c'])]);
   const [one, other] = [new Key('set', first.object, 8), new Key('set', first.object, 9)];
@@ -155,7 +155,7 @@ test('copies that removed different members of one edit differ, and merge', (t) 
   t.deepEqual(new Key('set', merged(one.object, noContext, other.object, noContext)).value, ['a']);
 });
 
-test('a set of 10,000 short members fits into a key, and four such sides into a message', (t) => {
+test('a set of 10,000 short members fits into a key, and four such concurrent sets into a message', (t) => {
   const key = new Key('set');
   t.is(key.edit([part(Add, '', names(10_000, 'user-'))]), undefined);
   t.is((key.value as unknown[]).length, 10_000);

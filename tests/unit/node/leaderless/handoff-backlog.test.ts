@@ -1,13 +1,16 @@
-/** Goal: it is told for how long copies have waited without any of them getting done. Method: a virtual clock, and copies as plain data. */
+/**
+ * Goal: a node reports how long its hinted handoff backlog has made no progress. Method: a virtual clock, and replicas
+ * as plain data.
+ */
 import test from '#ava';
 import { type ShardId, shardId } from '../../../../src/base/index.js';
 import { HandoffBacklog } from '../../../../src/node/leaderless/anti-entropy/handoff-backlog.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
-/** Replicas of shards below 100 belong here. */
+/** This node is a regular replica of the shards below 100. */
 const places = { isReplica: (id: ShardId) => id < 100 };
 
-test('the time runs while the number stands or grows, and begins anew when it falls', async (t) => {
+test('the time runs while the backlog stays or grows, and resets when it shrinks', async (t) => {
   const clock = new VirtualClock();
   const copies = new Map<number, { shardId: ShardId; isWhole: boolean }>();
   const put = (id: number, isWhole: boolean) => copies.set(id, { shardId: shardId(id), isWhole });

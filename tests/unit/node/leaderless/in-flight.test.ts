@@ -1,9 +1,12 @@
-/** Goal: whoever has a number gets what it was given for, once, and never anything else. Method: a map beside it, and random calls. */
+/**
+ * Goal: a number returns the item that it was allocated for, once, and never another. Method: random calls, compared
+ * with a Map.
+ */
 import test from '#ava';
 import { seededRandom } from '../../../../src/base/index.js';
 import { InFlight } from '../../../../src/node/leaderless/nodes/in-flight.js';
 
-test('it holds what a map would hold, and gives no number twice', (t) => {
+test('the table holds what a map would hold, and allocates no number twice', (t) => {
   const random = seededRandom(1);
   const underWay = new InFlight<string>();
   const expected = new Map<number, string>();

@@ -1,4 +1,7 @@
-/** Goal: of copies that differ the damaged ones are named, and none to which a write is merely on its way. Method: what copies show, made by hand. */
+/**
+ * Goal: among differing replicas the damaged ones are named, and none that merely waits for a write in flight. Method:
+ * replica states that the test constructs.
+ */
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
 import { judgeKey, lateOnes } from '../../../../src/node/leaderless/anti-entropy/key-verdict.js';
@@ -17,7 +20,7 @@ const written = (number: number, value: string, fields: Partial<Entry> = {}): En
   ...fields,
 });
 
-/** A copy that has seen so many events of the only actor. */
+/** A replica that has seen `seen` dots of the only actor. */
 const view = (node: string, seen: number, ...entries: readonly Entry[]): CopyView => ({
   node: nodeId(node),
   seen: new Map([[7, seen]]),
@@ -30,14 +33,14 @@ const judge = (now: readonly CopyView[], before = now) => judgeKey(before, now, 
 
 test.before(initHash);
 
-test('equal copies are equal, whatever else they have seen', (t) => {
+test('replicas with equal values are equal, whatever else they have seen', (t) => {
   const apple = written(3, 'apple');
   t.deepEqual(judge([view('n1', 3, apple), view('n2', 9, apple), view('n3', 4, apple)]), { state: 'equal' });
   const over = written(4, 'old', { expiresAtMs: nowMs - 1 });
   t.deepEqual(judge([view('n1', 4, apple, over), view('n2', 4, apple)]), { state: 'equal' });
 });
 
-test('a write, or a deletion, that is on its way is no damage', (t) => {
+test('a write or a deletion in flight is not damage', (t) => {
   const apple = written(3, 'apple');
   t.deepEqual(judge([view('n1', 3, apple), view('n2', 2), view('n3', 3, apple)]), { state: 'open' });
   t.deepEqual(judge([view('n1', 3, apple), view('n2', 4), view('n3', 4)]), { state: 'open' }, 'event 4 deleted it');
@@ -46,7 +49,7 @@ test('a write, or a deletion, that is on its way is no damage', (t) => {
   t.deepEqual(judge([view('n1', 5, pear), view('n2', 6, pear), view('n3', 7)], before), { state: 'open' });
 });
 
-test('who has seen all that another one had, and shows something else, contradicts it: the majority is right', (t) => {
+test("a replica that has seen all of another's dots but differs contradicts it, and the majority wins", (t) => {
   const apple = written(3, 'apple');
   const good = [view('n1', 5, apple), view('n2', 5, apple)];
   t.deepEqual(judge([...good, view('n3', 5)]), { state: 'damaged', odd: ['n3'] }, 'it is gone');
@@ -58,7 +61,7 @@ test('who has seen all that another one had, and shows something else, contradic
   );
 });
 
-test('while others write all the time what a copy showed a moment ago tells', (t) => {
+test('under continuous writes, what a replica showed a moment ago decides', (t) => {
   const apple = written(3, 'apple');
   const at = (seen: number): readonly CopyView[] => [
     view('n1', seen, apple),
@@ -69,12 +72,12 @@ test('while others write all the time what a copy showed a moment ago tells', (t
   t.deepEqual(judge(at(40), at(20)), { state: 'damaged', odd: ['n3'] });
 });
 
-test('without a majority of all replicas nobody is odd', (t) => {
+test('without a majority of all replicas none is named as the outlier', (t) => {
   const apple = written(3, 'apple');
   t.deepEqual(judge([view('n1', 5, apple), view('n2', 5)]), { state: 'damaged', odd: [] });
 });
 
-test('a copy is late that has not seen what was there a while ago', (t) => {
+test('a replica is late if it has not seen what existed a while ago', (t) => {
   const apple = written(3, 'apple');
   const before = [view('n1', 3, apple), view('n2', 2)];
   t.deepEqual(lateOnes(before, [view('n1', 9), view('n2', 2)]), ['n2']);

@@ -39,7 +39,7 @@ async function callsFor(valueBytes: number, isWanted: (at: number) => boolean = 
 
 const sumOf = (numbers: readonly number[]): number => numbers.reduce((sum, one) => sum + one, 0);
 
-test('a look-up reads about 2 MiB of large values, and many small ones', async (t) => {
+test('a lookup reads about 2 MiB of large values, and many small ones', async (t) => {
   const [large, small] = [await callsFor(250_000), await callsFor(100)];
   t.deepEqual([sumOf(large), Math.max(...large)], [1000, 8]);
   t.deepEqual([sumOf(small), Math.max(...small)], [1000, 128]);
@@ -65,7 +65,7 @@ test('a small write to a large key is refused while memory is full, a delete is 
   t.deepEqual(delays(), Array(2).fill('the store is behind with its writes'));
 });
 
-test('keys that are not in memory wait for a turn only while the engine gives one large object after the other', (t) => {
+test('uncached keys wait for a turn only while the engine returns one large object after another', (t) => {
   const store = {
     pendingWriteBytes: 0,
     reader: { storedBytesNow: () => undefined } as unknown as StateMachine['reader'],

@@ -1,6 +1,7 @@
 /**
- * Goal: merging gives the same in whatever order, and bytes that make no sense are refused as such. Method: objects that three copies came to by
- * random writes and exchanges, of every kind of bucket; and their encodings, whole, cut and damaged.
+ * Goal: CRDT merges give the same result in any order, and malformed bytes are refused. Method: three replicas reach
+ * their objects by random writes and exchanges, for every kind of bucket. The encodings are tested intact, truncated
+ * and corrupted.
  */
 import test, { type ExecutionContext } from '#ava';
 import { type BucketId, type ErrorCode, isRingraftError, type ShardId } from '../../../../src/base/index.js';
@@ -33,10 +34,10 @@ import { drawOperation } from './model/writes.js';
 
 const key = { bucketId: 1 as BucketId, key: Buffer.from('cart') };
 
-/** What a copy has of the key, and had seen. */
+/** A replica's object for the key, and the dots that it has seen. */
 type State = { readonly object: CrdtObject; readonly seen: VersionVector };
 
-/** Who writes, or gets what another one has; and what is drawn for it. */
+/** Each step names the replica that writes or merges, the other replica, and a random number. */
 const steps = fc.array(fc.tuple(fc.nat(2), fc.nat(2), fc.integer({ min: 0, max: 0xffff_ffff })), { maxLength: 25 });
 
 function statesAfter(merge: MergeKind, all: readonly (readonly [number, number, number])[]): [State, State, State] {
@@ -102,7 +103,9 @@ for (const merge of mergeKinds) {
 
 const states = fc.tuple(fc.constantFrom(...mergeKinds), steps).map(([merge, all]) => statesAfter(merge, all)[0]);
 
-/** Every part of it ends too early; with other bytes it reads, or is refused as damaged. */
+/**
+ * Checks that every prefix of the encoding is refused, and that changed bytes either decode or are refused as corrupt.
+ */
 function checkDamage(
   t: ExecutionContext,
   bytes: Buffer,
@@ -130,7 +133,7 @@ function checkDamage(
 
 const damage = fc.integer({ min: 0, max: 0x7fff_ffff });
 
-test('objects are read as they were written, and refused where they were cut', (t) => {
+test('objects round-trip, and truncated ones are refused', (t) => {
   fc.assert(
     fc.property(states, damage, ({ object }, change) => {
       const bytes = encodeObject({ entries: object.entries, context: object.context });
@@ -141,7 +144,7 @@ test('objects are read as they were written, and refused where they were cut', (
   );
 });
 
-test('so are parcels, clocks and the contexts of answers', (t) => {
+test('update batches, clocks and response contexts round-trip, and truncated ones are refused', (t) => {
   fc.assert(
     fc.property(states, damage, ({ object, seen }, change) => {
       const events = object.entries.flatMap(({ actor, number }) => [actor, number]);
@@ -176,7 +179,7 @@ test('so are parcels, clocks and the contexts of answers', (t) => {
   );
 });
 
-test('many events of one actor take two bytes each in a parcel, whatever comes between them', (t) => {
+test('many dots of one actor take two bytes each in an update batch, whatever comes between them', (t) => {
   const sizeWith = (events: readonly number[]): number => {
     const bytes = encodeUpdateBatch({
       shardId: 7 as ShardId,
@@ -191,7 +194,7 @@ test('many events of one actor take two bytes each in a parcel, whatever comes b
   sizeWith([actor, 9, actor, 4, other, 4, other, 5, actor, 10, actor, 10]);
 });
 
-test('no bytes make a reader do more than they are worth', (t) => {
+test('the work of decoding is bounded by the size of the input', (t) => {
   const readers = [
     decodeObject,
     (from: Buffer) => readUpdateBatch(new ByteReader(from)),
@@ -209,7 +212,7 @@ test('no bytes make a reader do more than they are worth', (t) => {
     }),
     { numRuns: 3000 },
   );
-  // A count that the bytes behind it cannot hold is refused before anything is made of it.
+  // A count that the remaining bytes cannot hold is refused before anything is allocated.
   for (const start of [[1, 0], [1]]) {
     const huge = Buffer.from([...start, 0xff, 0xff, 0xff, 0xff, 0x7f, ...new Array(64).fill(0)]);
     t.throws(() => decodeObject(huge), { code: 'CORRUPT' });

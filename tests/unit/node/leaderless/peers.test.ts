@@ -1,4 +1,7 @@
-/** Goal: a node that is away is found out soon, and one that is busy is waited for. Method: two nodes on one bus, and a virtual clock. */
+/**
+ * Goal: a node that is down is detected quickly, and a busy one is waited for. Method: two nodes on one bus, and a
+ * virtual clock.
+ */
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
 import { LeaderlessPeers, Question } from '../../../../src/node/leaderless/nodes/peers.js';
@@ -31,7 +34,7 @@ function setUp() {
   return { clock, asking, answering, ask };
 }
 
-test('who says nothing at all is away after 150 ms at most', async (t) => {
+test('a completely silent peer counts as down within 150 ms', async (t) => {
   const { clock, asking, answering, ask } = setUp();
   answering.answer(Question.Keep, () => {});
   const asked = ask(Question.Keep);
@@ -39,7 +42,7 @@ test('who says nothing at all is away after 150 ms at most', async (t) => {
   t.deepEqual([asked.answer, asking.isAway(n2 as NodeId)], ['silent', true]);
 });
 
-test('who answers other questions meanwhile is busy, and waited for', async (t) => {
+test('a peer that answers other requests meanwhile is busy, and is waited for', async (t) => {
   const { clock, asking, answering, ask } = setUp();
   answering.answer(Question.Read, (_from, _question, answer) => answer(() => {}));
   answering.answer(Question.Keep, (_from, _question, answer) => {
@@ -54,7 +57,7 @@ test('who answers other questions meanwhile is busy, and waited for', async (t) 
   t.is(slow.answer, 'answered');
 });
 
-test('an answer that came while this node was held up counts', async (t) => {
+test('a response that arrived while this node was stalled counts', async (t) => {
   const { clock, asking, answering, ask } = setUp();
   answering.answer(Question.Keep, (_from, _question, answer) => {
     clock.after(100, () => answer(() => {}));

@@ -1,7 +1,8 @@
 /**
- * Goal: a bucket that two sites write comes to be the same on both, loses nothing, counts everything once and brings back nothing that was replaced
- * or deleted, however long the sites were cut off, and though both forget in the end what they deleted. Method: random runs of the real rules
- * (`model/sites-run.ts`); tests/long/unit/leaderless has more runs, and mistakes that they must find.
+ * Goal: a bucket that two sites write converges, loses nothing, counts everything once and resurrects nothing that was
+ * replaced or deleted, however long the sites were partitioned, and although both eventually purge their tombstones.
+ * Method: random runs of the real rules (`model/sites-run.ts`). tests/long/unit/leaderless has more runs, and mistakes
+ * that they must detect.
  */
 import test from '#ava';
 import type { BucketId } from '../../../../src/base/index.js';
@@ -14,7 +15,7 @@ import { playSites } from './model/sites-run.js';
 
 const runs = 300;
 
-test('two sites come to agree, lose nothing and bring back nothing', (t) => {
+test('two sites converge, lose nothing and resurrect nothing', (t) => {
   t.is(playSites(1, runs, 'none'), undefined);
 });
 
@@ -64,7 +65,7 @@ class Node {
   }
 }
 
-test('a bucket that was removed on one site, and is there again, gets back what the other one has', (t) => {
+test("a bucket that is removed and recreated on one site gets the other site's data back", (t) => {
   const [first, second] = [new Node(11, 'always'), new Node(12, 'always')];
   const other = new Node(21, 'always');
   for (const name of ['a', 'b']) {
@@ -72,7 +73,7 @@ test('a bucket that was removed on one site, and is there again, gets back what 
     second.receive(name, first, [11, first.copy.given]);
     other.takeOver(name, first);
   }
-  // Their clocks go on: they know those events.
+  // The node clocks are kept, so they still cover those dots.
   for (const node of [first, second]) node.objects = new Map();
   first.copy.beginActor(13);
   second.copy.beginActor(14);

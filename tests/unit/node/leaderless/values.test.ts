@@ -1,4 +1,7 @@
-/** Goal: what users write to a leaderless key, and read of it, is what the kind of its bucket promises. Method: two copies that are cut off, and meet. */
+/**
+ * Goal: writes and reads of a leaderless key have the semantics of its bucket's kind. Method: two replicas are
+ * partitioned, and then merge.
+ */
 import test from '#ava';
 import type { BucketId } from '../../../../src/base/index.js';
 import {
@@ -26,7 +29,7 @@ type More = {
   readonly maxBytes?: number;
 };
 
-/** A node's copy of one key. */
+/** One node's replica of a key. */
 class Side {
   private object: CrdtObject = noObject;
   readonly copy: ReplicaState;
@@ -63,7 +66,7 @@ class Side {
     return isRefusal(written) ? `${written.code}: ${written.message}` : undefined;
   }
 
-  /** Gives the other side what it has. */
+  /** Sends this side's state to the other side. */
   tell(other: Side): void {
     const { clock } = this.copy;
     const events = [...clock.stretches()].flatMap(([actor, first, last]) =>
@@ -107,7 +110,7 @@ function meet(one: Side, other: Side): void {
   other.tell(one);
 }
 
-test('siblings: both sides of a cut keep their value, and whoever has read both replaces both', (t) => {
+test('siblings: both sides of a partition keep their value, and a writer that has read both replaces both', (t) => {
   const [a, b] = sides('siblings');
   a.do(Put, 'one');
   b.do(Put, 'two');
@@ -120,7 +123,7 @@ test('siblings: both sides of a cut keep their value, and whoever has read both 
   t.deepEqual(b.view().values, []);
 });
 
-test('siblings: a writer that goes on from its own write leaves what it has not seen', (t) => {
+test('siblings: a writer that continues from its own write keeps the values it has not seen', (t) => {
   const [a, b] = sides('siblings');
   a.do(Put, 'of another');
   const mine = a.do(Put, 'mine', { context: b.context });
@@ -129,7 +132,7 @@ test('siblings: a writer that goes on from its own write leaves what it has not 
   t.deepEqual(a.view().values.map(String).sort(), ['mine again', 'of another']);
 });
 
-test('siblings: a context that was read elsewhere replaces what has not come yet', (t) => {
+test('siblings: a context that was read elsewhere replaces values that have not arrived yet', (t) => {
   const [a, b] = sides('siblings');
   b.do(Put, 'old');
   a.do(Put, 'new', { context: b.context });
@@ -152,7 +155,7 @@ test('siblings: the same value written twice is one, and can be touched', (t) =>
   t.false(new Side('siblings', 1).do(Touch).wasThere);
 });
 
-test('siblings: there is a limit to values, and to all they take together', (t) => {
+test('siblings: their number and their total size are limited', (t) => {
   const [a, b] = sides('siblings');
   const { context } = b;
   for (let at = 0; at < 64; at++) a.do(Put, `${at}`, { context });
@@ -175,7 +178,7 @@ test('newest: the later write wins, a deletion as well', (t) => {
   t.deepEqual([a.get(), b.get()], [undefined, undefined]);
 });
 
-test('newest: who has seen a value writes a newer one, whatever the clock of its node says', (t) => {
+test("newest: a writer that has seen a value writes a newer one, whatever its node's clock shows", (t) => {
   const [a, b] = sides('newest');
   b.do(Put, 'seen');
   const change = {
@@ -199,7 +202,7 @@ test('newest: who has seen a value writes a newer one, whatever the clock of its
   );
 });
 
-test('counter: a deletion takes what it saw, and what is counted meanwhile stays', (t) => {
+test('counter: a deletion removes the increments it saw, and concurrent ones stay', (t) => {
   const [a, b] = sides('counter');
   a.do(Increment, '10');
   meet(a, b);
@@ -217,7 +220,7 @@ test('counter: a deletion takes what it saw, and what is counted meanwhile stays
   t.regex(a.refusal(Put, '1') ?? '', /kind counter takes incr and del/);
 });
 
-test('set: members that are no text, and members that end', (t) => {
+test('set: members may be binary, and may expire', (t) => {
   const [a, b] = sides('set');
   a.do(Add, Buffer.from([0xff]));
   a.do(Add, 'é');
@@ -235,7 +238,7 @@ test('set: members that are no text, and members that end', (t) => {
   t.is(a.do(Remove, 'never there').events.length, 0);
 });
 
-test('flag: off is an answer, and leaves nothing behind', (t) => {
+test('flag: off is a valid result, and stores nothing', (t) => {
   const [a, b] = sides('flag');
   t.deepEqual([a.get(), a.view().found], ['false', false]);
   a.do(Enable);
@@ -250,7 +253,7 @@ test('flag: off is an answer, and leaves nothing behind', (t) => {
   t.deepEqual([a.get(), a.isEmpty, b.isEmpty], ['false', true, true]);
 });
 
-test('map: fields are what was written first, until they are put or deleted', (t) => {
+test('map: a field keeps the type of its first write until it is put or deleted', (t) => {
   const [a, b] = sides('map');
   a.do(Increment, '2', { field: 'n' });
   t.regex(
@@ -305,7 +308,7 @@ test('pitfall 41: a tombstone stays until every node has reported that no older 
   t.true(b.isEmpty, 'whoever hears of it forgets it too');
 });
 
-test('a filled copy takes over a clock once it has all that the other one had at the last stretch', (t) => {
+test('a filled replica adopts a clock once it has all that its source had at the last range', (t) => {
   const [from, into] = sides('flag');
   const writer = new Side('flag', 33);
   const first = writer.do(Enable);
@@ -314,7 +317,7 @@ test('a filled copy takes over a clock once it has all that the other one had at
   from.copy.receive({ seen: new Map(), items: [{ key, events: second.events, object: second.object }] });
   const clock = from.copy.clock.copy();
   into.copy.floor = { seen: clock.base, isDone: () => true };
-  // From now on the other clock says that the first one was replaced, and its object does not.
+  // From now on the source's clock implies that the first write was replaced, but its object does not.
   from.copy.receive({ seen: writer.copy.clock.base, items: [{ key, events: first.events, object: second.object }] });
   const { object } = from.do(Enable);
   into.copy.receiveStretch(from.copy.clock.base, [{ key, events: [], object }], []);
@@ -327,7 +330,7 @@ test('a filled copy takes over a clock once it has all that the other one had at
   t.true(into.isEmpty);
 });
 
-test('the context of a write is the same, whether it is put together at once or encoded on the way', (t) => {
+test('the context of a write is the same whether it is built at once or encoded in between', (t) => {
   for (const [merge, kind] of [
     ['siblings', Put],
     ['newest', Put],

@@ -1,4 +1,4 @@
-/** Goal: nothing that is asked of a node's administration stops it. Method: requests over a bus, to a server over nothing. */
+/** Goal: no admin request stops a node. Method: requests over a bus, to a server with stub dependencies. */
 import test from '#ava';
 import { type NodeId, newestFeatureLevel, RingraftError } from '../../../../src/base/index.js';
 import { AdminServer, type AdminServerParts } from '../../../../src/node/multiraft/administration/admin-server.js';
@@ -45,7 +45,7 @@ function start(directoryLevel: DirectoryLevel = fixedDirectoryLevel, group?: unk
   return { ask, codeOf, accepted };
 }
 
-test('what is no request, or has a field of another type, is BAD_REQUEST', async (t) => {
+test('a malformed request, or a field of the wrong type, is BAD_REQUEST', async (t) => {
   const { codeOf, accepted } = start();
   for (const text of ['', '{', 'null', '7', '[]', '{}', '{"op":"toString"}'])
     t.is(await codeOf(text), 'BAD_REQUEST', text);
@@ -70,7 +70,7 @@ test('what is no request, or has a field of another type, is BAD_REQUEST', async
   t.is(await codeOf({ ...host, since: 'a later version' }), '{"done":true}');
 });
 
-test('whatever JSON is asked there is an answer', async (t) => {
+test('any JSON request gets a response', async (t) => {
   const { codeOf } = start();
   const ops = [
     'status',
@@ -123,7 +123,7 @@ function markable(failure?: Error): DirectoryLevel {
   return directory;
 }
 
-test('the directory is marked before the answer says so, and for no level that this version does not speak', async (t) => {
+test('the directory is marked before the response says so, and never for an unsupported level', async (t) => {
   const { codeOf } = start(markable());
   const level = newestFeatureLevel;
   t.is(await codeOf({ op: 'featureLevel' }), `{"level":${level},"prepared":1}`);
@@ -135,7 +135,7 @@ test('the directory is marked before the answer says so, and for no level that t
   t.is(await full.codeOf({ op: 'featureLevel', prepare: 2 }), 'BUSY');
 });
 
-test('a leader takes in no replica of a node that does not speak what its own directory is marked for', async (t) => {
+test("a leader admits no replica of a node that does not support the level of the leader's directory", async (t) => {
   const directory = markable();
   const raft = {
     isLeader: true,

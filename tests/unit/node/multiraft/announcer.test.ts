@@ -1,6 +1,6 @@
 /**
- * Goal: a change is announced by one node, once, and only where somebody asked for it. Method: a real store, and a group whose role a test
- * decides.
+ * Goal: a change is announced by one node, once, and only for buckets that enable it. Method: a real store, and a group
+ * whose role the test sets.
  */
 import test from '#ava';
 import {
@@ -51,7 +51,7 @@ async function fixture(announce = true) {
   });
   const apply = async (...entries: readonly Entry[]): Promise<void> =>
     announcer.onApplied(group, await store.applyEntries(entries));
-  /** Since the last call. */
+  /** The announcements since the last call. */
   const heard = (): readonly string[] =>
     bus.published.splice(0).map(({ subject, payload }) => {
       const { op, revision } = JSON.parse(payload.toString());
@@ -86,7 +86,7 @@ test('a follower announces nothing, and a new leader nothing that the former one
   t.deepEqual(heard(), ['kv-changed.orders.e put 5']);
 });
 
-test('what was written under a leader that has ended is announced by it, once it knows', async (t) => {
+test('a former leader announces the writes of its leadership once it learns their outcome', async (t) => {
   const { lead, entry, apply, heard } = await fixture();
   lead(2);
   lead(3, false);
@@ -94,7 +94,7 @@ test('what was written under a leader that has ended is announced by it, once it
   t.deepEqual(heard(), ['kv-changed.orders.a put 1']);
 });
 
-test('another map may begin and end it', async (t) => {
+test('a new map turns announcements on and off', async (t) => {
   const { announcer, lead, entry, apply, heard } = await fixture(false);
   lead(2);
   await apply(entry(2, put('a')));
@@ -107,7 +107,7 @@ test('another map may begin and end it', async (t) => {
   t.deepEqual(heard(), []);
 });
 
-test('where NATS refuses it, one line says what to do, and it is tried again a while later', async (t) => {
+test('if NATS refuses an announcement, one log line says what to do, and it is tried again later', async (t) => {
   const { bus, warnings, lead, entry, apply, heard, pass } = await fixture();
   lead(2);
   await apply(entry(2, put('a'), put('b')));

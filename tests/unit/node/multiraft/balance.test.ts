@@ -7,7 +7,7 @@ import { balanceLeaders, handOverAll } from '../../../../src/node/multiraft/repl
 
 const silent = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
 
-/** A leader whose preferred replica answers heartbeats; what it was asked, and when. */
+/** A fake leader whose preferred replica answers heartbeats. It records the transfer requests and their times. */
 class Leader {
   readonly asked: number[] = [];
   nowMs = 0;
@@ -30,7 +30,7 @@ class Leader {
     },
   };
 
-  /** Looks ten times a second, as a node does. */
+  /** Runs the check ten times a second, as a node does. */
   run(untilMs: number): void {
     for (; this.nowMs < untilMs; this.nowMs += 100) {
       balanceLeaders([this.group as unknown as Group], this.nowMs, silent as never);
@@ -38,7 +38,7 @@ class Leader {
   }
 }
 
-test('a preferred replica that does not take over, its disk being full, is asked less and less often', (t) => {
+test('a preferred replica that does not take over, because its disk is full, is retried with backoff', (t) => {
   const leader = new Leader();
   leader.run(400_000);
   t.deepEqual(leader.asked.slice(0, 5), [0, 5000, 15_000, 35_000, 75_000]);
@@ -54,7 +54,10 @@ test('in another term the preferred replica is asked at once', (t) => {
   t.is(leader.asked.at(-1), 20_000);
 });
 
-/** A leader of two followers that are up to date. Each `stop` is one try of a node that stops, and gives the follower that is being asked. */
+/**
+ * A leader with two up-to-date followers. Each `stop` is one transfer attempt of a stopping node, and returns the
+ * target follower.
+ */
 function stoppingLeader(voters = [1, 2, 3]) {
   const dead = new Set<number>();
   const progress = [2, 3].map((id) => ({ replicaId: id, recentlyActive: true, matchIndex: 100, state: 'replicate' }));
@@ -78,7 +81,7 @@ function stoppingLeader(voters = [1, 2, 3]) {
   return { stop, dead, timeOut: () => Object.assign(status, { transferringTo: 0 }) };
 }
 
-test('a node that stops asks the next follower after a time-out, unless that one is unfit', (t) => {
+test('a stopping node tries the next follower after a timeout, unless that one is unfit', (t) => {
   for (const [unfit, next] of [
     [undefined, 3],
     ['n3', 2],
@@ -90,12 +93,12 @@ test('a node that stops asks the next follower after a time-out, unless that one
   }
 });
 
-test('a node that stops does not wait for a follower that has died', (t) => {
+test('a stopping node does not wait for a dead follower', (t) => {
   const { stop, dead } = stoppingLeader();
   dead.add(stop());
   t.is(stop(), 3);
 });
 
-test('a node that stops asks an unfit voter rather than a learner', (t) => {
+test('a stopping node prefers an unfit voter to a learner', (t) => {
   t.is(stoppingLeader([1, 3]).stop('n3'), 3);
 });

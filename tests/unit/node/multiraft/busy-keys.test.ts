@@ -1,4 +1,6 @@
-/** Goal: the keys that are asked for most are found among any number of others, in little memory; and the slowest operations are kept. */
+/**
+ * Goal: the hottest keys are found among any number of others, in little memory, and the slowest operations are kept.
+ */
 import test from '#ava';
 import { shardId } from '../../../../src/base/index.js';
 import { BusyKeys } from '../../../../src/node/multiraft/operations/busy-keys.js';
@@ -37,7 +39,7 @@ test('keys with a fiftieth of all operations are found among many thousand, with
   t.true(Math.abs(all - operations / 30) < operations / 300, `${all} operations a second`);
 });
 
-test('a busy tag is found though each of its keys is asked for once', (t) => {
+test('a hot tag is found although each of its keys is requested once', (t) => {
   let nowMs = 0;
   const busy = new BusyKeys({ nowMs: () => nowMs }, maps);
   for (; nowMs < 20_000; nowMs++) busy.note(put(nowMs % 2 === 0 ? `{tenant}/${nowMs}` : `{user${nowMs}}/name`));
@@ -49,7 +51,7 @@ test('a busy tag is found though each of its keys is asked for once', (t) => {
   );
 });
 
-test('what is told is of now: after a quiet hour, and where another key has become busy', (t) => {
+test('the report is current: after an idle hour, and when another key has become hot', (t) => {
   let nowMs = 0;
   const busy = new BusyKeys({ nowMs: () => nowMs }, maps);
   const ask = (key: string, forMs: number): void => {
@@ -68,7 +70,7 @@ test('what is told is of now: after a quiet hour, and where another key has beco
   t.deepEqual(told(), []);
 });
 
-test('the slowest of an hour are kept, and older ones go', (t) => {
+test('the slowest operations of the last hour are kept, and older ones are dropped', (t) => {
   let nowMs = 0;
   const slow = new SlowOperations({ nowMs: () => nowMs, wallMs: () => 1_000_000 + nowMs }, maps);
   const pending = (key: string) => ({ operation: put(key), replyTo: 'me', takenAt: 0, steps: undefined });

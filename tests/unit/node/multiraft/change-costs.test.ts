@@ -67,7 +67,7 @@ test('a write is looked at once, however many other buckets are watched, and the
   );
 });
 
-test('a response has a bounded number of changes, and only those that were asked for', (t) => {
+test('a response has a bounded number of changes, and only the requested ones', (t) => {
   const { ask, write, told } = started();
   for (let at = 1; at <= maxChangesATime + 100; at++) write(1, `k${at}`);
   ask({ maxBytes: 1_000_000 });
@@ -85,14 +85,14 @@ test('a response has a bounded number of changes, and only those that were asked
   );
 });
 
-test('a node of release 0.2, which takes a response for all there is, gets as many changes as fit', (t) => {
+test('a node of release 0.2, which takes a response for complete, gets as many changes as fit', (t) => {
   const { ask, write, told } = started();
   for (let at = 1; at <= maxChangesATime + 100; at++) write(1, `k${at}`);
   ask({});
   t.is(told()[0]?.changes.length, maxChangesATime + 100);
 });
 
-test('values are read only as far as the response has room', (t) => {
+test('values are read only as far as they fit the response', (t) => {
   const { ask, write, told, counts } = started();
   for (let at = 1; at <= 1000; at++) write(1, `large${at}`);
   ask({ maxBytes: 256 * 1024 });

@@ -1,4 +1,7 @@
-/** Goal: a leader that cannot say whether it still leads holds up nothing of the others. Method: two shards led here, and a virtual clock. */
+/**
+ * Goal: a leader that cannot confirm its leadership does not delay the other shards. Method: two shards led by this
+ * node, and a virtual clock.
+ */
 import test from '#ava';
 import type { NodeId, ShardId } from '../../../../src/base/index.js';
 import { ChangeServer, type ChangeServerParts } from '../../../../src/node/multiraft/changes/change-server.js';
@@ -6,7 +9,7 @@ import type { Group } from '../../../../src/node/multiraft/groups/group.js';
 import type { ChangesAnswer } from '../../../../src/protocol/wire/index.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
-test('whoever asks what is committed is told of each shard that can be vouched for, within a second', async (t) => {
+test('a request for the committed position gets every shard that can be confirmed, within a second', async (t) => {
   const clock = new VirtualClock();
   const raft = { isLeader: true, hearsQuorum: () => true };
   const groups = new Map([1, 2].map((shardId) => [shardId, { shardId, isReadable: true, raft, leaderNode: 'n1' }]));

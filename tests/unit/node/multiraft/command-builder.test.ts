@@ -1,4 +1,7 @@
-/** Goal: an entry names each client once, however its commands are mixed. Method: any commands, against the plain way. */
+/**
+ * Goal: an entry names each client once, however its commands are interleaved. Method: random commands, compared with a
+ * naive implementation.
+ */
 import test from '#ava';
 import { emptyBytes } from '../../../../src/base/index.js';
 import { CommandBuilder } from '../../../../src/node/multiraft/groups/command-builder.js';
@@ -13,7 +16,7 @@ const write = fc.record({
   isItsOwn: fc.boolean(),
 });
 
-test('each client has one session in an entry, with the highest of what it has its answers to; a command names its own', (t) => {
+test('each client has one session in an entry, with its highest ackedBelow; each command names its own session', (t) => {
   const property = fc.property(fc.array(write, { minLength: 1, maxLength: 40 }), (writes) => {
     const builder = new CommandBuilder(1_000_000);
     const acked = new Map<string, number>();
@@ -26,7 +29,7 @@ test('each client has one session in an entry, with the highest of what it has i
         steps: undefined,
       };
       builder.add(pending, { clientId: client, ackedBelow }, 1000, 0);
-      // One that an operation names itself comes without what it has acknowledged.
+      // A client id that the operation itself names comes without ackedBelow.
       if (sequence > 0) acked.set(client, Math.max(acked.get(client) ?? 0, isItsOwn ? 0 : ackedBelow));
     }
     const [entry, ...more] = builder.take();

@@ -1,6 +1,7 @@
 /**
- * Goal: every shard that is led here is compared within the first hour, then once or twice a day, a few at a time, and on order at once; in
- * a cluster of an older level never. Method: groups of one replica whose digests are there as soon as they are wanted, over a virtual clock.
+ * Goal: the replicas of every shard that this node leads are compared within the first hour, then once or twice a day,
+ * a few shards at a time, and at once on an admin command; never at an older feature level. Method: single-replica
+ * groups whose digests are ready on request, on a virtual clock.
  */
 import test from '#ava';
 import { type ShardId, seededRandom, shardId, silentLogger } from '../../../../src/base/index.js';
@@ -19,11 +20,11 @@ test.before(initHash);
 const hourMs = 3_600_000;
 const arc = { start: 0, end: 1024 };
 
-/** `isDamaged`: no digest comes. */
+/** With `isDamaged`, no digest is ever produced. */
 function fixture(shards: number, { level = 5, digestMs = 0, isDamaged = false } = {}) {
   const clock = new VirtualClock();
   const digests = new Map<ShardId, KnownDigests>();
-  /** By shard: when an entry that wants a digest was made. */
+  /** For each shard, the times at which a digest entry was proposed. */
   const times = new Map<ShardId, number[]>();
   let mostAtOnce = 0;
   let atOnce = 0;
@@ -80,7 +81,7 @@ function fixture(shards: number, { level = 5, digestMs = 0, isDamaged = false } 
   return { clock, comparisons, groups, times, run, most: () => mostAtOnce };
 }
 
-test('each shard within the first hour, then every 12 to 24 hours, spread over the time', async (t) => {
+test('each shard is compared within the first hour, then every 12 to 24 hours, spread over time', async (t) => {
   const { times, run, comparisons } = fixture(40);
   await run(hourMs, 5000);
   t.is(times.size, 40);
@@ -104,7 +105,7 @@ test('each shard within the first hour, then every 12 to 24 hours, spread over t
   t.true(found.every(({ agoMs, difference, missing }) => agoMs < 25 * hourMs && !difference && !missing));
 });
 
-test('what is ordered goes first and at once, four at a time, and is told until it is done', async (t) => {
+test('requested comparisons run first and at once, four at a time, and are reported until they are done', async (t) => {
   const { times, run, comparisons, most } = fixture(10, { digestMs: 1000 });
   const all = Array.from({ length: 10 }, (_, at) => shardId(at + 1));
   t.deepEqual(comparisons.tell(all).underWay, all);
@@ -118,7 +119,7 @@ test('what is ordered goes first and at once, four at a time, and is told until 
   t.is(comparisons.tell([]).comparisons.length, 10);
 });
 
-test('who leads no more tells nothing, and the next leader finds it in the digests', async (t) => {
+test('a former leader reports nothing, and the next leader finds the result in the digests', async (t) => {
   const { groups, run, comparisons, times } = fixture(1);
   comparisons.tell([shardId(1)]);
   await run(1000, 50);
@@ -133,7 +134,7 @@ test('who leads no more tells nothing, and the next leader finds it in the diges
   t.is(times.get(shardId(1))?.length, 1, 'nothing was read again');
 });
 
-test('a leader whose state does not read says once that it could not be compared', async (t) => {
+test('a leader with an unreadable state reports once that it could not be compared', async (t) => {
   const { times, run, comparisons } = fixture(1, { isDamaged: true });
   comparisons.tell([shardId(1)]);
   await run(10_000, 50);
@@ -143,7 +144,7 @@ test('a leader whose state does not read says once that it could not be compared
   t.is(times.get(shardId(1))?.length, 1);
 });
 
-test('a cluster of an older level gets no such entries, and an order is refused', async (t) => {
+test('a cluster at an older level gets no digest entries, and the admin command is refused', async (t) => {
   const { times, run, comparisons } = fixture(3, { level: 4 });
   await run(30 * hourMs, 60_000);
   t.is(times.size, 0);

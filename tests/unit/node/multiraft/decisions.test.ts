@@ -1,6 +1,6 @@
 /**
- * Goal: leaders that ask each other what was decided never wait for each other. Found by a model: two transactions, each with a key that the
- * other decides by, kept their readers waiting in a circle.
+ * Goal: leaders that ask each other for transaction decisions never deadlock. Otherwise two transactions, each locking
+ * the other's primary key, would keep their readers waiting in a cycle.
  */
 import test from '#ava';
 import { emptyBytes } from '../../../../src/base/index.js';
@@ -13,7 +13,7 @@ import { Branch, ConsistencyLevel, OperationKind, type OperationResult } from '.
 import { TransactionTable } from '../../../../src/storage/state-machine/shards/transaction-table.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
-test('what was decided is told although a transaction has the key that is asked about', (t) => {
+test('a decision is returned although a transaction has locked the key in the request', (t) => {
   const table = new TransactionTable();
   const attempt = Buffer.from('attempt1');
   const home = { bucketId: 1 as never, key: Buffer.from('home') };

@@ -1,4 +1,7 @@
-/** Goal: a node keeps space for deletes that neither users nor other programs can take. Method: a disk that is only a few numbers. */
+/**
+ * Goal: a node reserves disk space for deletes, which neither users nor other programs can take. Method: a fake disk
+ * that only counts bytes.
+ */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from '#ava';
 import { type Clock, silentLogger, systemClock } from '../../../../src/base/index.js';

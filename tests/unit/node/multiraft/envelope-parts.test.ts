@@ -1,4 +1,7 @@
-/** Goal: what is cut into parts comes out whole or not at all. Method: any bytes and sizes; parts lost, twice, or of two wholes. */
+/**
+ * Goal: a fragmented envelope is reassembled completely or not at all. Method: random bytes and sizes; parts are lost,
+ * duplicated, or mixed from two envelopes.
+ */
 import test from '#ava';
 import { PartCollector, partsOf } from '../../../../src/node/multiraft/event-loop/envelope-parts.js';
 
@@ -8,7 +11,7 @@ const collected = (parts: readonly Buffer[]): Buffer[] => {
   return parts.flatMap((part) => collector.add(part) ?? []);
 };
 
-test('every part fits, and together they are what was cut', (t) => {
+test('every part fits, and together the parts equal the original', (t) => {
   for (const maxBytes of [13, 100, 512, 1011, 1012, 5000]) {
     const parts = partsOf(whole, maxBytes, 7);
     t.true(parts.every(({ length }) => length <= maxBytes));
@@ -16,7 +19,7 @@ test('every part fits, and together they are what was cut', (t) => {
   }
 });
 
-test('a whole that misses a part is lost, the next one is not', (t) => {
+test('an envelope that misses a part is lost, and the next one is not', (t) => {
   const [first, second] = [partsOf(whole, 100, 1), partsOf(whole, 100, 2)];
   for (let lost = 0; lost < first.length; lost++) {
     t.deepEqual(collected([...first.filter((_, at) => at !== lost), ...second]), [whole]);
@@ -25,7 +28,7 @@ test('a whole that misses a part is lost, the next one is not', (t) => {
   t.deepEqual(collected(mixed), []);
 });
 
-test('parts that come twice, as from a server that leaves and the one after it, do no harm', (t) => {
+test('duplicate parts, as after a server failover, do no harm', (t) => {
   const parts = partsOf(whole, 100, 3);
   t.deepEqual(collected(parts.flatMap((part) => [part, part])), [whole]);
   t.deepEqual(collected([Buffer.alloc(3), ...parts]), [whole]);

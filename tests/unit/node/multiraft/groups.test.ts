@@ -1,4 +1,7 @@
-/** Goal: whatever happens to a group is followed by one turn, and a failure by none. Method: the real object on a virtual clock. */
+/**
+ * Goal: every event of a group is followed by one turn, and a failure by none. Method: the real object on a virtual
+ * clock.
+ */
 import test from '#ava';
 import { shardId } from '../../../../src/base/index.js';
 import type { Group } from '../../../../src/node/multiraft/groups/group.js';
@@ -21,7 +24,7 @@ function fixture() {
   return { clock, failures, groups, turns, one, two };
 }
 
-test('a group that is marked again and again is in the next turn once, and not in the one after', async (t) => {
+test('a group that is marked repeatedly is in the next turn once, and not in the one after', async (t) => {
   const { clock, groups, turns, one, two } = fixture();
   for (const group of [one, two, one]) groups.mark(group);
   await clock.advance(1);
@@ -31,7 +34,7 @@ test('a group that is marked again and again is in the next turn once, and not i
   t.deepEqual(turns, [[1, 2], []]);
 });
 
-test('a turn that fails ends the node: that is told once, and nothing follows', async (t) => {
+test('a failed turn stops the node: it is reported once, and no turn follows', async (t) => {
   const { clock, failures, groups, turns, one } = fixture();
   const failure = new Error('an invariant does not hold');
   const turn = groups.onTurn;
@@ -48,7 +51,7 @@ test('a turn that fails ends the node: that is told once, and nothing follows', 
   t.deepEqual([failures, turns, groups.hasEnded], [[failure], [], true]);
 });
 
-test('after a stop in good order nothing fails any more', async (t) => {
+test('nothing fails after a clean stop', async (t) => {
   const { clock, failures, groups, turns, one } = fixture();
   groups.mark(one);
   groups.end();

@@ -1,6 +1,6 @@
 /**
- * Goal: whoever reads a lot at once keeps nobody waiting. Method: large answers over a connection that says only when it is told to that
- * it has sent what it was given; reads of large values from a store that counts what it copies.
+ * Goal: a client that reads a lot at once does not delay other clients. Method: large responses go over a connection
+ * whose flushes the test completes; large values are read from a store that counts what it copies.
  */
 import test from '#ava';
 import { type ReplicaId, replicaId } from '../../../../src/base/index.js';
@@ -42,7 +42,7 @@ class Line {
     });
   }
 
-  /** The server has the oldest that it had not. */
+  /** Lets the oldest `count` pending sends reach the server. */
   async arrive(count = 1): Promise<void> {
     for (const resolve of this.flushes.splice(0, count)) resolve();
     await this.clock.advance(0);
@@ -53,7 +53,7 @@ class Line {
   }
 }
 
-test('who wants more rests while others are served, four times as long as the last answer took', async (t) => {
+test("a client with more to read pauses for four times its last response's duration while others are served", async (t) => {
   const line = new Line(undefined, { ...limits, underWayBytesOfAsker: 100, maxRestMs: 200 });
   for (const name of ['a1', 'a2', 'a3', 'a4']) line.add('a', name);
   line.answers.noteSmallAnswer();
@@ -76,7 +76,7 @@ test('who wants more rests while others are served, four times as long as the la
   t.deepEqual(line.take(), ['a4'], 'nobody else is there');
 });
 
-test('while one asker rests the room of all is free for others', async (t) => {
+test('while one client pauses, the shared capacity is free for others', async (t) => {
   const line = new Line(undefined, { ...limits, underWayBytes: 100, underWayBytesOfAsker: 100, maxRestMs: 200 });
   for (const name of ['a1', 'a2']) line.add('a', name);
   line.add('b', 'b1');
@@ -89,7 +89,7 @@ test('while one asker rests the room of all is free for others', async (t) => {
   t.deepEqual(line.take(), ['c1']);
 });
 
-test('so much of one asker is under way at a time, and so much of all', async (t) => {
+test('the bytes in flight are limited per client and in total', async (t) => {
   const line = new Line();
   for (const name of ['a1', 'a2', 'a3']) line.add('a', name);
   for (const name of ['b1', 'b2', 'b3']) line.add('b', name);
@@ -102,7 +102,7 @@ test('so much of one asker is under way at a time, and so much of all', async (t
   t.is(line.take().length, 2, 'all are sent in the end');
 });
 
-test('askers take turns: one who asks for little does not wait for all that another one wants', async (t) => {
+test("clients take turns: a small request does not wait for all of another client's", async (t) => {
   const line = new Line(undefined, { ...limits, underWayBytes: 100, heldBytes: 1e6 });
   for (let at = 0; at < 50; at++) line.add('greedy', `g${at}`);
   line.add('modest', 'm');
@@ -112,7 +112,7 @@ test('askers take turns: one who asks for little does not wait for all that anot
   t.true(line.take().includes('m'));
 });
 
-test('an answer that is larger than all bounds goes when it is alone', async (t) => {
+test('a response larger than all limits is sent when it is alone', async (t) => {
   const line = new Line();
   line.add('a', 'huge', 5000);
   line.add('a', 'next');
@@ -121,7 +121,7 @@ test('an answer that is larger than all bounds goes when it is alone', async (t)
   t.deepEqual(line.take(), ['next']);
 });
 
-test('what would hold too much memory is refused, but never what tells of writes', async (t) => {
+test('a response that would hold too much memory is refused, unless it reports writes', async (t) => {
   const line = new Line();
   for (let at = 0; at < 12; at++) line.add('a', `${at}`);
   line.add('a', 'one too many');
@@ -132,7 +132,7 @@ test('what would hold too much memory is refused, but never what tells of writes
   t.is(line.take().at(-1), 'of writes');
 });
 
-test('who waited for as long as a client has patience is told to ask again', async (t) => {
+test('a request that has waited as long as the client timeout is told to retry', async (t) => {
   const line = new Line(300);
   for (const name of ['1', '2', '3']) line.add('a', name);
   line.add('a', 'of writes', 100, false);
@@ -145,7 +145,7 @@ test('who waited for as long as a client has patience is told to ask again', asy
   t.deepEqual(line.take(), ['of writes']);
 });
 
-test('nothing waits for a connection that is lost, nor for the end of the process', async (t) => {
+test('nothing waits for a lost connection, or for the end of the process', async (t) => {
   const line = new Line();
   line.isConnected = false;
   for (let at = 0; at < 9; at++) line.add('a', `${at}`);
@@ -159,7 +159,7 @@ test('nothing waits for a connection that is lost, nor for the end of the proces
 
 const largeBytes = 500_000;
 
-/** A group that holds values `large` of half a megabyte, and others of a byte. */
+/** A group in which `large` values have half a megabyte, and others one byte. */
 function reads(isReadable = true) {
   const line = new Line(300, { underWayBytes: 4e6, underWayBytesOfAsker: 1e6, heldBytes: 64e6, maxRestMs: 0 });
   const answered: OperationResult[] = [];
@@ -206,7 +206,7 @@ test('400 reads of 500 KB at once: a turn copies little, and small reads among t
   t.true(answered.every(({ code }) => code === 0));
 });
 
-test('a replica that is being replaced when it is the turn of a large value tells to ask again', async (t) => {
+test("a replica that is being replaced when a large value's turn comes tells the client to retry", async (t) => {
   const { answered, served, add } = reads(false);
   add('a', 'large', 1);
   served.serve();
@@ -216,7 +216,7 @@ test('a replica that is being replaced when it is the turn of a large value tell
   );
 });
 
-test('an answer that has to be read first keeps its room until it was sent and has arrived', async (t) => {
+test('a response that must be read first keeps its reservation until it was sent and has arrived', async (t) => {
   const line = new Line(undefined, { ...limits, underWayBytesOfAsker: 100 });
   let onSent = (): void => {};
   const send: LargeAnswer['send'] = (turn) => {

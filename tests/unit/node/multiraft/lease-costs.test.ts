@@ -1,4 +1,7 @@
-/** Goal: a lease costs the same among few as among many, and leases have a bound in memory. Method: real tables that count their look-ups. */
+/**
+ * Goal: a lease costs the same among few as among many, and the memory of leases is bounded. Method: real tables that
+ * count their lookups.
+ */
 import test from '#ava';
 import { type BucketId, randomBetween, type ShardId, seededRandom } from '../../../../src/base/index.js';
 import { leasePage } from '../../../../src/node/multiraft/leases/lease-list.js';
@@ -77,7 +80,7 @@ test('leases that expire together are each visited a few times', (t) => {
   t.true(table.visits <= 50_000, `${table.visits} visits`);
 });
 
-test('exactly the leases whose time is over are due, under random grants, renewals and ends', (t) => {
+test('exactly the expired leases are due, under random grants, renewals and ends', (t) => {
   const random = seededRandom(testSeed);
   const table = tableOf(0);
   const led = new LedLeases(1);

@@ -1,6 +1,7 @@
 /**
- * Goal: what is renewed in time stays, whoever leads and however long a node slept; what nobody renews ends, with all that hangs on it.
- * Method: a keeper over a real state machine. The test says when an entry that it proposes is committed.
+ * Goal: a lease that is renewed in time stays, despite leader changes and node pauses. An unrenewed lease expires with
+ * all its keys.
+ * Method: a lease keeper over a real state machine. The test decides when its proposed entries commit.
  */
 import test from '#ava';
 import { levelFor, newestFeatureLevel, nodeId, replicaId, seededRandom } from '../../../../src/base/index.js';
@@ -84,7 +85,7 @@ async function started(history = 0) {
       answered.splice(0).map(({ code, found, maybeHappened }) => [codeOf(code) ?? 'ok', found || maybeHappened]),
     facts: () => decodeLeaseFacts((answered.splice(0)[0] as OperationResult).value),
     apply: (...commands: readonly CommandSpec[]) => fixture.apply({ featureLevel: newestFeatureLevel, commands }),
-    /** Everything proposed is committed; gives how many entries that were. */
+    /** Commits all proposed entries and returns their number. */
     async commit(): Promise<number> {
       let entries = 0;
       for (let data = proposed.shift(); data !== undefined; data = proposed.shift()) {
@@ -115,7 +116,7 @@ const grant = (key = name, ttlMs = 5000): CommandSpec => ({
 });
 const put = (key: string, revision = 0): CommandSpec => ({ key, value: 'x', lease: [name, revision] });
 
-test('a lease ends when nobody renewed it for its time to live, and its keys go', async (t) => {
+test('a lease that is not renewed for its TTL expires, and its keys are deleted', async (t) => {
   const { apply, pass, renew, heard, commit, proposed, fixture } = await started();
   await apply(grant(), put('{jobs}/a'));
   await pass(4900);
@@ -134,7 +135,7 @@ test('a lease ends when nobody renewed it for its time to live, and its keys go'
   t.is(fixture.store.leasesOf(theShard).size, 0);
 });
 
-test('a new leader counts from its beginning, and a node that slept does not count that', async (t) => {
+test('a new leader counts the TTL from its election, and a pause of the node does not count', async (t) => {
   const { apply, pass, elect, clock, keeper, proposed } = await started();
   await apply(grant());
   await pass(4900);
@@ -150,7 +151,7 @@ test('a new leader counts from its beginning, and a node that slept does not cou
   t.is(proposed.length, 1);
 });
 
-test('who cannot propose the end yet still renews', async (t) => {
+test('a leader that cannot propose the expiry yet still accepts renewals', async (t) => {
   const { apply, pass, raft, renew, heard, proposed } = await started();
   await apply(grant());
   raft.isBusy = true;
@@ -162,7 +163,7 @@ test('who cannot propose the end yet still renews', async (t) => {
   t.is(proposed.length, 0);
 });
 
-test('many keys go in several entries, and whoever asked for the end hears of it after the last', async (t) => {
+test('many keys are deleted in several entries, and the revocation is answered after the last', async (t) => {
   const { apply, end, heard, commit, fixture } = await started();
   await apply(grant(), ...Array.from({ length: 600 }, (_, at) => put(`{jobs}/${at}`)));
   end(1);
@@ -173,7 +174,7 @@ test('many keys go in several entries, and whoever asked for the end hears of it
   t.is((await fixture.scan()).pairs.length, 0);
 });
 
-test('a leadership ends before the end of a lease is known: it may happen yet', async (t) => {
+test('if the leadership ends before a revocation is known to commit, it may still happen', async (t) => {
   const { apply, end, heard, elect, raft } = await started();
   await apply(grant());
   end();
@@ -184,7 +185,7 @@ test('a leadership ends before the end of a lease is known: it may happen yet', 
   t.deepEqual(heard(), [['NOT_LEADER', false]]);
 });
 
-test('a lease tells how long it has, and what hangs on it', async (t) => {
+test('a lease reports its remaining time and its keys', async (t) => {
   const { apply, pass, show, facts, heard, renew } = await started();
   show();
   t.deepEqual(heard(), [['ok', false]]);
@@ -210,7 +211,7 @@ test('a revocation ends no lease of another name or bucket that has its revision
   t.is(proposed.length, 0);
 });
 
-test('the lease of a replaced bucket is not renewed, and ends by its time or by a revocation', async (t) => {
+test('the lease of a replaced bucket is not renewed, and ends by expiry or revocation', async (t) => {
   const { apply, end, renew, heard, commit, pass, fixture } = await started();
   await apply(...[grant(), put('{jobs}/a'), grant('{jobs}/w2')].map((one) => ({ ...one, bucketId: 3 })));
   await apply({ drop: true, key: '', value: 'keeps leases', bucketId: 3 });
@@ -303,7 +304,7 @@ test('restored keys with the revisions of other leased keys leave those on their
   t.deepEqual(attached(fixture), [`1 {jobs}/a ${name} 2`, `2 {jobs}/a ${name} 2`, `2 {jobs}/b ${name} 2`]);
 });
 
-test('the keys of a lease go in several entries where their values become versions', async (t) => {
+test('the keys of a lease are deleted in several entries when their values become versions', async (t) => {
   const { apply, pass, commit, fixture } = await started(3);
   const keys = Array.from({ length: 40 }, (_, at) => `key-${at}`);
   await apply(grant(), ...keys.map((key) => ({ ...put(key), value: 'x'.repeat(500_000) })));

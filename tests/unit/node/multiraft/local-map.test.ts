@@ -1,4 +1,4 @@
-/** Goal: a node's map only ever gets newer, and keys never lie elsewhere than they did. */
+/** Goal: a node's map only ever gets newer, and keys never change their placement on the ring. */
 import test from '#ava';
 import {
   type BucketId,
@@ -27,7 +27,7 @@ const outcome = (maps: LocalMap, next: ClusterMap): string => {
   }
 };
 
-test('a newer map replaces the copy whole, an older or equal one changes nothing', (t) => {
+test('a newer map replaces the local one entirely, an older or equal one changes nothing', (t) => {
   const maps = new LocalMap(map);
   const [first, ...others] = shards;
   const moved = { ...map, epoch: 5, shards: [{ ...(first as (typeof shards)[number]), leaving: [n4] }, ...others] };
@@ -57,7 +57,7 @@ test('a map of another cluster, other shards, arcs or times, or without a known 
   }
 });
 
-test('what may change does: nodes, settings, placement, epochs', (t) => {
+test('nodes, settings, placement and epochs may change', (t) => {
   const maps = new LocalMap({ ...map, epoch: 0 });
   t.false(maps.isFounded);
   const next = aClusterMap(
@@ -76,7 +76,7 @@ test('a position belongs to the shard of its arc, the system shard has none of t
     t.is(maps.shardAt(arcStart), id);
     t.is(maps.shardAt(arcEnd - 1), id);
   }
-  // Its own bucket lies on the whole ring.
+  // The system shard's own bucket covers the whole ring.
   t.deepEqual(maps.arcOf(systemShardId), { start: 0, end: ringSize });
   t.throws(() => maps.arcOf(shardId(99)), { code: 'WRONG_SHARD' });
   t.is(maps.shard(systemShardId)?.id, systemShardId);
@@ -95,7 +95,7 @@ test('a replica is placed where the map wants it or still tolerates it', (t) => 
   t.false(isPlacedOn(shard, 'n5' as NodeId));
 });
 
-test('buckets come and are removed; a map that lacks one, or brings a removed one back, is CONFIG', (t) => {
+test('buckets are added and removed; a map that lacks one, or brings a removed one back, is CONFIG', (t) => {
   const maps = new LocalMap(map);
   const [one, two] = [aBucket(), aBucket({ id: bucketId(2), name: 'two' })];
   t.is(outcome(maps, { ...map, epoch: 4, buckets: [one, two] }), 'adopted');
@@ -112,7 +112,7 @@ test('buckets come and are removed; a map that lacks one, or brings a removed on
   t.deepEqual(maps.bucket(again.id), again);
 });
 
-test('a map of feature level 3 has removed buckets by their ids, and keeps to the same', (t) => {
+test('a map of feature level 3 has removed buckets by their ids, and follows the same rules', (t) => {
   const [one, two, three] = [
     aBucket(),
     aBucket({ id: bucketId(2), name: 'two' }),
@@ -129,7 +129,7 @@ test('a map of feature level 3 has removed buckets by their ids, and keeps to th
   t.is(outcome(maps, { ...map, epoch: 10, buckets: [one, two], removedBuckets: [[3, 3]] }), 'CONFIG');
 });
 
-test('an unknown bucket is BUSY for whoever has a newer map, and NOT_FOUND otherwise; a removed one is NOT_FOUND', (t) => {
+test('an unknown bucket is BUSY for a client with a newer map, and NOT_FOUND otherwise; a removed one is NOT_FOUND', (t) => {
   const removed = aBucket({ id: bucketId(2), name: 'two', isRemoved: true });
   const maps = new LocalMap({ ...map, buckets: [aBucket(), removed] });
   t.is(maps.refusalOf(bucketId(3), map.epoch + 1).code, 'BUSY');

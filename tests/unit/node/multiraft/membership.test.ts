@@ -1,4 +1,7 @@
-/** Goal: a replica is given up only where the others can replace it, and counts as a voter only once nothing needs the old one. */
+/**
+ * Goal: a replica is given up only if the others can replace it, and its successor counts as a voter only once nothing
+ * needs the old one.
+ */
 import test from '#ava';
 import {
   isRingraftError,
@@ -71,7 +74,7 @@ test('a new replica shows as a learner until no majority needs the one it replac
 const [home1, home2, home3, home4] = ['n1', 'n2', 'n3', 'n4'].map(nodeId);
 const isActive = { state: 'probe', matchIndex: 0, isActive: true };
 
-/** What the leader, replica 1, does towards a map that wants n1, n2 and n4. */
+/** The next step of the leader, replica 1, towards a map that wants n1, n2 and n4. */
 function stepWith(learners: readonly ReplicaId[], progress: unknown): unknown {
   const raft = {
     isLeader: true,
@@ -91,7 +94,7 @@ function stepWith(learners: readonly ReplicaId[], progress: unknown): unknown {
   return stepTowards(group, shard, 0, silentLogger);
 }
 
-test('a node is invited until its replica answers: it may stop between being taken in and having one', (t) => {
+test('a node is invited until its replica responds: it may stop between being added and creating the replica', (t) => {
   t.deepEqual(stepWith([], undefined), { invite: home4 });
   t.deepEqual(stepWith([fresh], { ...isActive, isActive: false }), { invite: home4 }, 'it never answered');
   t.is(stepWith([fresh], isActive), undefined, 'it is being brought up');

@@ -1,6 +1,6 @@
 /**
- * Goal: a leader leads its group to where the map wants it, in steps each of which leaves a majority that has everything.
- * Method: one step at a time, over configurations and progress that a test sets.
+ * Goal: a leader moves its group to the placement in the map, in steps that each leave an up-to-date majority.
+ * Method: one step at a time, over configurations and progress that the test sets.
  */
 import test from '#ava';
 import {
@@ -46,14 +46,14 @@ type Setting = Partial<{
   outgoing: readonly ReplicaId[];
   learners: readonly ReplicaId[];
   nodes: ReadonlyMap<ReplicaId, NodeId>;
-  /** Where each is; absent: it has everything. */
+  /** The match index of each replica. A replica that is absent is up to date. */
   match: ReadonlyMap<ReplicaId, number>;
   state: 'probe' | 'replicate' | 'snapshot';
   silent: readonly ReplicaId[];
   isLeader: boolean;
   isCommitted: boolean;
   refusal: string;
-  /** Of the entry of the map that the configuration follows. */
+  /** The epoch of the map entry that the configuration follows. */
   epoch: number;
 }>;
 
@@ -118,7 +118,7 @@ test('pitfall 40: a new replica takes the place of an old one only once it has n
   t.deepEqual(step({ ...learning, match: new Map([[fresh, lastIndex - 16]]) }), swapped as never);
 });
 
-test('a leader that has to go itself hands over first, to the one furthest along that stays and answers', (t) => {
+test('a leaving leader first transfers leadership to the most advanced responsive replica that stays', (t) => {
   const going = { own: one, learners: [fresh] };
   const match = new Map([
     [two, 900],
@@ -129,7 +129,7 @@ test('a leader that has to go itself hands over first, to the one furthest along
   t.deepEqual(step({ ...going, silent: [two, three] }), nothing, 'nobody is there to lead');
 });
 
-test('a leader that has to go asks the voters in turn, and promotes the learner once all have declined', (t) => {
+test('a leaving leader tries the voters in turn, and promotes the learner once all have declined', (t) => {
   const { group, doings } = groupWith({ own: one, learners: [fresh] });
   const timeOut = () => Object.assign(group.raft.status, { transferringTo: noReplica });
   for (let round = 0; round < 3; round++) {
@@ -140,7 +140,7 @@ test('a leader that has to go asks the voters in turn, and promotes the learner 
   t.deepEqual(doings, { handedTo: [two, three], proposed: [{ voters: [one, two, three, fresh], learners: [] }] });
 });
 
-test('a leader that has to go promotes the learner when one voter declines and the other is silent', (t) => {
+test('a leaving leader promotes the learner when one voter declines and the other is silent', (t) => {
   const { group, doings } = groupWith({ own: one, learners: [fresh], silent: [three] });
   stepTowards(group, wanted, 0, silentLogger);
   Object.assign(group.raft.status, { transferringTo: noReplica });
@@ -159,7 +159,7 @@ test('while a configuration is joint or not committed, and on a follower, nothin
   );
 });
 
-test('a replica that is begun anew on its own node takes the place of the old one there', (t) => {
+test('a replica that is recreated on its own node replaces the old one there', (t) => {
   const nodes = new Map([...homes, [other, n3]]);
   const repaired = step({ learners: [other], nodes }, shardOn([n1, n2, n3]));
   t.deepEqual(repaired.proposed, [{ voters: [one, two, other], learners: [] }]);
@@ -178,13 +178,13 @@ test('pitfall 40: a leader whose map is older than the one its group follows tak
   t.like(takeIn({ epoch: 10 }), { code: 'BUSY', proposed: [] });
 });
 
-test('a move that needed no step is put on record before the manager is told', (t) => {
+test('a move that needed no step is recorded before it is reported to the manager', (t) => {
   const there = { voters: [fresh, two, three], own: two };
   t.deepEqual(step({ ...there, epoch: 8 }).proposed, [{ voters: [fresh, two, three], learners: [] }]);
   t.deepEqual(step({ ...there, epoch: 9 }), nothing);
 });
 
-test('a learner nobody wants any more is dropped: its move was given up', (t) => {
+test('an unwanted learner is dropped: its move was cancelled', (t) => {
   const given = step({ learners: [fresh] }, shardOn([n1, n2, n3], [n4]));
   t.deepEqual(given, {
     step: 'changed',
@@ -201,20 +201,20 @@ test('pitfall 40: a voter too many goes only when all that should vote do', (t) 
   t.deepEqual(early, { ...nothing, step: { invite: n4 } }, 'n1 votes until n4 does');
 });
 
-test('a node whose learner never answers is invited again: it may know nothing of it', (t) => {
+test('a node whose learner never responds is invited again: it may not know of it', (t) => {
   const behind = { own: two, learners: [fresh], match: new Map([[fresh, 0]]) };
   t.deepEqual(step({ ...behind, silent: [fresh] }), { ...nothing, step: { invite: n4 } });
   t.deepEqual(step(behind), nothing);
 });
 
-test('more replicas than before: the new one is added', (t) => {
+test('when replication grows, the new replica is added', (t) => {
   const larger = shardOn([n1, n2, n3, n4]);
   t.deepEqual(step({ learners: [fresh] }, larger).proposed, [{ voters: [one, two, three, fresh], learners: [] }]);
 });
 
 const report = (setting: Setting, shard = wanted) => reportOf(groupWith(setting).group, shard);
 
-test('the report says how far the move is, of which entry of the map, and when it is settled', (t) => {
+test('the report has the progress of the move, its map entry, and whether it is settled', (t) => {
   t.is(report({ isLeader: false }), undefined);
   t.like(report({}), { phase: 'waiting', missing: [n4], epoch: 9, term: 5, matchIndex: 0, lastIndex });
   const match = new Map([[fresh, 300]]);
@@ -245,19 +245,19 @@ function takeIn(setting: Setting, node = n4, newId = fresh, shard: MapShard | nu
   }
 }
 
-test('a node is told that its replica is a member once that is committed, and asks again until then', (t) => {
+test('a node is told that its replica is a member once that is committed, and retries until then', (t) => {
   t.like(takeIn({}), { code: 'BUSY', proposed: [{ voters: [one, two, three], learners: [fresh] }] });
   t.like(takeIn({ learners: [fresh], isCommitted: false }), { code: 'BUSY', proposed: [] });
   t.like(takeIn({ learners: [fresh] }), { code: 'taken', proposed: [] });
   t.like(takeIn({ voters: [fresh, two, three] }), { code: 'taken', proposed: [] });
 });
 
-test('a learner drawn anew takes the place of the one the node drew before', (t) => {
+test('a learner with a new id replaces the one that the node had before', (t) => {
   const nodes = new Map([...homes, [other, n4]]);
   t.like(takeIn({ learners: [other], nodes }), { proposed: [{ voters: [one, two, three], learners: [fresh] }] });
 });
 
-test('nobody is taken in whom the map does not place there, nor by one that does not lead', (t) => {
+test('a replica is added only by the leader, and only if the map places it there', (t) => {
   t.like(takeIn({}, n4, fresh, shardOn([n1, n2, n3])), { code: 'BUSY', proposed: [] });
   t.like(takeIn({}, n4, fresh, null), { code: 'BUSY', proposed: [] });
   t.like(takeIn({ isLeader: false }), { code: 'NOT_LEADER', proposed: [] });

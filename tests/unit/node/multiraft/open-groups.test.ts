@@ -1,4 +1,7 @@
-/** Goal: after any crash a replica puts log and state together without inventing or forgetting anything. Method: a real log on a simulated disk, the state as a number. */
+/**
+ * Goal: after any crash a replica reconciles log and state without inventing or forgetting anything. Method: a real log
+ * on a simulated disk; the state is only its applied index.
+ */
 import test from '#ava';
 import {
   IdRanges,
@@ -58,7 +61,7 @@ const hostOptions = () => ({
   },
 });
 
-/** The node starts over this disk, its state machine standing at `appliedIndex`. */
+/** Starts the node over this disk, with its state machine at `appliedIndex`. */
 async function open(disk: MemoryDisk, appliedIndex: number, appliedTerm = 1, founders = nodes, startedBefore = false) {
   const position: ShardPosition = {
     shardId: theShard,
@@ -116,7 +119,7 @@ test('a new replica begins with the configuration of the map', async (t) => {
   t.deepEqual(status.configuration.voters, configuration.voters);
 });
 
-test('a state behind the end of the log goes on where it stands, and what it has applied was committed', async (t) => {
+test('a state behind the end of the log resumes from its position, and what it has applied counts as committed', async (t) => {
   const { raft } = await start(await diskWith('a', 'b', 'c'), 2);
   const { currentTerm, votedFor, commitIndex, appliedIndex, lastIndex } = raft.status;
   t.deepEqual([currentTerm, votedFor, commitIndex, appliedIndex, lastIndex], [4, replicaId(3), 2, 2, 3]);

@@ -1,6 +1,6 @@
 /**
- * Goal: what the state machine could not apply never reaches the log, where it would stop every replica.
- * Method: an operation server over a bus in memory; its shards would fail the test if anything reached them.
+ * Goal: an operation that the state machine could not apply never reaches the log, where it would stop every replica.
+ * Method: an operation server over an in-memory bus; its shards fail the test if anything reaches them.
  */
 import test from '#ava';
 import { levelFor, nodeId } from '../../../../src/base/index.js';
@@ -32,11 +32,11 @@ type Circumstances = {
   readonly whileFull?: Group['whileFull'];
   readonly fullSinceMs?: number;
   readonly notAfterMs?: number;
-  /** Of a leaderless bucket. */
+  /** The settings of a leaderless bucket. */
   readonly merging?: object;
 };
 
-/** The code of the answer to the operation, or what reached the shards. */
+/** The code of the response to the operation, or what reached the shards. */
 async function outcomeOf(
   fields: object,
   { whileFull, fullSinceMs, notAfterMs = 0, merging }: Circumstances = {},
@@ -108,14 +108,14 @@ async function outcomeOf(
 
 test.before(initHash);
 
-test('issue: a condition of an unknown kind reached the log and stopped every replica for good', async (t) => {
+test('a condition of an unknown kind is refused before it reaches the log', async (t) => {
   t.is(await outcomeOf({}), 'accepted');
   for (const condition of [4, 5, 1000, -1])
     t.is(await outcomeOf({ condition }), codeNumber('BAD_REQUEST'), `${condition}`);
   for (const condition of [0, 1, 2, 3]) t.is(await outcomeOf({ condition }), 'accepted', `${condition}`);
 });
 
-test('on a full disk writes are refused as not done, and deletes taken, while the log has room', async (t) => {
+test('on a full disk writes are refused as not done, and deletes accepted, while the log has space', async (t) => {
   const full = { whileFull: 'refused' } as const;
   const remove = { kind: OperationKind.Delete };
   t.is(await outcomeOf({}, full), codeNumber('DISK_FULL'));
@@ -143,7 +143,7 @@ test('numbers that cannot be stored are refused', async (t) => {
   }
 });
 
-test('a write to a leaderless bucket that comes after it was given up is refused, and may be sent again', async (t) => {
+test('a leaderless write that arrives after its deadline is refused, and may be resent', async (t) => {
   const now = wallStartMs;
   const leaderless = { merging: { kind: 'siblings' } };
   t.is(await outcomeOf({}, { ...leaderless, notAfterMs: now - 1 }), codeNumber('BUSY'));

@@ -1,4 +1,6 @@
-/** Goal: the links between nodes carry what belongs to both of their lives, and nothing else. Method: two links, one bus. */
+/**
+ * Goal: a link between nodes carries only messages between their current incarnations. Method: two links on one bus.
+ */
 import test from '#ava';
 import { type Clock, type NodeId, replicaId, type ShardId, silentLogger } from '../../../../src/base/index.js';
 import { RaftPeers } from '../../../../src/node/multiraft/event-loop/peers.js';
@@ -72,7 +74,7 @@ test('pitfall 23: a message to an earlier life of a node, or from one, is droppe
   t.deepEqual(reborn.heard, [5]);
 });
 
-test('a late word from a dead life, heard first after the living one, does not silence the living (simulation, seed 577)', async (t) => {
+test('a late message of a dead incarnation, first seen after the live one, does not silence the live one (simulation, seed 577)', async (t) => {
   const { clock, bus, start } = setUp();
   const dead = start('n2', 21, 'n1');
   bus.delayMs = () => 500;
@@ -88,7 +90,7 @@ test('a late word from a dead life, heard first after the living one, does not s
   t.deepEqual(hearer.heard, [2, 3]);
 });
 
-test('a peer without a listener is told of at once, and what is said while the bus is down is not kept', async (t) => {
+test('a peer without a subscriber is reported at once, and messages sent while the bus is down are not queued', async (t) => {
   const { clock, bus, start } = setUp();
   const first = start('n1', 11, 'n2');
   first.say(1);
@@ -117,7 +119,7 @@ test('a malformed envelope is dropped and the link lives on', async (t) => {
   t.deepEqual(second.heard, [1, 2]);
 });
 
-test('a node tells how long ago it heard each peer, and whom it thinks silent', async (t) => {
+test('a node reports when it last heard from each peer, and which peers it considers silent', async (t) => {
   const { clock, start } = setUp();
   const first = start('n1', 11, 'n2');
   const second = start('n2', 21, 'n1');
@@ -132,9 +134,9 @@ test('a node tells how long ago it heard each peer, and whom it thinks silent', 
   t.true(silent?.isSilent === true && (silent.heardAgoMs ?? 0) > 6000);
 });
 
-test('no group is told a time that lies before one it was told already, when a silent peer is heard again', async (t) => {
+test('the time given to a group never goes back when a silent peer is heard again', async (t) => {
   const { clock, bus, start } = setUp();
-  // As real ones are: no two looks at it show the same time.
+  // Like a real clock, this one never returns the same time twice.
   let looks = 0;
   const moving: Clock = Object.assign(Object.create(clock) as Clock, { nowMs: () => clock.nowMs() + ++looks / 1000 });
   const times: number[] = [];

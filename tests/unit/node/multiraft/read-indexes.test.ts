@@ -1,6 +1,6 @@
 /**
- * Goal: a replica learns from the leader how far it must be for a read, with one message a node and turn, and is never told
- * that it may serve one when it may not. Method: two nodes over a bus in memory, groups that tests move by hand.
+ * Goal: ReadIndex. A replica learns from the leader which index it must reach for a read, with one message per node and
+ * turn, and is never wrongly allowed to serve a read. Method: two nodes over an in-memory bus, with fake groups.
  */
 import test from '#ava';
 import { type NodeId, nodeId, type ShardId, shardId, silentLogger } from '../../../../src/base/index.js';
@@ -37,7 +37,7 @@ function aGroup(shard: number, leaderNode: NodeId | undefined, on: NodeId): Fake
 function fixture() {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
-  /** What the leader is asked, for the test to answer. */
+  /** The confirmation rounds requested of the leader, which the test completes. */
   const rounds: { readonly shard: number; readonly confirm: Confirmation }[] = [];
   const nodeWith = (node: NodeId, groups: readonly FakeGroup[]): ReadIndexes => {
     const indexes = new ReadIndexes({
@@ -57,14 +57,14 @@ function fixture() {
   return { clock, bus, rounds, nodeWith };
 }
 
-/** Asks, and tells what came of it. */
+/** Requests a read index, and collects the results. */
 function ask(indexes: ReadIndexes, group: FakeGroup): { readonly answers: boolean[] } {
   const answers: boolean[] = [];
   indexes.confirm(group as unknown as Group, (confirmed) => answers.push(confirmed));
   return { answers };
 }
 
-test('what is asked of a node in one turn is one message; each is served once it has applied the index', async (t) => {
+test('the requests to a node in one turn are one message; each is served once its index is applied', async (t) => {
   const { clock, bus, rounds, nodeWith } = fixture();
   const groups = [1, 2, 3].map((shard) => aGroup(shard, there, here));
   const [one, two] = groups as [FakeGroup, FakeGroup];
@@ -108,7 +108,7 @@ test('what is asked of a node in one turn is one message; each is served once it
   );
 });
 
-test('a shard led here asks no other node', async (t) => {
+test('a shard that this node leads contacts no other node', async (t) => {
   const { clock, bus, rounds, nodeWith } = fixture();
   const group = aGroup(1, here, here);
   const { answers } = ask(nodeWith(here, [group]), group);
@@ -118,7 +118,7 @@ test('a shard led here asks no other node', async (t) => {
   t.deepEqual(answers, [true]);
 });
 
-test('no leader known, none there, one that does not lead, a replica given up: false', async (t) => {
+test('the result is false for an unknown, unreachable or former leader, and for a replica that was given up', async (t) => {
   const { clock, rounds, nodeWith } = fixture();
   const [unknown, gone, moved, removed] = [
     aGroup(1, undefined, here),
@@ -148,7 +148,7 @@ test('no leader known, none there, one that does not lead, a replica given up: f
   t.deepEqual(removed.waiting, []);
 });
 
-test('a replica that gives its state up while it waits: false', async (t) => {
+test('the result is false for a replica that gives up its state while it waits', async (t) => {
   const { clock, rounds, nodeWith } = fixture();
   const group = aGroup(1, there, here);
   const asking = nodeWith(here, [group]);
@@ -161,7 +161,7 @@ test('a replica that gives its state up while it waits: false', async (t) => {
   t.deepEqual(answers, [false]);
 });
 
-test('a lost question, a lost answer, a round without a majority, a replica that lags: false after a while, and once', async (t) => {
+test('a lost request or response, a round without a majority and a lagging replica each give false once, after a timeout', async (t) => {
   const { clock, bus, rounds, nodeWith } = fixture();
   const groups = [1, 2, 3, 4].map((shard) => aGroup(shard, there, here));
   const asking = nodeWith(here, groups);
@@ -171,7 +171,7 @@ test('a lost question, a lost answer, a round without a majority, a replica that
   );
   const asked: { readonly answers: boolean[] }[] = [];
   for (const group of groups) {
-    // Each in a message of its own.
+    // Each request goes in its own message.
     bus.filter = ({ subject }) => group.shardId !== 1 || !subject.includes('readindex');
     asked.push(ask(asking, group));
     await clock.advance(5);
@@ -196,7 +196,7 @@ test('a lost question, a lost answer, a round without a majority, a replica that
     asked.map(({ answers }) => answers),
     [[false], [false], [false], [false]],
   );
-  // Too late.
+  // This confirmation comes too late.
   rounds[1]?.confirm(5);
   groups[3]?.waiting[0]?.confirmations[0]?.(5);
   await clock.advance(5);
@@ -207,7 +207,7 @@ test('a lost question, a lost answer, a round without a majority, a replica that
   t.deepEqual(groups[2]?.waiting, []);
 });
 
-test('bytes that are no question, and an answer that is none, harm nobody', async (t) => {
+test('malformed requests and responses do no harm', async (t) => {
   const { clock, bus, nodeWith } = fixture();
   const group = aGroup(1, there, here);
   const asking = nodeWith(here, [group]);

@@ -1,7 +1,7 @@
 /**
- * Goal: a node begins the replicas it is invited to, and removes those that the manager's map places elsewhere, neither
- * too early nor half. Method: a real log on a simulated disk, real cores, a bus on a virtual clock, a store that is slow
- * when a test says so.
+ * Goal: a node creates the replicas that it is invited to, and removes those that the manager's map places elsewhere,
+ * neither too early nor partially. Method: a real log on a simulated disk, real cores, a bus on a virtual clock, and a
+ * store that the test can stall.
  */
 import test from '#ava';
 import {
@@ -49,19 +49,19 @@ type Setting = {
   readonly node?: NodeId;
   readonly map?: ClusterMap;
   readonly disk?: MemoryDisk;
-  /** The state of the earlier life does not read. */
+  /** Whether the state of the previous incarnation is unreadable. */
   readonly isDamaged?: boolean;
 };
 
 class Fixture {
   readonly clock = new VirtualClock();
   readonly bus = new LocalBus(this.clock);
-  /** In the order in which it happened. */
+  /** The recorded actions, in order. */
   readonly doings: string[] = [];
   readonly abandoned: Group[] = [];
   readonly fatal: unknown[] = [];
   readonly disk: MemoryDisk;
-  /** Releases a removal that waits, where one does. */
+  /** Releases a stalled removal, if there is one. */
   release: () => void = () => {};
   holdsRemovals = false;
   replicas = undefined as unknown as Replicas;
@@ -135,7 +135,7 @@ class Fixture {
     this.replicas.start();
   }
 
-  /** So long, and until the disk has done what it can. */
+  /** Advances time by `durationMs`, and lets the disk finish its work. */
   async pass(durationMs: number): Promise<void> {
     for (let part = 0; part < 5; part++) {
       await this.clock.advance(durationMs / 5);
@@ -160,7 +160,7 @@ class Fixture {
     }
   }
 
-  /** The shard's leader takes in whatever replica asks for it. */
+  /** Makes the shard's leader admit any replica that asks. */
   takeIn(node: NodeId, level?: number): void {
     this.bus.subscribe('client', adminSubject('test', node), ({ payload, replyTo }) => {
       const request = JSON.parse(payload.toString()) as AdminRequest;
@@ -175,7 +175,7 @@ const invitation: Invitation = {
   members: [2, 3],
 };
 
-test('an invitation to a shard the map places here begins a replica under an id never used', async (t) => {
+test('an invitation to a shard that the map places here creates a replica with an unused id', async (t) => {
   const fixture = await Fixture.start({ node: n4, map: here });
   fixture.replicas.adopt(leavingHere);
   t.is(fixture.group, undefined);
@@ -189,7 +189,7 @@ test('an invitation to a shard the map places here begins a replica under an id 
   t.deepEqual(fixture.waiting, []);
 });
 
-test('a new replica begins in a directory that is marked for the level that its leader names, whatever the map says', async (t) => {
+test('a new replica starts in a directory marked for the level that its leader names, whatever the map says', async (t) => {
   const fixture = await Fixture.start({ node: n4, map: here });
   fixture.replicas.adopt(leavingHere);
   fixture.takeIn(n2, 2);
@@ -232,7 +232,7 @@ test('an invitation that names the replica there as a member changes nothing; on
   t.deepEqual(fixture.fatal, []);
 });
 
-test('an invitation from before the replica was taken in is of the past', async (t) => {
+test('an invitation from before the replica was admitted is stale', async (t) => {
   const fixture = await Fixture.start();
   const { group } = fixture as { group: Group };
   t.true(group.raft.configuration.voters.includes(replicaId(1)));
@@ -269,7 +269,7 @@ test('a replica is removed when the map of the manager places it elsewhere, and 
   t.is(fixture.replicas.removed, 1);
 });
 
-test('a map that the manager has not shown in this life removes nothing, however new it is', async (t) => {
+test('a map that the manager has not confirmed in this incarnation removes nothing, however new it is', async (t) => {
   const fixture = await Fixture.start();
   fixture.replicas.adopt(elsewhere);
   fixture.replicas.step(0);
@@ -278,7 +278,7 @@ test('a map that the manager has not shown in this life removes nothing, however
   t.is(fixture.group, undefined);
 });
 
-test('the tombstone of a removed replica is in the log before its data go, so that no start brings it back', async (t) => {
+test('the tombstone of a removed replica is logged before its data are deleted, so that no start brings it back', async (t) => {
   const fixture = await Fixture.start();
   fixture.replicas.confirm(elsewhere);
   await fixture.pass(10);
@@ -289,7 +289,7 @@ test('the tombstone of a removed replica is in the log before its data go, so th
   t.deepEqual(again.waiting, []);
 });
 
-test('a damaged replica whose shard has moved away leaves the log, whose segments it would keep for ever', async (t) => {
+test('a damaged replica whose shard has moved away is removed from the log, whose segments it would pin forever', async (t) => {
   const { disk } = await Fixture.start();
   disk.crash();
   const fixture = await Fixture.start({ disk, map: here, isDamaged: true });
@@ -299,7 +299,7 @@ test('a damaged replica whose shard has moved away leaves the log, whose segment
   t.deepEqual(fixture.doings, ['data of 1 removed, its replica gone']);
 });
 
-test('a replica that leads, or installs a snapshot, is removed once it does not, without another map', async (t) => {
+test('a replica that leads or installs a snapshot is removed once it stops doing so, without another map', async (t) => {
   for (const hold of ['isLeader', 'installing'] as const) {
     const fixture = await Fixture.start();
     const { group } = fixture as { group: Group };
@@ -320,7 +320,7 @@ test('a replica that leads, or installs a snapshot, is removed once it does not,
   }
 });
 
-test('what is placed here and nobody invites to is asked for, once the manager has shown its map', async (t) => {
+test('a node requests a replica that is placed here without an invitation, once the manager has confirmed the map', async (t) => {
   const fixture = await Fixture.start({ node: n4, map: here });
   fixture.replicas.adopt(leavingHere);
   for (let time = 0; time < 3; time++) fixture.replicas.step(0);
@@ -332,7 +332,7 @@ test('what is placed here and nobody invites to is asked for, once the manager h
   t.deepEqual(fixture.waiting, [1]);
 });
 
-test('a replica that waits to be begun is not, when the map places it elsewhere meanwhile', async (t) => {
+test('a pending replica is not created if the map places it elsewhere meanwhile', async (t) => {
   const fixture = await Fixture.start({ node: n4, map: here });
   fixture.replicas.adopt(leavingHere);
   fixture.invite();
@@ -341,14 +341,14 @@ test('a replica that waits to be begun is not, when the map places it elsewhere 
   t.is(fixture.group, undefined);
 });
 
-test('the first replica of the map is the preferred leader from the moment the map is taken over', async (t) => {
+test('the first replica in the map is the preferred leader as soon as the map is adopted', async (t) => {
   const fixture = await Fixture.start();
   t.is(fixture.group?.preferredNode, n1);
   fixture.replicas.adopt(mapWith(aMapShard(arc, [n3, n1, n2]), 2));
   t.is(fixture.group?.preferredNode, n3);
 });
 
-test('a leader invites the node that should have a replica, and says who is a member', async (t) => {
+test('a leader invites the node that should have a replica, and names the members', async (t) => {
   const fixture = await Fixture.start();
   const { group } = fixture as { group: Group };
   Object.defineProperty(group.raft, 'isLeader', { value: true });

@@ -1,4 +1,4 @@
-/** Goal: answers leave in messages that NATS takes. Method: an outbox over a bus in memory. */
+/** Goal: responses are sent in messages that NATS accepts. Method: an outbox over an in-memory bus. */
 import test from '#ava';
 import { ResultOutbox } from '../../../../src/node/multiraft/operations/result-outbox.js';
 import { okResult } from '../../../../src/node/multiraft/operations/results.js';
@@ -7,7 +7,7 @@ import { codeNumber, decodeResultBatch } from '../../../../src/protocol/wire/ind
 import { LocalBus } from '../../../support/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
-test('issue: a value that grew beyond a message by appending stopped the node that read it', (t) => {
+test('a value that appends grew beyond a message does not stop the node that reads it', (t) => {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock, { maxPayloadBytes: 4096 });
   const outbox = new ResultOutbox(

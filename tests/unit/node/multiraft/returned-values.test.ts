@@ -1,6 +1,6 @@
 /**
- * Goal: under a bound on memory, a write that returns values counts as large as its response is likely to be.
- * Method: the judge and the responses of a node whose memory takes 2 MB of writes in flight.
+ * Goal: under a memory limit, a write that returns values counts with the likely size of its response.
+ * Method: the admission check and the responses of a node whose memory allows 2 MB of writes in flight.
  */
 import test from '#ava';
 import { emptyBytes, newestFeatureLevel } from '../../../../src/base/index.js';
@@ -30,7 +30,7 @@ function node() {
     answers,
     memory,
   } as never);
-  /** Sends 100 at once and answers those that are accepted with a value of this size. Gives their number. */
+  /** Sends 100 operations at once, answers the accepted ones with a value of this size, and returns their number. */
   const burst = (operation: Operation, valueBytes: number): number => {
     const accepted: PendingOperation[] = [];
     while (accepted.length < 100 && judge.refusalOf(operation, { maxValueBytes: 0 } as never, 1) === undefined) {
@@ -81,14 +81,14 @@ test('returned values that wait to be sent hold back a getdel, and no put', asyn
   t.is(real.waitingReturnedBytes, 0);
 });
 
-test('a node whose memory is full takes a delete, and no getdel', (t) => {
+test('a node whose memory is full accepts a delete, and no getdel', (t) => {
   const { memory, burst } = node();
   memory.isFull = true;
   t.is(burst(putOperation({ kind: OperationKind.Delete }), 0), 100);
   t.is(burst(returning(OperationKind.Delete), 0), 0);
 });
 
-test('getdels leave room for a small put, and one is admitted however large the last response was', (t) => {
+test('getdels leave capacity for a small put, and one is admitted however large the last response was', (t) => {
   const { answers, judge, burst } = node();
   const operation = returning(OperationKind.Delete);
   t.is(burst(operation, 3_000_000), 3);

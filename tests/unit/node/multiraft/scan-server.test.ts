@@ -1,6 +1,6 @@
 /**
- * Goal: a page of a scan holds nothing of a replica whose state was replaced while the page was read. Method: the server over a
- * bus in memory, a store that answers when the test says so.
+ * Goal: a scan page holds nothing from a replica whose state was replaced while the page was read. Method: the server
+ * over an in-memory bus, and a store whose reads the test completes.
  */
 import test from '#ava';
 import { nodeId, shardId, silentLogger } from '../../../../src/base/index.js';
@@ -48,7 +48,7 @@ function fixture() {
       halvesOf: () => [],
       current: { shards: [1, 2, 3, 4].map((id) => ({ id })) },
     } as never,
-    // Twice as many as a scan asks for.
+    // Twice as many shards as a scan requests.
     groups: groupsOf([...groups, { shardId: shardId(3) }, { shardId: shardId(4) }]),
     readIndexes: { confirm: (_, done) => void confirmations.push(done) },
     leaderless: () => undefined,
@@ -92,7 +92,7 @@ async function pageWithReplacement(
   return { page: answered.page as ScanPage, reads };
 }
 
-test('with a damaged index others scan, where there are any', async (t) => {
+test('a node with a damaged index leaves scans to other replicas, if there are any', async (t) => {
   const { clock, damage, raft, reads, ask } = fixture();
   const found = await ask(ConsistencyLevel.One);
   damage.index = 'a key is not there under its name';
@@ -117,7 +117,7 @@ for (const level of levels) {
   test(`level ${level}: a page has every shard whose replica stayed as it was`, async (t) => {
     const { page: found, reads } = await pageWithReplacement(level, undefined, () => {});
     t.deepEqual([found.pairs.length, found.notLed], [1, []]);
-    // Half of the keys on the node are of the shards asked for.
+    // Half of the keys on the node belong to the requested shards.
     t.deepEqual(
       reads.map(({ share }) => share),
       [0.5],
@@ -143,7 +143,7 @@ for (const level of levels) {
   });
 }
 
-test('two pages are read at a time; one that waits is dropped at its time-out, and refused when the node stops', async (t) => {
+test('two pages are read at a time; a queued one is dropped at its timeout, and refused when the node stops', async (t) => {
   const { clock, reads, ask, server } = fixture();
   const answers = [];
   for (const timeoutMs of [0, 0, 100, 0, 0]) answers.push(await ask(ConsistencyLevel.One, timeoutMs));

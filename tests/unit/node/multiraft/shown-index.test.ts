@@ -1,7 +1,7 @@
 /**
- * Goal: an answer names what its value may show, so that who read it never goes back behind it, at whatever level. Method: a
- * store that fetches while the replica applies more. Found by a chaos run: a linearizable read named what was applied when it was
- * confirmed, and showed what was applied when it was served; a read of one replica then went back.
+ * Goal: monotonic reads at every consistency level: a response names an index that covers its value. If a linearizable
+ * read named the index applied at its confirmation but showed a later value, a following single-replica read could go
+ * back. Method: a store that fetches while the replica applies more entries.
  */
 import test from '#ava';
 import { emptyBytes, replicaId, shardId } from '../../../../src/base/index.js';
@@ -43,7 +43,7 @@ function aRead(level: ConsistencyLevel): PendingOperation {
   };
 }
 
-/** A group that has applied 10, and a store that answers after it has applied 12. */
+/** A group that has applied index 10, and a store that responds after index 12 is applied. */
 function surroundings() {
   const clock = new VirtualClock();
   const raft = {
@@ -71,7 +71,7 @@ function surroundings() {
 }
 
 for (const level of [ConsistencyLevel.One, ConsistencyLevel.Quorum]) {
-  test(`level ${level}: what was applied when the read began is all in the value, what was since may be`, (t) => {
+  test(`level ${level}: the value includes all that was applied when the read began, and maybe more`, (t) => {
     const { clock, group, store } = surroundings();
     const answers: OperationResult[] = [];
     const bus = new LocalBus(clock);

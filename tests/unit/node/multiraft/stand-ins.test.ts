@@ -1,4 +1,4 @@
-/** Who is asked to lead in the stead of another replica, and when. */
+/** Goal: the right replica is asked to take over leadership from another one, at the right time. */
 import test from '#ava';
 import type { ReplicaId } from '../../../../src/base/index.js';
 import type { Group } from '../../../../src/node/multiraft/groups/group.js';
@@ -20,7 +20,7 @@ function fixture() {
   return { answering, active, standIns, raft, group: { raft, replicaId: 1 } as unknown as Group };
 }
 
-test('whoever did not answer for a moment is asked as soon as it does', (t) => {
+test('a briefly unresponsive replica is asked as soon as it responds', (t) => {
   const { answering, active, standIns, group } = fixture();
   t.deepEqual(standIns.candidates(group), []);
   t.deepEqual(standIns.expected(group), [second, third]);
@@ -33,7 +33,7 @@ test('whoever did not answer for a moment is asked as soon as it does', (t) => {
   t.deepEqual(standIns.candidates(group), [second]);
 });
 
-test('whoever did not take it is asked again, more and more rarely', (t) => {
+test('a replica that did not take over is asked again with backoff', (t) => {
   const { answering, standIns, group } = fixture();
   answering.add(second);
   const askedMs: number[] = [];
@@ -51,7 +51,7 @@ test('whoever did not take it is asked again, more and more rarely', (t) => {
   t.deepEqual(askedMs, [0, 2100, 5200, 10_300, 19_400, 36_500, 67_600, 98_700]);
 });
 
-test('a group is without a leader only once an election would have given it one', (t) => {
+test('a group counts as having no leader only once an election would have given it one', (t) => {
   const { standIns, raft, group } = fixture();
   t.true(standIns.isLed(group, 0, 1000));
   t.false(standIns.isLed(group, 2001, 1000));

@@ -1,4 +1,4 @@
-/** When a node with a damaged engine asks for a new one: once, and not before every shard can do without it. */
+/** Goal: a node with a damaged engine requests a new one once, and not before every shard can do without this node. */
 import test, { type ExecutionContext } from '#ava';
 import { type NodeId, type ReplicaId, type ShardId, silentLogger } from '../../../../src/base/index.js';
 import type { Group } from '../../../../src/node/multiraft/groups/group.js';
@@ -39,7 +39,7 @@ function fixture(t: ExecutionContext, shards: readonly { readonly id: number; re
   const rebuilt: ShardId[] = [];
   const others = { matchIndex: 0 };
   let receive: (message: { subject: string; payload: Buffer }) => void = () => {};
-  /** The leader, as far as it is asked. */
+  /** A stub of the leader. */
   const answer = (payload: Buffer, replyTo: string): void => {
     const { op, shardId, newReplicaId } = JSON.parse(payload.toString());
     const raft = groups.find((group) => group.shardId === shardId)?.raft;
@@ -84,7 +84,7 @@ function fixture(t: ExecutionContext, shards: readonly { readonly id: number; re
   return { damage, groups, silent, renewed, rebuilt, others, parts };
 }
 
-test('the engine is renewed once, when all others of all shards are there and no membership changes', (t) => {
+test('the engine is rebuilt once, when all other replicas of all shards are up and no membership changes', (t) => {
   const { damage, groups, silent, renewed, others, parts } = fixture(t, [
     { id: 1, replicas: 3 },
     { id: 2, replicas: 3 },
@@ -108,7 +108,7 @@ test('the engine is renewed once, when all others of all shards are there and no
   t.true(groups[0]?.hasStandIn);
 });
 
-test('a damaged index takes nothing from any shard, and the engine is renewed for it', (t) => {
+test('a damaged index costs no shard its state, and the engine is rebuilt for it', (t) => {
   const { damage, groups, renewed, parts } = fixture(t, [{ id: 1, replicas: 3 }]);
   const watch = new StateDamage(parts);
   watch.start();
@@ -118,7 +118,7 @@ test('a damaged index takes nothing from any shard, and the engine is renewed fo
   t.is(groups[0]?.damage, undefined);
 });
 
-test('what is damaged and nowhere else stays; a shard of one replica that reads well keeps nobody waiting', (t) => {
+test('damaged data without another replica stay; a readable single-replica shard delays nothing', (t) => {
   const lost = fixture(t, [
     { id: 1, replicas: 1 },
     { id: 2, replicas: 3 },
@@ -141,13 +141,13 @@ test('what is damaged and nowhere else stays; a shard of one replica that reads 
   t.deepEqual(other.renewed, ['shard 2: found before the node served']);
 });
 
-test('where nobody renews the engine the replica is begun anew, once every other voter knows of its successor', (t) => {
+test('without an engine rebuild the replica is recreated, once every other voter knows of its successor', (t) => {
   const { damage, rebuilt, others, parts } = fixture(t, [{ id: 1, replicas: 3 }]);
   const { renewState: _, ...withoutRenewal } = parts;
   const watch = new StateDamage(withoutRenewal);
   watch.start();
   damage.note(1 as ShardId, 'damaged');
-  // The third voter may have been given up just now: it does not take the entry.
+  // The third voter may have been given up just now: it does not accept the entry.
   others.matchIndex = 6;
   for (const nowMs of [1000, 2000, 3000, 4000, 5000]) watch.check(nowMs);
   t.deepEqual(rebuilt, []);
@@ -156,7 +156,7 @@ test('where nobody renews the engine the replica is begun anew, once every other
   t.deepEqual(rebuilt, [1 as ShardId]);
 });
 
-test('a busy shard, whose log begins anew all the time, keeps no successor waiting', (t) => {
+test('a busy shard, whose log is compacted all the time, does not delay a successor', (t) => {
   const { damage, groups, rebuilt, others, parts } = fixture(t, [{ id: 1, replicas: 3 }]);
   const { renewState: _, ...withoutRenewal } = parts;
   const watch = new StateDamage(withoutRenewal);
@@ -171,7 +171,7 @@ test('a busy shard, whose log begins anew all the time, keeps no successor waiti
   t.deepEqual(rebuilt, [1 as ShardId]);
 });
 
-test('a successor that an earlier life asked for takes over, and the engine is left as it is', (t) => {
+test('a successor that an earlier incarnation requested takes over, and the engine is left as it is', (t) => {
   const { groups, renewed, rebuilt, others, parts } = fixture(t, [{ id: 1, replicas: 3 }]);
   const [group] = groups;
   Object.assign(group as object, { nodes: new Map([...nodes, [9, 'n1']]) });
@@ -183,7 +183,7 @@ test('a successor that an earlier life asked for takes over, and the engine is l
   t.deepEqual([rebuilt, renewed], [[1], []]);
 });
 
-test('an election takes nobody from a damaged replica who stands in for it', (t) => {
+test('a damaged replica keeps its stand-in during an election', (t) => {
   const { damage, groups, parts } = fixture(t, [{ id: 1, replicas: 3 }]);
   const watch = new StateDamage(parts);
   const [group] = groups;

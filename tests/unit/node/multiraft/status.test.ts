@@ -1,4 +1,4 @@
-/** Goal: a node's status stays small, tells of one shard in detail when asked, and never outgrows a message. */
+/** Goal: a node's status stays small, details one shard on request, and never outgrows a message. */
 import test from '#ava';
 import { nodeId, replicaId, type ShardId, shardId } from '../../../../src/base/index.js';
 import { AdminServer } from '../../../../src/node/multiraft/administration/admin-server.js';
@@ -52,7 +52,7 @@ const parts = (count: number): StatusParts =>
     counters: {},
   }) as never;
 
-test('the status of all shards has no detail, and tells which are quiet', (t) => {
+test('the status of all shards has no detail, and shows which are quiet', (t) => {
   const status = nodeStatus(parts(2));
   t.deepEqual(
     status.shards.map(({ shardId: id, isQuiet, detail }) => [Number(id), isQuiet, detail]),
@@ -92,7 +92,7 @@ test('a node with a replica of each of 4096 shards still fits its status into a 
   t.true(bytes < 1024 * 1024, `${bytes} bytes`);
 });
 
-test('an answer no message can carry is TOO_LARGE, and one shard of it can still be asked for', async (t) => {
+test('a status that fits no message is TOO_LARGE, and a single shard can still be requested', async (t) => {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock, { maxPayloadBytes: 2000 });
   const server = new AdminServer({

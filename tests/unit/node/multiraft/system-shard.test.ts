@@ -1,4 +1,7 @@
-/** Goal: what the manager writes is one entry of the term it read in, or nothing. Method: a core that a test answers for. */
+/**
+ * Goal: a write of the manager becomes one entry in the term in which the manager read, or nothing. Method: a fake Raft
+ * core.
+ */
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
 import { SystemShard } from '../../../../src/node/multiraft/administration/system-shard.js';
@@ -108,7 +111,7 @@ test('all records of a write are one entry, and it is done when that is applied'
   t.is(await written, 'applied');
 });
 
-test('in another term than the one it was read in nothing is proposed', async (t) => {
+test('nothing is proposed in a term other than the one of the read', async (t) => {
   const { system, state, held, entries } = fixture();
   const write = (term: number): Promise<unknown> => fateOf(system.write([{ key: 'a', value: '1' }], term));
   for (const term of [0, 3, 5]) t.deepEqual(await write(term), ['NOT_LEADER', 'no']);
@@ -121,7 +124,7 @@ test('in another term than the one it was read in nothing is proposed', async (t
   t.is(entries.length, 0);
 });
 
-test('an entry that was lost did not happen; of one whose fate is unknown nobody knows', async (t) => {
+test('a lost entry did not happen, and an entry with an unknown outcome is reported as unknown', async (t) => {
   const { system, proposals } = fixture();
   const lost = fateOf(system.write([{ key: 'a', value: '1' }], 4));
   proposals[0]?.settle('lost');
@@ -131,14 +134,14 @@ test('an entry that was lost did not happen; of one whose fate is unknown nobody
   t.deepEqual(await unknown, ['NOT_LEADER', 'unknown']);
 });
 
-test('a core that takes nothing now is BUSY, and nothing happened', async (t) => {
+test('a core that refuses proposals is BUSY, and nothing happened', async (t) => {
   const { system, state, proposals } = fixture();
   state.refusal = 'busy';
   t.deepEqual(await fateOf(system.write([{ key: 'a', value: '1' }], 4)), ['BUSY', 'no']);
   t.is(proposals.length, 0);
 });
 
-test('while leadership is being handed over records wait: it may come to nothing', async (t) => {
+test('records wait during a leadership transfer, which may fail', async (t) => {
   const { system, state, proposals, clock } = fixture();
   state.refusal = 'transferring';
   const fate = fateOf(system.write([{ key: 'a', value: '1' }], 4));
@@ -164,7 +167,7 @@ test('every record is read, page after page, once the leadership is confirmed', 
   t.deepEqual(pages, [2, 2, 1]);
 });
 
-test('a leadership that is not confirmed, or ends while it is read, gives no records', async (t) => {
+test('a leadership that is not confirmed, or ends during the read, returns no records', async (t) => {
   const { system, state, confirmations } = fixture();
   const refused = fateOf(system.read(4));
   confirmations[0]?.(undefined);
@@ -177,7 +180,7 @@ test('a leadership that is not confirmed, or ends while it is read, gives no rec
   t.is(confirmations.length, 2);
 });
 
-test('a replica that ever took a record says so, even when its log begins after it; elections alone are no record', async (t) => {
+test('a replica that ever accepted a record reports that, even after compaction; elections alone are not records', async (t) => {
   const { system, state, held, proposals } = fixture();
   t.false(system.hasRecords);
   const written = system.write([{ key: 'a', value: '1' }], 4);

@@ -1,4 +1,7 @@
-/** Who is right when replicas differ: the ones that are a majority of all, however many could be compared; else nobody. */
+/**
+ * Goal: when replicas differ, those that form a majority of all replicas are right, however many could be compared.
+ * Without such a majority none is.
+ */
 import test from '#ava';
 import { bucketId, type NodeId, replicaId } from '../../../../src/base/index.js';
 import { type ComparedReplica, differenceOf, judgeReplicas } from '../../../../src/node/multiraft/digests/verdict.js';
@@ -10,7 +13,9 @@ test.before(initHash);
 
 const arc = { start: 0, end: 1024 };
 
-/** `what` is a letter for each replica: what it holds; `?`: it did not answer, `-`: it has missed the entry. */
+/**
+ * `what` has one letter per replica for its content. `?` means no response, and `-` that the replica missed the entry.
+ */
 const replicas = (what: string): readonly ComparedReplica[] =>
   [...what].map((letter, at) => {
     const id = replicaId(at + 1);
@@ -36,7 +41,7 @@ for (const [what, sides, outvoted, missing] of [
   ['aab??', '12 3', '', '45'],
   ['???', '', '', '123'],
 ] as const) {
-  test(`${what}: ${outvoted === '' ? 'nobody is' : `${outvoted} are`} outvoted`, (t) => {
+  test(`${what}: ${outvoted === '' ? 'no replica is' : `${outvoted} are`} outvoted`, (t) => {
     const verdict = judgeReplicas(replicas(what));
     t.is(verdict.sides.map(idsOf).join(' '), sides);
     t.is(idsOf(verdict.outvoted), outvoted);
@@ -44,7 +49,7 @@ for (const [what, sides, outvoted, missing] of [
   });
 }
 
-test('where they differ is told by bucket and by place, the first places of many', (t) => {
+test('differences are reported by bucket and by ring range, the first ranges if there are many', (t) => {
   const holding = (rings: readonly number[], hash: string): Partial<DigestAnswer> => {
     const tree = new MerkleTree(arc);
     for (const ring of rings) tree.toggle(ring, 1n);
@@ -75,6 +80,6 @@ test('where they differ is told by bucket and by place, the first places of many
   const many = { ...two, answer: { ...two?.answer, ...holding(everywhere, 'x') } };
   t.is(differenceOf(judgeReplicas([one, many] as readonly ComparedReplica[]), arc)?.arcs.length, 8);
   t.is(differenceOf(judgeReplicas(replicas('aa')), arc), undefined);
-  // Another version may tell less.
+  // Another version may report less detail.
   t.deepEqual(differenceOf(judgeReplicas(replicas('ab')), arc)?.arcs, [[0, 1024]]);
 });

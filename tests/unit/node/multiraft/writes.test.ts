@@ -1,6 +1,6 @@
 /**
- * Goal: who hears that a write did not happen can rely on it, also where the write came twice. Method: writes of a group whose core a test
- * answers for.
+ * Goal: a client that is told that a write did not happen can rely on it, even if the write arrived twice. Method:
+ * writes to a group with a fake Raft core.
  */
 import test from '#ava';
 import { nodeId, replicaId, seededRandom, shardId, systemClock } from '../../../../src/base/index.js';
@@ -50,13 +50,13 @@ function fixture() {
     const outcomes = [{ code: ok, revision: index, found: false }];
     writes.onApplied(group, [{ entry: { index, term }, outcomes }] as unknown as AppliedEntry[]);
   };
-  /** Request, code, and whether it may have happened, of each answer since the last call. */
+  /** For each response since the last call: the request, the code, and whether it may have happened. */
   const heard = (): readonly unknown[] =>
     answered.splice(0).map(({ requestId, code, maybeHappened }) => [requestId, code, maybeHappened]);
   return { state, group, answers, writes, take, apply, heard };
 }
 
-test('a leadership ends: what was proposed may happen yet, what had only gathered will not', (t) => {
+test('when a leadership ends, proposed writes may still happen, and writes not yet proposed will not', (t) => {
   const { group, answers, writes, take, heard } = fixture();
   take(1);
   writes.propose(group);
@@ -70,7 +70,7 @@ test('a leadership ends: what was proposed may happen yet, what had only gathere
   t.is(answers.inflight, 0);
 });
 
-test("another leader's entry stands where ours would have been: it did not happen", (t) => {
+test("a write whose log index holds another leader's entry did not happen", (t) => {
   const { group, writes, take, apply, heard } = fixture();
   take(1);
   writes.propose(group);
@@ -78,7 +78,7 @@ test("another leader's entry stands where ours would have been: it did not happe
   t.deepEqual(heard(), [[1, notLeader, false]]);
 });
 
-test('of a write that came twice the copy that is refused says nothing: the other one may take effect', (t) => {
+test('the refusal of a duplicate write is not definite: the other copy may take effect', (t) => {
   const { state, group, answers, writes, take, apply, heard } = fixture();
   take(1);
   writes.propose(group);

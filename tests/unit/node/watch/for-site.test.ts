@@ -1,6 +1,7 @@
 /**
- * Goal: another site that writes the bucket as well is told what was written here, deletions included, and not what it has brought itself.
- * Method: one request over copies that say what they are told to.
+ * Goal: another site that also writes the bucket gets this site's writes, deletions included, and not its own writes
+ * back.
+ * Method: one request over scripted replicas.
  */
 import test from '#ava';
 import type { BucketId, ShardId } from '../../../../src/base/index.js';
@@ -73,7 +74,7 @@ async function ask(since: string | undefined, selectionNumber = 5) {
   return { answer, told };
 }
 
-test('a site is told all there is at first, then what was written here', async (t) => {
+test('a site gets everything at first, then the writes of this site', async (t) => {
   const first = await ask(undefined);
   t.deepEqual(
     first.told.map(({ key }) => String(key)),
@@ -94,12 +95,12 @@ test('a site is told all there is at first, then what was written here', async (
   );
 });
 
-test('a site that has followed another cluster before is told all there is', async (t) => {
+test('a site that has followed another cluster before gets everything', async (t) => {
   const { told } = await ask((await ask(undefined)).answer.since, 6);
   t.is(told.length, Object.keys(changed).length);
 });
 
-test('a token says which events it has seen', async (t) => {
+test('a token names the dots that it has seen', async (t) => {
   const { answer } = await ask((await ask(undefined)).answer.since);
   const upTo = (last: number) => {
     const events = new NodeClock();

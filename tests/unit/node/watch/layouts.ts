@@ -1,7 +1,7 @@
-/** Where shards lie, for maps that tests of watches make up. */
+/** Shard layouts for the maps of watch tests. */
 import type { ShardId } from '../../../../src/base/index.js';
 
-/** Every key lies in the first one. */
+/** A layout in which every key lies in the first shard. */
 export function unsplit(shards: readonly ShardId[]) {
   const layout = { shards, shardAt: () => 1 as ShardId };
   return { layout, founding: layout };

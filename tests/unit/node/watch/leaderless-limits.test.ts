@@ -1,4 +1,4 @@
-/** Goal: a page of a leaderless watch has a budget too. Method: copies in memory that have nothing but deleted keys. */
+/** Goal: a page of a leaderless watch has a budget too. Method: in-memory replicas that hold only deleted keys. */
 import test from '#ava';
 import type { BucketId, ShardId } from '../../../../src/base/index.js';
 import type { Found } from '../../../../src/node/leaderless/index.js';
@@ -43,12 +43,12 @@ test('a backfill through deleted keys ends its page at the budget, and the next 
   t.deepEqual([pagesRead.length, pagesRead.at(-1)], [30, 30]);
 });
 
-test('a copy that leaves the node while a request waits for its turn is not read', async (t) => {
+test('a replica that leaves the node while a request waits for its turn is not read', async (t) => {
   const key = { bucketId: 1 as BucketId, key: Buffer.from('k') };
   const copy = {
     copy: { clock: { base: new Map([[1, 1]]) } },
     events: { eachKnown: (each: (actor: number, number: number, of: typeof key) => void) => each(1, 1, key) },
-    // A removed copy finds no key, or never calls back.
+    // A removed replica finds no key, or never calls back.
     look: (_: unknown, done: (object: unknown) => void) => done(deleted.object),
   };
   let isHeld = true;

@@ -31,7 +31,7 @@ type Stored = { readonly value: Buffer; readonly revision: number; readonly expi
 
 class Node {
   readonly clock = new VirtualClock();
-  /** In the order of the keys. */
+  /** The stored values, in key order. */
   readonly keys = new Map<string, Stored>();
   readonly removals: { readonly key: string; readonly revision: number }[] = [];
   readonly counts = { records: 0, valueBytes: 0, scans: 0, scanning: 0, maxScanning: 0 };
@@ -40,9 +40,12 @@ class Node {
   scanMs = 0;
   isBusy = false;
   hasLeader = true;
-  /** The leader remembers every put, and sends so many at a time without saying that there are more, as release 0.2 does. */
+  /**
+   * If nonzero, the leader remembers every put and sends this many at a time without saying that there are more, as
+   * release 0.2 does.
+   */
   oldLeaderSends = 0;
-  /** What it remembers, if that is more than the last put of each key. */
+  /** The changes that the leader remembers, if that is more than the last put of each key. */
   log: (readonly [string, Stored])[] | undefined;
   watches = this.restart();
 
@@ -50,7 +53,7 @@ class Node {
     this.keys.set(key, { value, revision: ++this.revision, expiresAtMs });
   }
 
-  /** A node that remembers no change. */
+  /** Returns the watches of a restarted node, which remembers no change. */
   restart(): Watches {
     this.watches?.stop();
     const { clock } = this;
@@ -141,7 +144,7 @@ class Node {
     });
   }
 
-  /** All pages up to `caughtUp`, and the most that one of them has read. */
+  /** Reads all pages up to `caughtUp`, and returns them with the maximum that one page has read. */
   async catchUp(from?: string, prefix = '', options = {}) {
     const found = { since: from, events: [] as string[], records: 0, valueBytes: 0 };
     for (let isCaughtUp = false; !isCaughtUp; ) {
@@ -155,7 +158,7 @@ class Node {
     return found;
   }
 
-  /** The token of a watcher that has everything there is now. */
+  /** The token of a caught-up watcher. */
   async token(prefix = '', options = {}): Promise<string | undefined> {
     const { since } = await this.catchUp(undefined, prefix, { events: 1_000_000, ...options });
     return since;
@@ -186,7 +189,7 @@ test('catching up through keys that have not changed takes pages of bounded work
   t.true(node.limits.watchPagesCut >= 2);
 });
 
-test('so does catching up through removals of other keys', async (t) => {
+test('catching up through removals of other keys takes pages of bounded work too', async (t) => {
   const node = new Node();
   node.put('mine');
   const since = await node.token('mine');
@@ -199,7 +202,7 @@ test('so does catching up through removals of other keys', async (t) => {
   t.is(records, maxRecordsAPage);
 });
 
-test('catching up reads hardly more large values than its page has room for', async (t) => {
+test('catching up reads hardly more large values than fit its page', async (t) => {
   const node = new Node();
   const large = Buffer.alloc(400_000);
   node.put('first');
@@ -265,7 +268,7 @@ test('no further page is made while the previous ones wait to be sent', async (t
   t.is(node.counts.scans, readLimits.backfills.maxRunning + 1);
 });
 
-test('a backfill whose time-out passes in the queue reads nothing', async (t) => {
+test('a backfill whose timeout passes in the queue reads nothing', async (t) => {
   const node = new Node();
   node.scanMs = 1000;
   const running = Array.from({ length: readLimits.backfills.maxRunning }, () => node.request());
@@ -297,7 +300,7 @@ test('backfills that are given up while a shard has no leader do not scan outsid
   t.deepEqual((await node.catchUp(since)).events, ['put b']);
 });
 
-test('a backfill that begins just before its time-out has time for a page', async (t) => {
+test('a backfill that begins just before its timeout has time for a page', async (t) => {
   const node = new Node();
   node.put('a');
   node.scanMs = 50;
@@ -322,7 +325,7 @@ test('a request that is admitted twice gives both turns back', async (t) => {
   t.is(queues.running('backfills'), 0);
 });
 
-test('a watcher is not caught up by a response that a leader of release 0.2 has cut short', async (t) => {
+test('a watcher is not caught up by a response that a leader of release 0.2 has truncated', async (t) => {
   const node = new Node();
   node.put('a');
   const since = await node.token();

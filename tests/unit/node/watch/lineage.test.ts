@@ -1,6 +1,7 @@
 /**
- * Goal: a node says `diverged` only on the word of a confirmed leader or of the manager, and then promptly. Tokens stay small, and can be joined.
- * Method: the watches of a node over one shard in memory, whose history and whose lag the test controls.
+ * Goal: a node reports `diverged` only on evidence from a confirmed leader or the manager, and then promptly. Tokens
+ * stay small, and can be joined.
+ * Method: the watches of a node over one shard in memory, whose history and lag the test controls.
  */
 import test from '#ava';
 import { type BucketId, newestFeatureLevel, nodeId, type ShardId, seededRandom } from '../../../../src/base/index.js';
@@ -46,7 +47,7 @@ const madeAgain = (map: ClusterMap): ClusterMap => {
 
 type History = { readonly revision: number; readonly log: FailoverLog };
 
-/** After one more leadership, which has written so often to other buckets. */
+/** The history after one more leadership, which made `writes` writes to other buckets. */
 const led = ({ revision, log }: History, number: number, writes: number): History => ({
   revision: revision + writes,
   log: log.opened(number, revision),
@@ -57,10 +58,10 @@ class Cluster {
   readonly clock = new VirtualClock();
   private readonly bus = new LocalBus(this.clock);
   history = first;
-  /** What a leader says that is not confirmed; undefined: the same. */
+  /** The history that an unconfirmed leader reports. If undefined, it is the same as the confirmed one. */
   unconfirmed: History | undefined;
   canConfirm = true;
-  /** The manager's; undefined: it does not answer. */
+  /** The manager's map. If undefined, the manager does not respond. */
   managed: ClusterMap | undefined = founded;
   readonly resets: string[] = [];
 
@@ -83,7 +84,7 @@ class Cluster {
     });
   }
 
-  /** Starts a node that has this map, and gives what asks it. */
+  /** Starts a node with this map, and returns a function that sends it requests. */
   start(current = founded) {
     const { bus, clock } = this;
     const watches = new Watches({
@@ -173,7 +174,7 @@ test('a watcher of an idle bucket outlasts any number of leaders that write to o
   t.false((await cluster.start()(since)).isReset);
 });
 
-test('a token of release 0.2 goes on and gains its lineage; one of another history is not judged', async (t) => {
+test('a token of release 0.2 resumes and gains its lineage; one of another history is not judged', async (t) => {
   const cluster = new Cluster();
   const { since } = await cluster.start()(undefined, false);
   t.is(Buffer.from(since, 'base64url')[0], 1);
@@ -210,7 +211,7 @@ test('a removed bucket is replaced as long as the map has a record of it', async
   t.is((await cluster.start(cluster.managed)(since)).resetReason, 'diverged');
 });
 
-test('a token that is too long for a header names no history, and still goes on', async (t) => {
+test('a token that is too long for a header names no history, and still resumes', async (t) => {
   const ask = new Cluster().start();
   const { since } = await ask();
   t.is((await ask(undefined, true, { maxTokenLength: since.length })).since, since);

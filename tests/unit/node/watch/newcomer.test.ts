@@ -1,6 +1,7 @@
 /**
- * Goal: who goes on at a node that did not follow the bucket so far is told what he missed after a few round trips, however many shards there are.
- * Method: the watches of such a node, and two others that lead all shards, on a bus that takes its time.
+ * Goal: a watcher that resumes at a node that was not following the bucket gets its missed changes within a few round
+ * trips, however many shards there are.
+ * Method: the watches of such a node, and two other nodes that lead all shards, on a bus with latency.
  */
 import test from '#ava';
 import { type BucketId, newestFeatureLevel, nodeId, type ShardId } from '../../../../src/base/index.js';
@@ -22,7 +23,7 @@ const hopMs = 50;
 const bucket = wholeBucket({ id: 1 as BucketId, name: 'default' });
 const leaderOf = (shard: number) => nodeId(`n${2 + (shard % 2)}`);
 
-test('what was missed is asked for of all shards at once', async (t) => {
+test('missed changes are requested from all shards at once', async (t) => {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
   bus.delayMs = () => hopMs;

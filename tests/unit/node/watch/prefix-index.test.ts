@@ -1,4 +1,4 @@
-/** Of any number of watches those are found that a key is for, and no others. */
+/** Goal: among any number of watches, exactly those that match a key are found. */
 import test from '#ava';
 import { isSelected, PrefixIndex } from '../../../../src/node/watch/prefix-index.js';
 import { fc } from '../../../support/fast-check.js';
@@ -6,7 +6,7 @@ import { fc } from '../../../support/fast-check.js';
 const letters = fc.string({ unit: fc.constantFrom('a', 'b', 'ä'), maxLength: 4 });
 const selection = fc.record({ prefix: letters, isExact: fc.boolean() });
 
-test('a key finds every watch that it is for, also after others have gone', (t) => {
+test('a key finds every matching watch, also after others have been removed', (t) => {
   let found = 0;
   const property = fc.property(fc.array(selection, { maxLength: 30 }), fc.array(letters), (selections, keys) => {
     const waiting = new PrefixIndex<number>();

@@ -1,4 +1,7 @@
-/** Whoever asks about a bucket that was removed a moment ago may have looked it up by an older map. He is told at once, and does not wait. */
+/**
+ * Goal: a watch request for a bucket that was just removed, which may have been resolved with an older map, is answered
+ * at once and does not wait.
+ */
 import test from '#ava';
 import { type BucketId, newestFeatureLevel, nodeId, type ShardId } from '../../../../src/base/index.js';
 import { type Pages, Watches } from '../../../../src/node/watch/index.js';

@@ -1,4 +1,6 @@
-/** What a watcher carries from one node to the next comes back whole; anything else is refused with a word about it. */
+/**
+ * Goal: a resume token round-trips intact from one node to the next, and anything else is refused with an explanation.
+ */
 import test from '#ava';
 import { decodePlace, encodePlace, type Place, selectionOf } from '../../../../src/node/watch/resume-token.js';
 import { fc } from '../../../support/fast-check.js';
@@ -25,12 +27,12 @@ const place = fc.nat(70).chain((shards) => {
   });
 });
 
-/** In one order of fields. */
+/** Serializes a position with a fixed order of fields. */
 const shown = (one: Place | undefined): string =>
   JSON.stringify([one?.bucketId, one?.selection, one?.since, one?.ahead, one?.isTold, one?.reading?.targets]) +
   JSON.stringify([one?.reading?.removals?.shard, one?.reading?.removals?.revision, one?.reading?.last]);
 
-test('a place is read as it was written', (t) => {
+test('a position round-trips through its token', (t) => {
   t.notThrows(() =>
     fc.assert(
       fc.property(place, ({ ahead, ...rest }) => {
@@ -43,7 +45,7 @@ test('a place is read as it was written', (t) => {
   );
 });
 
-test('what is no token is BAD_REQUEST, whatever it is', (t) => {
+test('any malformed token is BAD_REQUEST', (t) => {
   for (const text of ['', 'a b', 'Ä', 'AQ', 'AQEB', 'AwAA', `${encodePlace(ofNothing)}AA`]) {
     t.throws(() => decodePlace(text), { code: 'BAD_REQUEST', message: /^"since" is no token of a watch/ }, text);
   }

@@ -1,12 +1,12 @@
 /**
- * Goal: a shard without a leader holds up nothing that there is to tell of others: neither a value that has to be read there, nor the question
- * how far its leader is. Method: the watches of a node, which leads two shards in memory and then one.
+ * Goal: a shard without a leader does not delay the changes of other shards, whether a value or the committed position
+ * has to be fetched from it. Method: the watches of a node that leads two shards in memory, and then one.
  */
 import test from '#ava';
 import { decodePlace, encodePlace, type Place } from '../../../../src/node/watch/resume-token.js';
 import { readTimeoutMs, Shards } from './two-shards.js';
 
-test('a value that cannot be read at the moment holds up nothing of other shards, and is told later', async (t) => {
+test('a value that cannot be read at the moment does not delay other shards, and is delivered later', async (t) => {
   const shards = new Shards();
   const first = await shards.watch(undefined);
   shards.put(2, 1, true);
@@ -28,7 +28,7 @@ test('a value that cannot be read at the moment holds up nothing of other shards
   shards.watches.stop();
 });
 
-test('of several values that have to be read those that can be are told, without waiting for the others', async (t) => {
+test('of several values to be read, the readable ones are delivered without waiting for the others', async (t) => {
   const shards = new Shards();
   const first = await shards.watch(undefined);
   for (const [at, key] of ['2a', '2b', '2c'].entries()) shards.put(2, at + 1, true, key);
@@ -45,7 +45,7 @@ test('of several values that have to be read those that can be are told, without
   shards.watches.stop();
 });
 
-test('who asks for what is committed hears meanwhile what there is, and that it is not all', async (t) => {
+test('a request for everything committed gets the available changes meanwhile, marked as incomplete', async (t) => {
   const shards = new Shards();
   const first = await shards.watch(undefined);
   shards.silent.add(2);
@@ -66,7 +66,7 @@ test('who asks for what is committed hears meanwhile what there is, and that it 
   shards.watches.stop();
 });
 
-test('who asks for what is committed hears of changes though no leader can say whether it leads', async (t) => {
+test('a request for everything committed gets changes although no leader can confirm its leadership', async (t) => {
   const shards = new Shards();
   const first = await shards.watch(undefined);
   shards.isStuck = true;

@@ -48,11 +48,11 @@ class Events implements EventSink<Told> {
 
 const pages: Pages<Told> = { begin: () => new Events() };
 
-/** Shards that are led here, unless they are silent. Keys are named for them. */
+/** Shards that this node leads, unless they are silent. Each key is named after its shard. */
 export class Shards {
   readonly clock = new VirtualClock();
   readonly silent = new Set<number>();
-  /** Nobody answers any more who asks for one of these, or did before. */
+  /** Reads of these keys get no response, including reads that are already pending. */
   readonly lost = new Set<string>();
   private readonly changes = new Map<number, ShardChange[]>([1, 2].map((shard) => [shard, []]));
   private waiting: (() => boolean)[] = [];
@@ -94,7 +94,7 @@ export class Shards {
     this.changes.get(shard)?.push({ ...change, value: Buffer.alloc(0), lacksValue: false });
   }
 
-  /** Nobody can say whether it leads. */
+  /** Whether leaders are unable to confirm their leadership. */
   isStuck = false;
 
   private ask({ shards, since, waitMs, isFresh }: ChangesRequest, done: (answer: ChangesAnswer) => void): void {
@@ -124,7 +124,7 @@ export class Shards {
     });
   }
 
-  /** The answer, and how long it took. */
+  /** Sends a watch request, and returns the response and its latency. */
   async watch(
     since: string | undefined,
     more: Partial<Pick<WatchQuestion, 'isFresh' | 'timeoutMs' | 'isStrict'>> = {},

@@ -46,7 +46,7 @@ const covers = (ranges: readonly KeyRange[], key: string): boolean =>
   );
 
 for (const type of engineTypes) {
-  test(`${type}: whole files are found whole, however they were made`, (t) =>
+  test(`${type}: intact files pass the check, however they were written`, (t) =>
     inDirectory('tables', async (directory) => {
       await fill(type, directory, 'abc', (at) => 1 + at * 7);
       await engineIn(type, directory, async (engine) => {
@@ -72,7 +72,7 @@ for (const type of engineTypes) {
       await engineIn(type, directory, async (engine) => t.deepEqual(await wrongTables(engine), []));
     }));
 
-  test(`${type}: a file that is missing, cut short or another one is found by looking at it`, (t) =>
+  test(`${type}: a missing, truncated or swapped file is found by inspecting it`, (t) =>
     inDirectory('tables', async (directory) => {
       const whole = join(directory, 'whole');
       await fill(type, whole, 'abcde', () => 100);
@@ -99,7 +99,7 @@ for (const type of engineTypes) {
       }
     }));
 
-  test(`${type}: a flipped bit, or zeros over whole blocks, are found between the keys they are among`, (t) =>
+  test(`${type}: a flipped bit, or zeros over whole blocks, are located between the surrounding keys`, (t) =>
     inDirectory('tables', async (directory) => {
       await fill(type, directory, 'a', () => 1000);
       const [path] = tablesIn(directory);

@@ -54,7 +54,7 @@ test('cold keys are evicted first, in revision order, unless they are used; leas
 });
 
 for (const policy of evictionPolicies) {
-  test(`${policy}: an order stays within its memory, and gives all of it back`, (t) => {
+  test(`${policy}: an eviction order stays within its memory, and releases all of it`, (t) => {
     let keys = 0;
     const order = new KeyOrder(policy, 50_000, () => keys);
     let most = 0;
@@ -68,7 +68,7 @@ for (const policy of evictionPolicies) {
     t.true(order.lacksColdKeys);
   });
 
-  test(`${policy}: a part of memory with it gives the newest values alone, and stays near its size`, (t) => {
+  test(`${policy}: a cache partition returns only the newest values, and stays near its size`, (t) => {
     const bucket = bucketId(1);
     const random = seededRandom(7);
     const table = new ValueTable(200_000, () => 0);

@@ -42,7 +42,7 @@ async function allPlaces(engine: Engine, changes: IndexChanges, query: Omit<Entr
 }
 
 for (const type of engineTypes) {
-  test(`${type}: a query for many entries finds their places and no others`, (t) =>
+  test(`${type}: a query for many entries finds exactly their matches`, (t) =>
     inDirectory('find-entries', async (directory) => {
       t.log(`seed ${testSeed}`);
       const random = seededRandom(testSeed);

@@ -14,7 +14,7 @@ for (const [hashes, hash] of [
   ['differ', undefined],
   ['meet', (_: BucketId, key: Buffer) => key.length % 2],
 ] as const) {
-  test(`it has what was set and not deleted since, where hashes ${hashes}`, (t) => {
+  test(`a key map holds the keys that were set and not deleted, when hashes ${hashes}`, (t) => {
     fc.assert(
       fc.property(fc.array(step, { size: 'medium' }), (steps) => {
         const map = new KeyMap<number>(hash);

@@ -116,7 +116,7 @@ function watchDeletes(engine: Engine, onDelete: (key: Buffer) => void): void {
   };
 }
 
-test(`crashes anywhere around a session table leave every answer known, and every record goes once`, async (t) => {
+test(`crashes anywhere around a session table keep every outcome, and every record is deleted once`, async (t) => {
   t.log(`seed ${seed}`);
   const random = seededRandom(seed);
   const last = 2 * tableEvery + 40;

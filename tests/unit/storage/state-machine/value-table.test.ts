@@ -214,7 +214,7 @@ const step = fc.oneof(
 );
 
 for (const cacheBytes of [0, 700, 4000, 1_000_000]) {
-  test(`memory knows the newest of what it knows, and all that is not written (${cacheBytes} bytes)`, (t) => {
+  test(`the table holds only the newest values, and every unflushed one (${cacheBytes} bytes)`, (t) => {
     const property = fc.property(fc.array(step, { minLength: 20, maxLength: 400 }), (steps) => {
       const model = new Model(t, cacheBytes);
       for (const each of steps) {

@@ -257,7 +257,7 @@ for (const [what, damage, problem] of [
   ['missing', (path: string) => rmSync(path), /^00000001\.values is missing$/],
   ['cut short', (path: string) => truncateSync(path, 100), /^00000001\.values has 100 bytes instead of 5025$/],
 ] as const) {
-  test(`a file that is ${what} is told at the start, and its values are not read as others`, (t) =>
+  test(`a file that is ${what} is reported at startup, and yields no wrong values`, (t) =>
     inDirectory('values', async (directory) => {
       await opened(valueEngine(directory), (engine) => writeChanges(engine, [['d', noise(5000)]]));
       damage(filesIn(directory)[0] as string);

@@ -1,4 +1,4 @@
-/** What happens next in a random run, and to whom: from its seed alone. */
+/** The random choices of a run, determined only by its seed. */
 import { type Random, randomBetween, seededRandom } from '../../../../../src/base/index.js';
 
 export class Chances {
@@ -16,7 +16,7 @@ export class Chances {
     return randomBetween(this.random, 1, 100) <= percent;
   }
 
-  /** One of them, as often as its weight says. */
+  /** Draws one item, with a probability proportional to its weight. */
   draw<T>(weights: readonly (readonly [T, number])[]): T | undefined {
     const sum = weights.reduce((all, [, weight]) => all + weight, 0);
     let left = randomBetween(this.random, 0, sum - 1);

@@ -1,6 +1,6 @@
 /**
- * Clients of the model: they read from one or two copies, and write to any node, often with a context that they were told elsewhere. Each write
- * is noted with what it had seen.
+ * Clients of the model. They read from one or two replicas and write to any node, often with a causal context from
+ * another node. Each write is recorded with the writes that it had seen.
  */
 import { type Random, randomBetween } from '../../../../../src/base/index.js';
 import { type CausalContext, contextAfter, contextOf } from '../../../../../src/node/leaderless/crdt/causal-context.js';
@@ -14,13 +14,13 @@ import type { Write } from './ledger.js';
 import { brief, type ModelNode, type World } from './node.js';
 import { drawOperation, isMeant, type ModelKey, type ModelOperation } from './writes.js';
 
-/** What a client knows of a key: the context that it was told, and what that stands for. */
+/** What a client knows of a key: the causal context that it received, and what that context stands for. */
 type Knowledge = {
   readonly key: ModelKey;
   readonly context: CausalContext;
-  /** What it was shown. */
+  /** The entries that the client was shown. */
   readonly entries: readonly Entry[];
-  /** That, and what the copies knew to be replaced. */
+  /** The writes behind those entries, and the writes that the replicas knew to be replaced. */
   readonly writes: ReadonlySet<Write>;
   readonly isRead: boolean;
 };
@@ -40,7 +40,7 @@ export class Clients {
     return randomBetween(this.random, 1, 100) <= percent;
   }
 
-  /** What the copies have together is given to each of them, if it is certain to stay. */
+  /** Reads and merges the replicas. Read repair may give the result to each of them, if it is durable. */
   read(key: ModelKey, copies: readonly ModelNode[]): void {
     const { ledger } = this.world;
     let object = noObject;
@@ -66,7 +66,7 @@ export class Clients {
     }
   }
 
-  /** Gives what is wrong; undefined: nothing. */
+  /** Makes a random write. Returns a description of a violation, or undefined. */
   write(node: ModelNode, usual: ModelKey, isRemoved: (key: ModelKey) => boolean): string | undefined {
     const { ledger, rules, trace } = this.world;
     const known = this.chance(25) ? this.known.at(-randomBetween(this.random, 1, 4)) : undefined;
@@ -117,7 +117,10 @@ export class Clients {
     return undefined;
   }
 
-  /** What a write is to replace: of what its node holds (`here`), and of what its writer had seen elsewhere. */
+  /**
+   * The writes that an operation must replace: among those on its node (`here`), and among those that its writer had
+   * seen elsewhere.
+   */
   private replacedBy(operation: ModelOperation, key: ModelKey, own: readonly Entry[], known: Knowledge | undefined) {
     const { ledger } = this.world;
     const writesOf = (entries: readonly Entry[]): readonly Write[] =>
@@ -130,7 +133,8 @@ export class Clients {
     const isTold = ({ kind, actor, number }: Entry): boolean => kind !== EntryKind.Count && events.has(actor, number);
     const here = writesOf(own.filter(isTold)).filter((write) => known.writes.has(write));
     const elsewhere = writesOf(known.entries);
-    // Where a write is about all that a key holds, its node remembers what may come yet. It does for whoever has read all.
+    // For a write that covers the whole key, the node remembers to replace writes that have not arrived yet, provided
+    // that the context comes from a read.
     const isAboutAll = key.merge === 'siblings' || key.merge === 'newest' || key.merge === 'flag';
     const isRemembered = known.isRead && isAboutAll && operation.kind !== OperationKind.Touch;
     const replaces = new Set([...here, ...writesOf(counts), ...(isRemembered ? elsewhere : [])]);
@@ -138,7 +142,7 @@ export class Clients {
   }
 }
 
-/** With all that those had replaced, and so on. */
+/** The given writes and, transitively, all that they replaced. */
 function withReplaced(writes: readonly Write[]): ReadonlySet<Write> {
   const all = new Set(writes);
   for (const write of all) for (const old of write.replaces) all.add(old);

@@ -1,4 +1,4 @@
-/** A copy that is filled from another one: a stretch of keys at a time, while both are written to. */
+/** Fills a replica from another one, a range of keys at a time, while both are written to. */
 
 import type { NodeClock } from '../../../../../src/node/leaderless/crdt/node-clock.js';
 import type { VersionVector } from '../../../../../src/node/leaderless/crdt/version-vector.js';
@@ -30,7 +30,7 @@ export class Fill {
     copy.floor = { seen, isDone: (key) => keys.findIndex((each) => nameOf(each.key) === nameOf(key)) < this.done };
   }
 
-  /** Asks for a stretch, or applies the one that was asked for. Gives whether that was all. */
+  /** Requests a range, or applies the one that was requested. Returns whether the fill is complete. */
   goOn(stretchKeys: number, adopted = this.clock): boolean {
     if (this.done === this.keys.length) return this.finish(adopted);
     if (this.asked === undefined) this.ask(stretchKeys);
@@ -63,7 +63,7 @@ export class Fill {
   private finish(adopted: NodeClock): boolean {
     const { into, from } = this;
     if (!into.open().adopt(adopted)) {
-      // What the other one got since the beginning.
+      // Fetch what the source has received since the fill began.
       const all = into.open().clock.copy();
       all.addAll(this.clock);
       for (const sent of from.missing(all, false)) into.receive(sent);

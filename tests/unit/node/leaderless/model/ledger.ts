@@ -1,7 +1,8 @@
 /**
- * What was written in a run of the model, and what every write had seen. By that the end is judged, without the rules that are tested.
+ * Records the writes of a model run, and what each had seen. The final state is judged by this record, independently of
+ * the rules under test.
  *
- * A write is *certain* once some disk had it. What was not may be there at the end, or not.
+ * A write is *certain* once it was on some disk. An uncertain write may or may not be there at the end.
  */
 
 import type { CrdtObject } from '../../../../../src/node/leaderless/crdt/crdt-object.js';
@@ -15,20 +16,20 @@ export type Write = {
   readonly number: number;
   readonly key: ModelKey;
   readonly field: string;
-  /** Of an increment: a power of two, so that a total says which ones are in it. */
+  /** The amount of an increment. It is a power of two, so that a total shows which increments it includes. */
   readonly amount: number;
   readonly hasEntry: boolean;
-  /** It is over by the end. */
+  /** Whether the write has expired by the end of the run. */
   readonly expires: boolean;
   readonly replaces: ReadonlySet<Write>;
-  /** Where the node that took it did not know all that its writer had seen. */
+  /** Writes that may be replaced, because the coordinating node did not know all that the writer had seen. */
   readonly mayReplace: ReadonlySet<Write>;
-  /** That it wrote or deleted, by field. */
+  /** The registers that the write set or deleted, by field. */
   readonly registers: ReadonlyMap<string, Register>;
   isCertain: boolean;
-  /** What it replaced is gone for certain: a damaged disk may have had the only word of it. */
+  /** Whether the writes that it replaced are certain to be gone. A damaged disk may have had the only record of it. */
   isEffective: boolean;
-  /** Nodes that have it on disk with all it did. */
+  /** The nodes that have the write and all its effects on disk. */
   readonly holders: Set<number>;
 };
 
@@ -53,7 +54,7 @@ export class Ledger {
     return this.byActor.get(actor)?.find((write) => write.number === number);
   }
 
-  /** An event that is no write brings these from another site. */
+  /** Records that a dot, which is not a write itself, carries these writes from another site. */
   noteCarried(actor: number, number: number, writes: readonly Write[]): void {
     this.carried.set(`${actor} ${number}`, writes);
   }
@@ -74,7 +75,7 @@ export class Ledger {
       : all.filter((one) => one.number === number);
   }
 
-  /** What is wrong with what a key holds at the end; undefined: nothing. */
+  /** Judges the final state of a key. Returns a description of a violation, or undefined. */
   judge(key: ModelKey, { entries }: CrdtObject, total: (field: string) => number): string | undefined {
     const there = new Set(
       entries.filter(({ isDeleted }) => !isDeleted).map(({ actor, number }) => this.find(actor, number)),
@@ -100,7 +101,7 @@ export class Ledger {
   }
 }
 
-/** Of writes to the same register. */
+/** Compares two writes to the same register. */
 function isNewer(other: Write, write: Write): boolean {
   for (const [field, { timeUs, isDeleted }] of write.registers) {
     const register = other.registers.get(field);

@@ -1,4 +1,7 @@
-/** `node dist/tests/unit/node/leaderless/model/main.js [runs] [mistake] [first seed]`: as many runs as you like, or one that fails with its trace. */
+/**
+ * Runs the model any number of times, and prints the trace of a failing run: `node
+ * dist/tests/unit/node/leaderless/model/main.js [runs] [mistake] [first seed]`.
+ */
 import { describeRun, type Mistake, playRuns } from './play.js';
 
 const [runs = '100000', name = 'none', from = '1'] = process.argv.slice(2);

@@ -1,4 +1,4 @@
-/** A node of the model: the real rules over a map, and a disk that may not have the newest of it yet. */
+/** A node of the model: the real rules over a map, and a disk that may lag behind it. */
 import type { BucketId } from '../../../../../src/base/index.js';
 import { type CrdtObject, noObject } from '../../../../../src/node/leaderless/crdt/crdt-object.js';
 import { NodeClock } from '../../../../../src/node/leaderless/crdt/node-clock.js';
@@ -29,9 +29,9 @@ const nothingSaved: Saved = {
   needsFill: false,
 };
 
-/** Nodes take no parcel of writes that are older. */
+/** Nodes refuse an update batch whose writes are older than this. */
 export const patienceUs = 10_000_000;
-/** By which nodes' clocks differ, and times of writes run ahead of them, at most. */
+/** The maximum by which node clocks differ, and by which write timestamps run ahead of them. */
 export const maxSkewUs = 4_000_000;
 
 export type World = {
@@ -47,17 +47,17 @@ export class ModelNode {
   copy: ReplicaState | undefined;
   objects = new Map<string, CrdtObject>();
   log: Noted[] = [];
-  /** Changed here, and not sent yet. */
+  /** The keys that were changed here and not sent yet. */
   leaving = new Map<string, { readonly key: ObjectKey; readonly events: number[] }>();
   private oldestLeavingUs = 0;
-  /** Here, and not on the disk yet. */
+  /** The writes that are applied here but not on disk yet. */
   private fresh = new Set<Write>();
   private saved = nothingSaved;
   private lastUs = 0;
   private sinceUs = 0;
-  /** It was damaged: what it has is not all, and some of it may be nowhere else. */
+  /** Whether the replica was damaged: its data are incomplete, and some of them may exist nowhere else. */
   needsFill = false;
-  /** It let go of; where a mistake makes use of that. */
+  /** The replica state that this node dropped, kept only for an injected mistake. */
   private former: ReplicaState | undefined;
   isAway = false;
   isDurable = true;
@@ -87,7 +87,7 @@ export class ModelNode {
     return this.lastUs;
   }
 
-  /** It begins with nothing where there is none. */
+  /** Returns the replica state, and creates an empty one if there is none. */
   open(): ReplicaState {
     if (this.copy !== undefined) return this.copy;
     this.copy = this.begin(this.former?.actor ?? ++this.world.lastActor);
@@ -120,7 +120,7 @@ export class ModelNode {
     return new this.world.rules.ReplicaState(objects, events, actor);
   }
 
-  /** On the disk or not. */
+  /** Whether the node has the write, on disk or not. */
   has(write: Write): boolean {
     return write.holders.has(this.id) || this.fresh.has(write);
   }
@@ -129,7 +129,7 @@ export class ModelNode {
     if (!write.holders.has(this.id)) this.fresh.add(write);
   }
 
-  /** Everything is on the disk from now on. */
+  /** Makes everything durable. */
   sync(): void {
     const { copy } = this;
     if (copy === undefined) return;
@@ -144,12 +144,12 @@ export class ModelNode {
     this.fresh.clear();
   }
 
-  /** The clock that others may be told of. */
+  /** The durable clock, which may be reported to other nodes. */
   get savedClock(): NodeClock {
     return this.saved.clock;
   }
 
-  /** Without power: what was not on the disk is gone. */
+  /** Simulates a power failure, which loses what was not on disk. */
   crash(): void {
     const { copy } = this;
     if (copy === undefined) return;
@@ -167,7 +167,7 @@ export class ModelNode {
     if (rules.keepsActorOverCrash) this.copy.given = clock.base.get(copy.actor) ?? 0;
   }
 
-  /** Some objects do not read any more. */
+  /** Makes some objects unreadable. */
   damage(isLost: (name: string) => boolean): void {
     const former = this.copy;
     this.crash();
@@ -188,7 +188,7 @@ export class ModelNode {
     this.sync();
   }
 
-  /** Others have all that it had. */
+  /** Drops the replica, once other nodes have all of its data. */
   letGo(): void {
     if (this.world.rules.keepsActorOfGuests) this.former = this.copy;
     this.copy = undefined;
@@ -209,7 +209,7 @@ export class ModelNode {
     else known.events.push(...events);
   }
 
-  /** All that is leaving, as it is now. */
+  /** Takes all unsent changes, with the current state of their objects. */
   takeLeaving(): Sent {
     const items = [...this.leaving.values()].map(({ key, events }) => ({ key, events, object: this.objectOf(key) }));
     this.leaving.clear();
@@ -243,8 +243,8 @@ export class ModelNode {
   }
 
   /**
-   * The objects of all events that somebody lacks, as they are now. With `isSplit` some of the events come second, without the objects that
-   * show them: those are in the first parcel.
+   * The current objects for all dots that a peer lacks. With `isSplit` some dots come in a second batch, without their
+   * objects, which are in the first.
    */
   missing(theirs: NodeClock, isSplit: boolean): readonly [first: Sent, second: Sent] {
     this.sync();
@@ -284,5 +284,5 @@ export const brief = ({ entries, context }: CrdtObject = noObject): string =>
     ...[...context].map((pair) => `seen ${pair}`),
   ].join('; ');
 
-/** `oldestUs`: of the writes in it; 0: all are on the disk of whoever sends it. */
+/** `oldestUs` is the time of the oldest write in the batch, or 0 if all are on the sender's disk. */
 export type Sent = { readonly oldestUs: number; readonly parcel: Pick<UpdateBatch, 'seen' | 'items'> };

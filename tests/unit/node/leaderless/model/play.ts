@@ -1,4 +1,4 @@
-/** Runs of the model, one seed after the other. */
+/** Runs the model with consecutive seeds. */
 import { messageOf } from '../../../../../src/base/index.js';
 import { mistakes, type Rules, rulesAsTheyAre } from './rules.js';
 import { type Focus, Run } from './run.js';
@@ -6,7 +6,7 @@ import { type Focus, Run } from './run.js';
 export type Mistake = keyof typeof mistakes;
 export type Failure = { readonly seed: number; readonly wrong: string };
 
-/** undefined: nothing was wrong. */
+/** Returns the first failure, or undefined if all runs pass. */
 export function playRuns(from: number, runs: number, mistake: Mistake): Failure | undefined {
   for (let seed = from; seed < from + runs; seed++) {
     const wrong = playOne(seed, mistake);

@@ -1,4 +1,4 @@
-/** The rules of the model as they are, and mistakes that it has to find. */
+/** The real rules of the model, and the mistakes that it must detect. */
 
 import type { CausalContext } from '../../../../../src/node/leaderless/crdt/causal-context.js';
 import type { CrdtObject } from '../../../../../src/node/leaderless/crdt/crdt-object.js';
@@ -14,7 +14,7 @@ import type { Focus } from './run.js';
 export type Rules = {
   readonly ReplicaState: typeof ReplicaState;
   readonly forgettable: typeof forgettable;
-  /** What a write knows of the context that it was given. */
+  /** The part of a given causal context that a write uses. */
   readonly readContext: (context: CausalContext) => CausalContext;
   readonly keepsActorOverCrash: boolean;
   readonly keepsActorOfGuests: boolean;
@@ -38,7 +38,7 @@ export const rulesAsTheyAre: Rules = {
   keepsFloor: false,
 };
 
-/** The newest event of each actor, whatever is missing before it. */
+/** The newest dot of each actor, ignoring gaps before it. */
 const topOf = (clock: NodeClock): VersionVector =>
   new Map([...clock.stretches()].map(([actor, , last]) => [actor, last]));
 
@@ -103,7 +103,7 @@ class NeverLooked extends ReplicaState {
   }
 }
 
-/** Each with what has to happen often for it to show soon. */
+/** Each mistake names the events that must be frequent for it to show soon. */
 export const mistakes = {
   none: [{}, {}],
   'context-stripped-too-early': [{ ReplicaState: StrippedTooEarly }, {}],

@@ -1,7 +1,8 @@
 /**
- * A random run of copies of one shard: three replicas, and others that stand in for them. Parcels are late, doubled and lost. Machines lose
- * power and what their disks did not have yet, disks lose objects, replicas are replaced, nodes are cut off and come back. Clients write with
- * what they have read elsewhere. Then everything is exchanged, and judged.
+ * A random run of one shard with three replicas and some fallback replicas. Update batches are delayed, duplicated and
+ * lost. Machines lose power and their unsynced data, disks lose objects, replicas are replaced, and nodes are
+ * partitioned and return. Clients write with contexts that they read elsewhere. At the end the replicas exchange
+ * everything, and the result is judged.
  */
 import { randomBetween } from '../../../../../src/base/index.js';
 import { totalOf } from '../../../../../src/node/leaderless/crdt/counts.js';
@@ -20,16 +21,16 @@ import { type ModelKey, modelKey } from './writes.js';
 const nodeCount = 6;
 const maxKeys = 3;
 const maxRounds = 12;
-/** Clocks are so coarse that writes on two nodes have the same time now and then. */
+/** Clocks are so coarse that writes on two nodes sometimes have the same timestamp. */
 const tickUs = 1_000_000;
 
-/** How often each happens. */
+/** The relative frequency of each event. */
 const usualWeights = {
   ...{ write: 440, read: 60, late: 100, repair: 150, fill: 50, crash: 30, damage: 15, replace: 20 },
   ...{ cut: 30, letGo: 60, tidy: 40, tell: 30, remove: 10 },
 };
 export type Happening = keyof typeof usualWeights;
-/** How much oftener than usual something happens. */
+/** Multipliers for the usual frequencies. */
 export type Focus = Readonly<Partial<Record<Happening, number>>>;
 
 type Late = { readonly to: ModelNode; readonly sent: Sent };
@@ -81,7 +82,7 @@ export class Run {
       modelKey(at, this.chances.pick(some)),
     );
     this.clients = new Clients(this.world, this.chances.random);
-    // Some things happen often in one run, and never in another.
+    // Some events are frequent in one run, and absent in another.
     this.weights = Object.entries(usualWeights).map(([name, weight]) => {
       const happening = name as Happening;
       const factor = happening === 'write' ? 1 : this.chances.pick([0, 1, 1, 1, 5]);
@@ -89,7 +90,7 @@ export class Run {
     });
   }
 
-  /** What is wrong in the end; undefined: nothing. */
+  /** Runs the model. Returns a description of a violation, or undefined. */
   play(steps = 60): string | undefined {
     for (let step = 0; step < steps; step++) {
       this.world.nowUs += tickUs * randomBetween(this.chances.random, 0, 4);
@@ -161,7 +162,7 @@ export class Run {
     return wrong;
   }
 
-  /** What was changed leaves for the other replicas; where one does not get it, perhaps for somebody who stands in. */
+  /** Sends the node's changes to the other replicas, and possibly to a fallback replica if one does not get them. */
   private send(node: ModelNode): void {
     if (node.leaving.size === 0) return;
     const sent = node.takeLeaving();
@@ -171,7 +172,7 @@ export class Run {
     if (isMissed && guest !== node && this.chances.of(40)) this.post(node, guest, sent);
   }
 
-  /** Gives whether it arrived at once. */
+  /** Returns whether the batch arrived at once. */
   private post(from: ModelNode, to: ModelNode, sent: Sent): boolean {
     const isCut = this.areCut(from, to);
     if (!isCut && this.chances.of(55)) {
@@ -190,7 +191,7 @@ export class Run {
     if (!to.isAway) to.receive(sent);
   }
 
-  /** One copy gets what it lacks of another. Gives whether it lacked something. */
+  /** Anti-entropy: gives one replica what it lacks of another. Returns whether it lacked anything. */
   private repair(into: ModelNode, from: ModelNode, isCertain: boolean): boolean {
     if (into === from || from.copy === undefined || this.areCut(into, from)) return false;
     if (into.copy === undefined && !this.replicas.includes(into)) return false;
@@ -203,7 +204,7 @@ export class Run {
       into.receive(first);
       if (isCertain || this.chances.of(80)) into.receive(second);
     } else if (this.chances.of(50)) this.late.push({ to: into, sent: first });
-    // Nobody remembers what the others were about.
+    // The keys of the remaining dots are forgotten, so only a fill can supply them.
     if (!into.open().clock.includes(theirs) && (isCertain || this.chances.of(60))) this.fill(into, from);
     return true;
   }
@@ -225,7 +226,7 @@ export class Run {
     this.send(fill.into);
   }
 
-  /** One of both sides is gone, or began anew. */
+  /** Aborts the fills of a node that is gone or has restarted. */
   private breakOff(node: ModelNode): void {
     for (const fill of this.fills) if (fill.into === node || fill.from === node) fill.breakOff(this.rules.keepsFloor);
     this.fills = this.fills.filter((fill) => fill.into !== node && fill.from !== node);
@@ -254,7 +255,7 @@ export class Run {
     if (this.chances.of(70)) this.fill(next, this.chances.pick(this.replicas.filter((node) => node !== next)));
   }
 
-  /** A copy that does not belong here goes once every replica has all its events on disk. */
+  /** Hinted handoff: a fallback replica is dropped once every replica has all its dots on disk. */
   private letGo(node: ModelNode): boolean {
     const { copy } = node;
     if (copy === undefined || this.replicas.includes(node)) return true;
@@ -282,7 +283,7 @@ export class Run {
     copy.tidy(key, node.wallMs, isWhole ? this.rules.forgettable(copy.clock, [...node.told.values()]) : undefined);
   }
 
-  /** Everybody is back, and everything is exchanged. */
+  /** Brings all nodes back and exchanges everything. */
   private settle(): string | undefined {
     for (const node of this.nodes) node.isAway = false;
     for (const node of this.replicas) node.open();
@@ -291,7 +292,8 @@ export class Run {
     const wrong = this.exchangeAll();
     if (wrong !== undefined) return wrong;
     if (this.wasDamaged) {
-      // A damaged disk may have had the only word of why others differ: their trees tell, and they are compared.
+      // A damaged disk may have had the only record of why other replicas differ. Their Merkle trees reveal the
+      // difference, and they are compared.
       for (const node of this.replicas) node.needsFill = true;
       this.exchangeAll();
     }
@@ -346,7 +348,10 @@ export class Run {
     return undefined;
   }
 
-  /** A deleted key leaves nothing but what tells of events that were lost with a disk: no copy has them, or can be sure that none has. */
+  /**
+   * A deleted key may leave only records of dots that were lost with a disk: no replica has those dots, or can be sure
+   * that none has.
+   */
   private leftOf({ key, name }: ModelKey): string | undefined {
     for (const node of this.replicas) {
       const { entries, context } = node.objectOf(key);

@@ -1,4 +1,4 @@
-/** The rules between sites as they are, and mistakes that the model has to find. */
+/** The real rules between sites, and the mistakes that the model must detect. */
 
 import type { CrdtObject } from '../../../../../src/node/leaderless/crdt/crdt-object.js';
 import { noContext } from '../../../../../src/node/leaderless/crdt/version-vector.js';
@@ -8,16 +8,16 @@ import { type Rules, rulesAsTheyAre } from './rules.js';
 import type { SiteHappening } from './sites-run.js';
 
 export type SiteRules = Rules & {
-  /** The other site is told what was deleted. */
+  /** Deletions are sent to the other site. */
   readonly tellsDeletions: boolean;
-  /** How far a site is, is noted before it has that. */
+  /** A mistake: a site records its progress before it has the data. */
   readonly noPlaceAfterData: boolean;
-  /** What is said of deletions is forgotten though some node of the site, or the other site, has not heard of them. */
+  /** Mistakes: tombstones are purged although a node of this site, or the other site, has not seen them. */
   readonly waitsForNoNode: boolean;
   readonly waitsForNoSite: boolean;
   readonly forgetsWhatChanged: boolean;
   readonly takesOldPages: boolean;
-  /** How often something happens, against the usual. */
+  /** Multipliers for the usual frequencies of events. */
   readonly focus: Readonly<Partial<Record<SiteHappening, number>>>;
   readonly steps: number;
 };
@@ -44,7 +44,7 @@ const forgetting = {
   write: 0.3,
 };
 
-/** As in buckets of one site: what its clock says as well is left out. */
+/** Omits the part of a context that the node clock covers, as in single-site buckets. */
 class ContextsLeftToClocks extends ReplicaState {
   protected override keep(key: ObjectKey, { entries, context }: CrdtObject): CrdtObject {
     return super.keep(key, { entries, context: this.stripped(context) });

@@ -1,7 +1,8 @@
 /**
- * A random run of a bucket that two sites write. Each has replicas of its own and somebody who stands in; parcels are late, doubled and lost,
- * machines lose power, nodes and the link between the sites are cut. Each site reads what the other one has, from any node, a page at a time, and
- * takes it over on any node. Then everything is exchanged, and both sites are judged.
+ * A random run of a bucket that two sites write. Each site has its own replicas and a fallback replica. Update batches
+ * are delayed, duplicated and lost, machines lose power, and nodes and the link between the sites are partitioned. Each
+ * site reads the other one from any node, a page at a time, and applies the page on any node. At the end everything is
+ * exchanged, and both sites are judged.
  */
 import { type BucketId, randomBetween } from '../../../../../src/base/index.js';
 import { totalOf } from '../../../../../src/node/leaderless/crdt/counts.js';
@@ -24,10 +25,10 @@ const maxKeys = 3;
 const maxRounds = 20;
 const tickUs = 1_000_000;
 
-/** Nothing is taken over that was read longer ago. */
+/** A page that was read longer ago than this is not applied. */
 const pagePatienceUs = 10_000_000;
 
-/** What a site read of the other one. */
+/** A page that one site read from the other. */
 type Page = {
   readonly atUs: number;
   readonly items: readonly {
@@ -38,28 +39,28 @@ type Page = {
   readonly seen: NodeClock;
 };
 
-/** Whether every node of a site has what any of them had at one moment. */
+/** Tracks whether every node of a site has everything that any of them had at one moment. */
 type Settling = {
   readonly atUs: number;
-  /** All events that there were. */
+  /** All dots that existed at that moment. */
   readonly events: NodeClock;
-  /** Of the other site. */
+  /** The dots of the other site that this site had. */
   readonly known: NodeClock;
-  /** What nodes held by then. */
+  /** The objects that each node held at that moment. */
   readonly held: ReadonlyMap<ModelNode, ReadonlyMap<string, CrdtObject>>;
 };
 
 type Site = {
   readonly name: string;
   readonly nodes: readonly ModelNode[];
-  /** What the other site had seen, up to which it is here. */
+  /** The other site's clock, up to which its data are here. */
   known: NodeClock;
   settling: Settling | undefined;
-  /** What every node here has of the other site. */
+  /** The other site's dots that every node here has. */
   acknowledged: NodeClock;
-  /** What every node here has, and the other site may not. */
+  /** The state that every node here has, and the other site may lack. */
   settled: Settling | undefined;
-  /** Since when the other site has it as well. */
+  /** The time since which the other site has that state too. */
   sinceUs: number;
 };
 
@@ -77,7 +78,7 @@ export class SitesRun {
   private readonly keys: readonly ModelKey[];
   private readonly clients: Clients;
   private readonly late: { readonly to: ModelNode; readonly sent: Sent }[] = [];
-  /** Read once, and perhaps taken over a second time. */
+  /** Pages that were read once, and may be applied a second time. */
   private readonly pages: { readonly into: Site; readonly page: Page }[] = [];
   private isLinkCut = false;
   private joinedUs = Number.POSITIVE_INFINITY;
@@ -161,7 +162,7 @@ export class SitesRun {
     return this.shared.size > 0;
   }
 
-  /** Both had data before. */
+  /** Joins the sites, which both have data already. */
   private join(): void {
     if (this.isShared) return;
     this.share('lately');
@@ -171,7 +172,7 @@ export class SitesRun {
   play(steps = this.rules.steps): string | undefined {
     for (let step = 0; step < steps; step++) {
       this.world.nowUs += tickUs * randomBetween(this.chances.random, 0, 4);
-      // What was under way before has arrived, or is refused.
+      // Batches that were in flight before the join have arrived, or are refused.
       if (this.world.nowUs > this.joinedUs + patienceUs + maxSkewUs) this.share('later');
       const wrong = this.step();
       if (wrong !== undefined) return wrong;
@@ -246,7 +247,7 @@ export class SitesRun {
     if (!to.isAway) to.receive(sent);
   }
 
-  /** Gives whether something was lacking. */
+  /** Returns whether the replica lacked anything. */
   private repair(into: ModelNode, from: ModelNode): boolean {
     if (into === from || from.copy === undefined || this.areCut(into, from)) return false;
     from.sync();
@@ -264,7 +265,7 @@ export class SitesRun {
     fill.breakOff(false);
   }
 
-  /** Whoever stood in lets go once all replicas have what he had. */
+  /** Drops a fallback replica once all replicas have its data. */
   private letGo(site: Site): void {
     const guest = site.nodes.at(-1) as ModelNode;
     const { copy } = guest;
@@ -280,7 +281,7 @@ export class SitesRun {
       this.trace(() => `n${node.id} tidies ${key.key} -> ${brief(node.objectOf(key))}`);
   }
 
-  /** What changed there after what is known here; all there is where nobody remembers which keys that was. */
+  /** Reads the changes after the `known` clock, or everything if the node no longer knows which keys changed. */
   private readFrom(node: ModelNode, known: NodeClock): Page {
     node.sync();
     const seen = node.open().clock.copy();
@@ -306,7 +307,7 @@ export class SitesRun {
     return { atUs: this.world.nowUs, items, seen };
   }
 
-  /** Gives whether something was new. */
+  /** Returns whether anything was new. */
   private follow(into: Site): boolean {
     if (!this.isShared || this.isLinkCut) return false;
     const source = this.chances.pick(
@@ -338,7 +339,7 @@ export class SitesRun {
       }
       isNew = this.takeOne(node, { key, object, writes }) || isNew;
       if (this.chances.of(10)) {
-        // It is not answered then.
+        // The node crashes before it responds.
         this.crash(node);
         isWhole = false;
         continue;
@@ -374,7 +375,7 @@ export class SitesRun {
     site.sinceUs = Number.POSITIVE_INFINITY;
   }
 
-  /** What every node of both sites has had for a while. */
+  /** Purges the tombstones that every node of both sites has had for a while. */
   private forgetIn(site: Site, isCertain = false): void {
     const { settled } = site;
     if (settled === undefined) return;
@@ -394,7 +395,7 @@ export class SitesRun {
     site.settled = undefined;
   }
 
-  /** Gives whether something was new. */
+  /** Returns whether anything was new. */
   private takeOne(node: ModelNode, { key: { key, name }, object, writes }: Page['items'][number]): boolean {
     const { events } = node.open().takeOver(key, object, node.wallMs);
     this.trace(() => `n${node.id} takes over ${name} (${events}): ${brief(object)} -> ${brief(node.objectOf(key))}`);
@@ -414,7 +415,7 @@ export class SitesRun {
     for (let round = 0; this.exchange(); round++) {
       if (round === maxRounds) return 'the sites do not come to have the same events';
     }
-    // What has a time to live is over.
+    // Let every TTL expire.
     this.world.nowUs += patienceUs + 60_000_000;
     for (const node of this.allNodes) for (const key of this.keys) this.tidy(node, key);
     this.share('later');
@@ -468,7 +469,7 @@ export class SitesRun {
   }
 }
 
-/** undefined: nothing was wrong. */
+/** Returns the first failure, or undefined if all runs pass. */
 export function playSites(from: number, runs: number, mistake: SiteMistake) {
   for (let seed = from; seed < from + runs; seed++) {
     const wrong = new SitesRun(seed, rulesWith(mistake)).play();

@@ -1,4 +1,4 @@
-/** What clients of the model write, and what each operation is to replace of what its writer sees. */
+/** The operations of the model's clients, and which of the writer's visible entries each one must replace. */
 import { type BucketId, emptyBytes, type Random, randomBetween } from '../../../../../src/base/index.js';
 import { type Entry, EntryKind } from '../../../../../src/node/leaderless/crdt/entry.js';
 import type { ObjectKey } from '../../../../../src/node/leaderless/replicas/object-key.js';
@@ -25,7 +25,7 @@ export type ModelOperation = {
 
 const { Put, Delete, Touch, Increment, Add, Remove, Enable, Disable } = OperationKind;
 
-/** The likely ones several times. */
+/** Frequent operations are listed several times. */
 const operations = {
   siblings: [Put, Put, Put, Put, Delete, Touch],
   newest: [Put, Put, Put, Put, Delete, Delete, Touch],
@@ -50,7 +50,7 @@ export function drawOperation(random: Random, merge: MergeKind, value: () => str
   };
 }
 
-/** Whether the operation takes the place of an entry that its writer sees. */
+/** Whether the operation replaces an entry that its writer sees. */
 export function isMeant({ kind, field, value }: ModelOperation, merge: MergeKind, entry: Entry): boolean {
   const isInField = entry.field === field;
   switch (kind) {

@@ -24,7 +24,7 @@ async function writeAll(engine: Engine, value: string | undefined): Promise<void
 
 for (const type of engineTypes) {
   for (const where of ['in one file with their puts', 'in a file above their puts']) {
-    test(`${type}: a compaction takes away what deleted keys leave, ${where}`, (t) =>
+    test(`${type}: a compaction removes the remains of deleted keys, ${where}`, (t) =>
       inDirectory('engine', async (directory) => {
         const engine = openEngine(type, directory);
         await engine.open();

@@ -72,7 +72,7 @@ for (const { name, make } of fixtures) {
       t.deepEqual(await drain(engine.iterate({ gte: Buffer.from('x'), lt: Buffer.from('z') })), []);
     }));
 
-  test(`${name}: an iterator goes on where it is told, in the state it was made in`, (t) =>
+  test(`${name}: an iterator seeks, and keeps its snapshot`, (t) =>
     withEngine(async (engine) => {
       const letters = ['a', 'b', 'c', 'd'];
       await writeChanges(
@@ -112,7 +112,7 @@ for (const { name, make } of fixtures) {
       t.deepEqual(await getValues(engine, ['k']), [undefined]);
     }));
 
-  test(`${name}: what a batch was given may be changed as soon as it has it`, (t) =>
+  test(`${name}: a buffer may be changed as soon as it was added to a batch`, (t) =>
     withEngine(async (engine) => {
       await writeChanges(engine, [['gone', 'here']]);
       const batch = engine.batch();

@@ -1,7 +1,7 @@
 /**
- * The nodes of a crash run: kills them with SIGKILL, starts them again, and notices one that ends by itself.
+ * The nodes of a crash run: kills them with SIGKILL, restarts them, and detects one that exits by itself.
  *
- * Invariant: a node that ends without having been killed refused to start or failed: both are violations.
+ * Invariant: a node that exits without having been killed either refused to start or failed. Both are violations.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, type Random, randomBetween } from '../../src/base/index.js';
@@ -14,7 +14,7 @@ const pollTimeoutMs = 2000;
 const keptLogBytes = 3000;
 const longAbsenceMs = [8000, 12_000] as const;
 
-/** Counters of a node's status that are added up over all its lives. */
+/** The counters of a node's status that are summed over all its incarnations. */
 const summed = ['logTrims', 'snapshotsSent', 'snapshotsInstalled'] as const;
 export type Sums = Record<(typeof summed)[number] | 'segments', number>;
 type Life = { readonly node: NodeProcess; readonly startedMs: number; seen: Sums; isExpectedToEnd: boolean };
@@ -23,7 +23,7 @@ export class Nodes {
   kills = 0;
   starts = 0;
   refused = 0;
-  /** Events in which two, and in which all nodes were killed at once. */
+  /** How often two nodes, and all nodes, were killed at once. */
   readonly together = { two: 0, all: 0 };
   private readonly lives = new Map<string, Life>();
   private readonly ended: Sums = { logTrims: 0, snapshotsSent: 0, snapshotsInstalled: 0, segments: 0 };
@@ -56,12 +56,12 @@ export class Nodes {
     return [...this.lives].filter(([, { isExpectedToEnd }]) => !isExpectedToEnd).map(([id]) => id);
   }
 
-  /** Kills up to `most` running nodes at one moment and starts each again after a random while of its own. */
+  /** Kills up to `most` running nodes at once, and restarts each after its own random delay. */
   killSome(most: number): void {
     this.kill(this.pick(most, 3), [0, 1000]);
   }
 
-  /** Kills one node and lets the others go on without it until they have dropped the log it lacks. */
+  /** Kills one node and keeps it down until the other nodes have trimmed the log entries that it lacks. */
   async killForLong(): Promise<void> {
     this.kill(this.pick(1, 1), longAbsenceMs);
     await this.untilRestarted();
@@ -92,7 +92,7 @@ export class Nodes {
     return candidates;
   }
 
-  /** Cut short when the run is given up. */
+  /** A pause that ends early if the run is abandoned. */
   private async rest(ms: number): Promise<void> {
     const untilMs = performance.now() + ms;
     while (this.polling && performance.now() < untilMs) await sleep(Math.min(100, untilMs - performance.now()));
@@ -102,7 +102,7 @@ export class Nodes {
     while (this.restarts.size > 0) await Promise.all(this.restarts);
   }
 
-  /** Asks the nodes for their counters until `stopAll`. */
+  /** Polls the nodes' counters until `stopAll`. */
   async poll(client: RingraftClient): Promise<void> {
     while (this.polling) {
       await Promise.all(
@@ -127,7 +127,7 @@ export class Nodes {
     return sums;
   }
 
-  /** SIGTERM to all, one after another: the data directories are theirs no longer. */
+  /** Stops all nodes with SIGTERM, one after another, which frees their data directories. */
   async stopAll(): Promise<void> {
     this.polling = false;
     for (const [id, life] of [...this.lives]) {
@@ -141,7 +141,7 @@ export class Nodes {
     return !this.polling;
   }
 
-  /** No restart and no complaint from here on. */
+  /** From now on no node is restarted, and an exit is not a violation. */
   abandon(): void {
     this.polling = false;
     for (const life of this.lives.values()) life.isExpectedToEnd = true;

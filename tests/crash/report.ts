@@ -1,4 +1,4 @@
-/** How a crash run shows itself: a line now and then, a table or one object at the end. */
+/** The output of a crash run: periodic progress lines, and a table or one JSON object at the end. */
 import type { Load } from './load.js';
 import type { Nodes } from './nodes.js';
 import type { Comparison } from './replicas.js';
@@ -57,7 +57,7 @@ function facts(outcome: Outcome): Readonly<Record<string, number>> {
   };
 }
 
-/** `writesAcknowledged` as `writes acknowledged`. */
+/** Turns `writesAcknowledged` into `writes acknowledged`. */
 const label = (name: string): string =>
   name.replace(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`).replace(/ ms$/, ', ms');
 

@@ -1,4 +1,4 @@
-/** What a run found wrong: all of it counted, the first ones told to people. */
+/** The violations of a run. All are counted, and the first ones are printed. */
 const keptViolations = 40;
 
 export class Violations {

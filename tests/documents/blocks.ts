@@ -1,21 +1,24 @@
-/** The examples of a page: sessions, and programs with what they print. Everything else in it is for readers alone. */
+/**
+ * Extracts the runnable examples of a page: shell sessions, and programs with their expected output. The rest of the
+ * page is ignored.
+ */
 
 export type Command = {
-  /** Where it stands in the page, from 1. */
+  /** The line number in the page, from 1. */
   readonly line: number;
   readonly text: string;
-  /** What the page says that it prints. */
+  /** The output that the page shows. */
   readonly prints: readonly string[];
 };
 
-/** What a `console.log` prints, by the comment behind it. */
+/** The expected output of a `console.log`, taken from its trailing comment. */
 export type Remark = { readonly line: number; readonly prints: string };
 
 export type Program = {
   readonly kind: 'program';
-  /** Of its first line. */
+  /** The number of its first line in the page. */
   readonly line: number;
-  /** As many lines as the page up to its end, so that a line has the same number in both. */
+  /** The source, padded so that each line has the same number as in the page. */
   readonly text: string;
   readonly remarks: readonly Remark[];
 };
@@ -29,7 +32,7 @@ export type Example = Session | Program | NamedFile;
 
 type Block = { readonly language: string; readonly line: number; readonly lines: readonly string[] };
 
-/** A comment that begins so is a session that readers do not see. */
+/** An HTML comment that begins like this is a session that readers do not see. */
 const hidden = /^<!-- (console)\s*$/;
 const fence = /^```(\w*)\s*$/;
 
@@ -64,7 +67,7 @@ function sessionOf({ line, lines }: Block): Session {
 
 const remark = /\bconsole\.log\(.*\);?\s*\/\/ (.+)$/;
 
-/** One program of several blocks. */
+/** Joins several blocks into one program. */
 function programOf(blocks: readonly Block[]): Program {
   const lines: string[] = [];
   const remarks: Remark[] = [];
@@ -84,7 +87,7 @@ const fileHeader = /^\/\/ ([\w-]+\.m?[jt]s)(, continued)?$/;
 const beginsProgram = ({ lines }: Block): boolean =>
   lines.find((line) => !/^(\/\/.*|\s*)$/.test(line))?.startsWith('import') ?? false;
 
-/** In the order in which they run: a program does where its last block stands. */
+/** The examples in execution order. A program runs at the position of its last block. */
 export function examplesOf(page: string): readonly Example[] {
   const examples: (Example | readonly Block[])[] = [];
   let program: Block[] = [];

@@ -1,6 +1,6 @@
 /**
- * Goal: `kvctl demo` shows that the store keeps what it promises, on a cluster of its own, and leaves nothing behind unless asked. Method:
- * the real thing with few records, in a directory for temporary files that is looked at afterwards.
+ * Goal: `kvctl demo` demonstrates the store's guarantees on its own cluster, and leaves nothing behind unless
+ * requested. Method: the real command with few records, in a temporary directory that is inspected afterwards.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -40,7 +40,7 @@ t.test('the demo checks every record and is gone afterwards', (t) =>
   }),
 );
 
-t.test('what is kept runs on, and the demo says how to go on with it', (t) =>
+t.test('a kept cluster keeps running, and the demo says how to use it', (t) =>
   onGround(async (ground) => {
     const { code, stdout, stderr } = await kvctl(ground, 'demo', '--records', '500', '--keep');
     t.equal(code, 0, stderr);
@@ -51,7 +51,7 @@ t.test('what is kept runs on, and the demo says how to go on with it', (t) =>
   }),
 );
 
-t.test('a demo that is told to end takes its cluster with it', (t) =>
+t.test('a demo that is terminated stops its cluster', (t) =>
   onGround(async ({ cwd, env, temporary }) => {
     const child = spawn(process.execPath, [kvctlPath, 'demo'], { cwd, env: { ...process.env, ...env } });
     const ended = once(child, 'exit');

@@ -1,7 +1,8 @@
 /**
- * Goal: the cluster on three machines of docs/deployment.md comes up from the files that the page has, and is updated as it says.
- * Method: a directory for each machine. The page's own command line and server configuration are used, with the machines' names and
- * ports exchanged for those of this one. Each node knows the nats-server of its machine alone, so that the routes are needed.
+ * Goal: the three-machine cluster of docs/deployment.md starts from the files on that page, and is upgraded as the page
+ * says.
+ * Method: a directory for each machine. The page's own command line and server configuration are used, with local host
+ * names and ports substituted. Each node knows only the nats-server of its machine, so that the routes are needed.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -45,7 +46,7 @@ function start(program: string, args: readonly string[], place: string, env: Nod
   return child;
 }
 
-/** What the page copies to a machine, and the file that it writes there. */
+/** Sets up the files that the page copies to a machine, and the file that it writes there. */
 function layOut({ name, port, routePort }: Machine): void {
   const etc = join(root, name);
   const nats = join(etc, 'nats');
@@ -84,7 +85,7 @@ t.teardown(async () => {
   rmSync(root, { recursive: true, force: true, maxRetries: 5 });
 });
 
-t.test('three machines with a nats-server and a node each, updated one after the other', async (t) => {
+t.test('three machines with a nats-server and a node each go through a rolling upgrade', async (t) => {
   const command = /^kvctl (init --secure .*)$/m.exec(page)?.[1]?.split(' ') ?? [];
   const made = await runProgram(kvctlPath, command, { cwd: root });
   t.equal(made.code, 0, `the command of the page: ${made.stderr}`);

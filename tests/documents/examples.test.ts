@@ -33,7 +33,7 @@ const root = mkdtempSync(join(tmpdir(), 'ringraft-documents-'));
 const workshop = new Workshop(root);
 const removeRoot = (): void => rmSync(root, { recursive: true, force: true, maxRetries: 5 });
 t.teardown(removeRoot);
-// Shells and local clusters outlive who started them. Before what tap does, which ends this process.
+// Shells and local clusters outlive their parent. This handler must run before tap's, which ends the process.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
   process.prependOnceListener(signal, () => {
     Shell.stopAll();
@@ -63,7 +63,7 @@ for (const { name, examples } of pages) {
   for (const example of examples) if (example.kind !== 'session') workshop.add(name, example);
 }
 const mistakes = await workshop.compile();
-// The longest first: the others fill the gaps.
+// The longest pages start first, and the shorter ones fill the gaps.
 const stepsOf = ({ examples }: Told): number =>
   examples.reduce((steps, example) => steps + (example.kind === 'session' ? example.commands.length : 1), 0);
 pages.sort((a, b) => stepsOf(b) - stepsOf(a));
@@ -73,7 +73,7 @@ for (const page of pages) {
   const wrong = mistakes.get(page.name) ?? [];
   t.test(page.path, { timeout: hangGuardMs, buffered: true }, async (t) => {
     for (const { line, text } of wrong) t.fail(`${page.path}:${line}: ${text}`, { ...elsewhere });
-    // Programs with mistakes are not there to be run.
+    // Programs that did not compile cannot run.
     const examples = page.examples.filter(({ kind }) => wrong.length === 0 || kind === 'session');
     const differences = await new PageRun({ ...page, examples }, workshop).run();
     for (const { line, example, said, printed } of differences) {

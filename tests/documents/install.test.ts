@@ -21,7 +21,7 @@ import { inDirectory } from '../support/temporary-directory.js';
 t.setTimeout(hangGuardMs);
 
 const maxClientBytes = 5_000_000;
-/** RocksDB for four kinds of machine is most of it. */
+/** RocksDB for four platforms is most of it. */
 const maxPackageBytes = 35_000_000;
 
 type Described = { readonly version: string; readonly scripts?: Readonly<Record<string, string>> };
@@ -37,7 +37,7 @@ const withInstallScripts = (directory: string): readonly string[] =>
       return ['preinstall', 'install', 'postinstall'].some((name) => name in scripts);
     });
 
-t.test('the packed store founds a cluster, and the packed client uses it', (t) =>
+t.test('the packed store bootstraps a cluster, and the packed client uses it', (t) =>
   inDirectory('install', async (directory) => {
     const packages = join(directory, 'packages');
     await npm(packageRoot(), 'run', 'pack', '--', packages);

@@ -7,7 +7,7 @@ import { isSameLine, isSameText, linesOf } from './printed.js';
 import { Shell } from './shell.js';
 import { stopClustersBelow, type Workshop } from './workshop.js';
 
-/** What an example did that the page does not say. */
+/** A difference between an example's behaviour and the page. */
 export type Difference = {
   readonly line: number;
   readonly example: string;
@@ -17,18 +17,18 @@ export type Difference = {
 
 /** Far more than any example takes on a busy machine. */
 const limitMs = 120_000;
-/** The address that pages show: nobody but the page's own cluster may be asked. */
+/** The address that pages show. It is replaced, so that only the page's own cluster is contacted. */
 const shownAddress = '127.0.0.1:4222';
-/** The directory that they show. */
+/** The directory that pages show. */
 const shownDirectory = '/srv/demo';
 /** The port on which a page's own service listens. */
 const shownPort = /\b8080\b/g;
 
 const startsCluster = /\bkvctl up\b/;
-/** Examples that match it get three nodes. All others get one, which starts in a third of the processor time. */
+/** Examples that match this get three nodes. The rest get one, which starts in a third of the processor time. */
 const needsReplicas = /\bkvctl (node|cluster|shard|ring)\b|leaderless/;
 
-/** Named without blanks or slashes, as its directory is. */
+/** The name has no spaces or slashes, because it is also the directory's. */
 export type Page = { readonly name: string; readonly examples: readonly Example[] };
 
 export class PageRun {

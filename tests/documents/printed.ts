@@ -1,4 +1,4 @@
-/** Whether a program printed what a page says. Figures differ from run to run, so any number stands for any other. */
+/** Checks that a program printed what a page shows. Figures differ from run to run, so any number matches any other. */
 
 const number = String.raw`\d+(?:[.,:]\d+)*`;
 const unit = String.raw`(?: ?(?:µs|ms|min|[smhd]|[kKMG]i?B|B)(?![\p{L}\p{N}]))?`;

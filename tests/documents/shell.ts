@@ -1,11 +1,11 @@
-/** A shell that a page types its commands into, one after the other: directories, variables and files stay. */
+/** A persistent shell that runs a page's commands in order. The working directory, variables and files carry over. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import type { Writable } from 'node:stream';
 
-/** Behind the output of a command; no page prints it. */
+/** Marks the end of a command's output. No page prints it. */
 const endMark = '\u0004 end of the command';
 
-/** Commands come on a channel of their own, so that they cannot read each other as their input. */
+/** Commands arrive on a separate channel, so that one cannot read the next as its input. */
 const loop = `exec 2>&1
 while IFS= read -r -d '' -u 3 command; do
   eval "$command" </dev/null 3<&-
@@ -27,7 +27,7 @@ export class Shell {
       cwd: directory,
       env: environment,
       stdio: ['ignore', 'pipe', 'ignore', 'pipe'],
-      // A group of its own: what a command left in the background ends with it.
+      // The shell gets its own process group, so that background processes end with it.
       detached: true,
     });
     this.child.stdout?.setEncoding('utf8').on('data', (text: string) => {
@@ -42,7 +42,10 @@ export class Shell {
     });
   }
 
-  /** What the command prints, standard output and error as they come. It throws when that has no end, and the shell is gone. */
+  /**
+   * Returns the command's standard output and error, interleaved. If the command exceeds the limit, the shell is ended
+   * and this throws.
+   */
   async run(command: string, limitMs: number): Promise<string> {
     this.output = '';
     const timer = setTimeout(() => this.stop(), limitMs);
@@ -69,7 +72,7 @@ export class Shell {
     try {
       process.kill(-this.child.pid, 'SIGKILL');
     } catch {
-      // It ended by itself.
+      // The shell has already exited.
     }
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Goal: the tour's cluster that is cut in two keeps what was written on both sides, and is gone afterwards, also when it is interrupted. Method:
- * the real thing, alone, in a directory that is looked at afterwards.
+ * Goal: the tour's partitioned cluster keeps the writes of both sides, and is removed afterwards, also when the tour is
+ * interrupted. Method: that part of the real tour alone, in a directory that is inspected afterwards.
  */
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -43,7 +43,7 @@ const onGround = (work: (ground: Ground) => Promise<void>, env = process.env): P
     await work({ cut, said, directory: join(stateDirectory, 'cut'), interrupt: () => stop.abort() });
   });
 
-t.test('what is written on both sides of a cut is there afterwards, and one write settles it', (t) =>
+t.test('writes on both sides of a partition survive, and one write resolves them', (t) =>
   onGround(async ({ cut, said, directory }) => {
     t.same(await showCut(cut), [['carts written on both sides of a cut, and kept', '2 of 2']]);
     t.match(
@@ -55,7 +55,7 @@ t.test('what is written on both sides of a cut is there afterwards, and one writ
   }),
 );
 
-t.test('interrupted, it takes its cluster with it', (t) =>
+t.test('an interrupted tour stops its cluster', (t) =>
   onGround(async ({ cut, said, directory, interrupt }) => {
     let state: LocalState | undefined;
     const say = (text: string): void => {
@@ -72,7 +72,7 @@ t.test('interrupted, it takes its cluster with it', (t) =>
   }),
 );
 
-t.test('where no such cluster can be it is left out, with the reason', (t) =>
+t.test('the partition is skipped, with the reason, if no such cluster can run', (t) =>
   onGround(
     async ({ cut, said, directory }) => {
       t.same(await showCut(cut), []);

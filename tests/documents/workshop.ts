@@ -1,4 +1,7 @@
-/** Where examples run: a temporary directory with this build's `kvctl` and package, and their programs compiled as a user's would be. */
+/**
+ * The environment of the examples: a temporary directory with this build's `kvctl` and package, in which their programs
+ * are compiled as a user's would be.
+ */
 import { execFile, spawnSync } from 'node:child_process';
 import { chmodSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { delimiter, dirname, join, resolve } from 'node:path';
@@ -8,7 +11,7 @@ import type { NamedFile, Program } from './blocks.js';
 
 const checkout = resolve(dirname(kvctlPath), '..', '..');
 
-/** As strict as the project's own, but for what only a whole project can keep. */
+/** As strict as the project's own options, except for rules that only a whole project can keep. */
 const compilerOptions = {
   target: 'ES2022',
   lib: ['ES2023'],
@@ -49,7 +52,7 @@ export class Workshop {
     symlinkSync(checkout, join(root, 'node_modules', 'ringraft'), 'dir');
   }
 
-  /** Nothing of the caller's surroundings may name another cluster. */
+  /** No variable inherited from the caller may name another cluster. */
   get environment(): NodeJS.ProcessEnv {
     const own = Object.entries(process.env).filter(
       ([name]) => !/^(KV|NATS_URL$|TAP|NODE_OPTIONS$|FORCE_COLOR$)/.test(name),
@@ -58,7 +61,7 @@ export class Workshop {
     return { ...Object.fromEntries(own), PATH, HOME: join(this.root, 'home'), NO_COLOR: '1', TZ: 'UTC' };
   }
 
-  /** Empty. `page`: a name without blanks or slashes. */
+  /** The page's directory, which starts empty. `page` is a name without spaces or slashes. */
   directoryOf(page: string): string {
     const directory = join(this.root, page);
     mkdirSync(directory);
@@ -75,7 +78,10 @@ export class Workshop {
     writeFileSync(file, `${example.text}\n`);
   }
 
-  /** Compiles all that was added: one run of the compiler takes as long as one for each page. Mistakes by page. */
+  /**
+   * Compiles all added programs together, because one run of the compiler takes as long as a run for a single page.
+   * Returns the errors by page.
+   */
   async compile(): Promise<ReadonlyMap<string, readonly Mistake[]>> {
     if (readdirSync(join(this.root, 'sources')).length === 0) return new Map();
     const compiler = join(checkout, 'node_modules', 'typescript', 'bin', 'tsc');
@@ -91,13 +97,13 @@ export class Workshop {
     return mistakes;
   }
 
-  /** What Node runs of it. */
+  /** The compiled file that Node runs. */
   compiled(page: string, example: Program | NamedFile): string {
     return readFileSync(join(this.root, 'compiled', this.fileOf(page, example).replace(/ts$/, 'js')), 'utf8');
   }
 }
 
-/** Of the clusters that `kvctl up` started in this directory or below it. */
+/** The state directories of the clusters that `kvctl up` started in this directory or below it. */
 const stateDirectoriesBelow = (directory: string): readonly string[] =>
   readdirSync(directory, { withFileTypes: true, recursive: true })
     .filter((entry) => entry.isFile() && entry.name === 'cluster.json')
@@ -108,7 +114,7 @@ export async function stopClustersBelow(directory: string): Promise<void> {
   await Promise.all(states.map((state) => killLocalCluster(state)));
 }
 
-/** For a process that ends: nothing else happens meanwhile. */
+/** Stops the clusters synchronously, for a process that is exiting. */
 export function stopClustersAtOnce(directory: string): void {
   for (const state of stateDirectoriesBelow(directory)) {
     spawnSync(process.execPath, [kvctlPath, '--state-dir', state, 'down']);

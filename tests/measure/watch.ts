@@ -75,7 +75,7 @@ async function waiting(
 }
 
 type Spread = {
-  /** The times from the acknowledgement of the write until a given share of the watchers has received it. */
+  /** The times from the acknowledgement of the write until the first, the median and the last watcher has it. */
   readonly firstMs: readonly number[];
   readonly medianMs: readonly number[];
   readonly lastMs: readonly number[];

@@ -63,7 +63,7 @@ for (const [how, allow_direct] of [
   ['directly', true],
   ['in JSON', false],
 ] as const) {
-  t.test(`a bucket is used as one of JetStream, values are read ${how}`, async (t) => {
+  t.test(`a bucket is used like a JetStream bucket, values are read ${how}`, async (t) => {
     const kv: KV = await js.views.kv('orders', { allow_direct });
     const key = `${how.replace(' ', '-')}.1001`;
     t.equal(await kv.get(key), null, 'there is nothing yet');

@@ -95,7 +95,7 @@ export async function recordPrograms(
       const { code, printed } = await run(...command.split(' '), '-o', 'json');
       const answer = jsonIn(printed) ?? headingOf(printed);
       recording.add(`kvctl ${command}`, { code, answer: maskState(answer) });
-      // A command that is refused is refused in the same way in every form.
+      // A refused command is not run again for its text output.
       if (code !== 0) continue;
       const asText = await run(...command.split(' '));
       recording.add(`kvctl ${command}, as text`, { code: asText.code, heading: headingOf(asText.printed) });

@@ -24,7 +24,7 @@ test('flags, then environment, then file, then defaults', (t) => {
   t.is(loadConfig(path, { env, overrides: ['raft.leaseMs=100'] }).shards, 8);
 });
 
-test('a duration is a number of milliseconds, or text as people write it, wherever it stands', (t) => {
+test('a duration is a number of milliseconds or text with a unit, in every source', (t) => {
   const written = join(directory, 'durations.json');
   const buckets = [{ name: 'a', id: 1, ttlMs: '2 days' }];
   writeFileSync(written, JSON.stringify({ cluster: 'c', nodes, buckets, management: { downAfterMs: '1h30m' } }));
@@ -42,7 +42,7 @@ test('a duration is a number of milliseconds, or text as people write it, wherev
   }
 });
 
-test('a size is a number of bytes, or text as people write it, wherever it stands', (t) => {
+test('a size is a number of bytes or text with a unit, in every source', (t) => {
   const written = join(directory, 'sizes.json');
   writeFileSync(written, JSON.stringify({ cluster: 'c', nodes, buckets: [{ name: 'a', id: 1, maxBytes: '1TiB' }] }));
   const overrides = ['memory=1G', 'management.snapshotBytesPerSecond=10MB/s'];
@@ -73,7 +73,7 @@ test('NATS_URL replaces the servers; KVD_NODE and KVD_CONFIG are no settings', (
   t.deepEqual(loadConfig(path).nats.servers, ['nats://file:1']);
 });
 
-test('what Kubernetes tells of a service called kvd is no setting; what is misspelt is refused', (t) => {
+test('the variables that Kubernetes sets for a service called kvd are ignored; a misspelt one is refused', (t) => {
   const env = {
     KVD_SERVICE_HOST: '10.0.0.1',
     KVD_SERVICE_PORT: '4222',
@@ -85,7 +85,7 @@ test('what Kubernetes tells of a service called kvd is no setting; what is missp
   t.throws(() => loadConfig(path, { env: { KVD_SERVICE: 'x' } }), { message: /service: unknown setting/ });
 });
 
-test('an override may be JSON or text, may name what is new, and must have a path', (t) => {
+test('an override may be JSON or text, may add a new setting, and must have a path', (t) => {
   const config = loadConfig(path, {
     overrides: ['nats.servers=["nats://x:1"]', 'log.level=debug', 'buckets=[{"name":"a","id":2}]'],
   });
@@ -107,7 +107,7 @@ test('an override may be JSON or text, may name what is new, and must have a pat
   t.throws(() => loadConfig(path, { env: { KVD_SHRADS: '4' } }), { message: /shrads: unknown setting/ });
 });
 
-test('the data directory is beside the configuration, and nothing can be changed afterwards', (t) => {
+test('the data directory is next to the configuration, and the loaded configuration is immutable', (t) => {
   const config = loadConfig(path);
   t.is(config.dataDirectory, join(directory, '.ringraft', 'data'));
   t.is(loadConfig(path, { overrides: ['dataDirectory=/var/lib/kv'] }).dataDirectory, '/var/lib/kv');
@@ -121,7 +121,7 @@ test('an override cannot reach the prototype of objects', (t) => {
   }
 });
 
-test('the configuration that ships is without mistakes', (t) => {
+test('the shipped configuration is valid', (t) => {
   t.true(loadConfig(join(process.cwd(), 'cluster.config.json')).nodes.length >= 3);
 });
 

@@ -1,4 +1,4 @@
-/** Goal: every mistake of a configuration is told at once, each with its path, in words a person can act on. */
+/** Goal: all errors of a configuration are reported at once, each with its path and an actionable message. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -28,11 +28,11 @@ const nodes = [{ id: 'n1' }, { id: 'n2' }, { id: 'n3' }];
 const good = { cluster: 'c', nodes };
 const problems = (changes: object): readonly string[] => problemsIn(JSON.stringify({ ...good, ...changes }));
 
-test('the smallest configuration has no mistake', (t) => {
+test('the minimal configuration is valid', (t) => {
   t.deepEqual(problems({}), []);
 });
 
-test('several mistakes come together', (t) => {
+test('several errors are reported together', (t) => {
   t.deepEqual(
     problems({ cluster: 'Not A Token', shards: 0, replication: 2, engine: { type: 'mysql' }, nodes: [{ zone: 'a' }] }),
     [
@@ -45,7 +45,7 @@ test('several mistakes come together', (t) => {
   );
 });
 
-test('an unknown setting is named, with what may have been meant', (t) => {
+test('an unknown setting is named, with a suggestion', (t) => {
   t.deepEqual(
     problems({ shard: 4, raft: { leaseMS: 100 }, nodes: [{ id: 'n1', wieght: 2 }, { id: 'n2' }, { id: 'n3' }] }),
     [
@@ -57,7 +57,7 @@ test('an unknown setting is named, with what may have been meant', (t) => {
   t.deepEqual(problems({ colour: 'blue' }), ['colour: unknown setting']);
 });
 
-test('what only fields together can be wrong about is found', (t) => {
+test('errors that involve several fields are found', (t) => {
   t.deepEqual(problems({ replication: 5 }), ['replication: 5 replicas need as many nodes, there are 3; found 5']);
   t.deepEqual(problems({ nodes: [...nodes, { id: 'n1' }] }), ['nodes[3].id: "n1" is used twice; found "n1"']);
   const buckets = [
@@ -75,7 +75,7 @@ test('what only fields together can be wrong about is found', (t) => {
   ]);
 });
 
-test('a bucket that is half leaderless is told what does not fit', (t) => {
+test('a bucket that mixes leaderless and Raft settings is refused with the conflict', (t) => {
   const of = (...buckets: readonly object[]) =>
     problems({ buckets: buckets.map((bucket, at) => ({ name: `b${at}`, id: at + 1, ...bucket })) });
   const mode = 'leaderless';
@@ -90,7 +90,7 @@ test('a bucket that is half leaderless is told what does not fit', (t) => {
   ]);
 });
 
-test('broken JSON is told with line and column', (t) => {
+test('invalid JSON is reported with line and column', (t) => {
   const cases: readonly (readonly [string, number, number])[] = [
     ['{\n  "cluster": "c",\n  "nodes": [,]\n}', 3, 13],
     ['{\n  "cluster": "c"\n', 3, 1],
@@ -113,7 +113,7 @@ test('broken JSON is told with line and column', (t) => {
   }
 });
 
-test('a file that is no object, or not there, is told', (t) => {
+test('a file that is missing, or is not an object, is reported', (t) => {
   for (const text of ['[]', 'null', '7', '"x"']) t.deepEqual(problemsIn(text), ['(the file): must be a JSON object']);
   t.throws(() => loadConfig(join(directory, 'none.json')), { message: /cannot read the configuration .*none.json/ });
 });

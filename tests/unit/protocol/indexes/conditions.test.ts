@@ -1,4 +1,4 @@
-/** What people and programs ask of an index, and the places in its order that this comes to. */
+/** Goal: index conditions, from the command line and from programs, map to the right intervals of the index order. */
 import test from '#ava';
 import {
   askedWhere,
@@ -35,7 +35,7 @@ const anyScalar = fc.oneof(
   anyText,
 );
 
-test('entries are in the order of what they stand for, and none is the beginning of another one', (t) => {
+test('entries sort like their values, and none is a prefix of another', (t) => {
   fc.assert(
     fc.property(anyScalar, anyScalar, (one, other) => {
       const [first, second] = [entryOf(one), entryOf(other)];
@@ -68,7 +68,7 @@ test('an interval has the entries that meet its conditions, and no others', (t) 
   t.pass();
 });
 
-test('long texts are equal to themselves alone, and in the order of their first 512 bytes', (t) => {
+test('long strings equal only themselves, and sort by their first 512 bytes', (t) => {
   const [one, other] = ['a', 'b'].map((end) => 'x'.repeat(600) + end) as [string, string];
   t.false(entryOf(one).equals(entryOf(other)));
   t.deepEqual(placesFor({ eq: one })?.gte, entryOf(one));
@@ -78,7 +78,7 @@ test('long texts are equal to themselves alone, and in the order of their first 
     t.throws(() => placesFor(conditions), { message: /512 bytes/ });
 });
 
-test('conditions as people write them', (t) => {
+test('conditions are parsed from text', (t) => {
   const written: Readonly<Record<string, Conditions>> = {
     'f=anna@example.org': { eq: 'anna@example.org' },
     'f=12': { eq: 12 },
@@ -98,7 +98,7 @@ test('conditions as people write them', (t) => {
   t.throws(() => parseCondition('=5'), { message: /no condition/ });
 });
 
-test('what programs ask is checked field by field', (t) => {
+test('conditions from programs are validated field by field', (t) => {
   t.deepEqual(askedWhere({ email: 'a' }), { index: 'email', conditions: { eq: 'a' } });
   t.deepEqual(askedWhere({ age: { gte: 18 } }), { index: 'age', conditions: { gte: 18 } });
   t.deepEqual(askedWhere({ age: {} }), { index: 'age', conditions: {} });
@@ -118,7 +118,7 @@ test('what programs ask is checked field by field', (t) => {
   }
 });
 
-test('a sign of another language is understood or refused, and never taken for the beginning of a text', (t) => {
+test('an operator of another query language is understood or refused, and never read as the start of a string', (t) => {
   for (const text of ['age==30', 'age = 30', 'age == 30']) t.deepEqual(parseCondition(text), parseCondition('age=30'));
   t.deepEqual(parseCondition('tag=<b>').conditions, { eq: '<b>' });
   t.deepEqual(parseCondition('tag="=x"').conditions, { eq: '=x' });
@@ -127,7 +127,7 @@ test('a sign of another language is understood or refused, and never taken for t
   }
 });
 
-test('only a literal {} asks for everything', (t) => {
+test('only a literal {} matches everything', (t) => {
   const noConditions = [undefined, new Date(), /a/, new Map(), Buffer.alloc(0), [1n], new (class {})()];
   for (const token of [...noConditions, { eq: undefined }, { gte: undefined, lte: undefined }, { gte: new Date() }]) {
     t.throws(() => askedWhere({ token }), { code: 'BAD_REQUEST' }, String(token));

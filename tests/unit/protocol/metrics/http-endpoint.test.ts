@@ -2,7 +2,7 @@ import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import { openHttpEndpoint, parseWebAddress } from '../../../../src/protocol/metrics/index.js';
 
-test('a port alone is for this machine; others are named', (t) => {
+test('a port alone binds to this machine only; other addresses must be named', (t) => {
   t.deepEqual(parseWebAddress('9100'), { host: '127.0.0.1', port: 9100 });
   t.deepEqual(parseWebAddress(':9100'), { host: '127.0.0.1', port: 9100 });
   t.deepEqual(parseWebAddress('0.0.0.0:9100'), { host: '0.0.0.0', port: 9100 });
@@ -12,7 +12,7 @@ test('a port alone is for this machine; others are named', (t) => {
   }
 });
 
-test('pages are read, and nothing else is done', async (t) => {
+test('the endpoint serves only reads', async (t) => {
   const door = await openHttpEndpoint('0', {
     '/figures': () => ({ status: 200, text: 'one 1' }),
     '/broken': () => Promise.reject(new Error('no answer')),

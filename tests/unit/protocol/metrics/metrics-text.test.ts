@@ -26,7 +26,7 @@ const status = (nodeId: string, more: object = {}): NodeStatus =>
 const linesOf = async (statuses: readonly NodeStatus[], ofCluster?: Parameters<typeof metricsText>[1]) =>
   (await metricsText(statuses, ofCluster)).split('\n');
 
-test('what grows is a counter; names of the first release stay as they were', async (t) => {
+test('monotonic values are counters; names of the first release are unchanged', async (t) => {
   const lines = await linesOf([status('n1')]);
   const has = (line: string) => t.true(lines.includes(line), line);
   has('# TYPE ringraft_gets gauge');
@@ -40,7 +40,7 @@ test('what grows is a counter; names of the first release stay as they were', as
   t.false(lines.some((line) => /ringraft_(cache_hits\{|inflight_operations_total)/.test(line)));
 });
 
-test('latencies are histograms in seconds, whose buckets hold those before them', async (t) => {
+test('latencies are cumulative histograms in seconds', async (t) => {
   const operations = [
     { bucketKind: 'raft', level: 'linearizable', ...figures([0.2, 0.7, 0.9, 20_000]) },
     { bucketKind: 'leaderless', ...figures([1.5]) },
@@ -59,7 +59,7 @@ test('latencies are histograms in seconds, whose buckets hold those before them'
   t.true(lines.includes('ringraft_wal_sync_seconds_bucket{node="n1",cluster="main",le="0.004"} 1'));
 });
 
-test('a cluster: each name once, with all nodes below it, and those that are silent', async (t) => {
+test('cluster metrics list each name once, with all nodes below it, and include unresponsive nodes', async (t) => {
   const gauges = [{ name: 'nodes', help: 'Nodes', value: 3 }];
   const lines = await linesOf([status('n1'), status('n2')], { cluster: 'main', silentNodes: ['n3'], gauges });
   t.is(lines.filter((line) => line === '# TYPE ringraft_up gauge').length, 1);

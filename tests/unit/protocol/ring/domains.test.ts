@@ -1,6 +1,6 @@
 /**
- * Goal: replicas are spread over hosts, then regions, then zones, as evenly as can be, and plans move no more than they must. Method: small
- * random clusters, beside an oracle that tries every set of nodes.
+ * Goal: replicas are spread as evenly as possible over failure domains (hosts, then regions, then zones), and plans
+ * move no more than they must. Method: small random clusters, compared with an oracle that tries every set of nodes.
  */
 import test from '#ava';
 import { type NodeId, nodeId } from '../../../../src/base/index.js';
@@ -35,7 +35,10 @@ function fewestPairs(sets: readonly Nodes[], nameOf: (node: PlacementNode) => un
 
 const nameOf = (ids: readonly NodeId[]): string => [...ids].sort().join();
 
-/** The most even over hosts; of those over regions; of those with as many in each region, over zones. */
+/**
+ * The sets that are most even over hosts; among those, over regions; and among those with the same count in each
+ * region, over zones.
+ */
 function bestSets(nodes: Nodes, replication: number): readonly (readonly NodeId[])[] {
   const byHosts = fewestPairs(setsOf(nodes, replication), ({ host }) => host);
   const byRegions = fewestPairs(byHosts, ({ region }) => region);
@@ -97,7 +100,7 @@ test('a set of nodes is admitted if and only if none is spread more evenly', (t)
   );
 });
 
-test('a fresh cluster and a plan from anywhere are spread so; the plan is within its bounds, and stays', (t) => {
+test('a fresh cluster and a plan from any placement are evenly spread; the plan is within its bounds, and stable', (t) => {
   fc.assert(
     fc.property(clusters(7, 40), ({ nodes, replication, shards }) => {
       const best = new Set(bestSets(nodes, replication).map(nameOf));
@@ -119,7 +122,7 @@ test('a fresh cluster and a plan from anywhere are spread so; the plan is within
   );
 });
 
-/** Shard by shard: for every load of the nodes, the fewest moves that lead to it. */
+/** Dynamic programming over the shards: for every load of the nodes, the fewest moves that lead to it. */
 function fewestMoves({ nodes, replication, shards }: Cluster, { replicasPerNode }: PlacementPlan): number {
   const sets = bestSets(nodes, replication);
   let reached = new Map([['', { loads: replicasPerNode.map(() => 0), moves: 0 }]]);
@@ -155,7 +158,7 @@ test('no placement within the rules moves fewer replicas than the plan', (t) => 
 const sixNodes = (more: (at: number) => Partial<PlacementNode>): Nodes =>
   Array.from({ length: 6 }, (_, at) => ({ id: nodeId(`n${at}`), zone: `z${at % 2}`, weight: 1, ...more(at) }));
 
-test('hosts and regions that tell no nodes apart change nothing, nor do regions while a node names none', (t) => {
+test('hosts and regions that distinguish no nodes change nothing, nor do regions while a node has none', (t) => {
   const placed = (nodes: Nodes) => place(equalArcs(32), nodes, 5).replicas;
   const plain = placed(sixNodes(() => ({})));
   t.deepEqual(placed(sixNodes((at) => ({ host: `h${at}`, region: 'eu' }))), plain);
@@ -170,7 +173,7 @@ test('a host whose nodes name different zones holds one replica of a shard all t
   }
 });
 
-test('a shard is led in the first wanted region that has a replica, and there in a wanted zone', (t) => {
+test('a shard is led in the first preferred region that has a replica, and there in a preferred zone', (t) => {
   const nodes = sixNodes((at) => ({ region: `r${at >> 1}` }));
   const on = (...numbers: number[]) => numbers.map((at) => nodeId(`n${at}`));
   const homes = [on(0, 2, 4), on(1, 2, 3), on(0, 1), on(1, 4, 5)];

@@ -1,11 +1,11 @@
-/** Goal: the position of a key never changes: it stands in every stored key. */
+/** Goal: the ring position of a key never changes, because it is part of every stored key. */
 import test from '#ava';
 import { arcAt, equalArcs, initHash, placementBytes, ringHash, ringSize } from '../../../../src/protocol/ring/index.js';
 import { fc } from '../../../support/fast-check.js';
 
 test.before(() => initHash());
 
-/** xxHash32 after its specification, in plain arithmetic: what the WebAssembly is held against. */
+/** xxHash32 from its specification, in plain arithmetic: the reference for the WebAssembly implementation. */
 function xxh32(bytes: Buffer): number {
   const [p1, p2, p3, p4, p5] = [0x9e3779b1, 0x85ebca77, 0xc2b2ae3d, 0x27d4eb2f, 0x165667b1] as const;
   const rotate = (value: number, by: number): number => (value << by) | (value >>> (32 - by));
@@ -50,7 +50,7 @@ test('the hash is xxHash32 with seed 0 for any bytes', (t) => {
   );
 });
 
-test('keys with the same tag share their position; an empty or open tag is no tag', (t) => {
+test('keys with the same hash tag share their position; an empty or unclosed tag is ignored', (t) => {
   const placed = (key: string): string => placementBytes(Buffer.from(key)).toString();
   t.is(placed('{user1}/name'), 'user1');
   t.is(placed('a{user1}b{user2}'), 'user1');

@@ -1,4 +1,7 @@
-/** Goal: leaders are spread by weight with few changes. Method: random placements, and every spread of small ones. */
+/**
+ * Goal: leaders are spread by weight with few changes. Method: random placements, and an exhaustive search for small
+ * ones.
+ */
 import test from '#ava';
 import { type NodeId, nodeId } from '../../../../src/base/index.js';
 import {
@@ -21,7 +24,7 @@ const planned = (count: number, nodes: readonly PlacementNode[], replication: nu
   return planPlacement(shards, nodes, replication).target;
 };
 
-/** How far the node furthest from its part by weight is from it. */
+/** The maximum deviation of any node from its weighted share of leaders. */
 function furthest(leaders: readonly NodeId[], nodes: readonly PlacementNode[]): number {
   const total = nodes.reduce((sum, { weight }) => sum + weight, 0);
   const distances = nodes.map(({ id, weight }) => {
@@ -50,7 +53,7 @@ test('nodes of the same weight lead within one of the same number of shards', (t
   );
 });
 
-test('spreading again changes nothing, and the order of what is given does not matter', (t) => {
+test('spreading is idempotent, and the order of the input does not matter', (t) => {
   const weights = fc.array(fc.integer({ min: 1, max: 4 }), { minLength: 3, maxLength: 9 });
   fc.assert(
     fc.property(fc.integer({ min: 1, max: 256 }), weights, (count, given) => {

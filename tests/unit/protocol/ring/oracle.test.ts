@@ -1,6 +1,6 @@
 /**
- * Goal: the planner of real clusters finds what an exact one over whole tables finds. Method: random clusters that are
- * placed and led badly; bounds kept as well, and the same number of moves, not one more.
+ * Goal: the production planner finds what an exact planner over dense tables finds. Method: random clusters with bad
+ * placements and leaders; the plans must keep the bounds equally well, with exactly the same number of moves.
  */
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
@@ -73,14 +73,14 @@ test('a plan from any placement is within its bounds, and moves as few replicas 
   t.is(kept, 300);
 });
 
-/** How far loads are from their limits, by the square: what both look for the least of. */
+/** The squared deviation of the loads from their limits, which both planners minimize. */
 const breach = (loads: readonly number[], limits: readonly NodeLimits[]): number =>
   loads.reduce((sum, load, at) => {
     const { least, most } = limits[at] as NodeLimits;
     return sum + Math.max(0, load - most, least - load) ** 2;
   }, 0);
 
-test('leaders are as near to even as the exact ones, and change as seldom where they can be even', (t) => {
+test('leaders are as balanced as the exact ones, and change as rarely where they can be even', (t) => {
   let even = 0;
   fc.assert(
     fc.property(clusters, ({ nodes, shards: given }) => {

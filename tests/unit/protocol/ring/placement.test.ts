@@ -1,4 +1,4 @@
-/** Goal: replicas on distinct nodes and zones, loads bounded, few moves when a node comes. */
+/** Goal: replicas are on distinct nodes and zones, loads are bounded, and few replicas move when a node joins. */
 import { crc32 } from 'node:zlib';
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
@@ -74,7 +74,7 @@ test('no node holds more than 1.1 times its share where every node is a zone of 
       }
       const bound = Math.ceil((1.1 * shards * 3) / count);
       for (const { id } of nodes) t.true((load.get(id) ?? 0) <= bound + 1, `${id} of ${count}, ${shards} shards`);
-      // Leaders: at most half again their share.
+      // A node leads at most 1.5 times its share.
       for (const { id } of nodes) t.true((leaders.get(id) ?? 0) <= Math.ceil((1.5 * shards) / count) + 1, id);
     }
   }
@@ -91,7 +91,7 @@ test('a node of twice the weight holds about twice as much', (t) => {
   t.true((load.get('n1') ?? 0) <= Math.ceil(1.1 * 2 * share) + 1);
 });
 
-test('one node more moves few replicas', (t) => {
+test('adding a node moves few replicas', (t) => {
   const arcs = equalArcs(256);
   for (const count of [4, 6, 9]) {
     const zones = Array.from({ length: count + 1 }, (_, at) => at);
@@ -101,7 +101,7 @@ test('one node more moves few replicas', (t) => {
     after.forEach((replicas, at) => {
       moved += replicas.filter((id) => !before[at]?.includes(id)).length;
     });
-    // The new node's share has to move; bounded loads make others move too, not most of them.
+    // The new node's share has to move. Bounded loads make some other replicas move too, but not most of them.
     const least = (256 * 3) / (count + 1);
     t.true(moved >= 0.7 * least, `${moved} of at least ${least}`);
     t.true(moved <= 2.5 * least, `${moved}, where ${least} are the least`);

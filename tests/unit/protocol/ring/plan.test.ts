@@ -1,6 +1,6 @@
 /**
- * Goal: a plan keeps every rule of placement and moves no more than it must. Method: random clusters, changed a node at
- * a time, each plan starting from the one before; and small ones where every placement there is can be tried.
+ * Goal: a plan keeps every placement rule and moves no more than it must. Method: random clusters, changed one node at
+ * a time, each plan starting from the previous one; and small clusters, for which every placement can be tried.
  */
 import test from '#ava';
 import { type NodeId, nodeId, type ShardId } from '../../../../src/base/index.js';
@@ -47,7 +47,7 @@ const clusters = clustersOf(512, 9);
 
 const empty = (count: number): readonly PlacedShard[] => equalArcs(count).map((arc) => ({ ...arc, replicas: [] }));
 
-/** As a fresh cluster has it. */
+/** The placement of a fresh cluster. */
 function placed({ shards, replication, nodes }: Cluster): readonly PlacedShard[] {
   const arcs = equalArcs(shards);
   const { replicas } = place(arcs, nodes, replication);
@@ -56,7 +56,7 @@ function placed({ shards, replication, nodes }: Cluster): readonly PlacedShard[]
 
 const moved = ({ moves }: PlacementPlan): number => moves.filter(({ to }) => to !== null).length;
 
-/** Every rule that holds for every plan. */
+/** The violations of the rules that hold for every plan. */
 function breaches(
   plan: PlacementPlan,
   current: readonly PlacedShard[],
@@ -80,7 +80,7 @@ function breaches(
     if (holds > wholeUp(1.1 * (fair[at] as number))) found.push(`${id} holds ${holds}, its share is ${fair[at]}`);
     if (plan.replicasPerNode.find((one) => one.id === id)?.after !== holds) found.push(`${id} is said to hold other`);
   }
-  // The moves lead from the one to the other, and nothing moves twice.
+  // The moves lead from the current placement to the target, and nothing moves twice.
   const now = new Map(current.map(({ shardId, replicas }) => [shardId, new Set(replicas)]));
   for (const { shardId, from } of plan.moves) {
     if (from !== null && !now.get(shardId)?.delete(from)) found.push(`shard ${shardId} was not on ${from}`);
@@ -135,7 +135,7 @@ test('the order of nodes and shards does not matter', (t) => {
   );
 });
 
-test('one node more moves at most 1.1 times its share, whatever came and went before', (t) => {
+test('adding a node moves at most 1.1 times its share, whatever joined and left before', (t) => {
   let worst = 0;
   fc.assert(
     fc.property(clustersOf(512, 9, 2), fc.array(fc.nat(), { maxLength: 4 }), ({ shards, nodes, replication }, gone) => {
@@ -168,7 +168,7 @@ test('one node more moves at most 1.1 times its share, whatever came and went be
   t.log(`worst ratio ${worst.toFixed(3)}`);
 });
 
-/** Most shards that can be given one of their options each, no option to more shards than its room. */
+/** The size of a maximum bipartite matching: each shard gets one of its options, and no option exceeds its capacity. */
 function maxMatched(options: readonly (readonly NodeId[])[], roomOf: (id: NodeId) => number): number {
   const taken = new Map<NodeId, number[]>();
   const give = (shard: number, seen: Set<NodeId>): boolean =>
@@ -186,9 +186,9 @@ function maxMatched(options: readonly (readonly NodeId[])[], roomOf: (id: NodeId
 }
 
 /**
- * Whether what lost its node can be placed within the bounds without touching anything else: all of it fits under the
- * upper bounds, and enough of it can go to each node below its lower one (then both can be had at once: Mendelsohn and
- * Dulmage).
+ * Whether the replicas that lost their node can be placed within the bounds without moving any other: all of them fit
+ * under the upper bounds, and enough of them can go to each node below its lower bound. By the Mendelsohn-Dulmage
+ * theorem both are then possible at once.
  */
 function canAllStay(
   current: readonly PlacedShard[],
@@ -221,7 +221,7 @@ function canAllStay(
   );
 }
 
-test('one node less moves what it held, and what bounds force', (t) => {
+test('removing a node moves only its replicas, and those that the bounds force', (t) => {
   let worst = 0;
   fc.assert(
     fc.property(clustersOf(512, 9, 2), fc.nat(), ({ shards, nodes, replication }, pick) => {
@@ -249,7 +249,7 @@ const combinations = <T>(items: readonly T[], count: number): readonly (readonly
   return items.flatMap((item, at) => combinations(items.slice(at + 1), count - 1).map((rest) => [item, ...rest]));
 };
 
-/** Fewest replicas to place anew over all placements within the rules; infinite where there is none. */
+/** The minimum number of new replicas over all placements within the rules, or infinity if there is none. */
 function fewestMoves(
   current: readonly PlacedShard[],
   nodes: readonly PlacementNode[],
@@ -278,7 +278,7 @@ function fewestMoves(
   return search(0);
 }
 
-test('no placement within the rules is nearer, from any placement however bad', (t) => {
+test('no placement within the rules needs fewer moves, however bad the starting placement', (t) => {
   fc.assert(
     fc.property(clustersOf(4, 4), fc.array(fc.nat(), { minLength: 20, maxLength: 20 }), (cluster, picks) => {
       const { shards, nodes, replication } = cluster;
@@ -295,7 +295,7 @@ test('no placement within the rules is nearer, from any placement however bad', 
   );
 });
 
-test('another replication adds or drops replicas and moves no other', (t) => {
+test('changing the replication factor adds or drops replicas and moves no other', (t) => {
   const nodes = [0, 1, 2, 3, 4].map((at) => node(at, at));
   const three = planPlacement(empty(30), nodes, 3).target;
   const five = planPlacement(three, nodes, 5);
@@ -307,7 +307,7 @@ test('another replication adds or drops replicas and moves no other', (t) => {
   t.deepEqual(breaches(back, five.target, nodes, 3), []);
 });
 
-test('what a node that leaves held goes to nodes below their fair load', (t) => {
+test('the replicas of a leaving node go to nodes below their fair load', (t) => {
   const nodes = Array.from({ length: 12 }, (_, at) => node(at, at));
   const current = planPlacement(empty(1000), nodes, 3).target;
   const { replicasPerNode } = planPlacement(current, nodes.slice(1), 3);
@@ -352,10 +352,10 @@ test('pinned shards stay as they are, even on a node that leaves, and count as l
   );
 });
 
-test('around pinned shards loads keep their bounds where the others can make up for them', (t) => {
+test('with pinned shards, loads keep their bounds if the other shards can compensate', (t) => {
   const nodes = [0, 1, 2, 3, 4].map((at) => node(at, at));
   const current = planPlacement(empty(100), nodes, 3).target;
-  // The first half of what the first node holds was put there by hand.
+  // The first half of the first node's replicas was placed manually.
   const byHand = current.map((shard, at) => (at < 30 ? { ...shard, replicas: ['n1', 'n2', 'n3'] as NodeId[] } : shard));
   const pinned = new Set(byHand.slice(0, 30).map(({ shardId }) => shardId));
   const plan = planPlacement(byHand, nodes, 3, { pinned });
@@ -367,7 +367,7 @@ test('around pinned shards loads keep their bounds where the others can make up 
   t.is(planPlacement(current, nodes.slice(1), 3, { pinned: all }).idealMoves, 0);
 });
 
-test('shares are by weight, and what distinct zones do not allow goes to the others', (t) => {
+test('shares follow the weights, and what the zone rule forbids goes to the other nodes', (t) => {
   const shares = (nodes: readonly PlacementNode[], replication: number): readonly number[] =>
     fairShares(nodes, 12, replication).map((share) => Math.round(share * 1000) / 1000);
   t.deepEqual(shares([node(0, 0, 1), node(1, 1, 2), node(2, 2, 3)], 1), [2, 4, 6]);

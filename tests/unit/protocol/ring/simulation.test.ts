@@ -1,4 +1,6 @@
-/** Goal: clusters keep every rule of placement throughout their lives. Method: small ones of `npm run sim:placement`. */
+/**
+ * Goal: clusters keep every placement rule through all their changes. Method: small runs of `npm run sim:placement`.
+ */
 import test from '#ava';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { type Case, runCase, stepNames } from '../../../simulation/placement/sequence.js';
@@ -11,7 +13,7 @@ const cases: readonly Case[] = [1, 3, 5].flatMap((zones) =>
 
 const withHosts: Case = { nodes: 36, shards: 400, zones: 6, perHost: 3, regions: 3, weights: 'mixed', seed: 3 };
 
-test('no step in the life of a cluster breaks a rule of placement', (t) => {
+test('no step in the history of a cluster breaks a placement rule', (t) => {
   const seen = new Set<string>();
   for (const given of [...cases, withHosts]) {
     for (const { name, breaches, zoneViolations } of runCase(given)) {
@@ -23,7 +25,7 @@ test('no step in the life of a cluster breaks a rule of placement', (t) => {
   t.deepEqual([...seen].sort(), [...stepNames].sort());
 });
 
-test('the same seed gives the same life', (t) => {
+test('the same seed gives the same history', (t) => {
   const given: Case = { nodes: 20, shards: 300, zones: 4, weights: 'mixed', seed: 7 };
   const outcome = (): unknown => [...runCase(given)].map(({ planMs, leadersMs, ...figures }) => figures);
   t.deepEqual(outcome(), outcome());

@@ -1,4 +1,6 @@
-/** Goal: a connection goes to every server it may, in turn, as whom and over what the address says. */
+/**
+ * Goal: a connection tries every allowed server in turn, with the credentials and the transport that its URL specifies.
+ */
 import test from '#ava';
 import { parseNatsAddress, shownAddresses } from '../../../../src/base/index.js';
 import { ServerPool } from '../../../../src/protocol/transport/server-pool.js';
@@ -6,7 +8,7 @@ import { ServerPool } from '../../../../src/protocol/transport/server-pool.js';
 const inOrder = (): number => 0;
 const rounds = (pool: ServerPool, count: number): string[] => Array.from({ length: count }, () => pool.next().host);
 
-test('an address is taken apart as people write it, and shown without what is secret', (t) => {
+test('a URL is parsed in its usual forms, and shown without secrets', (t) => {
   const cases: [string, object][] = [
     ['nats://a.example', { host: 'a.example', port: 4222, shown: 'nats://a.example' }],
     ['a:1', { host: 'a', port: 1, shown: 'a:1' }],
@@ -21,7 +23,7 @@ test('an address is taken apart as people write it, and shown without what is se
   t.is(shownAddresses(['nats://u:p@a', 't@b:1']), 'nats://a, b:1');
 });
 
-test('servers are asked in turn, those a server tells of as well, and those that were named always', (t) => {
+test('servers are tried in turn, including discovered ones, and configured ones are never dropped', (t) => {
   const pool = new ServerPool(['tls://u:p@one.example', 'two:2'], inOrder);
   t.deepEqual(rounds(pool, 3), ['one.example', 'two', 'one.example']);
   const teller = pool.next().host === 'two' ? pool.next() : undefined;

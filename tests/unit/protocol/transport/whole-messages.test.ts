@@ -1,4 +1,7 @@
-/** Goal: however a stream from a NATS server is cut into reads, its bytes are passed on as they came, and large messages in one piece. */
+/**
+ * Goal: however a stream from a NATS server is split into reads, its bytes are passed on unchanged, and large messages
+ * in one piece.
+ */
 import test from '#ava';
 import { WholeMessages } from '../../../../src/protocol/transport/whole-messages.js';
 import { fc } from '../../../support/fast-check.js';
@@ -30,9 +33,9 @@ test('every byte is passed on, and the payload of a large message is not cut', (
       else {
         const [line, bytes] = one;
         text += `${line} ${bytes}\r\n`;
-        // With the line feed before it, or the library gathers it all the same.
+        // The piece includes the preceding line feed, or the library would still buffer it.
         if (bytes >= 9000) large.push([text.length - 1, text.length + bytes + 2]);
-        // Payloads look like what the server says.
+        // Payloads look like protocol lines of the server.
         text += `${'MSG x 1 9000\r\n'.repeat(bytes / 10 + 1).slice(0, bytes)}\r\n`;
       }
     }
@@ -48,7 +51,7 @@ test('every byte is passed on, and the payload of a large message is not cut', (
   t.pass();
 });
 
-test('what is no NATS server is passed on, and a length beyond all limits takes no memory', (t) => {
+test('a stream that is not NATS is passed on, and an excessive length allocates no memory', (t) => {
   for (const text of ['HTTP/1.1 400 Bad Request\r\n\r\n', `MSG a 1 ${'9'.repeat(400)}\r\nabc`, '\n\n\nM\n']) {
     t.is(Buffer.concat(piecesOf(Buffer.from(text), [1000])).toString(), text);
   }

@@ -1,4 +1,6 @@
-/** Goal: who hears of a change knows which key it was, and no key makes a subject that means another one, or none. */
+/**
+ * Goal: the subscriber of a change can identify its key, and no key produces an invalid subject or that of another key.
+ */
 import test from '#ava';
 import { announcementOf, announcementRoot, isAnnouncement } from '../../../../src/protocol/wire/index.js';
 import { fc } from '../../../support/fast-check.js';
@@ -10,13 +12,13 @@ const told = (key: Buffer | string) => {
   return { subject, body: JSON.parse(payload.toString()) as { op: string; key?: string; keyB64?: string } };
 };
 
-test('a key stands behind its bucket, and in the body', (t) => {
+test('a key follows its bucket in the subject, and is in the body', (t) => {
   t.deepEqual(told('eu.17'), { subject: 'kv-changed.orders.eu.17', body: { op: 'put', key: 'eu.17', revision: 7 } });
   for (const key of ['a', '{u1}/name', '*x.>y', 'grün', '🚲', '$', '-'])
     t.is(told(key).subject, `kv-changed.orders.${key}`);
 });
 
-test('a key that fits no subject is announced for the bucket, and stands in the body alone', (t) => {
+test('a key that fits no subject is announced for the bucket, and is only in the body', (t) => {
   const unfit = [
     '',
     ' ',
@@ -68,7 +70,7 @@ test('whatever the key, the subject is one that NATS passes on unchanged, and th
   );
 });
 
-test('announcements are told from all else by their subject', (t) => {
+test('announcements are distinguished from other messages by their subject', (t) => {
   t.true(isAnnouncement('kv-changed.orders.a', root));
   for (const subject of ['kv.get.orders.a', 'kv-changedx.a', 'kv-changed', undefined])
     t.false(isAnnouncement(subject, root));

@@ -1,4 +1,4 @@
-/** Goal: consensus messages arrive as they were sent; bytes that are no envelope are BAD_REQUEST, never anything else. */
+/** Goal: consensus messages round-trip, and a malformed envelope is BAD_REQUEST, never anything else. */
 import { isDeepStrictEqual } from 'node:util';
 import test from '#ava';
 import { isRingraftError, nodeId, type ReplicaId, shardId } from '../../../../src/base/index.js';
@@ -16,7 +16,7 @@ import { envelopeItem } from '../../../support/wire-arbitraries.js';
 const node = nodeId('n1');
 const incarnation = fc.integer({ min: 0, max: 0xffff_ffff });
 
-test('every message comes back as it was, with its neighbours', (t) => {
+test('every message round-trips, together with its neighbours', (t) => {
   fc.assert(
     fc.property(fc.array(envelopeItem, { maxLength: 5 }), incarnation, incarnation, (items, from, to) => {
       const back = decodeEnvelope(encodeEnvelope(node, from, to, items));
@@ -29,7 +29,7 @@ test('every message comes back as it was, with its neighbours', (t) => {
   );
 });
 
-test('the bound on what an item adds holds', (t) => {
+test('the bound on the size that an item adds holds', (t) => {
   const empty = encodeEnvelope(node, 0, 0, []).length;
   fc.assert(
     fc.property(envelopeItem, (one) => {
@@ -39,7 +39,7 @@ test('the bound on what an item adds holds', (t) => {
   );
 });
 
-test('golden bytes: an envelope looks the same for ever', (t) => {
+test('golden bytes: the encoding of an envelope never changes', (t) => {
   const from = 1 as ReplicaId;
   const to = 2 as ReplicaId;
   const items: EnvelopeItem[] = [
@@ -101,7 +101,7 @@ const refusal = (payload: Buffer): string | undefined => {
   }
 };
 
-test('an envelope cut off, with a byte changed, or made of two halves is refused, whatever it would say', (t) => {
+test('an envelope that is truncated, has a changed byte, or is spliced from two halves is refused', (t) => {
   const some = fc.array(envelopeItem, { minLength: 1, maxLength: 3 });
   fc.assert(
     fc.property(some, some, fc.nat(), fc.integer({ min: 1, max: 255 }), (items, others, pick, flip) => {
@@ -120,7 +120,7 @@ test('an envelope cut off, with a byte changed, or made of two halves is refused
   t.is(refusal(Buffer.alloc(0)), 'BAD_REQUEST');
 });
 
-test('bytes with the right checksum that are no envelope are read or BAD_REQUEST, nothing else', (t) => {
+test('arbitrary bytes with a valid checksum decode or are BAD_REQUEST, nothing else', (t) => {
   fc.assert(
     fc.property(
       fc.array(envelopeItem, { minLength: 1, maxLength: 3 }),

@@ -1,4 +1,4 @@
-/** Goal: operations and commands arrive as they were sent, and look on disk and on the wire as they always did. */
+/** Goal: operations and commands round-trip, and their encoding on disk and on the wire never changes. */
 import { isDeepStrictEqual } from 'node:util';
 import test from '#ava';
 import { bucketId, errorCodes, isRingraftError } from '../../../../src/base/index.js';
@@ -60,7 +60,7 @@ const codecs: Readonly<Record<string, Codec>> = {
   },
 };
 
-/** Of a scan absent fields stand on the prototype: read them by the names of what was sent. */
+/** A decoded scan keeps absent fields on its prototype, so read the fields by the names that were sent. */
 function sameFields(actual: unknown, sent: unknown): unknown {
   if (Buffer.isBuffer(sent)) return Buffer.from(actual as Uint8Array);
   if (Array.isArray(sent)) return (actual as unknown[]).map((each, at) => sameFields(each, sent[at]));
@@ -70,7 +70,7 @@ function sameFields(actual: unknown, sent: unknown): unknown {
 }
 
 for (const [name, { encode, decode, values }] of Object.entries(codecs)) {
-  test(`${name} comes back as it was`, (t) => {
+  test(`${name} round-trips`, (t) => {
     fc.assert(
       fc.property(values, (value) => {
         const back = sameFields(decode(encode(value as never)), value);
@@ -133,7 +133,7 @@ test('golden bytes of a command in the log', (t) => {
   t.is(batch.toString('hex'), '0880d095ffbc31120c0a0801020304050607ff10051a13080110011a016b220176280230ac0248015006');
 });
 
-test('numbers of error codes stay, are distinct, and 0 is none', (t) => {
+test('the numbers of error codes are stable and distinct, and 0 means no error', (t) => {
   t.deepEqual(
     errorCodes.map(wire.codeNumber),
     errorCodes.map((_, at) => at + 1),

@@ -168,7 +168,7 @@ for (const [what, happens] of Object.entries<(fixture: Fixture) => void>({
     fixture.perSecond = 4500;
   },
 })) {
-  test(`a drain is called off when ${what}`, async (t) => {
+  test(`a drain is cancelled when ${what}`, async (t) => {
     const fixture = new Fixture();
     await fixture.run(30, 3500);
     await fixture.until(/waiting until auto-1 is drained/, 0);
@@ -180,7 +180,7 @@ for (const [what, happens] of Object.entries<(fixture: Fixture) => void>({
 }
 
 for (const failing of ['add', 'boot'] as const) {
-  test(`a machine is ended again where its ${failing} fails, and another try follows`, async (t) => {
+  test(`a machine is terminated if its ${failing} fails, and another try follows`, async (t) => {
     const fixture = new Fixture();
     fixture.failing = failing;
     await fixture.until(/auto-1 is removed/, 3500);

@@ -98,7 +98,7 @@ test('scan prints each sibling, and says that there are several', async (t) => {
 });
 
 for (const format of ['ndjson', 'csv', 'tsv'] as const) {
-  test(`${format} brings all values back, once and again`, async (t) => {
+  test(`${format} restores all siblings, also repeatedly`, async (t) => {
     const source = filled();
     const { out, code, err } = await kvctl(['export', '--format', format], { client: source });
     t.is(code, 0, err);

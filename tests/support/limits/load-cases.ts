@@ -108,7 +108,7 @@ export const loadCases: LimitCases = {
   },
   'heap of eviction orders': {
     file: 'tests/unit/storage/state-machine/eviction.test.ts',
-    title: 'an order stays within its memory',
+    title: 'an eviction order stays within its memory',
   },
   'free disk space': {
     file: 'tests/robustness/full-disk.test.ts',

@@ -12,7 +12,7 @@ export const asBuffer = (bytes: Uint8Array): Buffer =>
 export const mapKey = (bytes: Buffer): string => bytes.toString('latin1');
 
 /** The smallest key greater than this one. */
-export const keyBehind = (key: Buffer): Buffer => Buffer.concat([key, Buffer.of(0)]);
+export const keyAfter = (key: Buffer): Buffer => Buffer.concat([key, Buffer.of(0)]);
 
 /**
  * The smallest key greater than every key that starts with `prefix`, or undefined when there is none

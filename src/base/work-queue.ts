@@ -28,7 +28,7 @@ export type WorkLimits = {
 };
 
 /** Two jobs leave half of libuv's threads to point reads and the log. Released clients wait 1.6 s for a page. */
-export const usualWorkLimits: WorkLimits = {
+export const defaultWorkLimits: WorkLimits = {
   maxRunning: 2,
   maxWaiting: 512,
   maxWaitMs: 1200,
@@ -84,7 +84,7 @@ export class WorkQueue {
   constructor(
     private readonly clock: Clock,
     private readonly name: string,
-    private readonly limits: WorkLimits = usualWorkLimits,
+    private readonly limits: WorkLimits = defaultWorkLimits,
     private readonly demand: () => number = () => 0,
   ) {}
 

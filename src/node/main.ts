@@ -9,7 +9,7 @@ import { isRingraftError, type Logger, messageOf, systemClock } from '../base/in
 import { openHttpEndpoint, type Pages } from '../protocol/metrics/index.js';
 import { initHash } from '../protocol/ring/index.js';
 import { connectNats, lanes } from '../protocol/transport/index.js';
-import { chooseEngine, isEngineDamage, isWantOfRoom, openEngine } from '../storage/engine/index.js';
+import { chooseEngine, isDiskFullError, isEngineDamage, openEngine } from '../storage/engine/index.js';
 import { nodeDisk, openWal } from '../storage/wal/index.js';
 import {
   buildLogger,
@@ -19,7 +19,6 @@ import {
   configFrom,
   type DaemonFlags,
   daemonUsage,
-  engineWithRoom,
   exitCodeOf,
   exitCodes,
   keepHeapSmall,
@@ -30,21 +29,22 @@ import {
   type NodeView,
   nodePages,
   type OpenState,
-  openDiskRoom,
+  openDiskSpaceMonitor,
   openState,
   ParentLink,
   packageVersion,
   parseDaemonFlags,
   processMemory,
   type Running,
+  retryWhileDiskIsFull,
   runMultiProcess,
   runRestartLoop,
   StateDirectory,
   segmentSpace,
   spaceOf,
   stopOnSignals,
-  whenDiskLetsUs,
-  withRoomToStart,
+  withFullDiskHandling,
+  withSpaceToStart,
   withValueFiles,
   youngBufferCollector,
 } from './daemon/index.js';
@@ -64,10 +64,14 @@ async function prepare(given: Given, stopping: AbortSignal): Promise<Setting | u
   const { flags, config, nodeId, directory, memory, logger } = given;
   await initHash();
   const claim = (): Promise<ClaimedDirectory> => claimDataDirectory(directory, { cluster: config.cluster, nodeId });
-  const directoryLevel = await whenDiskLetsUs(claim, { clock: systemClock, logger, directory, stopping });
+  const directoryLevel = await retryWhileDiskIsFull(claim, { clock: systemClock, logger, directory, stopping });
   if (directoryLevel === undefined) return undefined;
   checkMaxLevel(flags.maxLevel, directoryLevel.current);
-  const room = await openDiskRoom(directory, { clock: systemClock, logger, reserveBytes: config.disk.reserveBytes });
+  const room = await openDiskSpaceMonitor(directory, {
+    clock: systemClock,
+    logger,
+    reserveBytes: config.disk.reserveBytes,
+  });
   const surroundings = await surroundingsFor(flags, logger);
   const guard =
     memory.bound && new MemoryGuard({ clock: systemClock, logger, gauge: processMemory(logger) }, memory.bound);
@@ -121,7 +125,7 @@ async function openFiles(
       freeBytes: async () => (await spaceOf(directory)).freeBytes,
       stopping,
     };
-    state = await withRoomToStart(directory, room, () => openState(parts));
+    state = await withSpaceToStart(directory, room, () => openState(parts));
     return state === undefined ? undefined : { ...state, wal: await openLog() };
   } catch (error) {
     await state?.engine.close();
@@ -134,10 +138,10 @@ async function openFiles(
 async function start(setting: Setting, stopping: AbortSignal, beginAnew: () => void): Promise<Running> {
   const { directory, room, logger, clock } = setting;
   const place = new StateDirectory(directory);
-  const opened = await whenDiskLetsUs(() => openFiles(setting, place, stopping), { ...setting, stopping });
+  const opened = await retryWhileDiskIsFull(() => openFiles(setting, place, stopping), { ...setting, stopping });
   if (opened === undefined) return nothingRuns;
   const { isDamaged } = opened;
-  const engine = engineWithRoom(opened.engine, { clock, logger, room, directory, isDamaged, beginAnew });
+  const engine = withFullDiskHandling(opened.engine, { clock, logger, room, directory, isDamaged, beginAnew });
   const letGo = (): void => engine.letGo();
   stopping.addEventListener('abort', letGo, { once: true });
   void room.start();
@@ -159,7 +163,7 @@ async function start(setting: Setting, stopping: AbortSignal, beginAnew: () => v
       },
     };
   } catch (error) {
-    if (stopping.aborted && isWantOfRoom(error)) return nothingRuns;
+    if (stopping.aborted && isDiskFullError(error)) return nothingRuns;
     onFailure(error);
     throw error;
   }

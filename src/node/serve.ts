@@ -11,7 +11,7 @@ import type { ClusterConfig } from '../protocol/config/index.js';
 import { nameOfKind } from '../protocol/operations/index.js';
 import { type Bus, CredentialWatch } from '../protocol/transport/index.js';
 import { announcementRoot, isAnnouncement } from '../protocol/wire/index.js';
-import { isWantOfRoom, type WaitingEngine } from '../storage/engine/index.js';
+import { isDiskFullError, type WaitingEngine } from '../storage/engine/index.js';
 import { leaderlessPart, NodeMetadata, nodeSnapshotFiles, StateMachine } from '../storage/state-machine/index.js';
 import type { openWal } from '../storage/wal/index.js';
 import { startService, streamNamesSubject, warnOfStreams } from './api/index.js';
@@ -35,8 +35,8 @@ import {
 } from './daemon/index.js';
 import type { NodeSurroundings } from './faults/index.js';
 import { startJetStream } from './jetstream-api/index.js';
-import { type DiskRoom, type Host, logFacts } from './multiraft/index.js';
-import { greatestRevision, hasSeen, joinedTokens, type SiteEvents, Watches, withoutLineage } from './watch/index.js';
+import { type DiskSpaceMonitor, type Host, logFacts } from './multiraft/index.js';
+import { greatestRevision, hasSeen, joinedTokens, type SiteDots, Watches, withoutLineage } from './watch/index.js';
 
 /** The smallest `max_payload` that a node works with: four times the longest key, plus overhead. */
 const minPayloadBytes = 32 * 1024;
@@ -57,7 +57,7 @@ export type Given = Member & {
 export type Setting = Given &
   NodeSurroundings & {
     readonly directoryLevel: ClaimedDirectory;
-    readonly room: DiskRoom;
+    readonly room: DiskSpaceMonitor;
     readonly guard: MemoryGuard | undefined;
     readonly connectBus: () => Promise<Bus>;
   };
@@ -152,7 +152,7 @@ async function openStorage(
     // Background work that outlives the files fails only because they are closed. It is redone at the next start.
     if (isClosed) return;
     // The node is stopping on a full disk. Whatever the engine could not write is in the log.
-    if (engine.isLetGo && isWantOfRoom(error)) return;
+    if (engine.isLetGo && isDiskFullError(error)) return;
     // No response may be sent after a fatal error, so the process exits without cleanup and without draining NATS.
     logger.error({ error: error instanceof Error ? (error.stack ?? error.message) : String(error) }, 'stopping: fatal');
     onFailure(error);
@@ -181,7 +181,7 @@ async function openStorage(
       await objects.close();
       await store.close();
     } catch (error) {
-      if (!isWantOfRoom(error)) throw error;
+      if (!isDiskFullError(error)) throw error;
       logger.warn({}, 'the disk is full: writes that the engine could not store remain in the log');
     } finally {
       isClosed = true;
@@ -365,7 +365,7 @@ function startMirrors({ config, nodeId, clock, logger, host, client }: Serving):
     tokens: { joined: joinedTokens, greatestRevision, withoutLineage },
     sites: {
       settled: async (signal) => host.sites?.settled(signal),
-      hasSeen: (token, bucket, events) => hasSeen(token, bucket, host.homes.founding.shards, events as SiteEvents),
+      hasSeen: (token, bucket, events) => hasSeen(token, bucket, host.homes.founding.shards, events as SiteDots),
       forget: (bucketId, beforeMs) => host.sites?.forget(bucketId, beforeMs),
     },
   });

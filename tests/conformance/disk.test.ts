@@ -5,7 +5,7 @@
 import { join } from 'node:path';
 import test from '#ava';
 import { systemClock } from '../../src/base/index.js';
-import { FaultsInForce, faultyDisk } from '../../src/node/faults/index.js';
+import { ActiveFaults, faultyDisk } from '../../src/node/faults/index.js';
 import { type Disk, type DiskFile, nodeDisk } from '../../src/storage/wal/index.js';
 import { MemoryDisk } from '../support/memory-disk.js';
 import { inDirectory } from '../support/temporary-directory.js';
@@ -19,7 +19,7 @@ const write = (file: DiskFile, texts: readonly string[], position: number): Prom
 const disks: readonly { readonly name: string; make(): Disk }[] = [
   { name: 'node', make: nodeDisk },
   { name: 'memory', make: () => new MemoryDisk() },
-  { name: 'faulty', make: () => faultyDisk(nodeDisk(), new FaultsInForce(), systemClock) },
+  { name: 'faulty', make: () => faultyDisk(nodeDisk(), new ActiveFaults(), systemClock) },
 ];
 
 for (const { name, make } of disks) {

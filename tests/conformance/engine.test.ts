@@ -2,7 +2,7 @@
 import test from '#ava';
 import { RingraftError } from '../../src/base/index.js';
 import { type Engine, EnginePart, engineTypes, memoryEngine, openEngine } from '../../src/storage/engine/index.js';
-import { usualValueLimits } from '../../src/storage/value-files/index.js';
+import { defaultValueLimits } from '../../src/storage/value-files/index.js';
 import { type Change, drain, everything, getValues, nextPairs, writeChanges } from '../support/engine-calls.js';
 import { fc } from '../support/fast-check.js';
 import { inDirectory } from '../support/temporary-directory.js';
@@ -10,7 +10,7 @@ import { valueEngine } from '../support/value-engine.js';
 
 type Fixture = { readonly name: string; make(directory: string): Engine };
 
-const allApart = { ...usualValueLimits, minValueBytes: 4, minCompressibleBytes: 4, minFileBytes: 2000 };
+const allApart = { ...defaultValueLimits, minValueBytes: 4, minCompressibleBytes: 4, minFileBytes: 2000 };
 /** The value-file records are stored in the same tree. */
 const withoutRecords = (engine: Engine): Engine =>
   Object.assign(new EnginePart(engine, 0x64), { open: () => engine.open(), close: () => engine.close() });

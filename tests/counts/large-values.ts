@@ -4,7 +4,7 @@
  */
 import { seededRandom, silentLogger } from '../../src/base/index.js';
 import { valueRules } from '../../src/storage/state-machine/index.js';
-import { readingAlone, SeparatingEngine, usualValueLimits } from '../../src/storage/value-files/index.js';
+import { decompressOnly, defaultValueLimits, SeparatingEngine } from '../../src/storage/value-files/index.js';
 import type { Disk, DiskFile } from '../../src/storage/wal/index.js';
 import { inPieces, numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
 import { countCopies, uncounted } from './copies.js';
@@ -15,7 +15,7 @@ const valueBytes = 64 * 1024;
 /** Twice what a node keeps in memory. */
 const keys = 1024;
 const inFlight = 16;
-const maxFileBytes = 2 * usualValueLimits.minFileBytes;
+const maxFileBytes = 2 * defaultValueLimits.minFileBytes;
 
 /** Its copies are not counted, because in production the kernel makes them. */
 function memoryDisk(): Disk {
@@ -49,10 +49,10 @@ export async function largeFigures(): Promise<Record<string, Figures>> {
   const { client, loop } = await CountedCluster.start(
     (tree, clock) =>
       new SeparatingEngine({
-        ...{ tree, clock, disk: memoryDisk(), directory: '/values', logger: silentLogger, compression: readingAlone },
+        ...{ tree, clock, disk: memoryDisk(), directory: '/values', logger: silentLogger, compression: decompressOnly },
         // This cluster stays at the first feature level.
         rules: { ...valueRules, hasChecksum: () => true },
-        limits: { ...usualValueLimits, maxFileBytes },
+        limits: { ...defaultValueLimits, maxFileBytes },
         ...{ maySeparate: () => true, hasRoomFor: () => true, isShortOfRoom: () => false },
       }),
   );

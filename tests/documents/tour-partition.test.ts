@@ -6,7 +6,7 @@ import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { connect } from '../../src/client/connection/index.js';
-import { type Cut, showCut } from '../../src/tools/cli/quickstart/cut.js';
+import { type Cut, showPartition } from '../../src/tools/cli/quickstart/partition.js';
 import { isRunning, type LocalState, readState, serversOf } from '../../src/tools/local-cluster/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { inDirectory } from '../support/temporary-directory.js';
@@ -45,7 +45,7 @@ const onGround = (work: (ground: Ground) => Promise<void>, env = process.env): P
 
 t.test('writes on both sides of a partition survive, and one write resolves them', (t) =>
   onGround(async ({ cut, said, directory }) => {
-    t.same(await showCut(cut), [['carts written on both sides of a cut, and kept', '2 of 2']]);
+    t.same(await showPartition(cut), [['carts written on both sides of a cut, and kept', '2 of 2']]);
     t.match(
       said.join('\n'),
       /cut in two, n1 \| n2, n3.*\n.*at n1: "tea, honey" is written.*\n.*at n2: "tea, two cups"/,
@@ -64,7 +64,7 @@ t.test('an interrupted tour stops its cluster', (t) =>
       state = readState(directory);
       interrupt();
     };
-    await t.rejects(showCut({ ...cut, say }), { message: 'interrupted' });
+    await t.rejects(showPartition({ ...cut, say }), { message: 'interrupted' });
     const { nodes = [], brokers = [], topology } = state ?? {};
     t.equal(nodes.length + brokers.length, 6);
     t.notOk([...nodes, ...brokers, topology?.faultServer].some((each) => each !== undefined && isRunning(each)));
@@ -75,7 +75,7 @@ t.test('an interrupted tour stops its cluster', (t) =>
 t.test('the partition is skipped, with the reason, if no such cluster can run', (t) =>
   onGround(
     async ({ cut, said, directory }) => {
-      t.same(await showCut(cut), []);
+      t.same(await showPartition(cut), []);
       t.match(said.join('\n'), /^ {2}left out: .*no-such-program/s);
       t.notOk(existsSync(directory));
     },

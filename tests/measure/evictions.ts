@@ -3,7 +3,7 @@
  * the best. Method: the product's own code runs seeded workloads. Nothing is timed, so every machine prints the same.
  */
 import { setImmediate } from 'node:timers/promises';
-import { evictionPolicies, usualPolicy } from '../../src/protocol/wire/index.js';
+import { defaultEvictionPolicy, evictionPolicies } from '../../src/protocol/wire/index.js';
 import { colorsFor } from '../../src/tools/terminal/colors.js';
 import { json } from '../../src/tools/terminal/json.js';
 import { table } from '../../src/tools/terminal/table.js';
@@ -61,10 +61,12 @@ async function measure(stop: AbortSignal): Promise<number> {
   }
   const best = bucket.reduce((one, other) => (other.mean > one.mean ? other : one)).policy;
   const verdict =
-    best === usualPolicy ? `the default, ${best}, is the best` : `${best} BEATS THE DEFAULT, ${usualPolicy}`;
+    best === defaultEvictionPolicy
+      ? `the default, ${best}, is the best`
+      : `${best} BEATS THE DEFAULT, ${defaultEvictionPolicy}`;
   const shown = `${section('% hit, bucket', cases, bucket)}${section('% hit, memory', cases, memory)}\n${verdict}\n`;
   process.stdout.write(options.json ? json({ program: 'evictions', options, bucket, memory, best }) : shown);
-  return best === usualPolicy ? 0 : 1;
+  return best === defaultEvictionPolicy ? 0 : 1;
 }
 
 runToEnd({

@@ -7,13 +7,13 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import type { NodeId } from '../../src/base/index.js';
-import { orderBucket } from '../../src/client/admin/index.js';
+import { runBucketCommand } from '../../src/client/admin/index.js';
 import { connect } from '../../src/client/connection/index.js';
 import { brokerOf, injectFault, removeFault } from '../../src/tools/faults/index.js';
 import {
   killLocalCluster,
   type LocalState,
-  localFaultGround,
+  localFaultTarget,
   serversOf,
   startLocalCluster,
   systemPorts,
@@ -54,7 +54,7 @@ t.test('the writes of both sides of a partition are there when it heals', (t) =>
       return client;
     };
     const [here, there] = await Promise.all([beside('n1'), beside('n2')]);
-    await orderBucket(here, { op: 'createBucket', name: 'carts', mode: 'leaderless' }, timeoutMs);
+    await runBucketCommand(here, { op: 'createBucket', name: 'carts', mode: 'leaderless' }, timeoutMs);
     const keys = Array.from({ length: 20 }, (_, at) => `cart ${at}`);
     const putAll = (client: typeof here, value: string) =>
       Promise.all(keys.map((key) => client.put('carts', key, value, { timeoutMs })));
@@ -62,7 +62,7 @@ t.test('the writes of both sides of a partition are there when it heals', (t) =>
     // A node that is partitioned before it learns of a bucket accepts no write to it.
     for (const { id } of state.nodes) await (await beside(id, id as NodeId)).get('carts', 'cart 0', { timeoutMs });
 
-    const ground = localFaultGround(stateDirectory, state, systemPorts);
+    const ground = localFaultTarget(stateDirectory, state, systemPorts);
     const groups = [['n1'], ['n2', 'n3']];
     const split = await injectFault(ground, { kind: 'split', groups }, { seenTimeoutMs: timeoutMs, mustShow: true });
     await Promise.all([putAll(here, 'one'), putAll(there, 'two')]);

@@ -4,7 +4,7 @@ import t from 'tap';
 import { systemClock } from '../../src/base/index.js';
 import { connect } from '../../src/index.js';
 import { connectNats } from '../../src/protocol/transport/index.js';
-import { putKey } from '../../src/tools/console/key-orders.js';
+import { putKey } from '../../src/tools/console/key-writes.js';
 import { TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { until } from '../support/until.js';

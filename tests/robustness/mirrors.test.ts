@@ -6,7 +6,7 @@
  */
 import t from 'tap';
 import { systemClock } from '../../src/base/index.js';
-import { askBucket } from '../../src/client/admin/index.js';
+import { fetchBucket } from '../../src/client/admin/index.js';
 import type { RingraftClient } from '../../src/client/direct/index.js';
 import { ClusterTarget, endMirror } from '../../src/client/mirror/index.js';
 import { rulesOfBucket } from '../../src/protocol/wire/index.js';
@@ -33,7 +33,8 @@ async function keysOf(client: RingraftClient, bucket: string): Promise<readonly 
 
 const untilKeys = (bucket: string, keys: string) =>
   until(`${bucket} has ${keys}`, async () => (await keysOf(target, bucket)).join() === keys);
-const bucketOf = async (client: RingraftClient, name: string) => (await askBucket(client, 'test', name, 60_000)).bucket;
+const bucketOf = async (client: RingraftClient, name: string) =>
+  (await fetchBucket(client, 'test', name, 60_000)).bucket;
 const codeOf = (work: Promise<unknown>) =>
   work.then(
     () => 'ok',

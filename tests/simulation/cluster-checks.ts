@@ -17,8 +17,8 @@ import { isDeepStrictEqual } from 'node:util';
 import { type NodeId, type ReplicaId, type ShardId, systemShardId } from '../../src/base/index.js';
 import { applyChange, checkMap } from '../../src/node/cluster/map-changes.js';
 import { foundingRecords, historyOfRecords, mapOfRecords } from '../../src/node/cluster/map-records.js';
-import { isMoving, movesUnderWay } from '../../src/node/cluster/planning.js';
-import { isCopyGroup } from '../../src/node/leaderless/index.js';
+import { isMoving, movesInFlight } from '../../src/node/cluster/planning.js';
+import { isLeaderlessGroup } from '../../src/node/leaderless/index.js';
 import { allShards, type Host } from '../../src/node/multiraft/index.js';
 import {
   type ClusterMap,
@@ -156,7 +156,7 @@ export class ClusterChecks {
         throw new Violation('map', `shard ${shard.id} is to have ${shard.replicas.length} replicas`);
       }
     }
-    const moves = movesUnderWay(map);
+    const moves = movesInFlight(map);
     this.mostMoves = Math.max(this.mostMoves, moves);
     if (kind !== 'moveBegan' || summary.endsWith('by order')) return;
     const movingIn = (some: ClusterMap): readonly ShardId[] =>
@@ -244,7 +244,7 @@ export class ClusterChecks {
     const held = new Map<ShardId, ReplicaId>();
     for (const [shardId, { replicaId, damage }] of wal.recovered) {
       // A damaged replica never takes part again, and the unreadable record may be that of its removal.
-      if (damage !== undefined || isCopyGroup(shardId)) continue;
+      if (damage !== undefined || isLeaderlessGroup(shardId)) continue;
       if (this.removed.has(nameOf(shardId, replicaId)) && !this.olderDisks.has(node)) {
         throw new Violation('removed replica', `${node} brings ${replicaId} of shard ${shardId} back`);
       }
@@ -255,7 +255,7 @@ export class ClusterChecks {
     const { appendGroup, appendEntries, appendTombstone, commit } = wal;
     wal.appendEntries = (shardId, entries, commitIndex) => {
       // Leaderless replicas have their own entry format.
-      for (const { type, data, index } of isCopyGroup(shardId) ? [] : entries) {
+      for (const { type, data, index } of isLeaderlessGroup(shardId) ? [] : entries) {
         const level = type === EntryType.Normal ? decodeCommandBatch(data).featureLevel : 0;
         if (level <= this.levelLimit(node)) continue;
         throw new Violation(
@@ -268,7 +268,7 @@ export class ClusterChecks {
     wal.appendGroup = (shardId, replicaId, snapshot) => {
       const name = nameOf(shardId, replicaId);
       // Leaderless replicas have the same id on every node, and may start over at any time.
-      if (isCopyGroup(shardId)) {
+      if (isLeaderlessGroup(shardId)) {
         appendGroup.call(wal, shardId, replicaId, snapshot);
         return;
       }

@@ -1,6 +1,6 @@
 /** Injects the faults of a self-managed cluster: admin commands, restarts, upgrades and the loss of machines. */
 
-import { homesOf, isMoving, receivers } from '../../src/node/cluster/planning.js';
+import { isMoving, receivers, replicaNodesOf } from '../../src/node/cluster/planning.js';
 import { allShards } from '../../src/node/multiraft/index.js';
 import type { ManagerRequest } from '../../src/protocol/wire/index.js';
 import { isWhole } from './agreement.js';
@@ -58,7 +58,9 @@ export class ClusterOrders {
     const { cluster } = this.parts;
     for (const node of this.lost) if (isWhole(node)) this.lost.delete(node);
     const isReplaced = (node: SimNode): boolean =>
-      allShards(cluster.map).every((shard) => !homesOf(shard).includes(node.id) && !shard.leaving.includes(node.id));
+      allShards(cluster.map).every(
+        (shard) => !replicaNodesOf(shard).includes(node.id) && !shard.leaving.includes(node.id),
+      );
     return cluster.truth.map !== undefined && this.lost.size === 0 && [...cluster.dead].every(isReplaced);
   }
 
@@ -165,7 +167,7 @@ export class ClusterOrders {
     }
     const shard = all[Math.floor(strength * all.length)];
     if (shard === undefined) return undefined;
-    const homes = homesOf(shard);
+    const homes = replicaNodesOf(shard);
     const order = nodes.map((at) => cluster.nodes[at]?.id);
     const from = order.find((id) => id !== undefined && homes.includes(id));
     const to = receivers(cluster.map).find(({ id }) => !homes.includes(id))?.id;

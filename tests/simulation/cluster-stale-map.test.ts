@@ -3,7 +3,7 @@
  * Method: simulated scenarios (`cluster-scenario.ts`) in which map updates reach some nodes late.
  */
 import test from '#ava';
-import { homesOf } from '../../src/node/cluster/planning.js';
+import { replicaNodesOf } from '../../src/node/cluster/planning.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 import type { SimNode } from './sim-node.js';
 
@@ -21,9 +21,9 @@ test(
     await s.begin();
     await s.fill(20);
     const { manager } = s.cluster;
-    const shard = s.map.shards.find((one) => !homesOf(one).includes(manager.id));
+    const shard = s.map.shards.find((one) => !replicaNodesOf(one).includes(manager.id));
     if (shard === undefined) throw new Error('every shard has a replica beside the manager');
-    const [first, second, third] = homesOf(shard).map((id) => s.node(id)) as [SimNode, SimNode, SimNode];
+    const [first, second, third] = replicaNodesOf(shard).map((id) => s.node(id)) as [SimNode, SimNode, SimNode];
     // Wait until every node has finished fetching the map from the manager.
     await s.run(1000);
     keepOld(s, [second, third]);

@@ -1,7 +1,7 @@
 /** Goal: what a node buffers and sends for watchers and for another site is bounded. Method: `LeaderlessBench`. */
 import test from '#ava';
 import { emptyBytes } from '../../src/base/index.js';
-import type { Found } from '../../src/node/leaderless/watching/watched-copies.js';
+import type { Found } from '../../src/node/leaderless/watching/watched-replicas.js';
 import { OperationKind } from '../../src/protocol/wire/index.js';
 import { benchBucket, LeaderlessBench } from './leaderless-bench.js';
 import { copiesOf, leaderlessOf } from './leaderless-buckets.js';

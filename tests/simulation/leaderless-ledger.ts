@@ -8,7 +8,7 @@ import { LargeObjects } from '../../src/node/leaderless/coordinator/large-object
 import { ReadCoordinator } from '../../src/node/leaderless/coordinator/reads.js';
 import type { CausalContext } from '../../src/node/leaderless/crdt/causal-context.js';
 import type { Change } from '../../src/node/leaderless/crdt/changes.js';
-import { countOf, isCountMark } from '../../src/node/leaderless/crdt/counts.js';
+import { countOf, isCountTombstone } from '../../src/node/leaderless/crdt/counts.js';
 import type { CrdtObject } from '../../src/node/leaderless/crdt/crdt-object.js';
 import { type Entry, EntryKind } from '../../src/node/leaderless/crdt/entry.js';
 import type { NodeClock } from '../../src/node/leaderless/crdt/node-clock.js';
@@ -18,7 +18,7 @@ import {
   joined,
   noContext,
   type VersionVector,
-  withEvent,
+  withDot,
 } from '../../src/node/leaderless/crdt/version-vector.js';
 import { nameOf, type ObjectKey } from '../../src/node/leaderless/replicas/object-key.js';
 import { isRefusal, ReplicaState } from '../../src/node/leaderless/replicas/replica-state.js';
@@ -93,7 +93,9 @@ function singleChanges(change: Change): readonly Change[] {
 
 /** Checks that only a map's live content can make it too large. */
 function judgeExcess({ entries }: CrdtObject, change: Change): void {
-  const held = entries.filter((one) => !one.isDeleted || (isCountMark(one) && countOf(one, entries) !== undefined));
+  const held = entries.filter(
+    (one) => !one.isDeleted || (isCountTombstone(one) && countOf(one, entries) !== undefined),
+  );
   const addedBytes = singleChanges(change).reduce((sum, { value }) => sum + maxEntryBytes + value.length, 0);
   if (bytesOf(held) + addedBytes > maxMapBytes) return;
   throw new Violation('size', `a map of ${bytesOf(held)} bytes, beside its tombstones, is too large for a write`);
@@ -154,7 +156,7 @@ Object.defineProperty(ReadCoordinator.prototype, 'answerTo', {
     let seen = noContext;
     for (const one of reading.found) seen = joined(joined(seen, one.seen), one.object.context);
     for (const { object } of reading.found) {
-      for (const { actor, number } of object.entries) seen = withEvent(seen, actor, number);
+      for (const { actor, number } of object.entries) seen = withDot(seen, actor, number);
     }
     onRead?.(asked.operation.requestId, seen);
     return answerTo.call(this, asked, reading);

@@ -3,7 +3,7 @@
  * each.
  */
 
-import { LostEvents } from '../../src/node/leaderless/watching/lost-events.js';
+import { LostDots } from '../../src/node/leaderless/watching/lost-dots.js';
 import { SpanOpener } from '../../src/node/multiraft/groups/span-opener.js';
 import type { ShardFeed } from '../../src/node/watch/bucket-feed.js';
 import { IdentityJudge } from '../../src/node/watch/identity-judge.js';
@@ -52,7 +52,7 @@ function newestNumberInToken(): void {
 
 /** A leaderless replica that lacks dots of a token is always assumed to lag. */
 function lostEventsOverlooked(): void {
-  LostEvents.prototype.areAmong = async () => false;
+  LostDots.prototype.areAmong = async () => false;
 }
 
 export const lineageMutants = {
@@ -66,7 +66,7 @@ export const lineageMutants = {
 
 /** Runs the function with the mutant enabled, and then undoes the mutant. */
 export async function withLineageMutant(name: keyof typeof lineageMutants, run: () => Promise<void>): Promise<void> {
-  const classes = [Watches, IdentityJudge, TokenProof, SpanOpener, FailoverLog, LostEvents];
+  const classes = [Watches, IdentityJudge, TokenProof, SpanOpener, FailoverLog, LostDots];
   const before = classes.map(({ prototype }) => [prototype, Object.getOwnPropertyDescriptors(prototype)] as const);
   lineageMutants[name]();
   try {

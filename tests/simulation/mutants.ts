@@ -5,7 +5,7 @@
  * A mutant stays enabled until the process ends.
  */
 import { noReplica, type ShardId } from '../../src/base/index.js';
-import { DiskRoom } from '../../src/node/multiraft/disks/disk-room.js';
+import { DiskSpaceMonitor } from '../../src/node/multiraft/disks/disk-space-monitor.js';
 import { ReadIndexes, type ReadIndexesParts } from '../../src/node/multiraft/operations/read-indexes.js';
 import { LocalReplicaReads } from '../../src/node/multiraft/operations/replica-reads.js';
 import { ReplicaRepair } from '../../src/node/multiraft/replicas/replica-repair.js';
@@ -281,8 +281,8 @@ function readIndexNotAskedFor(): void {
 
 /** The disk reserve is ignored: writes are accepted, and the engine writes, until the disk is full. */
 function reserveIgnored(): void {
-  getter(DiskRoom.prototype, 'isFull', () => false);
-  getter(DiskRoom.prototype, 'hasEngineRoom', () => true);
+  getter(DiskSpaceMonitor.prototype, 'isFull', () => false);
+  getter(DiskSpaceMonitor.prototype, 'hasEngineRoom', () => true);
 }
 
 /** Secondary index entries are written in a separate batch, after their data. */

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
 import { packageRoot } from '../../src/base/index.js';
-import { createUniqueIndex, orderBucket } from '../../src/client/admin/index.js';
+import { createUniqueIndex, runBucketCommand } from '../../src/client/admin/index.js';
 import { checkResync, createMirror, type MirroredBucket } from '../../src/client/mirror/index.js';
 import type { BucketOrder, BucketWish, MapShard } from '../../src/protocol/wire/index.js';
 import { middleOf } from '../../src/protocol/wire/index.js';
@@ -36,7 +36,7 @@ test(
     await s.begin();
     const { raw: client, life } = s.client;
     const parts = { client, clock: life.clock, signal: new AbortController().signal, timeoutMs: 5000 };
-    const order = (request: BucketOrder) => orderBucket(client, request, parts.timeoutMs);
+    const order = (request: BucketOrder) => runBucketCommand(client, request, parts.timeoutMs);
     const mirror = { from: 'elsewhere', bucket: 'source' };
     const { bucket: merging } = await s.wait(order({ op: 'createBucket', name: 'merging', mode: 'leaderless' }));
     await s.wait(order({ op: 'createBucket', name: 'mirror', mirror }));

@@ -3,7 +3,7 @@
  * meanwhile.
  */
 import test from '#ava';
-import { homesOf, isMoving } from '../../src/node/cluster/planning.js';
+import { isMoving, replicaNodesOf } from '../../src/node/cluster/planning.js';
 import { allShards } from '../../src/node/multiraft/index.js';
 import type { MapShard } from '../../src/protocol/wire/index.js';
 import { clusterScenario } from './cluster-scenario.js';
@@ -15,7 +15,7 @@ test(
     await s.ask({ op: 'settings', set: { replication: 3 } });
     await s.until(() => s.movingShards().length > 0, 5000, 'the first shard gets its replicas');
     const waiting = s.map.shards.findLast((shard) => !isMoving(shard)) as MapShard;
-    const [from = ''] = homesOf(waiting);
+    const [from = ''] = replicaNodesOf(waiting);
     await s.ask({ op: 'move', shard: waiting.id, from, to: from === 'n1' ? 'n2' : 'n1' });
     await s.run(15_000);
     t.deepEqual(

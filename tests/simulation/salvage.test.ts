@@ -2,7 +2,7 @@
  * Goal: the survivors' data can be salvaged, even if they lag, a split is in progress, or the lost nodes are silent.
  */
 import test from '#ava';
-import { createUniqueIndex, orderBucket } from '../../src/client/admin/index.js';
+import { createUniqueIndex, runBucketCommand } from '../../src/client/admin/index.js';
 import { ringHash } from '../../src/protocol/ring/index.js';
 import { type MapShard, middleOf } from '../../src/protocol/wire/index.js';
 import { gzip } from '../../src/tools/backup/gzip.js';
@@ -84,7 +84,7 @@ test(
   clusterScenario({ ...fiveNodes, founders: 3, shards: 2 }, async (t, s) => {
     await s.begin();
     const { raw: client } = s.client;
-    await s.wait(orderBucket(client, { op: 'createBucket', name: 'carts', mode: 'leaderless' }, 5000));
+    await s.wait(runBucketCommand(client, { op: 'createBucket', name: 'carts', mode: 'leaderless' }, 5000));
     const pairs = Array.from({ length: 40 }, (_, at) => [`cart-${at}`, 'x'.repeat(10_000)] as const);
     await s.wait(client.putMany('carts', pairs));
     await s.run(2000);

@@ -13,12 +13,12 @@ import {
 } from '../../src/base/index.js';
 import { type FailureDetectorOptions, foundingMap } from '../../src/node/cluster/index.js';
 import {
-  homesOf,
   isMoving,
   isStranded,
   leadersToSpread,
   plannedShards,
   receivers,
+  replicaNodesOf,
 } from '../../src/node/cluster/planning.js';
 import { allShards, isPlacedOn } from '../../src/node/multiraft/index.js';
 import {
@@ -287,7 +287,7 @@ export class SimCluster {
 
   private whatShardLacks(shard: MapShard): string | undefined {
     const leader = this.leaderOf(shard.id);
-    const homes = homesOf(shard);
+    const homes = replicaNodesOf(shard);
     if (leader === undefined) return 'nobody leads it';
     const isThere = this.members.some(({ id }) => id === homes[0]);
     if (isThere && leader.id !== homes[0]) return `${leader.id} leads it, ${homes[0]} should`;
@@ -335,8 +335,8 @@ export class SimCluster {
       .filter(({ condition }) => condition === 'up')
       .map(({ id }) => ({
         id,
-        replicas: map.shards.filter((shard) => homesOf(shard).includes(id)).length,
-        leaders: map.shards.filter((shard) => homesOf(shard)[0] === id).length,
+        replicas: map.shards.filter((shard) => replicaNodesOf(shard).includes(id)).length,
+        leaders: map.shards.filter((shard) => replicaNodesOf(shard)[0] === id).length,
       }));
   }
 

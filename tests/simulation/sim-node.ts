@@ -19,7 +19,7 @@ import {
   type FailureDetectorOptions,
   type Origin,
 } from '../../src/node/cluster/index.js';
-import { DiskRoom, type DiskSpace, Host, type HostOptions, LocalMap } from '../../src/node/multiraft/index.js';
+import { type DiskSpace, DiskSpaceMonitor, Host, type HostOptions, LocalMap } from '../../src/node/multiraft/index.js';
 import { type ClusterMap, generationOf } from '../../src/protocol/wire/index.js';
 import { type Engine, WaitingEngine } from '../../src/storage/engine/index.js';
 import {
@@ -109,7 +109,7 @@ export class SimNode {
   store: StateMachine | undefined;
   objects: StateMachine | undefined;
   cluster: ClusterNode | undefined;
-  room: DiskRoom | undefined;
+  room: DiskSpaceMonitor | undefined;
   private engine: WaitingEngine | undefined;
   private wal: Wal | undefined;
   private isStopping = false;
@@ -299,7 +299,12 @@ export class SimNode {
     }
   }
 
-  private async withValueFiles(tree: Engine, limits: ValueLimits, { clock }: Life, room: DiskRoom): Promise<Engine> {
+  private async withValueFiles(
+    tree: Engine,
+    limits: ValueLimits,
+    { clock }: Life,
+    room: DiskSpaceMonitor,
+  ): Promise<Engine> {
     const { values: disk, directoryLevel } = this.machine;
     const engine = new SeparatingEngine({
       ...{
@@ -324,10 +329,10 @@ export class SimNode {
   }
 
   /** Starts the disk space monitor without a ballast file: simulated faults set the free space directly. */
-  private async lookForRoom({ clock }: Life): Promise<DiskRoom> {
+  private async lookForRoom({ clock }: Life): Promise<DiskSpaceMonitor> {
     const ballast = { heldBytes: 0, take: () => Promise.resolve(), giveBack: () => Promise.resolve() };
     const space = (): Promise<DiskSpace> => Promise.resolve(this.machine.space);
-    const room = new DiskRoom({ clock, logger: this.logger(), space, ballast, reserveBytes: undefined });
+    const room = new DiskSpaceMonitor({ clock, logger: this.logger(), space, ballast, reserveBytes: undefined });
     this.room = room;
     await room.start();
     return room;

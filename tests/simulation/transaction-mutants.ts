@@ -12,7 +12,7 @@ import {
   StepKind,
 } from '../../src/protocol/wire/index.js';
 import { Applier } from '../../src/storage/state-machine/commands/apply.js';
-import { EntryMemory } from '../../src/storage/state-machine/commands/entry-memory.js';
+import { EntryDeduplicator } from '../../src/storage/state-machine/commands/entry-deduplicator.js';
 import type { Outcome } from '../../src/storage/state-machine/index.js';
 import { UniqueFields } from '../../src/storage/state-machine/indexes/unique-fields.js';
 import type { ShardState } from '../../src/storage/state-machine/shards/shard-state.js';
@@ -55,8 +55,8 @@ function writeUnderALock(): void {
 
 /** A late duplicate of a prepare request locks its keys again. */
 function prepareRepeated(): void {
-  const { recall } = EntryMemory.prototype;
-  EntryMemory.prototype.recall = function (this: EntryMemory, command: Command) {
+  const { recall } = EntryDeduplicator.prototype;
+  EntryDeduplicator.prototype.recall = function (this: EntryDeduplicator, command: Command) {
     const known = recall.call(this, command);
     return isStep(command, StepKind.Prepare) ? undefined : known;
   };

@@ -3,7 +3,7 @@
  * length up to its end.
  */
 import { decodePointer, nameOfFile } from '../../src/storage/value-files/format.js';
-import { readingAlone } from '../../src/storage/value-files/index.js';
+import { decompressOnly } from '../../src/storage/value-files/index.js';
 import type { Disk, DiskFile } from '../../src/storage/wal/index.js';
 import type { World } from './world.js';
 
@@ -70,7 +70,7 @@ export class ValueDisk implements Disk {
     const inode = pointer && this.inodes.get(`${valueDirectory}/${nameOfFile(pointer.file)}`);
     if (pointer === undefined || inode === undefined) return stored;
     const bytes = inode.bytes.subarray(pointer.offset, pointer.offset + pointer.bytes);
-    return pointer.isCompressed ? (readingAlone.decompress(bytes) ?? stored) : bytes;
+    return pointer.isCompressed ? (decompressOnly.decompress(bytes) ?? stored) : bytes;
   }
 
   makeDirectory(): Promise<void> {

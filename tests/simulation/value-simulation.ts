@@ -8,7 +8,7 @@
  */
 import { crc32 } from 'node:zlib';
 import { messageOf, pause, silentLogger } from '../../src/base/index.js';
-import { type Engine, type EnginePair, isWantOfRoom, memoryEngine } from '../../src/storage/engine/index.js';
+import { type Engine, type EnginePair, isDiskFullError, memoryEngine } from '../../src/storage/engine/index.js';
 import { decodePointer } from '../../src/storage/value-files/format.js';
 import { type Compression, SeparatingEngine, type ValueLimits } from '../../src/storage/value-files/index.js';
 import { lookUp } from '../../src/storage/value-files/tree-reads.js';
@@ -215,7 +215,7 @@ class ValueSimulation {
     const sync = world.chance(0.2);
     const error = await new Promise<Error | undefined>((resolve) => batch.write(sync, resolve));
     if (error !== undefined) {
-      if (!isWantOfRoom(error)) throw error;
+      if (!isDiskFullError(error)) throw error;
       // The node reopens its engine.
       this.crash(false);
       return new Promise(() => {});

@@ -1,6 +1,6 @@
 /** Mutants of watches, some modelled on bugs of other systems; see `mutants.ts`. */
 
-import { WatchedCopies } from '../../src/node/leaderless/watching/watched-copies.js';
+import { WatchedReplicas } from '../../src/node/leaderless/watching/watched-replicas.js';
 import { Backfill } from '../../src/node/watch/backfill.js';
 import { Cursor } from '../../src/node/watch/cursor.js';
 import { KeyWriter } from '../../src/storage/state-machine/commands/key-writer.js';
@@ -71,8 +71,8 @@ function ringKeptOverSnapshot(): void {
 
 /** Changes that a leaderless replica has forgotten are treated as never made. */
 function gapTakenForNothing(): void {
-  const { find } = WatchedCopies.prototype;
-  WatchedCopies.prototype.find = async function (this: WatchedCopies, ...asked) {
+  const { find } = WatchedReplicas.prototype;
+  WatchedReplicas.prototype.find = async function (this: WatchedReplicas, ...asked) {
     const found = await find.call(this, ...asked);
     return { ...found, shards: found.shards.map((shard) => ({ ...shard, isForgotten: false })) };
   };

@@ -6,14 +6,14 @@ import type { NodeFaults } from '../../src/protocol/node-faults/index.js';
 import {
   brokerOf,
   type FaultControl,
-  type FaultGround,
+  type FaultTarget,
   Ledger,
   type LinkFault,
   type ProcessCondition,
   type Reach,
 } from '../../src/tools/faults/index.js';
 
-export class FakeGround implements FaultGround {
+export class FakeGround implements FaultTarget {
   readonly nodes: readonly string[];
   readonly ledger = new Ledger(join(mkdtempSync(join(tmpdir(), 'ringraft-ground-')), 'in-force'));
   readonly conditions = new Map<string, ProcessCondition>();

@@ -3,9 +3,9 @@ import { join } from 'node:path';
 import { silentLogger, systemClock } from '../../src/base/index.js';
 import { openEngine } from '../../src/storage/engine/index.js';
 import {
+  defaultValueLimits,
   loadCompression,
   SeparatingEngine,
-  usualValueLimits,
   type ValueFileParts,
 } from '../../src/storage/value-files/index.js';
 import { nodeDisk } from '../../src/storage/wal/index.js';
@@ -22,7 +22,7 @@ export const valueEngine = (directory: string, parts: Partial<ValueFileParts> = 
     clock: systemClock,
     logger: silentLogger,
     rules: { ranges: [everything], isInRanges: (key) => key[0] !== recordTag, hasChecksum: () => true },
-    limits: usualValueLimits,
+    limits: defaultValueLimits,
     compression,
     maySeparate: () => true,
     hasRoomFor: () => true,

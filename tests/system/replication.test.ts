@@ -1,7 +1,7 @@
 /** Goal: the number of replicas changes on a running cluster, and leaders follow the preferred region. Method: kvctl on three real nodes. */
 import t from 'tap';
-import { askMap } from '../../src/client/admin/index.js';
-import { homesOf } from '../../src/node/cluster/planning.js';
+import { fetchMap } from '../../src/client/admin/index.js';
+import { replicaNodesOf } from '../../src/node/cluster/planning.js';
 import { allShards } from '../../src/node/multiraft/index.js';
 import { isMoving } from '../../src/protocol/wire/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
@@ -23,8 +23,8 @@ t.test('shards get one replica, then three again, and no key is lost', async (t)
     await client.putMany('default', pairs);
     for (const [key, value] of pairs) written.set(key, value);
     await until(`every shard has ${replication} replicas`, async () =>
-      allShards(await askMap(client, 60_000)).every(
-        (shard) => !isMoving(shard) && homesOf(shard).length === replication,
+      allShards(await fetchMap(client, 60_000)).every(
+        (shard) => !isMoving(shard) && replicaNodesOf(shard).length === replication,
       ),
     );
     t.same(await missingKeys(client, written), [], `with ${replication}`);

@@ -9,13 +9,13 @@ import {
   wholeBucket,
 } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../direct/index.js';
-import { askMap } from './questions.js';
+import { fetchMap } from './manager-requests.js';
 
 /**
  * Runs an admin command. Returns the bucket after the command (or before its removal), and the epoch of the map that
  * contains the change.
  */
-export async function orderBucket(
+export async function runBucketCommand(
   client: RingraftClient,
   request: BucketOrder,
   timeoutMs: number,
@@ -25,13 +25,13 @@ export async function orderBucket(
   throw new RingraftError('BAD_REQUEST', 'the manager gave an answer of another kind than asked for');
 }
 
-export async function askBuckets(client: RingraftClient, timeoutMs: number) {
-  const { epoch, buckets } = await askMap(client, timeoutMs);
+export async function fetchBuckets(client: RingraftClient, timeoutMs: number) {
+  const { epoch, buckets } = await fetchMap(client, timeoutMs);
   return { epoch, buckets: buckets.map(wholeBucket).filter(({ isRemoved }) => !isRemoved) };
 }
 
-export async function askBucket(client: RingraftClient, cluster: string, name: string, timeoutMs: number) {
-  const { epoch, buckets } = await askBuckets(client, timeoutMs);
+export async function fetchBucket(client: RingraftClient, cluster: string, name: string, timeoutMs: number) {
+  const { epoch, buckets } = await fetchBuckets(client, timeoutMs);
   const bucket = liveBucket(buckets, name);
   if (bucket !== undefined) return { epoch, bucket };
   throw new RingraftError('NOT_FOUND', `cluster ${cluster} has no bucket ${JSON.stringify(name)}`);

@@ -1,6 +1,15 @@
 export { BackupReporter } from './backup-reporter.js';
-export { askBucket, askBuckets, orderBucket, type ShownBucket, shownBucket } from './buckets.js';
-export { askHistory, askMap, askView, isPassing, movesLeft, nodeIn, order, viewIfManaged } from './questions.js';
+export { fetchBucket, fetchBuckets, runBucketCommand, type ShownBucket, shownBucket } from './buckets.js';
+export {
+  fetchMap,
+  fetchMapHistory,
+  fetchView,
+  isPassing,
+  movesLeft,
+  nodeIn,
+  order,
+  viewIfManaged,
+} from './manager-requests.js';
 export {
   createUniqueIndex,
   type EqualValues,

@@ -3,9 +3,9 @@ import { afterEffect, isRingraftError, lowest, RingraftError } from '../../base/
 import { isCompared, keyOfPlace, maxElements } from '../../protocol/indexes/index.js';
 import type { BucketIndex, ClusterMap, MapBucket, NodeStatus } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../direct/index.js';
-import { orderBucket } from './buckets.js';
+import { runBucketCommand } from './buckets.js';
 import { LongLists } from './long-lists.js';
-import { askMap } from './questions.js';
+import { fetchMap } from './manager-requests.js';
 import { type Waiter, waitUntil } from './waiting.js';
 
 export type UniqueIndexOrder = { readonly name: string; readonly index: string; readonly on: string };
@@ -105,7 +105,7 @@ export async function createUniqueIndex(
   options: UniqueIndexOptions,
 ): Promise<Ordered | undefined> {
   const { name, index } = order;
-  const created = await orderBucket(client, { op: 'createIndex', ...order, unique: true }, options.timeoutMs);
+  const created = await runBucketCommand(client, { op: 'createIndex', ...order, unique: true }, options.timeoutMs);
   const { id, unique } = (created.bucket.indexes ?? []).find((each) => each.name === index) as BucketIndex;
   if (unique === 'kept') return created;
   try {
@@ -129,7 +129,7 @@ async function makeUnique(
       unmet: () => `${doing} goes on`,
       timeoutMs: undefined,
       look: async () => {
-        const held = await fetchIndexStates(client, await askMap(client, timeoutMs), id, timeoutMs);
+        const held = await fetchIndexStates(client, await fetchMap(client, timeoutMs), id, timeoutMs);
         const part = held === undefined || held.length === 0 ? 0 : lowest(held.map(partOf), 1);
         onProgress(part, held === undefined ? 'waits for a node that does not answer' : doing);
         return part === 1;
@@ -137,7 +137,7 @@ async function makeUnique(
       onSilence: (reason) => onProgress(0, reason),
     });
   if (!(await until('building', (held) => held?.part ?? 0))) return undefined;
-  await orderBucket(client, { op: 'setUnique', name, index, unique: 'checking' }, timeoutMs);
+  await runBucketCommand(client, { op: 'setUnique', name, index, unique: 'checking' }, timeoutMs);
   if (!(await until('telling all shards', (held) => (held?.isUnique === true ? 1 : 0)))) return undefined;
   let looked = 0;
   const equal = await findEqual(client, order, {
@@ -145,8 +145,8 @@ async function makeUnique(
       if (++looked % 10_000 === 0) onProgress(1, `${looked} values compared`);
     },
   });
-  if (isAllUnique(equal)) return orderBucket(client, { op: 'setUnique', name, index, unique: 'kept' }, timeoutMs);
-  await orderBucket(client, { op: 'setUnique', name, index, unique: 'none' }, timeoutMs);
+  if (isAllUnique(equal)) return runBucketCommand(client, { op: 'setUnique', name, index, unique: 'kept' }, timeoutMs);
+  await runBucketCommand(client, { op: 'setUnique', name, index, unique: 'none' }, timeoutMs);
   const message = `index ${index} of bucket ${name} is there, and is not unique: ${equalValuesWords(equal)}`;
   const { named, longLists } = equal;
   throw new RingraftError('NOT_UNIQUE', message, { fields: { index, keys: named, ...(longLists && { longLists }) } });

@@ -8,7 +8,7 @@ import {
   pauseUnlessAborted,
   RingraftError,
 } from '../../base/index.js';
-import { isPassing } from './questions.js';
+import { isPassing } from './manager-requests.js';
 
 const pollMs = 250;
 

@@ -1,6 +1,6 @@
 /** Secondary index queries over the NATS API: paged results, counts and the rank of a key. */
 import { asBuffer, checkedOptions, emptyBytes, isRingraftError, RingraftError } from '../../base/index.js';
-import { askedWhere, type Where } from '../../protocol/indexes/index.js';
+import { parseWhere, type Where } from '../../protocol/indexes/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
   answerHeaders,
@@ -119,7 +119,7 @@ function askedBy(where: Where, options: FindOptions): Asked {
   if (everyPlace === true)
     throw new RingraftError('BAD_REQUEST', 'everyPlace cannot be asked for on the public subjects');
   scanLimit(options);
-  const { index, conditions } = askedWhere(where);
+  const { index, conditions } = parseWhere(where);
   // Levels between the two are served as linearizable.
   const level = consistency && (consistency === 'one' ? 'one' : 'linearizable');
   const given = Object.entries({ prefix, reverse, keysOnly, after, consistency: level, available });

@@ -1,12 +1,12 @@
 /** Secondary index queries (`find`, `findCount`, `findRank`): scans over all shards in index order. */
-import { asBuffer, checkedOptions, emptyBytes, isRingraftError, keyBehind, RingraftError } from '../../base/index.js';
+import { asBuffer, checkedOptions, emptyBytes, isRingraftError, keyAfter, RingraftError } from '../../base/index.js';
 import {
   type Asked,
-  askedWhere,
   entriesOf,
   keyOfPlace,
   type Places,
   parseSource,
+  parseWhere,
   placesIn,
   placesOfEntry,
   type Where,
@@ -49,7 +49,7 @@ export class BucketFinds {
   private async *items(name: string, where: Where, callOptions: FindOptions): AsyncGenerator<FoundItem> {
     const options = checkedOptions(callOptions, findOptions);
     this.parts.checkOpen();
-    const asked = askedWhere(where);
+    const asked = parseWhere(where);
     const limit = scanLimit(options);
     if (limit === 0) return;
     let found = await this.indexOf(name, asked);
@@ -76,7 +76,7 @@ export class BucketFinds {
   readonly findCount: RingraftClient['findCount'] = async (name, where, callOptions = {}) => {
     const options = checkedOptions(callOptions, findOptions);
     this.parts.checkOpen();
-    const asked = askedWhere(where);
+    const asked = parseWhere(where);
     const limit = scanLimit(options);
     const found = await this.indexOf(name, asked);
     const count = await this.countIn(found, options).catch(async (error: unknown) => {
@@ -90,7 +90,7 @@ export class BucketFinds {
   readonly findRank: RingraftClient['findRank'] = async (name, where, key, callOptions = {}) => {
     const options = checkedOptions(callOptions, findOptions);
     this.parts.checkOpen();
-    const asked = askedWhere(where);
+    const asked = parseWhere(where);
     const found = await this.indexOf(name, asked);
     const rank = await this.rankIn(found, key, options).catch((error: unknown) => {
       if (!isGone(error)) throw error;
@@ -119,7 +119,7 @@ export class BucketFinds {
     const place = Buffer.concat([entry, bytes]);
     const { gte, lt } = restOf(withKeyPrefix(places, found.isOneValue, options), options);
     if (place.compare(gte) < 0 || place.compare(lt) >= 0) return undefined;
-    const before = options.reverse === true ? { gte: keyBehind(place), lt } : { gte, lt: place };
+    const before = options.reverse === true ? { gte: keyAfter(place), lt } : { gte, lt: place };
     const rank = await this.countIn(found, options, before);
     return rank < limit ? rank : undefined;
   }
@@ -207,5 +207,5 @@ function restOf({ gte, lt }: Places, { after, reverse }: FindOptions): Places {
     if (!isRingraftError(cause)) throw cause;
     throw new RingraftError('BAD_REQUEST', 'after is not what an answer told to go on with', { cause });
   }
-  return reverse === true ? { gte, lt: place } : { gte: keyBehind(place), lt };
+  return reverse === true ? { gte, lt: place } : { gte: keyAfter(place), lt };
 }

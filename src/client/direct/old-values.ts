@@ -8,7 +8,7 @@
  * 2. No such write takes effect if its response would not fit into a message.
  */
 import { supports } from '../../base/index.js';
-import { levelOf, maxToldBytes, type Operation, OperationKind } from '../../protocol/wire/index.js';
+import { levelOf, maxReturnedValueBytes, type Operation, OperationKind } from '../../protocol/wire/index.js';
 import { type LevelWait, lacksLevel } from './feature-gates.js';
 import type { RoutingTable } from './routing-table.js';
 
@@ -36,7 +36,10 @@ export class OldValues {
   prepare(operation: Operation): void {
     const level = levelOf(this.parts.routes.map);
     if (!supports(level, 'oldValues')) throw lacksLevel('to tell what a write removed', 'oldValues', level);
-    operation.maxOldValueBytes = Math.min(operation.maxOldValueBytes, maxToldBytes(this.parts.maxPayloadBytes()));
+    operation.maxOldValueBytes = Math.min(
+      operation.maxOldValueBytes,
+      maxReturnedValueBytes(this.parts.maxPayloadBytes()),
+    );
     // A transaction step without its own identity is deduplicated in the client's session, like other writes.
     if (operation.clientId.length > 0 || operation.kind === OperationKind.Transaction) return;
     operation.clientId = Buffer.from(this.parts.newIdentity(), 'latin1');

@@ -1,5 +1,5 @@
 /** Converts a scan's options into one half-open key range. */
-import { asBuffer, emptyBytes, keyBehind, prefixEnd, RingraftError } from '../../base/index.js';
+import { asBuffer, emptyBytes, keyAfter, prefixEnd, RingraftError } from '../../base/index.js';
 import { placingPrefix } from '../../protocol/ring/index.js';
 import type { ScanOptions } from './types.js';
 
@@ -21,7 +21,7 @@ export function scanBounds({ prefix, gte, lt }: ScanOptions): ScanBounds | undef
 
 /** If all keys of the range hash to the same ring position, returns a key with that position. */
 export function oneOfSamePlace({ gte, lt }: ScanBounds): Buffer | undefined {
-  if (lt?.equals(keyBehind(gte)) === true) return gte;
+  if (lt?.equals(keyAfter(gte)) === true) return gte;
   const first = placingPrefix(gte);
   const end = first === undefined ? undefined : prefixEnd(first);
   return end !== undefined && lt !== undefined && Buffer.compare(lt, end) <= 0 ? first : undefined;
@@ -30,7 +30,7 @@ export function oneOfSamePlace({ gte, lt }: ScanBounds): Buffer | undefined {
 /** The rest of the range after `key`, in scan direction. */
 export function boundsAfter(bounds: ScanBounds, key: Buffer, reverse: boolean): ScanBounds {
   if (reverse) return { gte: bounds.gte, lt: key };
-  return { gte: keyBehind(key), lt: bounds.lt };
+  return { gte: keyAfter(key), lt: bounds.lt };
 }
 
 /** The maximum number of items. Throws BAD_REQUEST for an invalid limit. */

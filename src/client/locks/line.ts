@@ -15,7 +15,7 @@
  * 3. The ID of an indexed place begins with `indexedMark`. All other places sort before it, and are read in full.
  * 4. A waiter watches its predecessor only. The first waiter of a semaphore watches the holders.
  */
-import { isRingraftError, keyBehind, RingraftError, randomId } from '../../base/index.js';
+import { isRingraftError, keyAfter, RingraftError, randomId } from '../../base/index.js';
 import type { Key, ScanItem, ScanOptions } from '../direct/index.js';
 import { checkKeys, type KeptLease, type RequiredKey } from './kept-lease.js';
 import { type KnownKeys, oneKey, untilChanged } from './key-changes.js';
@@ -221,7 +221,7 @@ export class Place {
   /** The nearest `limit` index entries before this client's own. */
   private async indexedAhead(): Promise<readonly Contender[]> {
     const { line } = this;
-    const lt = keyBehind(Buffer.from(this.entry));
+    const lt = keyAfter(Buffer.from(this.entry));
     const items = await this.scan(line.index, { lt, reverse: true, limit: line.limit + 1 });
     const [own, ...ahead] = items.map((item) => contenderInIndex(line, item));
     if (own?.id !== this.id) throw placeLost();

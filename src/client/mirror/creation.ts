@@ -13,13 +13,13 @@ import {
   mirrorsBucket,
   type SourceDescription,
 } from '../../protocol/wire/index.js';
-import { askBuckets, askMap, orderBucket, type Waiter, waitUntil } from '../admin/index.js';
+import { fetchBuckets, fetchMap, runBucketCommand, type Waiter, waitUntil } from '../admin/index.js';
 import type { RingraftClient } from '../direct/index.js';
 import { checkJoin, noteJoined } from './joined-before.js';
 import { confirmEveryMs } from './remote-bucket.js';
 import { cycleOf, isLeaderlessSource, linkTo, thirdSiteOf } from './topology.js';
 
-export type MirrorWish = {
+export type MirrorRequest = {
   readonly name: string;
   readonly mirror: Mirroring;
   /** The CRDT type, for a leaderless bucket that is new in this cluster. */
@@ -27,7 +27,7 @@ export type MirrorWish = {
 };
 
 /** The dependencies of creation, promotion and resync. `timeoutMs` is the timeout of one request. */
-export type MirrorOrderParts = Waiter & { readonly client: RingraftClient; readonly timeoutMs: number };
+export type MirrorCommandParts = Waiter & { readonly client: RingraftClient; readonly timeoutMs: number };
 
 /** A source that takes longer to respond is treated as unreachable. */
 const inspectTimeoutMs = 5000;
@@ -45,11 +45,11 @@ function checkNoSecret(from: string): void {
   throw new RingraftError('BAD_REQUEST', `--from has a password, which everybody could read: ${instead}`);
 }
 
-async function createNotesBucket({ client, timeoutMs }: MirrorOrderParts): Promise<void> {
-  const { buckets } = await askBuckets(client, timeoutMs);
+async function createNotesBucket({ client, timeoutMs }: MirrorCommandParts): Promise<void> {
+  const { buckets } = await fetchBuckets(client, timeoutMs);
   if (buckets.some(({ name }) => name === mirrorsBucket)) return;
   try {
-    await orderBucket(client, { op: 'createBucket', name: mirrorsBucket }, timeoutMs);
+    await runBucketCommand(client, { op: 'createBucket', name: mirrorsBucket }, timeoutMs);
   } catch (error) {
     if (!isRingraftError(error, 'CONFLICT')) throw error;
   }
@@ -77,7 +77,7 @@ async function inspect(
  * refuses only after the source has reached its other site again and found the bucket there.
  */
 async function checkNoThirdSite(
-  parts: MirrorOrderParts,
+  parts: MirrorCommandParts,
   map: ClusterMap,
   own: BucketAddress,
   mirror: Mirroring,
@@ -106,7 +106,7 @@ async function checkNoThirdSite(
  * refused.
  */
 async function checkOtherSiteIsGone(
-  { client }: MirrorOrderParts,
+  { client }: MirrorCommandParts,
   map: ClusterMap,
   own: BucketAddress,
   { name, mirror: former }: MapBucket,
@@ -124,11 +124,11 @@ async function checkOtherSiteIsGone(
 }
 
 async function checkSource(
-  parts: MirrorOrderParts,
-  { name, mirror }: MirrorWish,
+  parts: MirrorCommandParts,
+  { name, mirror }: MirrorRequest,
   known: MapBucket | undefined,
 ): Promise<SourceDescription | undefined> {
-  const map = await askMap(parts.client, parts.timeoutMs);
+  const map = await fetchMap(parts.client, parts.timeoutMs);
   const source = await inspect(parts.client, map, mirror);
   const cluster = map.lineage?.cluster;
   if (source === undefined || cluster === undefined) return source;
@@ -145,13 +145,13 @@ async function checkSource(
  * leaderless bucket keeps its data.
  */
 export async function createMirror(
-  parts: MirrorOrderParts,
-  wish: MirrorWish,
+  parts: MirrorCommandParts,
+  wish: MirrorRequest,
 ): Promise<{ readonly bucket: MapBucket; readonly epoch: number }> {
   const { client, timeoutMs } = parts;
   const { name, mirror, merge } = wish;
   checkNoSecret(mirror.from);
-  const { buckets } = await askBuckets(client, timeoutMs);
+  const { buckets } = await fetchBuckets(client, timeoutMs);
   const known = buckets.find((bucket) => bucket.name === name);
   const source = await checkSource(parts, wish, known);
   if (source && isLeaderlessSource(source) && known === undefined && merge === undefined) {
@@ -167,7 +167,7 @@ export async function createMirror(
   const order = isJoin
     ? ({ op: 'configureBucket', name, mirror, ...(merge && { merge }) } as const)
     : ({ op: 'createBucket', name, mirror, ...merging } as const);
-  const made = await orderBucket(client, order, timeoutMs);
+  const made = await runBucketCommand(client, order, timeoutMs);
   try {
     // Record the link now: a `mirror create` that forms a cycle or a third site may run before the keeper has started.
     const link = source && linkTo(mirror, source, 0);

@@ -1,7 +1,7 @@
 export { ClusterTarget } from './cluster-target.js';
-export { createMirror, type MirrorOrderParts, type MirrorWish } from './creation.js';
+export { createMirror, type MirrorCommandParts, type MirrorRequest } from './creation.js';
 export { MirrorKeeper, type MirrorKeeperParts } from './keeper.js';
-export { askStatus, isMirror, type MirroredBucket, otherKeyOf } from './notes.js';
+export { fetchMirrorStatus, isMirror, type MirroredBucket, otherKeyOf } from './metadata-keys.js';
 export { decodeOtherSite, type OtherSite, OtherSites } from './other-sites.js';
 export { endMirror, type Promoted, promoteMirror, wholeWords } from './promotion.js';
 export { checkResync, resyncMirror } from './resync.js';

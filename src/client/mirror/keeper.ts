@@ -30,14 +30,14 @@ import type { RingraftClient } from '../direct/index.js';
 import { ClusterTarget } from './cluster-target.js';
 import { Diverged, Ended, Follower, type FollowerParts, hasDiverged, Superseded } from './follower.js';
 import {
-  askStatus,
   divergedWords,
+  fetchMirrorStatus,
   isMirror,
   type MirroredBucket,
   otherKeyOf,
   placeKeyOf,
   statusKeyOf,
-} from './notes.js';
+} from './metadata-keys.js';
 import { decodeOtherSite, type OtherSite, settledWord } from './other-sites.js';
 import { type Remote, RemoteBucket } from './remote-bucket.js';
 import { RuleKeeper } from './rules.js';
@@ -221,7 +221,7 @@ export class MirrorKeeper {
     ended: AbortSignal,
   ): Promise<void> {
     const { clusterClock: clock, client, map } = this.parts;
-    reporter.resume((await askStatus(client, bucket))?.wholeMs ?? 0);
+    reporter.resume((await fetchMirrorStatus(client, bucket))?.wholeMs ?? 0);
     // Check this before connecting, so that the operator sees a divergence even while the source is unreachable.
     if (bucket.merging === undefined && (await hasDiverged(this.targetOf(bucket)))) throw new Diverged();
     reporter.endDivergence();

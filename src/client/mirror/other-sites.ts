@@ -6,7 +6,7 @@
 import type { Clock } from '../../base/index.js';
 import { isObject, type MapBucket, mirrorsBucket } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../direct/index.js';
-import { otherKeyOf } from './notes.js';
+import { otherKeyOf } from './metadata-keys.js';
 
 export type OtherSite = {
   /** The wall-clock time up to which the other site has all local changes. */

@@ -9,12 +9,12 @@
  */
 import { afterEffect, highest, isRingraftError, levelFor, RingraftError, supports } from '../../base/index.js';
 import { type BucketIndex, type BucketRules, type BucketWish, levelOf } from '../../protocol/wire/index.js';
-import { askMap, equalValuesWords, orderBucket, waitUntil } from '../admin/index.js';
+import { equalValuesWords, fetchMap, runBucketCommand, waitUntil } from '../admin/index.js';
 import { ClusterTarget } from './cluster-target.js';
-import type { MirrorOrderParts } from './creation.js';
+import type { MirrorCommandParts } from './creation.js';
 import { hasDiverged, type MirrorTarget } from './follower.js';
 import { findLockKeys } from './lock-keys.js';
-import { askStatus, divergedWords, type MirroredBucket } from './notes.js';
+import { divergedWords, fetchMirrorStatus, type MirroredBucket } from './metadata-keys.js';
 import { noProgress, type Progress } from './progress.js';
 import { adoptRules, askRules } from './rules.js';
 import type { MirrorStatus } from './status.js';
@@ -64,18 +64,18 @@ export const wholeWords = (wholeMs: number, formatTime = (ms: number) => new Dat
  * Waits for two confirmations that the mirror is caught up, for as long as it makes progress. Returns its last status.
  */
 async function untilCaughtUp(
-  parts: MirrorOrderParts,
+  parts: MirrorCommandParts,
   bucket: MirroredBucket,
 ): Promise<{ readonly isWhole: boolean; readonly status: MirrorStatus | undefined }> {
   const { client, clock, timeoutMs } = parts;
   const silenceMs = Math.max(timeoutMs, minSilenceMs);
-  let status = await askStatus(client, bucket, timeoutMs);
+  let status = await fetchMirrorStatus(client, bucket, timeoutMs);
   let first = status;
   let isWhole = false;
   let advancedMs = clock.nowMs();
   const look = async (): Promise<boolean> => {
     const last = status;
-    status = (await askStatus(client, bucket, timeoutMs)) ?? status;
+    status = (await fetchMirrorStatus(client, bucket, timeoutMs)) ?? status;
     if (status === undefined) return false;
     // Each node counts its own confirmations, from 0 when it begins to follow.
     if (status.node !== first?.node || status.confirmed < first.confirmed) first = status;
@@ -110,7 +110,7 @@ type Whole = Pick<Promoted, 'isWhole' | 'wholeMs'>;
 
 /** Rejects if the mirror may lack changes, unless the promotion is forced. */
 async function checkCaughtUp(
-  parts: MirrorOrderParts,
+  parts: MirrorCommandParts,
   bucket: MirroredBucket,
   target: MirrorTarget | undefined,
   { isForced, formatTime }: PromotionOptions,
@@ -120,7 +120,7 @@ async function checkCaughtUp(
   const isEnded = target !== undefined && (await readProgress(target)).some((progress) => progress.isEnded);
   const { isWhole, status } =
     isEnded || (await isDiverged())
-      ? { isWhole: false, status: await askStatus(parts.client, bucket, parts.timeoutMs) }
+      ? { isWhole: false, status: await fetchMirrorStatus(parts.client, bucket, parts.timeoutMs) }
       : await untilCaughtUp(parts, bucket);
   const wholeMs = status?.wholeMs ?? 0;
   if (isWhole || isForced || isEnded) return { isWhole, wholeMs };
@@ -194,7 +194,7 @@ type Takeover = {
  * rejects.
  */
 async function prepareRules(
-  parts: MirrorOrderParts,
+  parts: MirrorCommandParts,
   bucket: MirroredBucket,
   level: number,
   isForced: boolean,
@@ -215,7 +215,7 @@ async function prepareRules(
   return { rules, settings: hasQuotas ? wanted : unbounded, uniqueIndexes, warnings };
 }
 
-async function checkNoDuplicates(parts: MirrorOrderParts, bucket: MirroredBucket, index: BucketIndex): Promise<void> {
+async function checkNoDuplicates(parts: MirrorCommandParts, bucket: MirroredBucket, index: BucketIndex): Promise<void> {
   const found = await findDuplicates(parts, bucket, index);
   if (found === undefined) return;
   const message = `index ${index.name} of bucket ${bucket.name} is not unique: ${equalValuesWords(found)}. The bucket is still a mirror: correct the keys at the source, or use --force`;
@@ -223,19 +223,19 @@ async function checkNoDuplicates(parts: MirrorOrderParts, bucket: MirroredBucket
 }
 
 export async function promoteMirror(
-  parts: MirrorOrderParts,
+  parts: MirrorCommandParts,
   bucket: MirroredBucket,
   options: PromotionOptions,
 ): Promise<Promoted> {
   const { client, clock, timeoutMs } = parts;
   const open = (settings: BucketWish) =>
-    orderBucket(client, { op: 'configureBucket', name: bucket.name, ...settings, mirror: null }, timeoutMs);
+    runBucketCommand(client, { op: 'configureBucket', name: bucket.name, ...settings, mirror: null }, timeoutMs);
   if (bucket.merging !== undefined) {
     // The follower need not be stopped first: nodes refuse its merges once they have the new map.
     const whole = await checkCaughtUp(parts, bucket, undefined, options);
     return { epoch: (await open({})).epoch, ...whole, duplicates: [], warnings: [] };
   }
-  const map = await askMap(client, timeoutMs);
+  const map = await fetchMap(client, timeoutMs);
   const target = new ClusterTarget({ clock, client, bucket, map });
   const whole = await checkCaughtUp(parts, bucket, target, options);
   const { rules, settings, uniqueIndexes, warnings } = await prepareRules(

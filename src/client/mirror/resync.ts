@@ -3,11 +3,11 @@
  * deleted when the copy is complete.
  */
 import { highest, isRingraftError, RingraftError } from '../../base/index.js';
-import { askMap, waitUntil } from '../admin/index.js';
+import { fetchMap, waitUntil } from '../admin/index.js';
 import { ClusterTarget } from './cluster-target.js';
-import type { MirrorOrderParts } from './creation.js';
+import type { MirrorCommandParts } from './creation.js';
 import type { MirrorTarget } from './follower.js';
-import { askStatus, type MirroredBucket } from './notes.js';
+import { fetchMirrorStatus, type MirroredBucket } from './metadata-keys.js';
 import { noProgress } from './progress.js';
 import { readProgress } from './promotion.js';
 
@@ -35,13 +35,13 @@ export function checkResync({ name, merging }: MirroredBucket): void {
 }
 
 /** Resolves before the copy is complete. */
-export async function resyncMirror(parts: MirrorOrderParts, bucket: MirroredBucket): Promise<void> {
+export async function resyncMirror(parts: MirrorCommandParts, bucket: MirroredBucket): Promise<void> {
   const { client, clock, timeoutMs } = parts;
   checkResync(bucket);
-  await askForResync(new ClusterTarget({ clock, client, bucket, map: await askMap(client, timeoutMs) }));
+  await askForResync(new ClusterTarget({ clock, client, bucket, map: await fetchMap(client, timeoutMs) }));
   // The request holds even if this wait times out. The wait only keeps the next `mirror status` from showing the old
   // divergence.
-  const look = async (): Promise<boolean> => (await askStatus(client, bucket, timeoutMs))?.isDiverged !== true;
+  const look = async (): Promise<boolean> => (await fetchMirrorStatus(client, bucket, timeoutMs))?.isDiverged !== true;
   await waitUntil(parts, { unmet: () => '', timeoutMs, look, onSilence: () => {} }).catch((error: unknown) => {
     if (!isRingraftError(error, 'TIMEOUT')) throw error;
   });

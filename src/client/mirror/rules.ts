@@ -18,7 +18,7 @@ import {
   type NotedRules,
   rulesKeyOf,
 } from '../../protocol/wire/index.js';
-import { askBuckets, isPassing, orderBucket } from '../admin/index.js';
+import { fetchBuckets, isPassing, runBucketCommand } from '../admin/index.js';
 import type { RingraftClient } from '../direct/index.js';
 
 const commandTimeoutMs = 10_000;
@@ -78,13 +78,13 @@ export async function adoptRules(
   source: BucketRules,
   adopted: BucketRules | undefined,
 ): Promise<readonly string[]> {
-  const { buckets } = await askBuckets(client, commandTimeoutMs);
+  const { buckets } = await fetchBuckets(client, commandTimeoutMs);
   const bucket = buckets.find((each) => each.id === id);
   if (bucket?.mirror === undefined) return [];
   const refusals: string[] = [];
   for (const order of adoptionOrders(bucket, source, adopted)) {
     try {
-      await orderBucket(client, order, commandTimeoutMs);
+      await runBucketCommand(client, order, commandTimeoutMs);
     } catch (error) {
       if (!isRefusal(error)) throw error;
       // The following node or a promotion has dropped the index in the meantime.

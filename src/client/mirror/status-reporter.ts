@@ -2,7 +2,7 @@
 import type { Clock } from '../../base/index.js';
 import { type FollowedMirror, type MapBucket, mirrorsBucket } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../direct/index.js';
-import { statusKeyOf } from './notes.js';
+import { statusKeyOf } from './metadata-keys.js';
 import { encodeStatus } from './status.js';
 
 const reportIntervalMs = 1000;

@@ -5,8 +5,16 @@
  */
 import { type NodeId, RingraftError } from '../../base/index.js';
 import type { BucketIndex, MapBucket, NodeStatus } from '../../protocol/wire/index.js';
-import { askBucket, askMap, type EqualValues, findEqual, isAllUnique, orderBucket, waitUntil } from '../admin/index.js';
-import type { MirrorOrderParts } from './creation.js';
+import {
+  type EqualValues,
+  fetchBucket,
+  fetchMap,
+  findEqual,
+  isAllUnique,
+  runBucketCommand,
+  waitUntil,
+} from '../admin/index.js';
+import type { MirrorCommandParts } from './creation.js';
 
 export type Duplicates = EqualValues & { readonly index: string };
 
@@ -21,13 +29,13 @@ const maxStatusMs = 2000;
  * responds.
  */
 async function untilIndex(
-  parts: MirrorOrderParts,
+  parts: MirrorCommandParts,
   { id, name }: BucketIndex,
   isWanted: (state: IndexState) => boolean,
 ): Promise<void> {
   const { client, timeoutMs } = parts;
   const look = async (): Promise<boolean> => {
-    const { shards, buckets } = await askMap(client, timeoutMs);
+    const { shards, buckets } = await fetchMap(client, timeoutMs);
     if (!buckets.some(({ indexes }) => indexes?.some((index) => index.id === id))) {
       throw new RingraftError('CONFLICT', `index ${name} was dropped meanwhile: run the promotion again`);
     }
@@ -48,18 +56,18 @@ async function untilIndex(
 
 /** Waits until the indexes that are unique, or requested to be, are built, and returns them. */
 export async function builtUniqueIndexes(
-  parts: MirrorOrderParts,
+  parts: MirrorCommandParts,
   { name }: MapBucket,
 ): Promise<readonly BucketIndex[]> {
   const { client, timeoutMs } = parts;
-  const { bucket } = await askBucket(client, (await askMap(client, timeoutMs)).cluster, name, timeoutMs);
+  const { bucket } = await fetchBucket(client, (await fetchMap(client, timeoutMs)).cluster, name, timeoutMs);
   const indexes = (bucket.indexes ?? []).filter(({ unique }) => unique !== undefined);
   for (const index of indexes) await untilIndex(parts, index, ({ part }) => part === 1);
   return indexes;
 }
 
 export async function findDuplicates(
-  { client }: MirrorOrderParts,
+  { client }: MirrorCommandParts,
   { name }: MapBucket,
   { name: index }: BucketIndex,
 ): Promise<Duplicates | undefined> {
@@ -73,20 +81,20 @@ export async function findDuplicates(
  * none.
  */
 export async function enforceUnique(
-  parts: MirrorOrderParts,
+  parts: MirrorCommandParts,
   bucket: MapBucket,
   index: BucketIndex,
 ): Promise<Duplicates | undefined> {
   const { client, timeoutMs } = parts;
   const names = { name: bucket.name, index: index.name };
   const set = (unique: 'checking' | 'kept' | 'none') =>
-    orderBucket(client, { op: 'setUnique', ...names, unique }, timeoutMs);
+    runBucketCommand(client, { op: 'setUnique', ...names, unique }, timeoutMs);
   const duplicates = await findDuplicates(parts, bucket, index);
   const { indexes = [] } = (await set('checking')).bucket;
   if (duplicates !== undefined && indexes.some(({ id, unique }) => id === index.id && unique === 'kept')) {
     // A manager of release 0.2 cannot go from `kept` directly back to `checking`.
     await set('none');
-    await orderBucket(client, { op: 'createIndex', ...names, on: index.on, unique: true }, timeoutMs);
+    await runBucketCommand(client, { op: 'createIndex', ...names, on: index.on, unique: true }, timeoutMs);
     await set('checking');
   }
   await untilIndex(parts, index, ({ isUnique }) => isUnique === true);

@@ -10,7 +10,7 @@ import {
   refuseOptions,
   systemClock,
 } from '../../base/index.js';
-import { askBuckets, createUniqueIndex, orderBucket, type ShownBucket, shownBucket } from '../admin/index.js';
+import { createUniqueIndex, fetchBuckets, runBucketCommand, type ShownBucket, shownBucket } from '../admin/index.js';
 import type { RingraftClient } from '../direct/index.js';
 import { unlessAborted } from './aborting.js';
 import { duration, millisecondsOf } from './options.js';
@@ -124,7 +124,7 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
 
   async buckets(...surplus: []): Promise<BucketInfo[]> {
     refuseOptions('buckets', surplus);
-    const { buckets } = await askBuckets(this.client, this.timeoutMs);
+    const { buckets } = await fetchBuckets(this.client, this.timeoutMs);
     return buckets.map(shownBucket).map(infoOf);
   }
 
@@ -143,7 +143,7 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
   /** Removes the bucket and all its data permanently. */
   async removeBucket(name: string, ...surplus: []): Promise<void> {
     refuseOptions('removeBucket', surplus);
-    await orderBucket(this.client, { op: 'removeBucket', name }, this.timeoutMs);
+    await runBucketCommand(this.client, { op: 'removeBucket', name }, this.timeoutMs);
   }
 
   /**
@@ -161,13 +161,13 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
     const create = (): Promise<unknown> =>
       unique
         ? createUniqueIndex(client, order, { clock: systemClock, signal, timeoutMs })
-        : orderBucket(client, { op: 'createIndex', ...order }, timeoutMs);
+        : runBucketCommand(client, { op: 'createIndex', ...order }, timeoutMs);
     await unlessAborted(signal, 'unknown', create).finally(() => signal.throwIfAborted());
   }
 
   async dropIndex(bucket: string, name: string, ...surplus: []): Promise<void> {
     refuseOptions('dropIndex', surplus);
-    await orderBucket(this.client, { op: 'dropIndex', name: bucket, index: name }, this.timeoutMs);
+    await runBucketCommand(this.client, { op: 'dropIndex', name: bucket, index: name }, this.timeoutMs);
   }
 
   private async order(
@@ -181,7 +181,7 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
       throw new RingraftError('BAD_REQUEST', message, { fields: { setting: 'name' } });
     }
     const ttlMs = ttl === undefined ? {} : { ttlMs: millisecondsOf(ttl) };
-    const { bucket } = await orderBucket(this.client, { op, name, ...settings, ...ttlMs }, this.timeoutMs);
+    const { bucket } = await runBucketCommand(this.client, { op, name, ...settings, ...ttlMs }, this.timeoutMs);
     return infoOf(shownBucket(bucket));
   }
 }

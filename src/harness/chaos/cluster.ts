@@ -9,11 +9,11 @@ import {
   connectForChanges,
 } from '../../client/connection/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
-import { brokerOf, type FaultGround, SmallDisk } from '../../tools/faults/index.js';
+import { brokerOf, type FaultTarget, SmallDisk } from '../../tools/faults/index.js';
 import {
   type Backend,
   type LocalState,
-  localFaultGround,
+  localFaultTarget,
   startLocalCluster,
   stopLocalCluster,
   systemPorts,
@@ -73,14 +73,14 @@ const bucketLimitsOf = (shards: number) => ({
 });
 
 export class ChaosCluster {
-  readonly ground: FaultGround;
+  readonly ground: FaultTarget;
 
   private constructor(
     private readonly state: LocalState,
     private readonly stateDirectory: string,
     private readonly disks: ReadonlyMap<string, SmallDisk>,
   ) {
-    this.ground = { ...localFaultGround(stateDirectory, state, systemPorts), disks };
+    this.ground = { ...localFaultTarget(stateDirectory, state, systemPorts), disks };
   }
 
   /** Resolves once every shard has a leader. */

@@ -5,9 +5,9 @@
 import { isRingraftError, messageOf, type Random, randomBetween } from '../../base/index.js';
 import {
   describeFault,
-  type FaultGround,
   type FaultKind,
   type FaultSpec,
+  type FaultTarget,
   type Injection,
   injectFault,
   removeFault,
@@ -40,7 +40,7 @@ export type NemesisOptions = {
 };
 
 export type NemesisPorts = {
-  readonly ground: FaultGround;
+  readonly ground: FaultTarget;
   readonly random: Random;
   readonly signal: AbortSignal;
   begins(spec: FaultSpec, description: string): FaultWatch;

@@ -14,11 +14,11 @@ import type { BatchOperation, BatchResult, Settled } from '../../client/direct/i
 import { type OperationName, operationNames } from '../../protocol/operations/index.js';
 import { encodePublicAnswer, maxPublicBatch } from '../../protocol/wire/index.js';
 import { type Answer, type AnswerFields, errorFields, type Form, headersOf, jsonFields } from './answer.js';
-import { surroundingBytes, tellingWithin } from './answer-room.js';
 import type { Serving, Work } from './endpoint.js';
 import { badRequest, type Fields, quoted } from './fields.js';
 import { type KeyOperation, keyOperations } from './operations.js';
 import { defined, timeoutOf } from './options.js';
+import { surroundingBytes, tellingWithin } from './response-budget.js';
 
 /** The maximum size of an outcome's short form, which has no key, value or error message. */
 const shortFormBytes = 256;

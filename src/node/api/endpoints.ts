@@ -4,12 +4,12 @@
  */
 
 import { type Form, keyAnswer } from './answer.js';
-import { maxEscapedBytes, surroundingBytes, tellingWithin } from './answer-room.js';
 import { prepareBatch } from './batch.js';
 import type { Endpoint, Work } from './endpoint.js';
 import type { Fields } from './fields.js';
 import { prepareFind } from './find.js';
 import { type KeyOperation, keyOperations } from './operations.js';
+import { maxEscapedBytes, surroundingBytes, tellingWithin } from './response-budget.js';
 import { prepareCount, prepareScan } from './scan.js';
 import { prepareTransaction } from './transaction.js';
 import { fittingVersions } from './versions.js';

@@ -1,17 +1,17 @@
 /** The `find` endpoint: queries secondary indexes for a page of matches, their count, or the rank of a key. */
 import { type FindOptions, onPassed, timeLeft } from '../../client/direct/index.js';
-import { askedWhere, type Where } from '../../protocol/indexes/index.js';
+import { parseWhere, type Where } from '../../protocol/indexes/index.js';
 import { type Answer, type Form, keyAnswer } from './answer.js';
-import { surroundingBytes } from './answer-room.js';
 import type { Serving, Work } from './endpoint.js';
 import { badRequest, type Fields } from './fields.js';
 import { defined } from './options.js';
 import type { RangeTurn } from './range-reads.js';
+import { surroundingBytes } from './response-budget.js';
 import { rangeOptions, ScanLevel, ScanPage, scanLimitOf } from './scan.js';
 
 export function prepareFind(fields: Fields, bucket: string, form: Form): Work {
   const where = fields.json('where');
-  askedWhere(where);
+  parseWhere(where);
   const after = fields.string('after');
   const reverse = fields.boolean('reverse');
   const keysOnly = fields.boolean('keysOnly');

@@ -3,7 +3,7 @@
  * does not cause single-key operations to be refused. Counts have a separate queue, because a count keeps its slot
  * until it has seen every key.
  */
-import { type Clock, usualWorkLimits, type WorkLimits, WorkQueue } from '../../base/index.js';
+import { type Clock, defaultWorkLimits, type WorkLimits, WorkQueue } from '../../base/index.js';
 import { Admission, type AdmissionLimits } from './admission.js';
 import { maxTimeoutMs } from './options.js';
 
@@ -50,7 +50,7 @@ export class RangeReads {
     private readonly clock: Clock,
     private readonly limits: AdmissionLimits,
   ) {
-    const running = (maxRunning: number): WorkLimits => ({ ...usualWorkLimits, maxRunning });
+    const running = (maxRunning: number): WorkLimits => ({ ...defaultWorkLimits, maxRunning });
     const pages = Math.min(maxRunningPages, Math.max(minRunningPages, Math.floor(limits.maxBytes / bytesPerPage)));
     this.admission = new Admission({ maxRequests: Number.POSITIVE_INFINITY, maxBytes: limits.maxBytes / 4 });
     this.pages = new WorkQueue(clock, 'scans', running(pages));

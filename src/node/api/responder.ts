@@ -3,7 +3,13 @@
  * on either one is held to the same limits.
  */
 import { afterEffect, type Clock, RingraftError } from '../../base/index.js';
-import { type Bus, holding, LargeAnswers, type MessageStatus, minLargeBytes } from '../../protocol/transport/index.js';
+import {
+  type Bus,
+  holding,
+  LargeResponses,
+  type MessageStatus,
+  minLargeBytes,
+} from '../../protocol/transport/index.js';
 import { announcementRoot } from '../../protocol/wire/index.js';
 import { Admission, type AdmissionLimits, usualLimits } from './admission.js';
 import { type Answer, headerBytes } from './answer.js';
@@ -21,7 +27,7 @@ const tooMuchWaits = new RingraftError('BUSY', 'too much waits to be sent from t
 export class Responder {
   readonly admission: Admission;
   readonly refusals = new RefusalCounts();
-  private readonly largeAnswers: LargeAnswers;
+  private readonly largeAnswers: LargeResponses;
   private readonly ownSubjects: readonly string[];
 
   constructor(
@@ -29,7 +35,7 @@ export class Responder {
     { prefix, clock, limits = usualLimits }: ResponderOptions,
   ) {
     this.admission = new Admission(limits);
-    this.largeAnswers = new LargeAnswers(bus, clock, undefined, holding(limits.maxBytes));
+    this.largeAnswers = new LargeResponses(bus, clock, undefined, holding(limits.maxBytes));
     this.ownSubjects = [`${prefix}.`, `${announcementRoot(prefix)}.`, '_kv.', '$'];
   }
 

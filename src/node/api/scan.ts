@@ -1,13 +1,13 @@
 /** The `scan` and `count` endpoints. A scan returns one page per request. */
-import { isRingraftError, keyBehind, RingraftError } from '../../base/index.js';
+import { isRingraftError, keyAfter, RingraftError } from '../../base/index.js';
 import { onPassed, type ScanItem, type ScanOptions, timeLeft } from '../../client/direct/index.js';
 import { encodePublicAnswer, fitsHeader } from '../../protocol/wire/index.js';
 import { type Answer, bytesField, type Form, headersOf, keyAnswer, shownList } from './answer.js';
-import { maxEscapedBytes, surroundingBytes } from './answer-room.js';
 import type { Serving, Work } from './endpoint.js';
 import { badRequest, type Fields, quoted } from './fields.js';
 import { defined, timeoutOf } from './options.js';
 import type { RangeTurn } from './range-reads.js';
+import { maxEscapedBytes, surroundingBytes } from './response-budget.js';
 
 const defaultScanLimit = 100;
 export const maxScanLimit = 10_000;
@@ -48,7 +48,7 @@ function scanOptions(fields: Fields): ScanOptions & { readonly limit: number } {
   if (after !== undefined && reverse === true) {
     if (high === undefined || Buffer.compare(after, high) < 0) high = after;
   } else if (after !== undefined) {
-    const next = keyBehind(after);
+    const next = keyAfter(after);
     if (low === undefined || Buffer.compare(next, low) > 0) low = next;
   }
   return { ...bounds, ...defined<ScanOptions>({ gte: low, lt: high, reverse, keysOnly }), limit };

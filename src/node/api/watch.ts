@@ -10,12 +10,12 @@ import {
 } from '../../protocol/wire/index.js';
 import { type EventSink, hasIdentity, type Pages, type WatchAnswer, type WatchEvent } from '../watch/index.js';
 import { type Answer, bytesField, type Form, headersOf, shownList } from './answer.js';
-import { surroundingBytes } from './answer-room.js';
 import { descriptionWork } from './description.js';
 import type { Serving, Work } from './endpoint.js';
 import { badRequest, type Fields, quoted } from './fields.js';
 import type { LongRequest } from './long-request.js';
 import { timeoutOf } from './options.js';
+import { surroundingBytes } from './response-budget.js';
 
 const usualTimeoutMs = 30_000;
 /** The share of a message that is reserved for the resume token, which takes a few bytes per shard. */

@@ -26,8 +26,8 @@ import {
 } from '../../protocol/wire/index.js';
 import { allShards } from '../multiraft/index.js';
 import type { ChangeDraft } from './map-keeper.js';
-import { holdsNothing, homesOf, isMoving, receivers, redirected } from './planning.js';
-import { checkReplication, replicaCounts } from './replication-order.js';
+import { holdsNothing, isMoving, receivers, redirected, replicaNodesOf } from './planning.js';
+import { checkReplication, replicaCounts } from './replication-factor.js';
 import { maxMembers } from './swim/index.js';
 
 export const tokenPattern = /^[a-z0-9][a-z0-9_-]{0,62}$/;
@@ -74,7 +74,7 @@ const checkWeight = (weight: unknown): void => {
 };
 
 /** The feature that these settings or node attributes require, if any. */
-export const featureOfOrder = ({
+export const featureOfCommand = ({
   replication,
   leaderRegions,
   host,
@@ -184,7 +184,7 @@ export function setNode(map: ClusterMap, order: Extract<ManagerRequest, { op: 's
 export function move(map: ClusterMap, order: Extract<ManagerRequest, { op: 'move' }>): ChangeDraft | undefined {
   const shard = shardOf(map, order.shard);
   const [from, to] = [nodeOf(map, order.from), nodeOf(map, order.to)];
-  const homes = homesOf(shard);
+  const homes = replicaNodesOf(shard);
   if (homes.includes(to.id) && !homes.includes(from.id)) return undefined;
   if (!homes.includes(from.id))
     throw bad(`shard ${shard.id} has no replica on ${from.id}; it is on ${homes.join(', ')}`);
@@ -219,7 +219,7 @@ export function cancelMove(map: ClusterMap, id: number, report: ShardReport | un
   const up = new Set(receivers(map).map((node) => node.id as string));
   const stays = shard.leaving.filter((node) => up.has(node));
   const homes: NodeId[] = [];
-  for (const home of homesOf(shard)) {
+  for (const home of replicaNodesOf(shard)) {
     const old = report.missing.includes(home) ? stays.shift() : home;
     homes.push(old ?? home);
   }

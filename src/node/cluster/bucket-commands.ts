@@ -18,7 +18,7 @@ import {
   wholeBucket,
 } from '../../protocol/wire/index.js';
 import { bad } from './admin-commands.js';
-import { settingsAsked } from './bucket-settings.js';
+import { requestedSettings } from './bucket-settings.js';
 import type { ChangeDraft } from './map-keeper.js';
 
 type BucketOrder<Op extends string> = Extract<ManagerRequest, { readonly op: Op }>;
@@ -42,7 +42,7 @@ export function createBucket(map: ClusterMap, order: BucketOrder<'createBucket'>
   if (known !== undefined)
     throw new RingraftError('CONFLICT', `there is a bucket ${name} already, with id ${known.id}`);
   checkBucketCount(map);
-  const settings = settingsAsked(set, map.replication, undefined, map.epoch + 1);
+  const settings = requestedSettings(set, map.replication, undefined, map.epoch + 1);
   const bucket = wholeBucket({ ...settings, id: unusedId(map), name });
   checkLevel(map, bucket);
   const words = wordsOf(set);
@@ -113,7 +113,7 @@ export function configureBucket(map: ClusterMap, order: BucketOrder<'configureBu
   const { maxBytes: _maxBytes, evict: _evict, cacheEvict: _cacheEvict, ...unbounded } = known;
   const { mirror: _, ...independent } = unbounded;
   const before = set.mirror === null ? independent : unbounded;
-  const bucket = wholeBucket({ ...before, ...settingsAsked(set, map.replication, known, map.epoch + 1) });
+  const bucket = wholeBucket({ ...before, ...requestedSettings(set, map.replication, known, map.epoch + 1) });
   if (JSON.stringify(settingsOfBucket(bucket)) === JSON.stringify(settingsOfBucket(known))) return undefined;
   checkLevel(map, bucket);
   return { kind: 'bucketChanged', summary: `bucket ${name} (${known.id}): ${wordsOf(set)}`, buckets: [bucket] };

@@ -1,7 +1,7 @@
 /** Derives a bucket's settings from an admin command or a configuration, and refuses invalid combinations. Pure. */
 import type { BucketSettings, BucketWish, MapBucket, Merging } from '../../protocol/wire/index.js';
 import { bad } from './admin-commands.js';
-import { boundsAsked } from './bucket-bounds.js';
+import { requestedQuota } from './bucket-quota.js';
 
 /** The settings that only leaderless buckets have. */
 const leaderlessSettings = ['merge', 'writeQuorum', 'readQuorum', 'strict'] as const;
@@ -10,7 +10,7 @@ const leaderlessSettings = ['merge', 'writeQuorum', 'readQuorum', 'strict'] as c
  * Returns the requested settings, plus the derived ones of a leaderless bucket. `known` is the existing bucket, if any.
  * `epoch` is that of the first map with these settings.
  */
-export function settingsAsked(
+export function requestedSettings(
   wish: BucketWish,
   replication: number,
   known?: MapBucket,
@@ -19,7 +19,7 @@ export function settingsAsked(
   if (known !== undefined) checkImmutable(wish, known);
   const { merge: _merge, writeQuorum: _write, readQuorum: _read, strict: _strict, mirror, ...rest } = wish;
   const { evict: _evict, cacheEvict: _cacheEvict, maxBytes: _maxBytes, ...others } = rest;
-  const settings = { ...others, ...boundsAsked(wish, known), ...(mirror && { mirror }) };
+  const settings = { ...others, ...requestedQuota(wish, known), ...(mirror && { mirror }) };
   if ((wish.mode ?? known?.mode) === 'leaderless') {
     if (wish.announce === true) {
       throw bad(

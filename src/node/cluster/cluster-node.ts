@@ -24,11 +24,11 @@ import { arcOf, type DirectoryLevel, Host, type HostOptions, type HostParts, Loc
 import { type Beginning, decideBeginning } from './bootstrap.js';
 import { checkConfiguration } from './founding-map.js';
 import { enterOrRefuse, exclusionOf, GenerationCheck, type GenerationParts, mayBeRecovered } from './generations.js';
-import { joinCluster, type Standing } from './joining.js';
+import { joinCluster, type NodeAttributes } from './joining.js';
 import { LoadReporter } from './load-reporter.js';
 import { ManagerServer } from './manager-server.js';
 import { decodeSavedMap, encodeSavedMap, MapFollower } from './map-follower.js';
-import type { NodeSight, NodeWatch } from './node-watch.js';
+import type { NodeLiveness, NodeWatch } from './node-watch.js';
 import { RecoveryAgent } from './recovery-agent.js';
 import { FailureDetector, type FailureDetectorOptions } from './swim/index.js';
 
@@ -45,7 +45,7 @@ export type ClusterNodeParts = Omit<HostParts, 'maps' | 'saveMap'> & {
 /** How a node without data starts: by bootstrapping a cluster or by joining one. */
 export type Origin =
   /** `map` is the founding map from the node's configuration, and includes the node. */
-  { readonly type: 'found'; readonly map: ClusterMap } | ({ readonly type: 'join' } & Standing);
+  { readonly type: 'found'; readonly map: ClusterMap } | ({ readonly type: 'join' } & NodeAttributes);
 
 export type ClusterNodeOptions = Omit<HostOptions, 'incarnation' | 'mayFound'> & {
   readonly origin: Origin;
@@ -79,7 +79,7 @@ export async function beginningOf(
   const bytes = await notebook.savedMap();
   const saved = bytes === undefined ? undefined : await ofLatestGeneration(parts, nodeId, decodeSavedMap(bytes));
   if (saved !== undefined) await admitLevel(saved, directoryLevel, options);
-  const join = async (standing: Standing): Promise<Beginning> => {
+  const join = async (standing: NodeAttributes): Promise<Beginning> => {
     const map = await joinCluster({ ...asking, cluster, node: joinerOf(options, standing) });
     await admitLevel(map, directoryLevel, options);
     await notebook.saveMap(encodeSavedMap(map));
@@ -98,7 +98,7 @@ export async function beginningOf(
   if (recovery?.lost.includes(nodeId) === true && nodes.every(({ id }) => id !== nodeId)) {
     if (parts.hasData === true) throw exclusionOf(nodeId, beginning.map, recovery.generation);
     // A founding node that a forced recovery removed returns empty, with its old configuration, and joins anew.
-    return join(origin.map.nodes.find(({ id }) => id === nodeId) as Standing);
+    return join(origin.map.nodes.find(({ id }) => id === nodeId) as NodeAttributes);
   }
   await admitLevel(beginning.map, directoryLevel, options);
   // Persist the decision, so that a later change of the configuration is detected.
@@ -138,7 +138,7 @@ async function admitLevel(
 
 const joinerOf = (
   { nodeId, highestLevel = newestFeatureLevel }: Pick<ClusterNodeOptions, 'nodeId' | 'highestLevel'>,
-  { zone, weight, host, region }: Standing,
+  { zone, weight, host, region }: NodeAttributes,
 ) => ({
   id: nodeId,
   zone,
@@ -353,7 +353,7 @@ async function bytesOf(
 
 function watchOf(detector: FailureDetector, clock: Clock): NodeWatch {
   return {
-    sightOf(node: NodeId): NodeSight {
+    sightOf(node: NodeId): NodeLiveness {
       const member = detector.member(node);
       if (member === undefined) return { state: 'unknown', forMs: 0, lastHeardAgoMs: null, facts: undefined };
       const nowMs = clock.nowMs();

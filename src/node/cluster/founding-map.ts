@@ -23,7 +23,7 @@ import {
   wholeBucket,
 } from '../../protocol/wire/index.js';
 import { featureOfBucket } from './bucket-commands.js';
-import { settingsAsked } from './bucket-settings.js';
+import { requestedSettings } from './bucket-settings.js';
 
 export type FoundingInput = {
   readonly cluster: string;
@@ -44,7 +44,7 @@ export function foundingMap(input: FoundingInput): ClusterMap {
   const { replicas } = place(arcs, input.nodes, replication);
   const system = place([{ shardId: systemShardId, start: 0, end: ringSize }], input.nodes, replication);
   const buckets = input.buckets
-    .map(({ id, name, ...wish }) => wholeBucket({ ...settingsAsked(wish, replication), id: bucketId(id), name }))
+    .map(({ id, name, ...wish }) => wholeBucket({ ...requestedSettings(wish, replication), id: bucketId(id), name }))
     .sort((a, b) => a.id - b.id);
   // The map can start at the level that these features need: every founding node has read this configuration, which a
   // version without them cannot.

@@ -15,14 +15,14 @@ const firstLogMs = 2000;
 const logEveryMs = 10_000;
 
 /** The attributes that a node reports when it joins. */
-export type Standing = Pick<MapNode, 'zone' | 'weight' | 'host' | 'region'>;
+export type NodeAttributes = Pick<MapNode, 'zone' | 'weight' | 'host' | 'region'>;
 
 export type JoiningParts = {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly cluster: string;
-  readonly node: { readonly id: NodeId; readonly level: number } & Standing;
+  readonly node: { readonly id: NodeId; readonly level: number } & NodeAttributes;
   readonly stopping?: AbortSignal;
 };
 

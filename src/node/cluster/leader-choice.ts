@@ -7,9 +7,9 @@
  */
 import { type NodeId, supports } from '../../base/index.js';
 import { type ClusterMap, levelOf, type MapShard } from '../../protocol/wire/index.js';
-import { homesOf, leadersToSpread, receivers } from './planning.js';
+import { leadersToSpread, receivers, replicaNodesOf } from './planning.js';
 
-export const leaderOf = (shard: MapShard): NodeId => homesOf(shard)[0] as NodeId;
+export const leaderOf = (shard: MapShard): NodeId => replicaNodesOf(shard)[0] as NodeId;
 
 export const followsLoad = (map: ClusterMap): boolean =>
   supports(levelOf(map), 'leadersByLoad') && map.settings.leadersByLoad !== false;
@@ -21,7 +21,7 @@ function ledBy({ evenLeader: _, ...shard }: MapShard, leader: NodeId, evenLeader
 
 /** Falls back to the current leader, since the replica named in `evenLeader` may have moved away. */
 const evenLeaderOf = (shard: MapShard): NodeId =>
-  homesOf(shard).find((node) => node === shard.evenLeader) ?? leaderOf(shard);
+  replicaNodesOf(shard).find((node) => node === shard.evenLeader) ?? leaderOf(shard);
 
 export const ledByLoad = (shard: MapShard, leader: NodeId): MapShard => ledBy(shard, leader, evenLeaderOf(shard));
 
@@ -30,7 +30,7 @@ export const ledByLoad = (shard: MapShard, leader: NodeId): MapShard => ledBy(sh
  * only shard.
  */
 export function possibleLeaders(map: ClusterMap, shard: MapShard): readonly NodeId[] {
-  const homes = homesOf(shard);
+  const homes = replicaNodesOf(shard);
   const nodes = receivers(map).filter(({ id }) => homes.includes(id));
   return nodes
     .map(({ id }) => id)

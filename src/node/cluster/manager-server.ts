@@ -42,7 +42,7 @@ import * as indexOrders from './index-commands.js';
 import { Manager } from './manager.js';
 import { parseManagerRequest, type ReceivedRequest } from './manager-requests.js';
 import type { ChangeDraft } from './map-keeper.js';
-import { mapOverflow } from './map-room.js';
+import { mapOverflow } from './map-size.js';
 import type { NodeWatch } from './node-watch.js';
 import { holdsNothing } from './planning.js';
 import { checkNoMirror, split } from './splits.js';
@@ -314,7 +314,7 @@ export class ManagerServer {
       case 'history':
         return { changes: manager.keeper.history(Math.min(request.limit, maxChanges), request.before) };
       case 'join':
-        await this.untilSupported(manager, orders.featureOfOrder(request.node));
+        await this.untilSupported(manager, orders.featureOfCommand(request.node));
         this.checkUnused(manager.map, request.node.id);
         await change((map) => orders.join(map, request, this.parts.directoryLevel.current));
         return { map: manager.map };
@@ -337,7 +337,7 @@ export class ManagerServer {
         );
       }
       case 'setNode':
-        await this.untilSupported(manager, orders.featureOfOrder(request));
+        await this.untilSupported(manager, orders.featureOfCommand(request));
         return change((map) => orders.setNode(map, request));
       case 'move':
         return change((map) => ofShard(request.shard, orders.move(map, request)));
@@ -349,7 +349,7 @@ export class ManagerServer {
         await this.untilSupported(manager, 'splits');
         return change((map) => ofShard(request.shard, split(map, request.shard, request.at)));
       case 'settings': {
-        await this.untilSupported(manager, orders.featureOfOrder(request.set));
+        await this.untilSupported(manager, orders.featureOfCommand(request.set));
         const answer = await change((map) => {
           if ((request.set.minShards ?? 0) > map.shards.length) checkNoMirror(map);
           return orders.settings(map, request.set);

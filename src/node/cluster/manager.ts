@@ -32,19 +32,19 @@ import { lacksIdentities } from './identities.js';
 import { followsLoad, leadersToSpreadBesideLoad } from './leader-choice.js';
 import { LeadersByLoad } from './leaders-by-load.js';
 import { type ChangeDraft, MapKeeper, type MapKeeperParts, shardsPerChange } from './map-keeper.js';
-import { mapOverflow } from './map-room.js';
+import { mapOverflow } from './map-size.js';
 import type { NodeWatch } from './node-watch.js';
 import {
   holdsNothing,
-  homesOf,
   inPlace,
   isMoving,
   isStranded,
-  movesUnderWay,
+  movesInFlight,
   type PlannedShard,
   plannedShards,
   receivers,
   redirected,
+  replicaNodesOf,
 } from './planning.js';
 import { ShardLoads } from './shard-loads.js';
 import { AutoSplits, growthSplits, splitsDone } from './splits.js';
@@ -139,7 +139,7 @@ export class Manager {
   }
 
   private get isIdle(): boolean {
-    return this.planned.length === 0 && movesUnderWay(this.map) === 0 && splittingShards(this.map).size === 0;
+    return this.planned.length === 0 && movesInFlight(this.map) === 0 && splittingShards(this.map).size === 0;
   }
 
   private failed(error: unknown): void {
@@ -221,7 +221,8 @@ export class Manager {
       const report = this.reports.get(shard.id);
       if (!isMoving(shard) || report?.phase !== 'settled' || report.epoch !== shard.epoch) continue;
       done.push(inPlace(shard));
-      const where = shard.leaving.length > 0 ? `off ${shard.leaving.join(', ')}` : `on ${homesOf(shard).join(', ')}`;
+      const where =
+        shard.leaving.length > 0 ? `off ${shard.leaving.join(', ')}` : `on ${replicaNodesOf(shard).join(', ')}`;
       summary.push(`shard ${shard.id} ${where}`);
       this.reports.delete(shard.id);
       this.moveBeganMs.delete(shard.id);
@@ -266,7 +267,7 @@ export class Manager {
     if (key === this.plannedFor) return;
     this.plannedFor = key;
     this.planned = [...plannedShards(map)];
-    this.isPlanPartial = movesUnderWay(map) > 0;
+    this.isPlanPartial = movesInFlight(map) > 0;
     this.leadersSpreadFor = '';
     if (this.planned.length > 0) this.parts.logger.info({ shards: this.planned.length }, 'planned to move replicas');
   }
@@ -283,7 +284,7 @@ export class Manager {
   }
 
   private movesBegin(map: ClusterMap): ChangeDraft | undefined {
-    let inFlight = movesUnderWay(map);
+    let inFlight = movesInFlight(map);
     const shards: MapShard[] = [];
     const summary: string[] = [];
     const waiting: PlannedShard[] = [];
@@ -351,7 +352,7 @@ const isStillRight = (shard: MapShard, homes: readonly NodeId[], up: ReadonlySet
   homes.every((node) => up.has(node)) && (!isMoving(shard) || isStranded(shard, up));
 
 function summaryOf(shard: MapShard, homes: readonly NodeId[]): string {
-  const before = homesOf(shard);
+  const before = replicaNodesOf(shard);
   const sources = before.filter((node) => !homes.includes(node));
   const targets = homes.filter((node) => !before.includes(node));
   return `shard ${shard.id}: ${sources.join(', ') || '(new)'} -> ${targets.join(', ') || '(dropped)'}`;

@@ -2,7 +2,7 @@
 import type { NodeId } from '../../base/index.js';
 import type { Liveness, NodeFacts } from '../../protocol/wire/index.js';
 
-export type NodeSight = {
+export type NodeLiveness = {
   readonly state: Liveness;
   /** How long the node has been in that state, as observed locally. */
   readonly forMs: number;
@@ -11,4 +11,4 @@ export type NodeSight = {
   readonly facts: NodeFacts | undefined;
 };
 
-export type NodeWatch = { sightOf(node: NodeId): NodeSight };
+export type NodeWatch = { sightOf(node: NodeId): NodeLiveness };

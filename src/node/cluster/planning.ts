@@ -14,7 +14,7 @@ export { isMoving };
 /** A shard and the nodes that should hold its replicas. */
 export type PlannedShard = { readonly shardId: ShardId; readonly homes: readonly NodeId[] };
 
-export const homesOf = (shard: MapShard): readonly NodeId[] => shard.replicas.map(({ nodeId }) => nodeId);
+export const replicaNodesOf = (shard: MapShard): readonly NodeId[] => shard.replicas.map(({ nodeId }) => nodeId);
 
 /** Nodes that may hold replicas. */
 export const receivers = (map: ClusterMap): readonly MapNode[] =>
@@ -28,7 +28,7 @@ const placed = (shard: MapShard): PlacedShard => ({
   shardId: shard.id,
   start: shard.arcStart,
   end: shard.arcEnd,
-  replicas: homesOf(shard),
+  replicas: replicaNodesOf(shard),
 });
 
 /**
@@ -48,7 +48,7 @@ export function plannedShards(map: ClusterMap): readonly PlannedShard[] {
   const planned: (PlannedShard & { readonly urgency: number })[] = [];
   for (const { shardId, replicas } of target) {
     const shard = byShard.get(shardId) as MapShard;
-    const now = homesOf(shard);
+    const now = replicaNodesOf(shard);
     const isResized = replicas.length !== now.length;
     if (pinned.has(shardId) || (!isResized && replicas.every((node) => now.includes(node)))) continue;
     const leavers = now.filter((node) => !replicas.includes(node));
@@ -75,13 +75,13 @@ function plannedSystem(
   const isResized = system.replicas.length !== replication;
   if (!isLeft && (isMoving(system) || !(isResized || settings.rebalance))) return undefined;
   const spread = new Spread(up, replication);
-  const present = homesOf(system).flatMap((id) => numbers.get(id) ?? []);
+  const present = replicaNodesOf(system).flatMap((id) => numbers.get(id) ?? []);
   // Zone spread alone does not justify moving the system shard.
   const isBound = isBeyondZones(up) || present.length > replication;
   const homes = (isBound ? spread.addSome(present) : present).map((at) => up[at] as MapNode);
   if (!isLeft && !isResized && homes.length === replication) return undefined;
   const load = new Map<NodeId, number>();
-  for (const shard of shards) for (const id of homesOf(shard)) load.set(id, (load.get(id) ?? 0) + 1);
+  for (const shard of shards) for (const id of replicaNodesOf(shard)) load.set(id, (load.get(id) ?? 0) + 1);
   while (homes.length < replication) {
     const zones = new Set(homes.map(({ zone }) => zone));
     const [next] = up
@@ -101,7 +101,7 @@ function plannedSystem(
 
 /** Returns the shard's map entry with new target nodes. The old nodes are listed as leaving until the move is done. */
 export function redirected(shard: MapShard, homes: readonly NodeId[]): MapShard {
-  const before = [...homesOf(shard), ...shard.leaving];
+  const before = [...replicaNodesOf(shard), ...shard.leaving];
   const adding = homes.length - (shard.replicas.length - (shard.adding ?? 0));
   return {
     ...inPlace(shard),
@@ -119,14 +119,14 @@ export function inPlace({ adding: _, ...shard }: MapShard): MapShard {
 }
 
 /** The number of replicas being moved, over all shards. */
-export const movesUnderWay = (map: ClusterMap): number =>
+export const movesInFlight = (map: ClusterMap): number =>
   allShards(map).reduce((sum, shard) => sum + movesOfShard(shard), 0);
 
 /** Returns updated entries for the shards whose preferred leader should change. Requires that no shard is moving. */
 export function leadersToSpread(map: ClusterMap): readonly MapShard[] {
   const up = receivers(map);
   const upIds = new Set(up.map(({ id }) => id));
-  const led = map.shards.filter((shard) => homesOf(shard).some((id) => upIds.has(id)));
+  const led = map.shards.filter((shard) => replicaNodesOf(shard).some((id) => upIds.has(id)));
   if (led.length === 0) return [];
   const leaders = spreadLeaders(led.map(placed), up, map.settings);
   return led.flatMap((shard) => {
@@ -139,4 +139,4 @@ export function leadersToSpread(map: ClusterMap): readonly MapShard[] {
 
 /** Whether the map neither places a replica on the node nor waits for one to be removed from it. */
 export const holdsNothing = (map: ClusterMap, node: NodeId): boolean =>
-  allShards(map).every((shard) => !homesOf(shard).includes(node) && !shard.leaving.includes(node));
+  allShards(map).every((shard) => !replicaNodesOf(shard).includes(node) && !shard.leaving.includes(node));

@@ -1,6 +1,6 @@
 /**
  * Shard splits, as drafts of cluster map changes. Pure. The map gets both halves at once, on the nodes of the parent
- * shard, and the shard's log follows (`split-news.ts`).
+ * shard, and the shard's log follows (`split-proposer.ts`).
  *
  * Invariant: no shard is split while it moves, and neither half moves until the new one has had a leader. Otherwise the
  * new shard would start on nodes where the map does not place it.

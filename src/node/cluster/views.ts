@@ -11,13 +11,13 @@ import {
 import { allShards } from '../multiraft/index.js';
 import type { Manager } from './manager.js';
 import type { NodeWatch } from './node-watch.js';
-import { homesOf, isMoving, isStranded, receivers } from './planning.js';
+import { isMoving, isStranded, receivers, replicaNodesOf } from './planning.js';
 
 function nodeViews(map: ClusterMap, watch: NodeWatch): readonly NodeView[] {
   const counts = new Map<NodeId, { replicas: number; leaving: number; preferred: number }>();
   for (const { id } of map.nodes) counts.set(id, { replicas: 0, leaving: 0, preferred: 0 });
   for (const shard of allShards(map)) {
-    homesOf(shard).forEach((home, at) => {
+    replicaNodesOf(shard).forEach((home, at) => {
       const count = counts.get(home);
       if (count === undefined) return;
       count.replicas++;
@@ -53,7 +53,7 @@ function moveView(shard: MapShard, manager: Manager, nowMs: number): MoveView {
   return {
     shardId: shard.id,
     from: shard.leaving,
-    to: isCurrent ? report.missing : homesOf(shard),
+    to: isCurrent ? report.missing : replicaNodesOf(shard),
     phase: !isCurrent ? 'waiting' : report.phase === 'settled' ? 'cleaning' : report.phase,
     ageMs: beganMs === undefined ? 0 : Math.round(nowMs - beganMs),
     progress: isCurrent ? { matchIndex: report.matchIndex, lastIndex: report.lastIndex } : null,

@@ -7,9 +7,9 @@ import { constants } from 'node:fs';
 import { open, rm, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Clock, Logger } from '../../base/index.js';
-import { isWantOfRoom } from '../../storage/engine/index.js';
+import { isDiskFullError } from '../../storage/engine/index.js';
 import type { SegmentSpace } from '../../storage/wal/index.js';
-import { type Ballast, DeleteReserve, DiskRoom, type DiskSpace, type ReserveFile } from '../multiraft/index.js';
+import { type Ballast, DeleteReserve, type DiskSpace, DiskSpaceMonitor, type ReserveFile } from '../multiraft/index.js';
 
 export type FileSystemSpace = DiskSpace & { readonly usedBytes: number };
 
@@ -34,7 +34,7 @@ class FillerFile implements Ballast, ReserveFile {
 
   async resize(bytes: number): Promise<void> {
     await this.change(bytes).catch((error: unknown) => {
-      if (!isWantOfRoom(error)) throw error;
+      if (!isDiskFullError(error)) throw error;
     });
   }
 
@@ -75,10 +75,10 @@ class FillerFile implements Ballast, ReserveFile {
 }
 
 /** Creates the disk space monitor for a data directory, with its files `reserve` and `delete-reserve`. */
-export async function openDiskRoom(
+export async function openDiskSpaceMonitor(
   directory: string,
   parts: { readonly clock: Clock; readonly logger: Logger; readonly reserveBytes: number | undefined },
-): Promise<DiskRoom> {
+): Promise<DiskSpaceMonitor> {
   const ballast = await FillerFile.at(join(directory, 'reserve'));
   const file = await FillerFile.at(join(directory, 'delete-reserve'));
   const deleteReserve = new DeleteReserve(file, async () => (await spaceOf(directory)).freeBytes);
@@ -86,7 +86,7 @@ export async function openDiskRoom(
     await Promise.all([ballast.refresh(), file.refresh()]);
     return spaceOf(directory);
   };
-  return new DiskRoom({ ...parts, space, ballast, deleteReserve });
+  return new DiskSpaceMonitor({ ...parts, space, ballast, deleteReserve });
 }
 
 /** The attempts are limited because each failure may cost the delete reserve the space that it lent. */
@@ -96,17 +96,17 @@ const maxSegmentAttempts = 4;
  * Retries if another writer takes the lent space first. RocksDB takes all free space every second while it retries
  * writing a table. The log would otherwise refuse deletes until its own retry, although the delete reserve has space.
  */
-async function lendForSegment<T>(room: DiskRoom, bytes: number, create: () => Promise<T>): Promise<T> {
+async function lendForSegment<T>(room: DiskSpaceMonitor, bytes: number, create: () => Promise<T>): Promise<T> {
   for (let attempt = 1; ; attempt++) {
     try {
       return await room.lend(bytes, create);
     } catch (error) {
-      if (attempt === maxSegmentAttempts || !isWantOfRoom(error)) throw error;
+      if (attempt === maxSegmentAttempts || !isDiskFullError(error)) throw error;
     }
   }
 }
 
-export const segmentSpace = (directory: string, room: DiskRoom): SegmentSpace => ({
+export const segmentSpace = (directory: string, room: DiskSpaceMonitor): SegmentSpace => ({
   hasSpare: async (bytes) => room.hasSpare(bytes, (await spaceOf(directory).catch(() => room)).freeBytes),
   lend: (bytes, create) => lendForSegment(room, bytes, create),
 });

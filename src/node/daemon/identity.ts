@@ -7,7 +7,7 @@ import { mkdir, open, readFile, rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { firstFeatureLevel, newestFeatureLevel, RingraftError, syncDirectory } from '../../base/index.js';
-import { isWantOfRoom } from '../../storage/engine/index.js';
+import { isDiskFullError } from '../../storage/engine/index.js';
 
 const fileName = 'identity.json';
 const tryAgainMs = 1000;
@@ -83,7 +83,7 @@ async function retryWhileDiskFull(write: () => Promise<void>): Promise<void> {
     try {
       return await write();
     } catch (error) {
-      if (!isWantOfRoom(error)) throw error;
+      if (!isDiskFullError(error)) throw error;
       await setTimeout(tryAgainMs);
     }
   }

@@ -1,7 +1,7 @@
 export * from './disk-space.js';
-export * from './engine-room.js';
 export * from './exit-codes.js';
 export * from './flags.js';
+export * from './full-disk-engine.js';
 export * from './identity.js';
 export * from './logging.js';
 export * from './machine-memory.js';
@@ -21,6 +21,6 @@ export { retryUntilAvailable } from './retry.js';
 export { Sibling } from './sibling.js';
 export * from './signals.js';
 export { SpanExporter } from './span-exporter.js';
-export * from './start-room.js';
+export * from './start-space.js';
 export * from './state-directory.js';
 export { withValueFiles } from './value-files.js';

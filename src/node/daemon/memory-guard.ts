@@ -14,9 +14,9 @@
  */
 import type { Clock, Logger } from '../../base/index.js';
 import { formatBytes } from '../../base/text/index.js';
-import type { MemoryRoom } from '../multiraft/index.js';
+import type { MemoryAdmission } from '../multiraft/index.js';
 
-export type MemoryBound = {
+export type MemoryLimits = {
   readonly boundBytes: number;
   /** The high-water mark. The memory above it is for writes already accepted, and for entries from other leaders. */
   readonly markBytes: number;
@@ -67,7 +67,7 @@ const maxSmallAppendBytes = 16 * 1024;
 const largeAppendEveryMs = 250;
 const warnEveryMs = 60_000;
 
-export class MemoryGuard implements MemoryRoom {
+export class MemoryGuard implements MemoryAdmission {
   private pressure: Pressure = 'roomy';
   private unseenBytes = 0;
   /** The last full collection: when it ended, how long it took, and the memory still held after it. */
@@ -83,7 +83,7 @@ export class MemoryGuard implements MemoryRoom {
 
   constructor(
     private readonly parts: MemoryGuardParts,
-    private readonly bound: MemoryBound,
+    private readonly bound: MemoryLimits,
   ) {}
 
   get counters(): Readonly<Record<string, number>> {

@@ -6,13 +6,13 @@
  */
 import { RingraftError } from '../../base/index.js';
 import { formatBytes, formatSize } from '../../base/text/index.js';
-import { type ClusterConfig, usualCacheBytes } from '../../protocol/config/index.js';
+import { type ClusterConfig, defaultCacheBytes } from '../../protocol/config/index.js';
 import type { EngineMemory } from '../../storage/engine/index.js';
-import { usualPageLimits } from '../../storage/state-machine/index.js';
+import { defaultPageLimits } from '../../storage/state-machine/index.js';
 import { type ServiceOptions, usualLimits, waitingLimits } from '../api/index.js';
 import type { HostLimits } from '../multiraft/index.js';
-import { type HeapLimits, usualHeap } from './memory.js';
-import type { MemoryBound } from './memory-guard.js';
+import { defaultHeapLimits, type HeapLimits } from './memory.js';
+import type { MemoryLimits } from './memory-guard.js';
 
 const mebibyte = 1024 * 1024;
 
@@ -65,14 +65,14 @@ export type MemoryPlan = {
   readonly service: Pick<ServiceOptions, 'limits' | 'waitingLimits'>;
   readonly heap: HeapLimits;
   /** Absent if no memory limit is configured. */
-  readonly bound?: MemoryBound;
+  readonly bound?: MemoryLimits;
 };
 
 const usual = {
   log: { laggingBytes: 12 * mebibyte, trailingBytes: 4 * mebibyte },
   limits: { maxPendingWriteBytes: 64 * mebibyte, restoringLogBytes: 64 * mebibyte },
   service: {},
-  heap: usualHeap,
+  heap: defaultHeapLimits,
 };
 
 /** Divides the memory limit among `nodes` nodes. If it is too small, throws CONFIG with the minimum that works. */
@@ -100,7 +100,7 @@ const maxOrderBytesOn = ({ heapBytes }: MachineMemory): number => Math.min(maxOr
  * since all cache the same writes.
  */
 function cachePlan(wantedBytes: number, machine: MachineMemory): Pick<MemoryPlan, 'store' | 'warning'> {
-  const halfBytes = Math.max(usualCacheBytes, Math.floor(machine.nodeBytes / 2));
+  const halfBytes = Math.max(defaultCacheBytes, Math.floor(machine.nodeBytes / 2));
   const cacheBytes = Math.min(wantedBytes, halfBytes, maxCacheBytes);
   const orderBytes = Math.min(cacheBytes, maxOrderBytesOn(machine));
   const store = { cacheBytes, orderBytes, policyBytes: orderBytes };
@@ -119,7 +119,7 @@ export function memoryPlan(
   boundBytes: number | undefined,
   machine: MachineMemory,
 ): MemoryPlan {
-  if (boundBytes === undefined) return { ...usual, ...cachePlan(engine.cacheBytes ?? usualCacheBytes, machine) };
+  if (boundBytes === undefined) return { ...usual, ...cachePlan(engine.cacheBytes ?? defaultCacheBytes, machine) };
   const freeBytes = boundBytes - programBytes;
   const share = (percent: number, maxBytes: number): number =>
     Math.min(maxBytes, Math.floor((freeBytes * percent) / 100));
@@ -145,14 +145,14 @@ export function memoryPlan(
       maxPendingWriteBytes,
       restoringLogBytes: share(15, usual.limits.restoringLogBytes),
       maxHeldAnswerBytes: inFlightBytes,
-      maxPageReadBytes: share(1, usualPageLimits.maxReadBytes),
+      maxPageReadBytes: share(1, defaultPageLimits.maxReadBytes),
       maxLeaseBytes: share(10, freeBytes),
     },
     service: {
       limits: { ...usualLimits, maxBytes: inFlightBytes },
       waitingLimits: { ...waitingLimits, maxBytes: inFlightBytes },
     },
-    heap: { roomBytes: share(8, usualHeap.roomBytes), youngBytes: share(12, 32 * mebibyte) },
+    heap: { roomBytes: share(8, defaultHeapLimits.roomBytes), youngBytes: share(12, 32 * mebibyte) },
     bound: {
       boundBytes,
       markBytes: boundBytes - share(30, 256 * mebibyte),

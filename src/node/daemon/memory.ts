@@ -18,12 +18,12 @@ export type HeapLimits = {
   readonly youngBytes?: number;
 };
 
-export const usualHeap: HeapLimits = { roomBytes: 20 * 1024 * 1024 };
+export const defaultHeapLimits: HeapLimits = { roomBytes: 20 * 1024 * 1024 };
 const minPercent = 50;
 const maxPercent = 400;
 
 /** How much the heap may grow before the next full collection, as a percentage of its live size. */
-export function heapGrowthPercent(aliveBytes: number, roomBytes = usualHeap.roomBytes): number {
+export function heapGrowthPercent(aliveBytes: number, roomBytes = defaultHeapLimits.roomBytes): number {
   return Math.min(maxPercent, minPercent + Math.round((100 * roomBytes) / aliveBytes));
 }
 

@@ -8,7 +8,7 @@ import { metricsContentType, metricsText, type Page, type Pages } from '../../pr
 import { exitCodes } from './exit-codes.js';
 import type { Member } from './members.js';
 import { reasonsNotReady, unready, well } from './node-pages.js';
-import { type ChildWord, memberVariable, type ParentWord } from './parent-link.js';
+import { type ChildMessage, memberVariable, type ParentMessage } from './parent-link.js';
 import { type Child, type ChildEvents, Supervisor } from './supervisor.js';
 
 export type MultiProcessParts = {
@@ -37,11 +37,11 @@ function forkChild(member: Member, { onWord, onEnd }: ChildEvents, logger: Logge
   const [, program = '', ...args] = process.argv;
   const env = { ...process.env, [memberVariable]: JSON.stringify(member) };
   const child = fork(program, args, { env, serialization: 'advanced' });
-  child.on('message', (word) => onWord(word as ChildWord));
+  child.on('message', (word) => onWord(word as ChildMessage));
   child.on('error', (error) => logger.error({ process: member.nodeId }, messageOf(error)));
   // `close` also fires for a child that could not be started, and only after the child's last message.
   child.once('close', (code, signal) => onEnd(signal ?? code ?? exitCodes.error));
-  const question: ParentWord = { type: 'status' };
+  const question: ParentMessage = { type: 'status' };
   return {
     pid: child.pid,
     signal: (signal) => void child.kill(signal),

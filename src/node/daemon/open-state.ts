@@ -21,7 +21,7 @@ import {
 import { type ClusterMap, foundingShards } from '../../protocol/wire/index.js';
 import {
   type Engine,
-  isWantOfRoom,
+  isDiskFullError,
   type KeyRange,
   unreadableRanges,
   writtenBy,
@@ -102,7 +102,7 @@ async function look({ clock, place, engineAt }: StateParts): Promise<Found> {
     await engine.open();
   } catch (error) {
     // A full disk is no sign of damage, so this start does not count as a crash.
-    if (isWantOfRoom(error)) await place.settle();
+    if (isDiskFullError(error)) await place.settle();
     if (!isRingraftError(error, 'CORRUPT')) throw error;
     return { engine: undefined, damage: error.message };
   }

@@ -6,9 +6,9 @@ import type { NodeView } from './node-pages.js';
 /** The environment variable that holds the child's `Member` as JSON. */
 export const memberVariable = 'RINGRAFT_MEMBER';
 
-export type ParentWord = { readonly type: 'status' };
+export type ParentMessage = { readonly type: 'status' };
 
-export type ChildWord =
+export type ChildMessage =
   | { readonly type: 'serving' }
   /** The node has left the cluster and must not be restarted. */
   | { readonly type: 'left' }
@@ -42,7 +42,7 @@ export class ParentLink {
   }
 
   /** A failed send means that the parent is gone, which `whenGone` reports. */
-  private tell(word: ChildWord): void {
+  private tell(word: ChildMessage): void {
     process.send?.(word, undefined, {}, () => {});
   }
 }

@@ -6,7 +6,7 @@ import { type Clock, isRingraftError, type Logger, messageOf, pause } from '../.
 
 const defaultPauseMs = 100;
 
-export type Asking = {
+export type RetryOptions = {
   readonly clock: Clock;
   readonly logger: Logger;
   /** The dependency's name for the log, such as "NATS". */
@@ -20,7 +20,7 @@ export type Asking = {
 /** Logs why it is waiting whenever the reason changes. Resolves with undefined as soon as `stopping` is aborted. */
 export async function retryUntilAvailable<T>(
   ask: () => Promise<T>,
-  { clock, logger, what, isFinal, stopping, pauseMs = defaultPauseMs }: Asking,
+  { clock, logger, what, isFinal, stopping, pauseMs = defaultPauseMs }: RetryOptions,
 ): Promise<T | undefined> {
   const stopped = new Promise<undefined>((resolve) => {
     if (stopping.aborted) resolve(undefined);

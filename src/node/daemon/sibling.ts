@@ -28,25 +28,25 @@ import { decodeSavedMap, type Origin } from '../cluster/index.js';
 import type { Member } from './members.js';
 import { retryUntilAvailable } from './retry.js';
 import { type Mark, SiblingMarks } from './sibling-marks.js';
-import { whenDiskLetsUs } from './start-room.js';
+import { retryWhileDiskIsFull } from './start-space.js';
 
 const retryMs = 500;
 
-export type ManagerDoor = { manage(request: ManagerRequest): Promise<ManagerAnswer>; close(): Promise<void> };
+export type ManagerClient = { manage(request: ManagerRequest): Promise<ManagerAnswer>; close(): Promise<void> };
 
 export type SiblingParts = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly stopping: AbortSignal;
   readonly notebook: Pick<NodeMetadata, 'savedMap'>;
-  readonly connect: () => Promise<ManagerDoor>;
+  readonly connect: () => Promise<ManagerClient>;
 };
 
 const joiningAs = ({ id: _id, condition: _condition, ...standing }: MapNode): Origin => ({ type: 'join', ...standing });
 const nodeIn = (map: ClusterMap | undefined, nodeId: string): MapNode | undefined =>
   map?.nodes.find(({ id }) => id === nodeId);
 
-async function mapFrom(manager: ManagerDoor): Promise<ClusterMap> {
+async function mapFrom(manager: ManagerClient): Promise<ClusterMap> {
   const answer = await manager.manage({ op: 'map' });
   assert('map' in answer, 'who asks for the map gets one, or an error');
   return answer.map;
@@ -111,10 +111,10 @@ export class Sibling {
   }
 
   private async mark(mark: Mark): Promise<void> {
-    await whenDiskLetsUs(() => this.marks.set(mark), { ...this.parts, directory: this.member.directory });
+    await retryWhileDiskIsFull(() => this.marks.set(mark), { ...this.parts, directory: this.member.directory });
   }
 
-  private async firstWithHost(manager: ManagerDoor): Promise<MapNode> {
+  private async firstWithHost(manager: ManagerClient): Promise<MapNode> {
     const { nodeId, first: given } = this.member;
     assert(given !== undefined, 'a sibling knows the first node');
     let map = await mapFrom(manager);
@@ -139,14 +139,14 @@ export class Sibling {
   }
 
   /** The manager responds with BUSY while the node is being drained. */
-  private async leave(manager: ManagerDoor): Promise<true> {
+  private async leave(manager: ManagerClient): Promise<true> {
     const { nodeId: node } = this.member;
     if (nodeIn(await mapFrom(manager), node) !== undefined) await manager.manage({ op: 'decommission', node });
     return true;
   }
 
   /** Retries until the attempt succeeds, and logs each new reason for failure. Resolves with undefined if stopped. */
-  private async until<T>(what: string, attempt: (manager: ManagerDoor) => Promise<T>): Promise<T | undefined> {
+  private async until<T>(what: string, attempt: (manager: ManagerClient) => Promise<T>): Promise<T | undefined> {
     const { clock, logger, stopping, connect } = this.parts;
     const ask = async (): Promise<T | undefined> => {
       if (this.isStopped) return undefined;

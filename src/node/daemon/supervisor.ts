@@ -12,7 +12,7 @@ import { assertNever, Backoff, type Clock, type Logger, type NodeId, type Timer 
 import type { NodeStatus } from '../../protocol/wire/index.js';
 import { exitCodes } from './exit-codes.js';
 import type { Member } from './members.js';
-import type { ChildWord } from './parent-link.js';
+import type { ChildMessage } from './parent-link.js';
 
 const restartBackoff = new Backoff(250, 30_000);
 /** The backoff is reset after a process has run for this long. */
@@ -23,7 +23,7 @@ const maxStatusMs = 800;
 /** A process's exit code, or the signal that ended it. */
 export type Ending = number | NodeJS.Signals;
 
-export type ChildEvents = { onWord(word: ChildWord): void; onEnd(ending: Ending): void };
+export type ChildEvents = { onWord(word: ChildMessage): void; onEnd(ending: Ending): void };
 export type Child = { readonly pid: number | undefined; signal(signal: NodeJS.Signals): void; askForStatus(): void };
 
 export type SupervisorParts = {
@@ -117,7 +117,7 @@ export class Supervisor {
     logger.info({ process: place.member.nodeId, processId: place.child.pid }, 'started a process');
   }
 
-  private hear(place: Slot, word: ChildWord): void {
+  private hear(place: Slot, word: ChildMessage): void {
     switch (word.type) {
       case 'status':
         for (const answer of place.askers) answer(word.status);

@@ -6,15 +6,15 @@ import { join } from 'node:path';
 import { type Clock, type Logger, supports } from '../../base/index.js';
 import type { Engine } from '../../storage/engine/index.js';
 import { valueRules } from '../../storage/state-machine/index.js';
-import { loadCompression, SeparatingEngine, usualValueLimits } from '../../storage/value-files/index.js';
+import { defaultValueLimits, loadCompression, SeparatingEngine } from '../../storage/value-files/index.js';
 import type { Disk } from '../../storage/wal/index.js';
-import type { DiskRoom } from '../multiraft/index.js';
+import type { DiskSpaceMonitor } from '../multiraft/index.js';
 
 export type ValueFileSetting = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly disk: Disk;
-  readonly room: DiskRoom;
+  readonly room: DiskSpaceMonitor;
   readonly directoryLevel: { readonly current: number };
 };
 
@@ -29,7 +29,7 @@ export async function withValueFiles(
     new SeparatingEngine({
       tree: treeAt(path),
       directory: join(path, 'values'),
-      ...{ clock, logger, disk, compression, rules: valueRules, limits: usualValueLimits },
+      ...{ clock, logger, disk, compression, rules: valueRules, limits: defaultValueLimits },
       maySeparate: () => supports(directoryLevel.current, 'valueFiles'),
       hasRoomFor: (bytes) => room.hasRoomFor(bytes),
       isShortOfRoom: () => room.state !== 'roomy',

@@ -11,7 +11,7 @@
 import { type Clock, type Logger, messageOf, type Timer } from '../../base/index.js';
 import { parseNodeFaults, readIfThere, writeNodeFaultsSeen } from '../../protocol/node-faults/index.js';
 import type { Disk } from '../../storage/wal/index.js';
-import { FaultsInForce } from './faults-in-force.js';
+import { ActiveFaults } from './active-faults.js';
 import { faultyClock } from './faulty-clock.js';
 import { faultyDisk } from './faulty-disk.js';
 
@@ -19,7 +19,7 @@ const pollMs = 50;
 const countersMs = 100;
 
 export class FaultFile {
-  readonly inForce = new FaultsInForce();
+  readonly inForce = new ActiveFaults();
   private timer: Timer | undefined;
   private stopped = false;
   /** The file's content at the last poll. Any error in it has been logged. */

@@ -3,9 +3,9 @@
  * are unaffected.
  */
 import type { Clock } from '../../base/index.js';
-import type { FaultsInForce } from './faults-in-force.js';
+import type { ActiveFaults } from './active-faults.js';
 
-export const faultyClock = (clock: Clock, faults: FaultsInForce): Clock => ({
+export const faultyClock = (clock: Clock, faults: ActiveFaults): Clock => ({
   nowMs: () => clock.nowMs(),
   wallMs: () => Math.floor(clock.wallMs() + faults.clockOffsetMs),
   after: (delayMs, action) => clock.after(delayMs, action),

@@ -12,7 +12,7 @@
 import { constants } from 'node:os';
 import type { Clock, Timer } from '../../base/index.js';
 import type { Disk, DiskFile } from '../../storage/wal/index.js';
-import type { FaultsInForce } from './faults-in-force.js';
+import type { ActiveFaults } from './active-faults.js';
 
 /** A write that is durable and not yet reported. */
 type Held = { readonly sinceMs: number; readonly report: () => void; timer: Timer | undefined };
@@ -22,7 +22,7 @@ class Delays {
 
   constructor(
     private readonly clock: Clock,
-    private readonly faults: FaultsInForce,
+    private readonly faults: ActiveFaults,
   ) {
     faults.onChange(() => {
       for (const one of this.held) this.arm(one);
@@ -61,7 +61,7 @@ const slowed = (file: DiskFile, delays: Delays): DiskFile => ({
   close: () => file.close(),
 });
 
-export function faultyDisk(disk: Disk, faults: FaultsInForce, clock: Clock): Disk {
+export function faultyDisk(disk: Disk, faults: ActiveFaults, clock: Clock): Disk {
   const delays = new Delays(clock, faults);
   return {
     makeDirectory: (path) => disk.makeDirectory(path),

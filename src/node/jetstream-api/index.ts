@@ -1,1 +1,1 @@
-export { type JetStreamDoor, startJetStream } from './service.js';
+export { type JetStreamApi, startJetStream } from './service.js';

@@ -23,18 +23,18 @@ export type JetStreamOptions = {
   readonly logger: Logger;
 };
 
-export type JetStreamDoor = {
+export type JetStreamApi = {
   /** Stops accepting requests, and resolves when those in flight are answered. Idempotent. */
   stop(): Promise<void>;
 };
 
 /** Starts serving at once. The caller owns the bus and the client, and closes them after `stop`. */
-export const startJetStream = (bus: Bus, client: RingraftClient, options: JetStreamOptions): JetStreamDoor =>
+export const startJetStream = (bus: Bus, client: RingraftClient, options: JetStreamOptions): JetStreamApi =>
   new JetStreamService(bus, client, options);
 
 const narrowestForm = 'clients that ask directly (allow_direct) need the least room';
 
-class JetStreamService implements JetStreamDoor {
+class JetStreamService implements JetStreamApi {
   private readonly root: string;
   private readonly asking: Asking;
   private readonly desk: Responder;

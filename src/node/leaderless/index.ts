@@ -1,4 +1,4 @@
-export type { SiteEvents, Sites } from './anti-entropy/sites.js';
+export type { SiteDots, Sites } from './anti-entropy/sites.js';
 export { tooLate } from './coordinator/asked.js';
 export { ByteReader, ByteWriter } from './crdt/bytes.js';
 export { encodeObject } from './crdt/crdt-object.js';
@@ -14,5 +14,5 @@ export {
 } from './leaderless.js';
 export { shareMemory } from './memory.js';
 export { ClusterTime } from './nodes/cluster-time.js';
-export { isCopyGroup } from './replicas/journal.js';
-export type { Found, FoundKey, WatchedCopies } from './watching/watched-copies.js';
+export { isLeaderlessGroup } from './replicas/journal.js';
+export type { Found, FoundKey, WatchedReplicas } from './watching/watched-replicas.js';

@@ -43,14 +43,14 @@ import { fieldEdits } from './crdt/edits.js';
 import { ClockPoll } from './nodes/clock-poll.js';
 import type { ClusterTime } from './nodes/cluster-time.js';
 import { HybridClock, parcelPatienceMs } from './nodes/hybrid-clock.js';
-import { LeaderlessPeers, notKept, Question, type RequestHandler } from './nodes/peers.js';
+import { LeaderlessPeers, notKept, PeerRequest, type RequestHandler } from './nodes/peers.js';
 import { type Maps, PreferenceList } from './nodes/preference-list.js';
 import { type Hurry, Journal } from './replicas/journal.js';
 import { ReplicaSet } from './replicas/replica-set.js';
 import { nothingShared } from './replicas/shared.js';
 import { readUpdateBatch } from './replicas/update-batch.js';
-import { GatheredCopies } from './watching/gathered-copies.js';
-import { WatchedCopies } from './watching/watched-copies.js';
+import { BackupReader } from './watching/backup-reader.js';
+import { WatchedReplicas } from './watching/watched-replicas.js';
 
 export type LeaderlessParts = {
   /** This module polls the peers' wall clocks for it, even if there are no leaderless buckets. */
@@ -104,9 +104,9 @@ export class Leaderless {
   readonly poll: ClockPoll;
   readonly copies: ReplicaSet;
   readonly comparing: ScrubScheduler;
-  readonly watched: WatchedCopies;
+  readonly watched: WatchedReplicas;
   /** Reads whole buckets for backups. */
-  readonly gathered: GatheredCopies;
+  readonly gathered: BackupReader;
   /** Collects the tombstones of buckets that another site also writes. */
   readonly sites: Sites;
   private readonly reads: ReadCoordinator;
@@ -196,8 +196,8 @@ export class Leaderless {
         }
         finish();
       };
-    peers.answer(Question.Keep, keep('now'));
-    peers.answer(Question.KeepInTime, keep('later'));
+    peers.answer(PeerRequest.Keep, keep('now'));
+    peers.answer(PeerRequest.KeepInTime, keep('later'));
     peers.onBack = () => exchange.tellSoon();
     this.places = places;
     this.peers = peers;
@@ -206,8 +206,8 @@ export class Leaderless {
     this.reads = reads;
     this.writes = writes;
     this.comparing = comparing;
-    this.watched = new WatchedCopies(shared);
-    this.gathered = new GatheredCopies(shared);
+    this.watched = new WatchedReplicas(shared);
+    this.gathered = new BackupReader(shared);
     this.sites = sites;
     this.living = [peers, poll, journal, exchange, syncClient, upkeep, comparing, tombstones, sites];
     this.counting = [waiting, peers, poll, large, reads, writes, syncClient, upkeep, comparing, tombstones, sites];

@@ -5,8 +5,8 @@ import type { ClusterMap } from '../../protocol/wire/index.js';
 import type { NodeMetadata, SnapshotFiles, StateMachine } from '../../storage/state-machine/index.js';
 import type { Wal } from '../../storage/wal/index.js';
 import type { Program } from './administration/status.js';
-import type { DiskRoom } from './disks/disk-room.js';
-import type { MemoryRoom } from './groups/memory-room.js';
+import type { DiskSpaceMonitor } from './disks/disk-space-monitor.js';
+import type { MemoryAdmission } from './groups/memory-admission.js';
 import type { LocalMap } from './map/local-map.js';
 import type { TracedOperation } from './operations/timed-operations.js';
 import type { DirectoryLevel } from './replicas/directory-level.js';
@@ -23,9 +23,9 @@ export type HostParts = {
   readonly notebook: NodeMetadata;
   readonly snapshotFiles: SnapshotFiles;
   /** The disk space monitor. If absent, the disk never counts as full. */
-  readonly room?: DiskRoom;
+  readonly room?: DiskSpaceMonitor;
   /** Absent if the node has no memory limit. */
-  readonly memory?: MemoryRoom | undefined;
+  readonly memory?: MemoryAdmission | undefined;
   readonly maps: LocalMap;
   /** Persists a copy of the map for the next start. Absent if the map never changes. */
   readonly saveMap?: (map: ClusterMap) => Promise<void>;

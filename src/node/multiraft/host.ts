@@ -9,12 +9,12 @@
 import type { Clock, NodeId, ShardId } from '../../base/index.js';
 import type { LocalChannel } from '../../protocol/transport/index.js';
 import type { ClusterMap, NodeStatus, NodeTraffic, ShardComparisons, ShardReport } from '../../protocol/wire/index.js';
-import { ClusterTime, Leaderless, type Sites, type WatchedCopies } from '../leaderless/index.js';
+import { ClusterTime, Leaderless, type Sites, type WatchedReplicas } from '../leaderless/index.js';
 import type { NodeMirrors, NodeRecovery } from './administration/admin-server.js';
 import { nodeStatus, thisProgram } from './administration/status.js';
 import type { SystemShard } from './administration/system-shard.js';
 import type { ChangeServer } from './changes/change-server.js';
-import type { ShardHomes } from './changes/shard-homes.js';
+import type { ShardLocations } from './changes/shard-locations.js';
 import type { SlowDiskOf } from './disks/slow-disk.js';
 import type { Group } from './groups/group.js';
 import type { RaftGroups } from './groups/groups.js';
@@ -25,7 +25,7 @@ import type { Work } from './operations/work-meter.js';
 import { stopGracefully } from './replicas/graceful-stop.js';
 import type { DamagedReplica } from './replicas/open-groups.js';
 import { useBuckets } from './stores.js';
-import type { TransactionDoor } from './transactions/lock-resolver.js';
+import type { TransactionClient } from './transactions/lock-resolver.js';
 import {
   buildAdministration,
   buildEventLoop,
@@ -52,7 +52,7 @@ export class Host {
   readonly door: LocalChannel;
   /** The source of changes for this node's watchers. */
   readonly changes: ChangeServer;
-  readonly homes: ShardHomes;
+  readonly homes: ShardLocations;
   readonly startedAtMs: number;
   private readonly startedMs: number;
   private readonly groups: RaftGroups;
@@ -69,7 +69,7 @@ export class Host {
   /** Called with every adopted map. */
   onMap: (map: ClusterMap) => void = () => {};
   /** The in-process client's access to the other shards of transactions. Undefined until that client exists. */
-  transactionDoor: TransactionDoor | undefined;
+  transactionDoor: TransactionClient | undefined;
   /** Called after `onMap`, because buckets may have been removed. */
   onBuckets: () => void = () => {};
   /** Undefined until the node is serving. */
@@ -206,7 +206,7 @@ export class Host {
   }
 
   /** The source of changes in leaderless buckets for this node's watchers. */
-  get watchedCopies(): WatchedCopies | undefined {
+  get watchedCopies(): WatchedReplicas | undefined {
     return this.leaderless?.watched;
   }
 

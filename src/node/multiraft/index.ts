@@ -1,8 +1,8 @@
 export type { SystemRecord, SystemShard } from './administration/system-shard.js';
 export * from './disks/delete-reserve.js';
-export * from './disks/disk-room.js';
+export * from './disks/disk-space-monitor.js';
 export type { Group } from './groups/group.js';
-export type { MemoryRoom } from './groups/memory-room.js';
+export type { MemoryAdmission } from './groups/memory-admission.js';
 export type { HostLimits, HostOptions } from './groups/options.js';
 export * from './host.js';
 export type { HostParts } from './host-parts.js';

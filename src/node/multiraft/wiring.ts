@@ -3,7 +3,7 @@
  * changes, start and stop. Each stage may use the components of the stages before it.
  */
 import type { NodeId, ShardId } from '../../base/index.js';
-import { holding, LargeAnswers } from '../../protocol/transport/index.js';
+import { holding, LargeResponses } from '../../protocol/transport/index.js';
 import type { ClusterMap, NodeStatus, NodeTraffic, ShardComparisons, ShardReport } from '../../protocol/wire/index.js';
 import type { ClusterTime, Leaderless } from '../leaderless/index.js';
 import { AdminServer, type NodeMirrors, type NodeRecovery } from './administration/admin-server.js';
@@ -12,7 +12,7 @@ import { SystemShard } from './administration/system-shard.js';
 import { Announcer } from './announcements/announcer.js';
 import { BackupServer } from './backups/backup-server.js';
 import { ChangeServer } from './changes/change-server.js';
-import { ShardHomes } from './changes/shard-homes.js';
+import { ShardLocations } from './changes/shard-locations.js';
 import { Comparisons } from './digests/comparisons.js';
 import { Disks } from './disks/disks.js';
 import type { SlowDiskOf } from './disks/slow-disk.js';
@@ -28,7 +28,7 @@ import { LeaseKeeper } from './leases/lease-keeper.js';
 import { BucketDrops } from './maintenance/bucket-drops.js';
 import { ExpirySweeper } from './maintenance/expiry-sweeper.js';
 import { LogTrimmer } from './maintenance/log-trimmer.js';
-import { LostSplitNews, SplitNews } from './maintenance/split-news.js';
+import { LostSplitProposer, SplitProposer } from './maintenance/split-proposer.js';
 import { UniqueRules } from './maintenance/unique-rules.js';
 import { MapSaver } from './map/map-saver.js';
 import { Answers } from './operations/answers.js';
@@ -41,7 +41,7 @@ import { StepValidator } from './operations/step-validator.js';
 import { TimedOperations } from './operations/timed-operations.js';
 import { Validator } from './operations/validator.js';
 import { ShardWrites } from './operations/writes.js';
-import { BucketBounds } from './quotas/bucket-bounds.js';
+import { BucketQuotas } from './quotas/bucket-quotas.js';
 import { fixedDirectoryLevel } from './replicas/directory-level.js';
 import { Placement } from './replicas/placement.js';
 import { Replicas } from './replicas/replicas.js';
@@ -49,12 +49,12 @@ import { RollbackWatch } from './replicas/rollback-watch.js';
 import { StateDamage } from './replicas/state-damage.js';
 import { SnapshotMover } from './snapshots/snapshot-mover.js';
 import { storeCounters, useBuckets } from './stores.js';
-import { LockResolver, type TransactionDoor } from './transactions/lock-resolver.js';
+import { LockResolver, type TransactionClient } from './transactions/lock-resolver.js';
 
 /** Calls back into the host, for what is set or started only after the components are built. */
 export type HostHooks = {
   readonly leaderless: () => Leaderless | undefined;
-  readonly transactionDoor: () => TransactionDoor | undefined;
+  readonly transactionDoor: () => TransactionClient | undefined;
   readonly mirrors: () => NodeMirrors | undefined;
   readonly recovery: () => NodeRecovery | undefined;
   readonly onReports: (reports: readonly ShardReport[]) => void;
@@ -99,7 +99,7 @@ export function buildPeers(shared: Shared) {
 /** The path of client requests: writes, reads, leases, changes and scans, and their responses. */
 export function buildRequestPath(shared: Shared, { peers }: WithPeers, { leaderless, transactionDoor }: HostHooks) {
   const { bus, clock, maps, groups, options } = shared;
-  const largeAnswers = new LargeAnswers(bus, clock, maxLargeWaitMs, holding(options.limits.maxHeldAnswerBytes));
+  const largeAnswers = new LargeResponses(bus, clock, maxLargeWaitMs, holding(options.limits.maxHeldAnswerBytes));
   const outbox = new ResultOutbox(
     bus,
     () => maps.current.epoch,
@@ -110,7 +110,7 @@ export function buildRequestPath(shared: Shared, { peers }: WithPeers, { leaderl
   const times = new TimedOperations(shared);
   const answers = new Answers({ outbox, options, times });
   const settling = new LockResolver({ ...shared, door: transactionDoor });
-  const bounds = new BucketBounds(shared);
+  const bounds = new BucketQuotas(shared);
   const writes = new ShardWrites({ ...shared, answers, bounds });
   const leases = new LeaseKeeper({ ...shared, answers });
   const reads = new ShardReads({ ...shared, largeAnswers, answers, settling, leases, bounds });
@@ -157,9 +157,9 @@ export function buildMaintenance(shared: Shared, { replicas }: WithReplication) 
     sweeper: new ExpirySweeper({ ...shared, halves: replicas.halves }),
     bucketDrops: new BucketDrops(shared),
     uniqueRules: new UniqueRules(shared),
-    splitNews: new SplitNews(shared),
+    splitNews: new SplitProposer(shared),
     announcer: new Announcer(shared),
-    homes: new ShardHomes(shared.maps, shared.groups),
+    homes: new ShardLocations(shared.maps, shared.groups),
   };
 }
 
@@ -189,7 +189,7 @@ export function buildEventLoop(shared: Shared, built: WithMaintenance, hooks: Ho
   // Local faults are detected before those of peers, and both before replicas and leaders are moved.
   const duties = [
     ...[trimmer, disks, damage, peers, readIndexes, changes, leases, bucketDrops, comparisons, placement],
-    ...[settling, writes, uniqueRules, splitNews, new LostSplitNews(shared), bounds],
+    ...[settling, writes, uniqueRules, splitNews, new LostSplitProposer(shared), bounds],
   ];
   const ticker = new Ticker({ clock, groups, peers, duties });
   const wasSplit = (shardId: ShardId): boolean => maps.halvesOf(shardId).length > 0;

@@ -7,7 +7,7 @@
  * 2. The cursor's `reading` always records the progress, so a page can end whenever its budget is spent, even without
  *    an event.
  */
-import { isRingraftError, keyBehind, RingraftError } from '../../base/index.js';
+import { isRingraftError, keyAfter, RingraftError } from '../../base/index.js';
 import type { ScanItem } from '../../client/direct/index.js';
 import { placementBytes, ringHash } from '../../protocol/ring/index.js';
 import { KeyChange, type ShardChange } from '../../protocol/wire/index.js';
@@ -167,7 +167,7 @@ export class Backfill {
     if (found === undefined || !this.isOfReading(found.revision, 0)) return true;
     // Only a key with a {tag} can be attached to a lease, and only a scan reports the lease.
     if (placementBytes(key).length === key.length) return this.cursor.add(this.putOf(key, found));
-    const options = { gte: key, lt: keyBehind(key), keysOnly: true, withOver: true, ...this.scanOptions };
+    const options = { gte: key, lt: keyAfter(key), keysOnly: true, withOver: true, ...this.scanOptions };
     for await (const { revision, lease } of parts.client.scan(question.bucket.name, options)) {
       if (this.isOfReading(revision, 0)) return this.cursor.add(this.putOf(key, found, lease));
     }
@@ -206,8 +206,8 @@ export class Backfill {
     const { bucket, selection } = this.cursor.question;
     const { prefix, isExact } = selection;
     return this.cursor.parts.client.scan(bucket.name, {
-      ...(isExact ? { gte: prefix, lt: keyBehind(prefix) } : { prefix }),
-      ...(last === undefined ? {} : { gte: keyBehind(last) }),
+      ...(isExact ? { gte: prefix, lt: keyAfter(prefix) } : { prefix }),
+      ...(last === undefined ? {} : { gte: keyAfter(last) }),
       // Expired keys are included: a watcher with an older value must learn that the newer one has expired, by
       // whichever node's clock.
       ...{ keysOnly: !isFirst, withExpiry: true, withOver: !isFirst, limit: keysPerScan, ...this.scanOptions },

@@ -12,7 +12,7 @@
 import type { BucketId, Clock, NodeId, ShardId, Timer } from '../../base/index.js';
 import { type ChangesRequest, FailoverLog, type ShardChange, type ShardChanges } from '../../protocol/wire/index.js';
 import type { Change } from '../../storage/state-machine/index.js';
-import type { ChangeQuestions } from './change-questions.js';
+import type { ChangeRequests } from './change-requests.js';
 import type { Leaders } from './leaders.js';
 import { changesAfter, noneRecent, type Recent, type RecentChanges } from './recent-changes.js';
 
@@ -45,7 +45,7 @@ export type ShardFeed = {
 
 export type BucketFeedParts = {
   readonly clock: Clock;
-  readonly questions: Pick<ChangeQuestions, 'ask'>;
+  readonly questions: Pick<ChangeRequests, 'ask'>;
   readonly leaders: Leaders;
   readonly bucketId: BucketId;
   /** In ring order. */

@@ -16,9 +16,9 @@ import {
 import type { Change } from '../../storage/state-machine/index.js';
 import type { ShardFeed } from './bucket-feed.js';
 import type { BucketWatch, ShardAt } from './bucket-watch.js';
-import type { ChangeQuestions } from './change-questions.js';
+import type { ChangeRequests } from './change-requests.js';
+import { HoldDeadline } from './hold-deadline.js';
 import type { Leaders } from './leaders.js';
-import { Patience } from './patience.js';
 import type { Selection } from './prefix-index.js';
 import type { ReadTurns } from './read-turns.js';
 import { decodePlace, encodePlace, hasIdentity, type Identity, newestOf, type Reading } from './resume-token.js';
@@ -125,7 +125,7 @@ export type CursorQuestion = AnsweredQuestion & {
 export type WatchRequestParts = {
   readonly clock: Clock;
   readonly client: Pick<RingraftClient, 'getMany' | 'scan'>;
-  readonly questions: Pick<ChangeQuestions, 'ask'>;
+  readonly questions: Pick<ChangeRequests, 'ask'>;
   readonly leaders: Leaders;
   readonly shardAt: ShardAt;
   /** The number of shards that the cluster was bootstrapped with. */
@@ -139,7 +139,7 @@ const maxChangeBytes = 256 * 1024;
 
 export class Cursor {
   readonly shards: readonly ShardFeed[];
-  readonly patience: Patience;
+  readonly patience: HoldDeadline;
   /** `since` and `ahead` hold one revision per entry of `shards`: see `Place`. */
   since: number[];
   ahead: number[];
@@ -173,7 +173,7 @@ export class Cursor {
     const only = selection.isExact ? shardAt(ringHash(selection.prefix)) : undefined;
     this.shards = only === undefined ? shards : shards.filter(({ shardId }) => shardId === only);
     const held = { timeoutMs: question.timeoutMs, hasWaited: woken !== undefined, hasBeat: question.hasBeat === true };
-    this.patience = new Patience(clock, watch.feed, this.shards, held);
+    this.patience = new HoldDeadline(clock, watch.feed, this.shards, held);
     this.since = this.shards.map((shard) => (woken === undefined ? 0 : (woken.get(shard) ?? shard.revision)));
     this.ahead = [...this.since];
     this.isTold = woken !== undefined;

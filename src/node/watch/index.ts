@@ -1,8 +1,8 @@
-export type { SiteEvents } from '../leaderless/index.js';
-export type { OwnChanges } from './change-questions.js';
+export type { SiteDots } from '../leaderless/index.js';
+export type { OwnChanges } from './change-requests.js';
 export type { EventSink, Pages, WatchAnswer, WatchEvent, WatchQuestion } from './cursor.js';
 export { hasSeen } from './leaderless-request.js';
-export type { ShardHomes } from './leaders.js';
+export type { LeaderLocations } from './leaders.js';
 export type { Selection } from './prefix-index.js';
 export { greatestRevision, hasIdentity, joinedTokens, withoutLineage } from './resume-token.js';
 export type { Asker } from './watcher-groups.js';

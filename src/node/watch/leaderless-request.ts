@@ -18,16 +18,16 @@ import {
   type LeaderlessBucket,
   noContext,
   readContext,
-  type SiteEvents,
+  type SiteDots,
   shown,
   type VersionVector,
-  type WatchedCopies,
+  type WatchedReplicas,
   writeContext,
 } from '../leaderless/index.js';
 import type { ShardAt } from './bucket-watch.js';
 import type { AnsweredQuestion, WatchAnswer, WatchEvent } from './cursor.js';
+import { minHoldMs } from './hold-deadline.js';
 import type { Listener } from './listeners.js';
-import { minHoldMs } from './patience.js';
 import { backfillKind } from './read-turns.js';
 import { leaderlessVersion, partsOfToken, withIdentity } from './resume-token.js';
 
@@ -37,7 +37,7 @@ const askEveryMs = 500;
 
 export type LeaderlessRequestParts = {
   readonly clock: Clock;
-  readonly copies: Pick<WatchedCopies, 'find' | 'isHere' | 'hasLost' | 'wallMs'>;
+  readonly copies: Pick<WatchedReplicas, 'find' | 'isHere' | 'hasLost' | 'wallMs'>;
   readonly shardAt: ShardAt;
   /** In ring order. */
   readonly shards: readonly ShardId[];
@@ -95,7 +95,7 @@ export function hasSeen(
   token: string,
   { id }: { readonly id: BucketId },
   shards: readonly ShardId[],
-  events: SiteEvents,
+  events: SiteDots,
 ): boolean {
   try {
     const told = readToken(Buffer.from(token, 'base64url'));
@@ -222,7 +222,7 @@ export class LeaderlessRequest {
     return { bucketId: this.question.bucket.id, ...this.question.selection };
   }
 
-  private async find(after: Buffer | undefined): ReturnType<WatchedCopies['find']> {
+  private async find(after: Buffer | undefined): ReturnType<WatchedReplicas['find']> {
     const shards = this.shards.map((shardId) => ({ shardId, seen: this.seen.get(shardId) ?? noContext }));
     const { turns, selection } = this.question;
     if (after !== undefined) await turns.take(backfillKind(selection));

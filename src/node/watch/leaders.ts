@@ -6,7 +6,7 @@
 import type { Clock, NodeId, ShardId } from '../../base/index.js';
 
 /** What this node knows about shards without asking. */
-export type ShardHomes = {
+export type LeaderLocations = {
   /** Returns undefined if this node has no replica of the shard, or knows no leader. */
   leaderOf(shardId: ShardId): NodeId | undefined;
   replicasOf(shardId: ShardId): readonly NodeId[];
@@ -23,7 +23,7 @@ export class Leaders {
   private turn = 0;
 
   constructor(
-    private readonly homes: ShardHomes,
+    private readonly homes: LeaderLocations,
     private readonly clock: Clock,
     /** Whether the node recently failed to respond. */
     private readonly isResting: (node: NodeId) => boolean,

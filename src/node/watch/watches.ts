@@ -13,13 +13,13 @@ import {
 } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { ClusterMap, MapBucket, ResetReason } from '../../protocol/wire/index.js';
-import { isLeaderless, type LeaderlessBucket, type WatchedCopies } from '../leaderless/index.js';
+import { isLeaderless, type LeaderlessBucket, type WatchedReplicas } from '../leaderless/index.js';
 import { BucketWatch, isPassing, type ShardAt } from './bucket-watch.js';
-import { ChangeQuestions, type ChangeQuestionsParts } from './change-questions.js';
+import { ChangeRequests, type ChangeRequestsParts } from './change-requests.js';
 import type { AnsweredQuestion, WatchAnswer, WatchQuestion, WatchRequestParts } from './cursor.js';
 import { IdentityJudge, identityIn } from './identity-judge.js';
 import { LeaderlessRequest } from './leaderless-request.js';
-import { Leaders, type ShardHomes } from './leaders.js';
+import { type LeaderLocations, Leaders } from './leaders.js';
 import { Listeners } from './listeners.js';
 import { backfillKind, ReadQueues, ReadTurns } from './read-turns.js';
 import { RecentChanges } from './recent-changes.js';
@@ -43,7 +43,7 @@ export type Layout = {
 };
 
 /** A live view of the cluster map. */
-export type WatchedMap = ShardHomes & {
+export type WatchedMap = LeaderLocations & {
   readonly level: number;
   /** If absent, tokens have no lineage. */
   readonly current?: ClusterMap;
@@ -56,7 +56,7 @@ export type WatchedMap = ShardHomes & {
   follows(bucket: Pick<MapBucket, 'id'>): boolean;
 };
 
-export type WatchesParts = ChangeQuestionsParts & {
+export type WatchesParts = ChangeRequestsParts & {
   readonly map: WatchedMap;
   readonly client: Pick<RingraftClient, 'getMany' | 'scan'>;
   /** The size of the cache of recent changes, per bucket. */
@@ -67,7 +67,7 @@ export type WatchesParts = ChangeQuestionsParts & {
     told(bucket: MapBucket, answer: WatchAnswer): void;
   };
   /** The data source for leaderless buckets; undefined if this node serves none. */
-  readonly copies?: WatchedCopies | undefined;
+  readonly copies?: WatchedReplicas | undefined;
 };
 
 /**
@@ -81,7 +81,7 @@ function checkSite({ name, merging }: MapBucket, isFollowing: boolean): void {
 }
 
 export class Watches {
-  private readonly questions: ChangeQuestions;
+  private readonly questions: ChangeRequests;
   private readonly leaders: Leaders;
   private readonly buckets = new Map<number, WatchRequestParts>();
   private referrals = 0;
@@ -103,7 +103,7 @@ export class Watches {
     const { recentBytes = usualRecentBytes } = parts;
     this.recent = new RecentChanges(() => recentBytes * Math.min(maxRecentShares, this.buckets.size));
     this.values = new SharedValues(parts.clock);
-    this.questions = new ChangeQuestions(parts);
+    this.questions = new ChangeRequests(parts);
     this.leaders = new Leaders(parts.map, parts.clock, (node) => this.questions.isResting(node));
     this.sweepLater();
   }

@@ -1,3 +1,3 @@
 export * from './load.js';
 export { type Problem, problemsOf } from './problems.js';
-export { configJsonSchema, usualCacheBytes } from './schema.js';
+export { configJsonSchema, defaultCacheBytes } from './schema.js';

@@ -10,7 +10,7 @@ const positive = z.int().min(1);
 const milliseconds = z.int().min(1).max(600_000);
 const count = z.int().min(0);
 
-export const usualCacheBytes = 33_554_432;
+export const defaultCacheBytes = 33_554_432;
 export const maxProcesses = 256;
 const processesWanted = `a whole number from 1 to ${maxProcesses}, or "cores"`;
 
@@ -180,7 +180,7 @@ const shape = z.strictObject({
         .describe('If unset: rocksdb, or classic-level (LevelDB) where RocksDB has no build'),
       cacheBytes: count
         .exactOptional()
-        .meta({ default: usualCacheBytes })
+        .meta({ default: defaultCacheBytes })
         .describe('Size of the cache of keys and values, including writes not yet flushed to the engine'),
     })
     .prefault({}),

@@ -70,7 +70,7 @@ export function placesIn(source: Source, conditions: Conditions): Places | undef
 }
 
 /** Validates a `where` object such as `{age: {gte: 18}}`. Throws BAD_REQUEST. */
-export function askedWhere(where: unknown): Asked {
+export function parseWhere(where: unknown): Asked {
   const [entry, ...others] = isRecord(where) ? Object.entries(ownOptions(where)) : [];
   if (entry === undefined || others.length > 0) {
     throw bad(

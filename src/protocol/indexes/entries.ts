@@ -146,7 +146,7 @@ export const isCompared = (entry: Buffer): boolean => entry[0] !== Kind.Null;
 export const uniqueValuesOf = (sources: readonly Source[], key: Buffer, value: Buffer): readonly Indexed[] =>
   indexedOf(sources, key, value).map(({ entries, isCut }) => ({ entries: entries.filter(isCompared), isCut }));
 
-export const tooManyElementsWords = ({ name, on }: { readonly name: string; readonly on: string }): string =>
+export const tooManyElementsMessage = ({ name, on }: { readonly name: string; readonly on: string }): string =>
   `the value has more than ${maxElements} different elements at ${on}, and unique index ${name} holds at most ${maxElements} of one key; nothing was changed`;
 
 /** Returns the offset in a place at which the entry ends and the user key begins. */

@@ -1,8 +1,8 @@
 export {
   type Asked,
-  askedWhere,
   type Conditions,
   parseCondition,
+  parseWhere,
   placesFor,
   placesIn,
   type Where,
@@ -18,7 +18,7 @@ export {
   type Places,
   placesOfEntry,
   type Scalar,
-  tooManyElementsWords,
+  tooManyElementsMessage,
   uniqueValuesOf,
 } from './entries.js';
 export { parseSource, type Source } from './source.js';

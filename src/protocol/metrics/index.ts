@@ -1,2 +1,2 @@
 export { type HttpEndpoint, openHttpEndpoint, type Page, type Pages, parseWebAddress } from './http-endpoint.js';
-export { type ClusterFigures, metricsContentType, metricsText } from './metrics-text.js';
+export { type ClusterMetrics, metricsContentType, metricsText } from './metrics-text.js';

@@ -2,7 +2,7 @@
 import { type Metric, Registry } from 'prom-client';
 import { type LatencyFigures, latencyBoundsMs } from '../../base/index.js';
 import type { NodeStatus } from '../wire/index.js';
-import { nodeFigures, upHelp } from './node-figures.js';
+import { collectNodeMetrics, upHelp } from './node-metrics.js';
 
 export const metricsContentType = Registry.PROMETHEUS_CONTENT_TYPE;
 
@@ -45,7 +45,7 @@ class Family {
 }
 
 /** Cluster-wide metrics, which no single node reports. */
-export type ClusterFigures = {
+export type ClusterMetrics = {
   readonly cluster: string;
   /** The cluster members that did not respond. */
   readonly silentNodes: readonly string[];
@@ -54,7 +54,7 @@ export type ClusterFigures = {
 };
 
 /** One scrape. Every sample of a node has the labels `node` and `cluster`. */
-export function metricsText(statuses: readonly NodeStatus[], ofCluster?: ClusterFigures): Promise<string> {
+export function metricsText(statuses: readonly NodeStatus[], ofCluster?: ClusterMetrics): Promise<string> {
   const families = new Map<string, Family>();
   const family = (type: Type, name: string, help: string): Family => {
     const known = families.get(name);
@@ -65,7 +65,7 @@ export function metricsText(statuses: readonly NodeStatus[], ofCluster?: Cluster
   };
   for (const status of statuses) {
     const own = { node: status.nodeId, cluster: status.cluster };
-    nodeFigures(status, {
+    collectNodeMetrics(status, {
       gauge: (name, help, value, labels) => family('gauge', name, help).add({ ...labels, ...own }, value),
       counter: (name, help, value, labels) => family('counter', name, help).add({ ...labels, ...own }, value),
       latencies: (name, help, figures, labels) =>

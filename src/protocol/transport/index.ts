@@ -2,7 +2,7 @@ export * from './bus.js';
 export { CredentialCheck, tlsServersOf } from './credential-check.js';
 export { CredentialWatch } from './credential-watch.js';
 export { type JetStreamEntry, readJetStreamBucket } from './jetstream-bucket.js';
-export * from './large-answers.js';
+export * from './large-responses.js';
 export type * from './local-channel.js';
 export { connectNats } from './nats-bus.js';
 export { type NatsOptions, natsLogin, natsOptionNames } from './nats-options.js';

@@ -20,7 +20,7 @@ type Protocol = {
 const protocolOf = (connection: object): Protocol => (connection as { readonly protocol: Protocol }).protocol;
 
 /** Patches an established connection. */
-export function sendLargeAsItIs(connection: object): void {
+export function enableZeroCopySends(connection: object): void {
   const protocol = protocolOf(connection);
   const flush = protocol.flushPending.bind(protocol);
   protocol.flushPending = () => {

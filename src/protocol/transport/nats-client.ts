@@ -26,7 +26,7 @@ import { messageOf, RingraftError, systemClock } from '../../base/index.js';
 import { expiryWords } from '../wire/index.js';
 import { type BusHeaders, type BusMessage, type Lane, maxHeaderBytes, type PublishOptions } from './bus.js';
 import { CredentialCheck } from './credential-check.js';
-import { sendLargeAsItIs } from './large-sends.js';
+import { enableZeroCopySends } from './large-sends.js';
 import type { NatsOptions } from './nats-options.js';
 import type { PooledServer } from './server-pool.js';
 import { WholeMessages } from './whole-messages.js';
@@ -278,7 +278,7 @@ export async function dialNats(
   try {
     const connection = await connect(wanted);
     handshake.end();
-    sendLargeAsItIs(connection);
+    enableZeroCopySends(connection);
     return connection;
   } catch (error) {
     handshake.abandon();

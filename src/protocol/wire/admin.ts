@@ -2,7 +2,6 @@
 
 import type { ErrorCode, Happened, LatencyFigures, NodeId, ReplicaId, ShardId } from '../../base/index.js';
 import type { BackupAnswer, BackupRequest } from './backups.js';
-import type { BucketUse } from './bounds.js';
 import type { bucketLevels } from './buckets.js';
 import type { ClusterMap } from './cluster-map.js';
 import type { DigestAnswer, NodeComparisons, ReplicaDifference } from './comparisons.js';
@@ -10,6 +9,7 @@ import type { ComparedDiskSpeed } from './disk-speed.js';
 import type { Credentials } from './expiries.js';
 import type { LastBackup } from './last-backup.js';
 import type { FollowedMirror, InspectedSource } from './mirror-sources.js';
+import type { BucketUse } from './quotas.js';
 import type { RecoveryAnswer, RecoveryRequest } from './recovery.js';
 import type { NodeTraffic } from './traffic.js';
 

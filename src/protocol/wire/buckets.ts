@@ -4,8 +4,8 @@
  * the whole entry, marked `isRemoved`.
  */
 import { type BucketId, firstFeatureLevel, type IdRange, IdRanges, RingraftError, supports } from '../../base/index.js';
-import type { EvictionPolicy, PolicyWord } from './bounds.js';
 import type { Mirroring } from './mirrors.js';
+import type { EvictionPolicy, PolicyWord } from './quotas.js';
 
 export const bucketModes = ['consistent', 'available', 'leaderless'] as const;
 export type BucketMode = (typeof bucketModes)[number];
@@ -127,7 +127,7 @@ export const maxBuckets = 1000;
 /** The maximum number of buckets over a cluster's lifetime, because ids are never reused. */
 export const maxBucketsEver = 0xfffe;
 
-export const usualBucket: BucketSettings = {
+export const defaultBucketSettings: BucketSettings = {
   mode: 'consistent',
   defaultLevel: 'linearizable',
   ttlMs: 0,
@@ -156,11 +156,11 @@ export const boundsOfBucket = ({
 export const wholeBucket = (bucket: Pick<MapBucket, 'id' | 'name'> & Partial<MapBucket>): MapBucket => ({
   id: bucket.id,
   name: bucket.name,
-  mode: bucket.mode ?? usualBucket.mode,
-  defaultLevel: bucket.defaultLevel ?? (bucket.mode === 'leaderless' ? 'quorum' : usualBucket.defaultLevel),
-  ttlMs: bucket.ttlMs ?? usualBucket.ttlMs,
-  maxValueBytes: bucket.maxValueBytes ?? usualBucket.maxValueBytes,
-  cacheShare: bucket.cacheShare ?? usualBucket.cacheShare,
+  mode: bucket.mode ?? defaultBucketSettings.mode,
+  defaultLevel: bucket.defaultLevel ?? (bucket.mode === 'leaderless' ? 'quorum' : defaultBucketSettings.defaultLevel),
+  ttlMs: bucket.ttlMs ?? defaultBucketSettings.ttlMs,
+  maxValueBytes: bucket.maxValueBytes ?? defaultBucketSettings.maxValueBytes,
+  cacheShare: bucket.cacheShare ?? defaultBucketSettings.cacheShare,
   ...boundsOfBucket(bucket),
   ...((bucket.history ?? 1) > 1 ? { history: bucket.history as number } : {}),
   ...(bucket.announce === true ? { announce: true } : {}),

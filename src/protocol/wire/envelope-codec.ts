@@ -14,20 +14,20 @@ import { fieldsOfMessage, messageOfFields } from './raft-message-fields.js';
 export type EnvelopeItem = { readonly shardId: ShardId; readonly message: Message };
 
 /** The sender's disk speed. Only some envelopes carry it, and those of older nodes never do. */
-export type DiskNews = {
+export type DiskReport = {
   /** 0: unknown. */
   readonly diskWriteMs: number;
   readonly diskState: number;
 };
 
 export const DiskState = { Untold: 0, Well: 1, Slow: 2 } as const;
-const noDiskNews: DiskNews = { diskWriteMs: 0, diskState: DiskState.Untold };
+const noDiskNews: DiskReport = { diskWriteMs: 0, diskState: DiskState.Untold };
 
 /** Counters that reveal a disk that was rolled back (see raft.proto). 0: not sent. */
 export type LogMarks = { readonly logMark: number; readonly heardLogMark: number; readonly earlierLogMark: number };
 const noLogMarks: LogMarks = { logMark: 0, heardLogMark: 0, earlierLogMark: 0 };
 
-export type Envelope = DiskNews &
+export type Envelope = DiskReport &
   LogMarks & {
     readonly fromNode: NodeId;
     readonly fromIncarnation: number;
@@ -68,7 +68,7 @@ export function envelopePieces(
   fromIncarnation: number,
   toIncarnation: number,
   items: readonly EnvelopeItem[],
-  { diskWriteMs, diskState }: DiskNews = noDiskNews,
+  { diskWriteMs, diskState }: DiskReport = noDiskNews,
   { logMark, heardLogMark, earlierLogMark }: LogMarks = noLogMarks,
 ): readonly Buffer[] {
   let apartBytes = 0;

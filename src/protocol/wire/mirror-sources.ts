@@ -2,8 +2,9 @@
  * What a cluster reports about a bucket to its mirrors, and what a mirror stores of that report (docs/protocol.md,
  * "Between sites"). The decoders accept reports from later versions, and drop what this version does not know.
  */
-import { policyOf, policyWords } from './bounds.js';
+
 import { type BucketSettings, bucketLevels, bucketModes, type MapBucket } from './buckets.js';
+import { policyOf, policyWords } from './quotas.js';
 import { isObject } from './request-checks.js';
 import { isKeptUnique } from './unique.js';
 

@@ -100,7 +100,7 @@ export type ConsistencyLevel = (typeof ConsistencyLevel)[keyof typeof Consistenc
 export const maxKeptVersions = 64;
 
 /** The maximum size of a previous value that a response can return. It leaves space for the rest of the message. */
-export const maxToldBytes = (maxPayloadBytes: number): number => maxPayloadBytes - 1024;
+export const maxReturnedValueBytes = (maxPayloadBytes: number): number => maxPayloadBytes - 1024;
 
 /** One mutation in the Raft log. */
 export type Command = {

@@ -13,7 +13,7 @@ const kinds: readonly (readonly [RegExp, ErrorCode, string])[] = [
 ];
 
 /** Whether a write failed because the disk is full or the user's disk quota is exhausted. */
-export function isWantOfRoom(error: unknown): boolean {
+export function isDiskFullError(error: unknown): boolean {
   for (let at = error; at instanceof Error; at = at.cause) {
     if (isRingraftError(at, 'DISK_FULL') || ('code' in at && (at.code === 'ENOSPC' || at.code === 'EDQUOT')))
       return true;

@@ -3,11 +3,11 @@
  * batches of the underlying engine, so it has the same guarantees. The owner of the underlying engine opens and closes
  * it and manages its files.
  */
-import type { Engine, EngineBatch, EngineIterator, EnginePair, EngineRange, ValuesApart } from './engine.js';
+import type { Engine, EngineBatch, EngineIterator, EnginePair, EngineRange, SeparatedValues } from './engine.js';
 
 export class EnginePart implements Engine {
   readonly name: string;
-  readonly apart?: ValuesApart;
+  readonly apart?: SeparatedValues;
 
   constructor(
     private readonly engine: Engine,

@@ -66,7 +66,7 @@ export type EngineTable = {
 /** Both ends are inclusive. */
 export type KeyRange = { readonly gte: Buffer; readonly lte: Buffer };
 
-export type ValueFileFigures = {
+export type ValueFileMetrics = {
   readonly files: number;
   readonly bytes: number;
   /** An estimate. */
@@ -78,7 +78,7 @@ export type ValueFileFigures = {
 };
 
 /** Access to the value files in which an engine keeps large values outside its LSM tree (`src/storage/value-files`). */
-export type ValuesApart = {
+export type SeparatedValues = {
   /** Describes, for the operator, the files that are missing or truncated. Must be called before any write. */
   check(): Promise<readonly string[]>;
   /**
@@ -100,7 +100,7 @@ export type ValuesApart = {
    * reopened.
    */
   hasRunOutOfSpace(): boolean;
-  figures(): ValueFileFigures;
+  figures(): ValueFileMetrics;
 };
 
 /**
@@ -135,7 +135,7 @@ export type Engine = {
   /** Samples of deleted keys. Absent if deletions leave no tombstones in this engine. */
   readonly deletions?: Deletions;
   /** The value files. Absent if all values are in the tree. */
-  readonly apart?: ValuesApart;
+  readonly apart?: SeparatedValues;
   /**
    * Compacts a range, which frees its space and drops its tombstones. RocksDB may drop the tombstones only shortly
    * after another batch was written and an iterator was closed after that.

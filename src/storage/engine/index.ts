@@ -2,7 +2,7 @@ export { type EngineType, engineTypes } from '../../base/index.js';
 export * from './choice.js';
 export * from './deletions.js';
 export * from './engine.js';
-export { isEngineDamage, isWantOfRoom } from './engine-errors.js';
+export { isDiskFullError, isEngineDamage } from './engine-errors.js';
 export { EnginePart } from './engine-part.js';
 export { type MemoryEngine, memoryEngine } from './memory-engine.js';
 export { openEngine } from './open.js';

@@ -13,8 +13,8 @@
  */
 import { type Clock, RingraftError } from '../../base/index.js';
 import type { Deletions } from './deletions.js';
-import type { Engine, EngineBatch, ValuesApart } from './engine.js';
-import { isWantOfRoom } from './engine-errors.js';
+import type { Engine, EngineBatch, SeparatedValues } from './engine.js';
+import { isDiskFullError } from './engine-errors.js';
 
 type Callback = (error: Error | undefined) => void;
 type Waiting = { readonly bytes: number; readonly write: (callback: Callback) => void; readonly callback: Callback };
@@ -65,7 +65,7 @@ class SizedBatch implements EngineBatch {
 export class WaitingEngine implements Engine {
   readonly name: string;
   readonly deletions?: Deletions;
-  readonly apart?: ValuesApart;
+  readonly apart?: SeparatedValues;
   /** Whether a write hit a full disk. The engine must be reopened once there is free space. */
   isBroken = false;
   /** Whether waiting has ended: a batch for which there is no space now fails with DISK_FULL. */
@@ -120,7 +120,7 @@ export class WaitingEngine implements Engine {
         // Nothing was written. After a lack of space the batch waits for the next `goOn`.
         (error: Error) => {
           this.isWriting = false;
-          if (!isWantOfRoom(error)) this.failure = error;
+          if (!isDiskFullError(error)) this.failure = error;
           if (this.isLetGo || this.failure !== undefined) this.giveUp();
         },
       );
@@ -128,7 +128,7 @@ export class WaitingEngine implements Engine {
 
   private end(one: Waiting, error: Error | undefined): void {
     this.isWriting = false;
-    if (error !== undefined && isWantOfRoom(error)) this.isBroken = true;
+    if (error !== undefined && isDiskFullError(error)) this.isBroken = true;
     else {
       this.waiting.shift();
       one.callback(error);

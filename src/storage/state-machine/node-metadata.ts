@@ -17,9 +17,9 @@ const startedMark = 1;
 const incarnationRecordBytes = 12;
 
 /** Far more than the syncs of a node in one second. Incarnation numbers usually advance by one per second. */
-export const logMarksPerLife = 2 ** 20;
+export const logMarksPerIncarnation = 2 ** 20;
 /** A log mark above those of all earlier incarnations. */
-export const firstLogMarkOf = (incarnation: number): number => incarnation * logMarksPerLife;
+export const firstLogMarkOf = (incarnation: number): number => incarnation * logMarksPerIncarnation;
 
 /** `logMarkBase` is absent in records that release 0.1 or 0.2 wrote. */
 type IncarnationRecord = { readonly incarnation: number; readonly logMarkBase?: number };

@@ -1,6 +1,6 @@
 /** The options and the statistics of a `StateMachine`. */
 import type { Clock } from '../../base/index.js';
-import type { ValueFileFigures } from '../engine/index.js';
+import type { ValueFileMetrics } from '../engine/index.js';
 import type { RemovalLimits } from './changes/removal-tally.js';
 import type { SessionLimits } from './sessions/sessions.js';
 import type { PendingLimits } from './shards/write-pipeline.js';
@@ -33,7 +33,7 @@ export type StoreStatistics = {
   readonly cacheHits: number;
   readonly cacheMisses: number;
   /** The value file metrics of the whole engine. */
-  readonly valueFiles: ValueFileFigures | undefined;
+  readonly valueFiles: ValueFileMetrics | undefined;
   readonly engineBatches: number;
   readonly engineMutations: number;
 };

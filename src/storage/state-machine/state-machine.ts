@@ -15,7 +15,7 @@ import { Checkpoints } from './backups/checkpoints.js';
 import { type Change, type ChangedKey, type ChangeFilter, ChangeRing } from './changes/change-ring.js';
 import type { Removal } from './changes/removals.js';
 import { type AppliedEntry, Applier } from './commands/apply.js';
-import { CopyRecords, DirectShard } from './commands/direct-shard.js';
+import { DirectShard, ReplicaRecords } from './commands/direct-shard.js';
 import { EntryQueue } from './commands/entry-queue.js';
 import { KeyWriter } from './commands/key-writer.js';
 import { OldValues } from './commands/old-values.js';
@@ -49,7 +49,7 @@ import { TransactionParticipant } from './transactions/transactions.js';
 import type { ScanCallback, ScanParts } from './values/page.js';
 import { type FoundNow, Reader } from './values/reader.js';
 import { type ScanQuery, scan } from './values/scan.js';
-import { type FoundStretch, readStretch, type StretchQuery } from './values/shard-stretch.js';
+import { readShardRange, type ShardRangeQuery, type ShardRangeResult } from './values/shard-range.js';
 import { ValueTable } from './values/value-table.js';
 
 type Synced = (error: Error | undefined, durable: readonly ShardPosition[]) => void;
@@ -77,7 +77,7 @@ export class StateMachine {
   readonly removals: RemovalKeeper;
   readonly hints: ExpiryHints;
   readonly digests: Digests;
-  readonly copyRecords: CopyRecords;
+  readonly copyRecords: ReplicaRecords;
   /** The checkpoints for backups. */
   readonly copies: Checkpoints;
   private readonly knownIndexes = new KnownIndexes();
@@ -98,7 +98,7 @@ export class StateMachine {
     const values = new ValueTable(cacheBytes, ringHash, options.policyBytes);
     const pipeline = new WritePipeline(engine, values, clock, pending, onFailure);
     const reader = new Reader(engine, values, (key, error) => this.noteDamage(key, error));
-    this.copyRecords = new CopyRecords(engine);
+    this.copyRecords = new ReplicaRecords(engine);
     this.buckets = buckets;
     this.values = values;
     this.pipeline = pipeline;
@@ -329,12 +329,12 @@ export class StateMachine {
     return { engine, reader, onDamagedIndex: (error) => this.damage.noteIndex(messageOf(error)) };
   }
 
-  /** See `readStretch`. A read from the start of the shard includes everything applied so far. */
-  async stretch(shardId: ShardId, bucketId: BucketId, query: StretchQuery): Promise<FoundStretch> {
+  /** See `readShardRange`. A read from the start of the shard includes everything applied so far. */
+  async stretch(shardId: ShardId, bucketId: BucketId, query: ShardRangeQuery): Promise<ShardRangeResult> {
     const shard = this.shard(shardId);
     if (query.after.length === 0) await this.written(shard);
     try {
-      return await readStretch(this.engine, this.options.clock, bucketId, shard.arc, query);
+      return await readShardRange(this.engine, this.options.clock, bucketId, shard.arc, query);
     } catch (error) {
       if (isUnreadable(error)) this.damage.note(shardId, messageOf(error));
       throw error;

@@ -9,7 +9,7 @@ export type Compression = {
 };
 
 /** The decompress-only fallback for machines on which the native library does not load. */
-export const readingAlone: Compression = { compress: undefined, decompress: (bytes) => decompress(bytes) };
+export const decompressOnly: Compression = { compress: undefined, decompress: (bytes) => decompress(bytes) };
 
 /** No Snappy element expands by more than this factor. The limit keeps a damaged length from exhausting memory. */
 const maxGrowth = 64;
@@ -26,7 +26,7 @@ export function claimedBytes(bytes: Buffer): number {
 
 export async function loadCompression(): Promise<Compression> {
   const snappy = await import('snappy').catch(() => undefined);
-  if (snappy === undefined) return readingAlone;
+  if (snappy === undefined) return decompressOnly;
   // Without this option, V8 does not account for the memory of a result.
   const options = { copyOutputData: true };
   return {

@@ -1,3 +1,3 @@
-export { type Compression, loadCompression, readingAlone } from './compression.js';
-export { usualValueLimits, type ValueFileParts, type ValueLimits, type ValueRules } from './options.js';
+export { type Compression, decompressOnly, loadCompression } from './compression.js';
+export { defaultValueLimits, type ValueFileParts, type ValueLimits, type ValueRules } from './options.js';
 export { SeparatingEngine } from './separating-engine.js';

@@ -3,7 +3,7 @@
  *
  * Invariants:
  * 1. Every value of the file is looked up before the file is removed. Estimates never decide that.
- * 2. A pointer is checked and replaced within one turn of the write queue (`WriteLine`), so no user write is undone.
+ * 2. A pointer is checked and replaced within one turn of the write queue (`TreeWriteQueue`), so no user write is undone.
  * 3. Bytes are copied unchanged. A damaged value stays damaged, for a reader to detect.
  */
 import { append, isMissing, RingraftError } from '../../base/index.js';
@@ -14,7 +14,7 @@ import { decodeChunkHead, decodePointer, headBytesOf, nameOfFile, type Placed, r
 import type { OpenFiles } from './open-files.js';
 import type { ValueFileParts } from './options.js';
 import { livePointers, pagesIn, writeDurably } from './tree-reads.js';
-import type { WriteLine } from './write-line.js';
+import type { TreeWriteQueue } from './tree-write-queue.js';
 
 /** Enough for the header and directory of most chunks. */
 const firstReadBytes = 16 * 1024;
@@ -26,7 +26,7 @@ export type MoverParts = ValueFileParts & {
   readonly table: FileTable;
   readonly files: OpenFiles;
   readonly pool: BlockPool;
-  readonly line: WriteLine;
+  readonly line: TreeWriteQueue;
   /** Appends the values of user writes. */
   readonly fresh: Appender;
   /** Appends moved values. They have outlived a file and are likely to stay live, so they get separate files. */

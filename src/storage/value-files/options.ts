@@ -42,7 +42,7 @@ export type ValueLimits = {
 
 const mebibyte = 1024 * 1024;
 
-export const usualValueLimits: ValueLimits = {
+export const defaultValueLimits: ValueLimits = {
   minValueBytes: 512,
   minCompressibleBytes: 4096,
   minFileBytes: 4 * mebibyte,

@@ -7,7 +7,7 @@
  * 2. No work is done and no timer runs while nothing changes.
  */
 import { BackgroundWork, messageOf, type Timer } from '../../base/index.js';
-import { isWantOfRoom } from '../engine/index.js';
+import { isDiskFullError } from '../engine/index.js';
 import { type FileTable, type KnownFile, keyStartBytes } from './file-table.js';
 import { decodeFileRecord, nameOfFile, recordKey, type Sample } from './format.js';
 import type { Mover, MoverParts } from './mover.js';
@@ -156,7 +156,7 @@ export class Reclaimer {
       if (file === undefined || this.state !== 'started') break;
       await this.mover.empty(file, rest).catch((error: unknown) => {
         if (this.state === 'stopped') return;
-        file.restsUntilMs = clock.nowMs() + (isWantOfRoom(error) ? backoffWithoutSpaceMs : backoffAfterFailureMs);
+        file.restsUntilMs = clock.nowMs() + (isDiskFullError(error) ? backoffWithoutSpaceMs : backoffAfterFailureMs);
         const fields = { file: nameOfFile(file.number), error: messageOf(error) };
         logger.warn(fields, 'could not reclaim the space of a value file; will retry');
       });

@@ -4,7 +4,13 @@
  * Callers see ordinary values, and the whole engine contract holds.
  */
 import { messageOf } from '../../base/index.js';
-import { type Deletions, type Engine, type EngineBatch, isWantOfRoom, type ValuesApart } from '../engine/index.js';
+import {
+  type Deletions,
+  type Engine,
+  type EngineBatch,
+  isDiskFullError,
+  type SeparatedValues,
+} from '../engine/index.js';
 import { Appender } from './appender.js';
 import { BlockPool } from './chunk.js';
 import { FileTable } from './file-table.js';
@@ -14,16 +20,16 @@ import { OpenFiles } from './open-files.js';
 import type { ValueFileParts } from './options.js';
 import { Reclaimer } from './reclaimer.js';
 import { lookUp, pagesIn } from './tree-reads.js';
+import { TreeWriteQueue } from './tree-write-queue.js';
 import { type Gathered, ValueBatch } from './value-batch.js';
 import { ValueReads } from './value-reads.js';
-import { WriteLine } from './write-line.js';
 
 /** An instance can be opened only once. */
 export class SeparatingEngine implements Engine {
   readonly name: string;
   readonly deletions?: Deletions;
   readonly recover?: (maxMs: number) => Promise<boolean>;
-  readonly apart: ValuesApart;
+  readonly apart: SeparatedValues;
   private readonly parts: MoverParts;
   private readonly reads: ValueReads;
   private readonly reclaimer: Reclaimer;
@@ -37,7 +43,7 @@ export class SeparatingEngine implements Engine {
     const table = new FileTable(files, logger);
     const [fresh, lasting] = [new Appender(table, files, limits), new Appender(table, files, limits)];
     const pool = new BlockPool(limits.sliceBytes);
-    this.parts = { ...given, files, table, fresh, lasting, pool, line: new WriteLine(clock) };
+    this.parts = { ...given, files, table, fresh, lasting, pool, line: new TreeWriteQueue(clock) };
     this.reads = new ValueReads(given, table, files);
     const mover = new Mover(this.parts);
     this.reclaimer = new Reclaimer(this.parts, mover);
@@ -48,7 +54,7 @@ export class SeparatingEngine implements Engine {
       liveBytesIn: (gte, lt) => table.liveBytesIn(gte, lt),
       hasFiles: () => table.files.size > 0,
       largestFileBytes: () => table.largestBytes,
-      hasRunOutOfSpace: () => isWantOfRoom(this.parts.line.failure),
+      hasRunOutOfSpace: () => isDiskFullError(this.parts.line.failure),
       figures: () => ({
         files: table.files.size,
         bytes: table.bytesOnDisk,

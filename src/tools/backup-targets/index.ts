@@ -1,14 +1,14 @@
 import { type Clock, RingraftError, systemClock } from '../../base/index.js';
 import { DirectoryStorage } from './directory-storage.js';
+import { EncryptedStorage } from './encrypted-storage.js';
 import { isS3Url, s3PlaceIn } from './s3-place.js';
 import { S3Storage } from './s3-storage.js';
-import { SealedStorage } from './sealed-storage.js';
 import type { Storage } from './storage.js';
 import { isRepositoryLike, isUrlLike } from './url-like.js';
 
+export { isSealed, NotSealed, sealKeyIn, WrongKey } from './encrypted-storage.js';
 export { MemoryStorage } from './memory-storage.js';
 export { isS3Url } from './s3-place.js';
-export { isSealed, NotSealed, sealKeyIn, WrongKey } from './sealed-storage.js';
 export { isName, maxFileBytes, type Sizes, type Storage } from './storage.js';
 export { isUrlLike } from './url-like.js';
 
@@ -29,5 +29,5 @@ export function openStorage(place: string, { env, sealKey, clock = systemClock }
     throw new RingraftError('CONFIG', `${place} is not supported: give a directory or s3://BUCKET/FOLDER`);
   }
   const files = isS3Url(place) ? new S3Storage(s3PlaceIn(place, env), clock) : new DirectoryStorage(place);
-  return sealKey === undefined ? files : new SealedStorage(files, sealKey);
+  return sealKey === undefined ? files : new EncryptedStorage(files, sealKey);
 }

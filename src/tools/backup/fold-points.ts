@@ -17,7 +17,7 @@ import { type BackupFile, encodeJson, formatVersion, type Holds, type Manifest, 
 import { wholeBuckets } from './moment.js';
 import { readLines } from './reading.js';
 import type { Line } from './records.js';
-import { markUnderWay, removeBackup, Unfinished } from './unfinished.js';
+import { removeBackup, startHeartbeat, Unfinished } from './unfinished.js';
 
 /** The capacity of the in-memory storage for the progress file of the leaderless copy, which is never read. */
 const notesBytes = 64 * 1024 * 1024;
@@ -58,7 +58,7 @@ export async function foldPoints(parts: FoldParts, chain: Chain, base: Manifest)
   const { isLedAlone: _, ...last } = chain.newest.manifest;
   const id = await newId(parts, last.takenAtMs);
   // If the fold is interrupted, the next `prune` removes its files.
-  const mark = await markUnderWay(store, id, parts.clock);
+  const mark = await startHeartbeat(store, id, parts.clock);
   try {
     const manifest = await foldInto(parts, chain, base, { ...last, id });
     await mark.stop();

@@ -8,7 +8,7 @@ export { bytesIn, findBackup, keysIn, type Manifest, type MissingRange } from '.
 export { type FoundChain, findChain, findMoment } from './moments.js';
 export { refusePlaintext } from './plaintext.js';
 export { type Point, pointsIn, reachablePoints } from './points.js';
-export { type Keeping, pruneBackups } from './prune.js';
+export { pruneBackups, type RetentionPolicy } from './prune.js';
 export { type PlannedBucket, planRestore, type Restored, type RestoreOptions, restoreBackup } from './restore.js';
 export { restoreSettings } from './settings.js';
 export { verifyLayer, type WrongFile } from './verify.js';

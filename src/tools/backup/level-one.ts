@@ -24,7 +24,7 @@ import {
   manifestOf,
 } from './manifest.js';
 import { keptSettings } from './settings.js';
-import { markUnderWay, removeBackup } from './unfinished.js';
+import { removeBackup, startHeartbeat } from './unfinished.js';
 
 /** The replicas that are still running. */
 export type SurvivingReplicas = {
@@ -137,7 +137,7 @@ export async function createLevelOneBackup(parts: LevelOneParts): Promise<Manife
   const takenAtMs = clock.wallMs();
   const id = await newId(parts, takenAtMs);
   const found: Findings = { revision: 0, leasedLeftOut: 0, silentNodes: new Set() };
-  const mark = await markUnderWay(store, id, clock);
+  const mark = await startHeartbeat(store, id, clock);
   try {
     const files = await copyBuckets(parts, { id, buckets }, found);
     const manifest: Manifest = {

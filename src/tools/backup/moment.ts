@@ -3,7 +3,7 @@
  * full.
  */
 import { highest } from '../../base/index.js';
-import { askBuckets, type ShownBucket, shownBucket } from '../../client/admin/index.js';
+import { fetchBuckets, type ShownBucket, shownBucket } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import { generationOf } from '../../protocol/wire/index.js';
 import { type Cut, type CutParts, takeCut } from './cut.js';
@@ -31,12 +31,12 @@ export type Moment = { readonly manifest: Omit<Manifest, 'files' | 'id'>; readon
 export async function takeMoment(parts: MomentParts, chosen: ChosenBase): Promise<Moment> {
   const { client, cluster } = parts;
   for (let tries = 1; ; tries++) {
-    const before = await askBuckets(client, managerMs);
+    const before = await fetchBuckets(client, managerMs);
     const { map } = await client.map();
     const generation = map.recovery === undefined ? undefined : generationOf(map);
     const usable = inGeneration(chosen, generation);
     const cut = await takeCut({ ...parts, base: usable.base?.cut, over: usable.over });
-    const after = await askBuckets(client, managerMs);
+    const after = await fetchBuckets(client, managerMs);
     // A bucket that was created or removed during the cut may be in some checkpoints and not in others.
     if (JSON.stringify(before.buckets) !== JSON.stringify(after.buckets) && tries < maxTries) {
       letGo(client, cut);

@@ -15,13 +15,13 @@ import { isId, readManifest } from './manifest.js';
 import { timeOfId } from './moments.js';
 import { pointsIn } from './points.js';
 import { type Removed, removeOld } from './removal.js';
-import { isUnderWay } from './unfinished.js';
+import { isBeingWritten } from './unfinished.js';
 
 /**
  * How many backups to keep: the newest ones, and the newest one in each of the last days, weeks and months that have a
  * backup.
  */
-export type Keeping = {
+export type RetentionPolicy = {
   readonly newest: number;
   readonly daily: number;
   readonly weekly: number;
@@ -32,14 +32,14 @@ const dayMs = 86_400_000;
 /** 1 January 1970 was a Thursday, and weeks begin on Monday. */
 const weekOf = (takenAtMs: number): number => Math.floor((takenAtMs / dayMs + 3) / 7);
 
-const periods: Readonly<Record<Exclude<keyof Keeping, 'newest'>, (takenAtMs: number) => number | string>> = {
+const periods: Readonly<Record<Exclude<keyof RetentionPolicy, 'newest'>, (takenAtMs: number) => number | string>> = {
   daily: (takenAtMs) => Math.floor(takenAtMs / dayMs),
   weekly: weekOf,
   monthly: (takenAtMs) => new Date(takenAtMs).toISOString().slice(0, 7),
 };
 
 /** `backups` are those of one cluster, oldest first. */
-function keptOf(backups: readonly KnownBackup[], keeping: Keeping): readonly string[] {
+function keptOf(backups: readonly KnownBackup[], keeping: RetentionPolicy): readonly string[] {
   const newestFirst = backups.toReversed();
   const kept = newestFirst.slice(0, keeping.newest).map(({ id }) => id);
   for (const [name, periodOf] of Object.entries(periods)) {
@@ -68,7 +68,7 @@ const clustersIn = (known: readonly KnownBackup[]): readonly string[] => [
 const hasLostManifest = ({ manifest, fault }: KnownBackup): boolean =>
   manifest === undefined && (fault?.kind === 'damaged' || fault?.kind === 'no-manifest');
 
-function keptOfCluster(backups: readonly KnownBackup[], keeping: Keeping): readonly string[] {
+function keptOfCluster(backups: readonly KnownBackup[], keeping: RetentionPolicy): readonly string[] {
   const lastSound = backups.findLastIndex(({ fault }) => fault === undefined);
   const sound = backups.filter(({ fault }) => fault === undefined);
   // A damaged backup is kept as long as an intact one would be: some of its buckets may still be restorable.
@@ -84,7 +84,7 @@ function keptOfCluster(backups: readonly KnownBackup[], keeping: Keeping): reado
  */
 export function chooseOld(
   known: readonly KnownBackup[],
-  keeping: Keeping,
+  keeping: RetentionPolicy,
   needed: ReadonlySet<string> = new Set(),
 ): { readonly chosen: ReadonlySet<string>; readonly old: readonly string[] } {
   const ours = known.filter((one) => !isUntouchable(one));
@@ -164,7 +164,7 @@ async function idsInUse(store: Storage, known: readonly KnownBackup[], clock: Cl
   const ids: string[] = [];
   for (const { id, fault } of known) {
     if (fault?.kind !== 'unfinished' && fault?.kind !== 'no-manifest') continue;
-    const isWritten = await isUnderWay(store, id, clock);
+    const isWritten = await isBeingWritten(store, id, clock);
     const manifest = await readManifest(store, id);
     if (isWritten || manifest !== undefined) append(ids, [id, ...(manifest?.bases ?? [])]);
   }
@@ -173,7 +173,7 @@ async function idsInUse(store: Storage, known: readonly KnownBackup[], clock: Cl
 
 export async function pruneBackups(
   store: Storage,
-  keeping: Keeping,
+  keeping: RetentionPolicy,
   { isReal, clock, pointsMs }: PruneOptions,
 ): Promise<Pruned> {
   const catalog = await Catalog.open(store);

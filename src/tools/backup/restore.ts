@@ -10,7 +10,7 @@
  * 3. The checksum of every file that the restore needs is verified before the cluster is changed.
  */
 import { isRingraftError, messageOf, type Random, RingraftError, randomId } from '../../base/index.js';
-import { askBuckets, createUniqueIndex, orderBucket, type ShownBucket } from '../../client/admin/index.js';
+import { createUniqueIndex, fetchBuckets, runBucketCommand, type ShownBucket } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import {
   type BucketWish,
@@ -162,7 +162,7 @@ export async function restoreBackup(
 }
 
 async function checkInterims(client: RingraftClient, wanted: readonly Wanted[]): Promise<void> {
-  const { buckets } = await askBuckets(client, managerMs);
+  const { buckets } = await fetchBuckets(client, managerMs);
   const gone = wanted.find(({ interim }) => liveBucket(buckets, interim) === undefined);
   if (gone === undefined) return;
   throw new RingraftError('CONFLICT', `nothing was restored: another restore, or somebody, removed ${gone.interim}`);
@@ -173,7 +173,7 @@ async function renameInterims(client: RingraftClient, wanted: readonly Wanted[])
   const named: string[] = [];
   for (const { name, interim } of wanted) {
     try {
-      await orderBucket(client, { op: 'renameBucket', name: interim, to: name, replace: true }, managerMs);
+      await runBucketCommand(client, { op: 'renameBucket', name: interim, to: name, replace: true }, managerMs);
     } catch (cause) {
       if (!isRingraftError(cause)) throw cause;
       // The rename may have succeeded: if its response is lost, the retry no longer finds the temporary bucket.
@@ -201,7 +201,7 @@ async function checkNames(
   wanted: readonly Pick<Wanted, 'name'>[],
   replaces: boolean,
 ): Promise<readonly MapBucket[]> {
-  const { buckets } = await askBuckets(client, managerMs);
+  const { buckets } = await fetchBuckets(client, managerMs);
   for (const { name } of wanted) {
     if (replaces || liveBucket(buckets, name) === undefined) continue;
     for await (const _ of client.scan(name, { keysOnly: true, limit: 1 })) {
@@ -214,7 +214,7 @@ async function checkNames(
 
 async function removeIfThere(client: RingraftClient, name: string): Promise<void> {
   try {
-    await orderBucket(client, { op: 'removeBucket', name }, managerMs);
+    await runBucketCommand(client, { op: 'removeBucket', name }, managerMs);
   } catch (error) {
     if (!isRingraftError(error, 'NOT_FOUND')) throw error;
   }
@@ -229,7 +229,11 @@ async function createInterim(
   const left = known.filter(({ name }) => isInterim(name) && name.startsWith(interimName(bucket.id, '')));
   for (const { name } of left) await removeIfThere(client, name);
   const { map } = await client.map();
-  await orderBucket(client, { op: 'createBucket', name: interim, ...settingsOf(bucket, map.replication) }, managerMs);
+  await runBucketCommand(
+    client,
+    { op: 'createBucket', name: interim, ...settingsOf(bucket, map.replication) },
+    managerMs,
+  );
 }
 
 /**
@@ -286,14 +290,14 @@ async function addIndexes(
   for (const { name: index, on, unique } of bucket.indexes ?? []) {
     const order = { name, index, on };
     try {
-      if (unique === undefined) await orderBucket(client, { op: 'createIndex', ...order }, managerMs);
+      if (unique === undefined) await runBucketCommand(client, { op: 'createIndex', ...order }, managerMs);
       else await createUniqueIndex(client, order, { clock, signal, timeoutMs: managerMs });
     } catch (error) {
       if (!isRingraftError(error, 'NOT_UNIQUE')) throw error;
       const hasDuplicates = (error.fields.keys as readonly unknown[]).length > 0;
       if (hasDuplicates && unique === true && bucket.mirror === undefined) throw error;
-      await orderBucket(client, { op: 'createIndex', ...order, unique: true }, managerMs);
-      await orderBucket(client, { op: 'setUnique', name, index, unique: 'checking' }, managerMs);
+      await runBucketCommand(client, { op: 'createIndex', ...order, unique: true }, managerMs);
+      await runBucketCommand(client, { op: 'setUnique', name, index, unique: 'checking' }, managerMs);
       (hasDuplicates ? duplicated : overfilled).push(index);
     }
   }

@@ -1,6 +1,6 @@
 /** Saves the cluster settings in a backup, and restores them. */
 import { supports } from '../../base/index.js';
-import { askMap, order } from '../../client/admin/index.js';
+import { fetchMap, order } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import { type ClusterSettings, levelOf } from '../../protocol/wire/index.js';
 
@@ -22,7 +22,7 @@ export function keptSettings(settings: ClusterSettings): KeptSettings {
  * settings that it does not support.
  */
 export async function restoreSettings(client: RingraftClient, kept: KeptSettings): Promise<Partial<KeptSettings>> {
-  const map = await askMap(client, managerMs);
+  const map = await fetchMap(client, managerMs);
   const { nodes, settings } = map;
   const unsaid = supports(levelOf(map), 'leadersByLoad') ? { leadersByLoad: true, autoSplit: false } : {};
   const leaderZones = kept.leaderZones.filter((zone) => nodes.some((node) => node.zone === zone));

@@ -152,7 +152,7 @@ export class Unfinished {
 }
 
 /** Writes a progress file with only a heartbeat, for a backup that cannot be resumed. */
-export async function markUnderWay(store: Storage, id: string, clock: Clock): Promise<{ stop(): Promise<void> }> {
+export async function startHeartbeat(store: Storage, id: string, clock: Clock): Promise<{ stop(): Promise<void> }> {
   let timer: Timer | undefined;
   let saving: Promise<void> = Promise.resolve();
   const beat = (number: number): void => {
@@ -175,7 +175,7 @@ export async function markUnderWay(store: Storage, id: string, clock: Clock): Pr
 const beatOf = async (store: Storage, id: string): Promise<number | undefined> => (await stateOf(store, id))?.beat;
 
 /** Whether a process is writing the backup, or has just finished it. */
-export async function isUnderWay(store: Storage, id: string, clock: Clock): Promise<boolean> {
+export async function isBeingWritten(store: Storage, id: string, clock: Clock): Promise<boolean> {
   const beat = await beatOf(store, id);
   if (beat === undefined) return false;
   for (const fromMs = clock.nowMs(); clock.nowMs() - fromMs < heartbeatTimeoutMs; await pause(clock, lookEveryMs)) {

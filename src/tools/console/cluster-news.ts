@@ -25,8 +25,8 @@ import {
   judgeNodes,
   judgeRecovery,
   lastBackupOf,
-  leadersTold,
   type NodeFinding,
+  reportedLeaders,
   shardsWithoutLeader,
 } from '../health/index.js';
 import type { BusyNews, ClusterNews, Finding, MoveNews, NodeNews, ShardNews } from './messages/cluster.js';
@@ -53,7 +53,7 @@ const ringSize = 2 ** 32;
 
 /** The leaders that the replicas report take precedence, because those in one node's map response may be stale. */
 function shardsOf({ map, leaders, nodes }: Seen): readonly ShardNews[] {
-  const told = leadersTold(map, nodes);
+  const told = reportedLeaders(map, nodes);
   return map.shards.map(({ id, arcStart, arcEnd, replicas, leaving }, at) => {
     return {
       id,

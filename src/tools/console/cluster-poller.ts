@@ -3,7 +3,7 @@
  * new page can draw its charts at once.
  */
 import { type Clock, messageOf, pauseUnlessAborted } from '../../base/index.js';
-import { askHistory, viewIfManaged } from '../../client/admin/index.js';
+import { fetchMapHistory, viewIfManaged } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { ClusterMap, ClusterMapAnswer, MapChange } from '../../protocol/wire/index.js';
 import { survey } from '../health/index.js';
@@ -151,7 +151,7 @@ export class ClusterPoller {
   private async askChanges(epoch: number): Promise<void> {
     if (epoch === this.changes[0]?.epoch) return;
     try {
-      this.changes = await askHistory(this.parts.client, shownChanges, undefined, requestTimeoutMs);
+      this.changes = await fetchMapHistory(this.parts.client, shownChanges, undefined, requestTimeoutMs);
     } catch {
       // There is no manager at the moment. The next poll retries.
     }

@@ -11,7 +11,7 @@ import type { EventStream } from './streams.js';
 /** A watch starts by sending all existing keys. The console gives up if there are more than this. */
 const maxKeysAtFirst = 20_000;
 
-export async function tellKeyChanges(
+export async function streamKeyChanges(
   parts: ConsoleParts,
   query: Queries['changes'],
   stream: EventStream,

@@ -1,6 +1,6 @@
 /** The console's read requests: a page of keys, one value, its versions, and a value as a download. */
 import type { ServerResponse } from 'node:http';
-import { keyBehind, RingraftError } from '../../base/index.js';
+import { keyAfter, RingraftError } from '../../base/index.js';
 import type { GetResult } from '../../client/direct/index.js';
 import { sendJson } from './bodies.js';
 import type { KeyPage, KeyRow, KeyValue, KeyVersion } from './messages/keys.js';
@@ -24,7 +24,7 @@ export async function sendKeys(
   let bytes = 0;
   const asked = {
     prefix: Buffer.from(prefix),
-    ...(after === undefined ? {} : { gte: keyBehind(keyOf(after)) }),
+    ...(after === undefined ? {} : { gte: keyAfter(keyOf(after)) }),
     ...{ limit: pageKeys + 1, withExpiry: true, timeoutMs },
   };
   for await (const item of client.scan(bucket, asked)) {

@@ -1,11 +1,11 @@
 /** Routes the console's requests by the URL path after the token. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import { createBucket, decommission, drain, lead, recommission, removeBucket } from './admin-commands.js';
 import { readFields, sendJson } from './bodies.js';
-import { createBucket, decommission, drain, lead, recommission, removeBucket } from './cluster-orders.js';
 import type { ClusterPoller } from './cluster-poller.js';
 import { checkedOrder, checkedQuery } from './fields.js';
-import { tellKeyChanges } from './key-changes.js';
-import { changeMerging, deleteKey, putBack, putKey } from './key-orders.js';
+import { streamKeyChanges } from './key-changes.js';
+import { changeMerging, deleteKey, putBack, putKey } from './key-writes.js';
 import { sendFile, sendKeys, sendValue, sendVersions } from './keys.js';
 import type { Orders, Queries } from './messages/requests.js';
 import type { ConsoleParts } from './parts.js';
@@ -32,7 +32,7 @@ const reads: Reads = {
   file: sendFile,
   versions: sendVersions,
   looks: ({ poller }, _query, response) => streamPolls(poller, new EventStream(response)),
-  changes: (parts, query, response) => tellKeyChanges(parts, query, new EventStream(response)),
+  changes: (parts, query, response) => streamKeyChanges(parts, query, new EventStream(response)),
 };
 
 const writes: Writes = {

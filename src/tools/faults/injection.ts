@@ -8,7 +8,7 @@
  */
 import { assertNever, messageOf, RingraftError } from '../../base/index.js';
 import { mergeNodeFaults, type NodeFaults } from '../../protocol/node-faults/index.js';
-import type { FaultGround } from './ground.js';
+import type { FaultTarget } from './fault-target.js';
 import type { LedgerEntry } from './ledger.js';
 import { linkEffectsOf } from './link-plans.js';
 import type { SmallDisk } from './small-disk.js';
@@ -42,7 +42,7 @@ export type InjectOptions = {
  * none.
  */
 export async function injectFault(
-  ground: FaultGround,
+  ground: FaultTarget,
   spec: FaultSpec,
   { seenTimeoutMs, mustShow, signal }: InjectOptions,
 ): Promise<Injection> {
@@ -62,13 +62,13 @@ export async function injectFault(
 }
 
 /** Undoes a fault completely. It can be called again after a partial failure. */
-export async function removeFault(ground: FaultGround, { id, spec }: InForce): Promise<void> {
+export async function removeFault(ground: FaultTarget, { id, spec }: InForce): Promise<void> {
   await undo(ground, id, spec);
   ground.ledger.remove(id);
 }
 
 /** Removes all active faults. Those that cannot be undone are reported at the end. */
-export async function healAll(ground: FaultGround): Promise<readonly LedgerEntry[]> {
+export async function healAll(ground: FaultTarget): Promise<readonly LedgerEntry[]> {
   const entries = ground.ledger.list();
   const failures: string[] = [];
   for (const entry of [...entries].reverse()) {
@@ -80,7 +80,7 @@ export async function healAll(ground: FaultGround): Promise<readonly LedgerEntry
 }
 
 /** Throws BAD_REQUEST if the fault names an unknown node, or needs a topology that this cluster lacks. */
-function check({ nodes, control }: FaultGround, spec: FaultSpec): void {
+function check({ nodes, control }: FaultTarget, spec: FaultSpec): void {
   for (const node of nodesOf(spec)) {
     if (!nodes.includes(node)) {
       throw new RingraftError('BAD_REQUEST', `there is no node ${node} here; there are ${nodes.join(', ')}`);
@@ -114,7 +114,7 @@ const withoutTopology: readonly FaultSpec['kind'][] = ['kill', 'pause'];
 
 const needsTopology = ({ kind }: FaultSpec): boolean => !withoutTopology.includes(kind);
 
-async function putInForce(ground: FaultGround, { id, spec }: InForce): Promise<void> {
+async function putInForce(ground: FaultTarget, { id, spec }: InForce): Promise<void> {
   const { processes } = ground;
   switch (spec.kind) {
     case 'kill':
@@ -141,7 +141,7 @@ async function putInForce(ground: FaultGround, { id, spec }: InForce): Promise<v
   }
 }
 
-async function undo(ground: FaultGround, id: string, spec: FaultSpec): Promise<void> {
+async function undo(ground: FaultTarget, id: string, spec: FaultSpec): Promise<void> {
   const { processes } = ground;
   switch (spec.kind) {
     case 'kill':
@@ -171,11 +171,11 @@ async function undo(ground: FaultGround, id: string, spec: FaultSpec): Promise<v
  * Returns the file system to fill for a `disk-full` fault. Undefined for other faults, or if the node has to simulate a
  * full disk.
  */
-const diskToFill = ({ disks }: FaultGround, spec: FaultSpec): SmallDisk | undefined =>
+const diskToFill = ({ disks }: FaultTarget, spec: FaultSpec): SmallDisk | undefined =>
   spec.kind === 'disk-full' ? disks?.get(spec.node) : undefined;
 
 /** Sends a node all its simulated faults from the ledger, except the one with the id `ending`. */
-async function tellNode(ground: FaultGround, node: string, ending?: string): Promise<void> {
+async function tellNode(ground: FaultTarget, node: string, ending?: string): Promise<void> {
   const mine = ground.ledger.list().filter(({ id }) => id !== ending);
   const inside = mine.filter(({ spec }) => diskToFill(ground, spec) === undefined);
   const faults = inside.flatMap(({ spec }) => ('node' in spec && spec.node === node ? insideOf(spec) : []));
@@ -199,7 +199,7 @@ function insideOf(spec: FaultSpec): readonly NodeFaults[] {
 type Witness = () => Promise<string | undefined> | string | undefined;
 
 async function firstOf(
-  ground: FaultGround,
+  ground: FaultTarget,
   look: Witness,
   timeoutMs: number,
   signal?: AbortSignal,
@@ -215,13 +215,13 @@ async function firstOf(
 const notSeen = (what: string): RingraftError =>
   new RingraftError('TIMEOUT', `${what}: tried, but nothing shows it`, { happened: 'unknown' });
 
-async function untilEnded(ground: FaultGround, endpoint: Endpoint): Promise<void> {
+async function untilEnded(ground: FaultTarget, endpoint: Endpoint): Promise<void> {
   const look = (): string | undefined => (ground.processes.conditionOf(endpoint) === 'ended' ? 'ended' : undefined);
   if ((await firstOf(ground, look, endTimeoutMs)) === undefined) throw notSeen(`the end of ${endpoint}`);
 }
 
 /** Prepares the check before the fault is injected, since most checks compare with the earlier state. */
-async function witnessOf(ground: FaultGround, spec: FaultSpec): Promise<Witness> {
+async function witnessOf(ground: FaultTarget, spec: FaultSpec): Promise<Witness> {
   const { processes } = ground;
   const conditionIs = (endpoint: Endpoint, wanted: string, evidence: string): Witness => {
     if (processes.conditionOf(endpoint) === 'ended') throw new RingraftError('CONFLICT', `${endpoint} does not run`);
@@ -267,7 +267,7 @@ function listed(links: readonly string[]): string {
   return links.length > maxNamed ? `${named} and ${links.length - maxNamed} more` : named;
 }
 
-async function cutWitness(ground: FaultGround, spec: FaultSpec): Promise<Witness> {
+async function cutWitness(ground: FaultTarget, spec: FaultSpec): Promise<Witness> {
   const { control } = ground;
   if (control === undefined) return () => undefined;
   const cut = new Set(linkEffectsOf(spec, ground.nodes).map(linkText));
@@ -284,7 +284,7 @@ async function cutWitness(ground: FaultGround, spec: FaultSpec): Promise<Witness
 /** The number of probes per check. At least one message must show the expected delay. */
 const delayProbes = 8;
 
-async function delayWitness(ground: FaultGround, spec: FaultSpec & { kind: 'flaky' }): Promise<Witness> {
+async function delayWitness(ground: FaultTarget, spec: FaultSpec & { kind: 'flaky' }): Promise<Witness> {
   const { control } = ground;
   const links = linkEffectsOf(spec, ground.nodes).map(linkText);
   // TCP retransmits a lost packet after 200 ms at the earliest.
@@ -301,7 +301,7 @@ async function delayWitness(ground: FaultGround, spec: FaultSpec & { kind: 'flak
   };
 }
 
-async function throttleWitness(ground: FaultGround, spec: FaultSpec & { kind: 'throttle' }): Promise<Witness> {
+async function throttleWitness(ground: FaultTarget, spec: FaultSpec & { kind: 'throttle' }): Promise<Witness> {
   const { control } = ground;
   const links = linkEffectsOf(spec, ground.nodes).map(linkText);
   // The probe is sized to take a quarter of a second, within the limit of one message.
@@ -316,7 +316,7 @@ async function throttleWitness(ground: FaultGround, spec: FaultSpec & { kind: 't
   };
 }
 
-async function resetWitness(ground: FaultGround, nodes: readonly [string, string]): Promise<Witness> {
+async function resetWitness(ground: FaultTarget, nodes: readonly [string, string]): Promise<Witness> {
   const [from, to] = nodes.map(brokerOf) as [Endpoint, Endpoint];
   return async () => {
     const ended = (await ground.control?.reset([{ from, to }])) ?? 0;
@@ -324,7 +324,7 @@ async function resetWitness(ground: FaultGround, nodes: readonly [string, string
   };
 }
 
-async function slowConsumerWitness(ground: FaultGround, node: string): Promise<Witness> {
+async function slowConsumerWitness(ground: FaultTarget, node: string): Promise<Witness> {
   const before = ground.dropsOf(node);
   const startedMs = ground.nowMs();
   return () => {
@@ -341,7 +341,7 @@ async function slowConsumerWitness(ground: FaultGround, node: string): Promise<W
 }
 
 async function nodeFaultWitness(
-  ground: FaultGround,
+  ground: FaultTarget,
   spec: FaultSpec & { kind: 'disk-full' | 'disk-slow' | 'clock-jump' },
 ): Promise<Witness> {
   const { node } = spec;

@@ -9,7 +9,7 @@ import type { SurveyedNode } from './survey.js';
  */
 export type UsedOfBucket = Omit<BucketUse, 'id'>;
 
-export function usedOfBucket(bucketId: BucketId, nodes: readonly SurveyedNode[]): UsedOfBucket {
+export function bucketUsageOf(bucketId: BucketId, nodes: readonly SurveyedNode[]): UsedOfBucket {
   const uses = nodes.flatMap(({ status }) => status?.buckets ?? []).filter(({ id }) => id === bucketId);
   const sum = (name: keyof UsedOfBucket): number => uses.reduce((all, use) => all + use[name], 0);
   const fullest = uses.reduce((most, use) => Math.max(most, use.fullest), 0);

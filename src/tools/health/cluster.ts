@@ -1,11 +1,11 @@
 /** Cluster health checks, from the manager's view. Pure. */
 import type { NodeId, ShardId } from '../../base/index.js';
 import type { ClusterMap, ClusterView, NodeView } from '../../protocol/wire/index.js';
-import { judgeToldRoom } from './disks.js';
+import { judgeReportedFreeSpace } from './disks.js';
 import type { ClusterFinding } from './finding.js';
 
 /** A drained node counts as healthy even if it is stopped. */
-export const isNodeWell = ({ condition, liveness }: NodeView): boolean =>
+export const isNodeHealthy = ({ condition, liveness }: NodeView): boolean =>
   condition === 'drained' || (liveness === 'alive' && condition !== 'down');
 
 /** The shards that have no leader, or none that responds. */
@@ -15,13 +15,13 @@ export const shardsWithoutLeader = ({ shards }: ClusterMap, leaders: readonly (N
 /** The cluster is healthy if no finding has the severity `problem`. */
 export function judgeCluster({ nodes, problems }: ClusterView, unled: readonly ShardId[]): readonly ClusterFinding[] {
   const unwell = nodes
-    .filter((node) => !isNodeWell(node))
+    .filter((node) => !isNodeHealthy(node))
     .map(({ id, condition, liveness, lastHeardAgoMs }): ClusterFinding => {
       return { type: 'nodeUnwell', severity: 'problem', node: id, condition, liveness, lastHeardAgoMs };
     });
   return [
     ...unwell,
-    ...judgeToldRoom(nodes),
+    ...judgeReportedFreeSpace(nodes),
     ...(unled.length === 0 ? [] : [{ type: 'noLeader', severity: 'problem', shards: unled } as const]),
     ...nodes.flatMap(({ id: node, facts }): readonly ClusterFinding[] => {
       const { differingShards: count = 0 } = facts ?? {};

@@ -15,7 +15,7 @@ import {
 const maxAnswerMs = 2000;
 
 /** The latest comparison of each shard, and the shards whose comparison is in progress. */
-export type ToldComparisons = {
+export type ReportedComparisons = {
   readonly found: ReadonlyMap<ShardId, ShardComparison>;
   readonly underWay: ReadonlySet<ShardId>;
 };
@@ -23,14 +23,14 @@ export type ToldComparisons = {
 /** The replicas of Raft buckets (`led`) and those of leaderless buckets are compared separately. */
 export type ComparisonKind = 'led' | 'leaderless';
 
-export type AllComparisons = Readonly<Record<ComparisonKind, ToldComparisons>> & {
+export type AllComparisons = Readonly<Record<ComparisonKind, ReportedComparisons>> & {
   /** The nodes of an earlier release, which do not compare leaderless replicas. */
   readonly unaware: readonly NodeId[];
 };
 
 export type ComparisonOrder = Partial<Readonly<Record<ComparisonKind, readonly ShardId[]>>>;
 
-function gathered(told: readonly (ShardComparisons | undefined)[]): ToldComparisons {
+function gathered(told: readonly (ShardComparisons | undefined)[]): ReportedComparisons {
   const found = new Map<ShardId, ShardComparison>();
   const underWay = new Set<ShardId>();
   for (const one of told) {
@@ -47,7 +47,7 @@ function gathered(told: readonly (ShardComparisons | undefined)[]): ToldComparis
  * Queries every node, and starts a new comparison of the shards in the last argument. Unreachable nodes are skipped. A
  * node's refusal is thrown only if a new comparison was requested.
  */
-export async function askComparisons(
+export async function fetchComparisons(
   client: RingraftClient,
   { nodes }: ClusterMap,
   timeoutMs: number,
@@ -86,7 +86,7 @@ export type BucketReplicas = {
 export function replicasOfBucket(
   { id: bucketId, merging }: MapBucket,
   map: ClusterMap,
-  { found }: ToldComparisons,
+  { found }: ReportedComparisons,
 ): BucketReplicas {
   const shards = merging === undefined ? map.shards : foundingShards(map);
   const comparisons = shards.flatMap(({ id }) => found.get(id) ?? []);

@@ -4,7 +4,7 @@ import type { NodeStatus, NodeView } from '../../protocol/wire/index.js';
 import type { DiskFinding } from './finding.js';
 
 /** Checks free space from the node's own status. */
-export function judgeRoom(node: NodeId, disk: NodeStatus['disk'], isLogFull: boolean): readonly DiskFinding[] {
+export function judgeFreeSpace(node: NodeId, disk: NodeStatus['disk'], isLogFull: boolean): readonly DiskFinding[] {
   if (disk?.state === 'full') return [{ type: 'diskFull', severity: 'problem', node, freeBytes: disk.freeBytes }];
   if (isLogFull) return [{ type: 'logFull', severity: 'problem', node }];
   if (disk?.state !== 'nearlyFull') return [];
@@ -15,7 +15,7 @@ export const judgeSpeed = (node: NodeId, speed: NodeStatus['diskSpeed']): readon
   speed?.isSlow === true ? [{ type: 'diskSlow', severity: 'warning', node, speed }] : [];
 
 /** Checks free space from the nodes' reports to the manager. Full disks are listed first. */
-export function judgeToldRoom(nodes: readonly NodeView[]): readonly DiskFinding[] {
+export function judgeReportedFreeSpace(nodes: readonly NodeView[]): readonly DiskFinding[] {
   const told = (state: 'full' | 'nearlyFull') => nodes.filter(({ facts }) => facts?.diskRoom === state);
   const facts = ({ id, facts }: NodeView) => ({ node: id, freeBytes: facts?.diskFreeBytes ?? null });
   return [

@@ -1,16 +1,16 @@
-export { type UsedOfBucket, usedOfBucket } from './bucket-use.js';
-export { isNodeWell, judgeCluster, shardsWithoutLeader } from './cluster.js';
+export { bucketUsageOf, type UsedOfBucket } from './bucket-use.js';
+export { isNodeHealthy, judgeCluster, shardsWithoutLeader } from './cluster.js';
 export {
   type AllComparisons,
-  askComparisons,
   type BucketReplicas,
   type ComparisonKind,
+  fetchComparisons,
+  type ReportedComparisons,
   replicasOfBucket,
-  type ToldComparisons,
 } from './comparisons.js';
 export { judgeCopies, type WaitingCopies, waitingCopiesOf } from './copies.js';
 export { type CredentialUser, judgeCredentials } from './credentials.js';
-export { judgeRoom, judgeSpeed } from './disks.js';
+export { judgeFreeSpace, judgeSpeed } from './disks.js';
 export type {
   BackupFinding,
   ClusterFinding,
@@ -27,7 +27,7 @@ export type {
 } from './finding.js';
 export { type IndexProgress, indexProgress } from './indexes.js';
 export { judgeBackup, lastBackupOf } from './last-backup.js';
-export { leadersTold, mapWithLeaders } from './leaders.js';
+export { mapWithLeaders, reportedLeaders } from './leaders.js';
 export { heardOf } from './links.js';
 export { judgeClock, judgeNodes, judgeRollback, rebuildingOf } from './nodes.js';
 export { judgeMajorities, judgeRecovery } from './recovery.js';

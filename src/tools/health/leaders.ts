@@ -5,7 +5,7 @@ import type { ClusterMap, ClusterMapAnswer, ShardStatus } from '../../protocol/w
 import { leaderAmong, type SurveyedNode } from './survey.js';
 
 /** Returns the leader of each shard in the map, or null if none of the responding replicas leads it. */
-export function leadersTold({ shards }: ClusterMap, nodes: readonly SurveyedNode[]): readonly (NodeId | null)[] {
+export function reportedLeaders({ shards }: ClusterMap, nodes: readonly SurveyedNode[]): readonly (NodeId | null)[] {
   const told = new Map<number, { readonly node: NodeId; readonly shard: ShardStatus }[]>();
   for (const { id: node, status } of nodes) {
     for (const shard of status?.shards ?? []) {

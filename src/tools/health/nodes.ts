@@ -3,7 +3,7 @@ import type { NodeId } from '../../base/index.js';
 import type { ClusterView, NodeStatus } from '../../protocol/wire/index.js';
 import { judgeCopies, waitingCopiesOf } from './copies.js';
 import { judgeCredentials } from './credentials.js';
-import { judgeRoom, judgeSpeed } from './disks.js';
+import { judgeFreeSpace, judgeSpeed } from './disks.js';
 import type { NodeFinding } from './finding.js';
 import { judgeLinks } from './links.js';
 import type { SurveyedNode } from './survey.js';
@@ -29,7 +29,7 @@ export const rebuildingOf = ({ shards }: NodeStatus): number =>
 /** `view` is undefined if no manager responds. */
 export const judgeNodes = (nodes: readonly SurveyedNode[], view: ClusterView | undefined): readonly NodeFinding[] => [
   ...judgeLinks(nodes),
-  ...nodes.flatMap(({ id, status }) => judgeRoom(id, status?.disk, status?.wal.isFull === true)),
+  ...nodes.flatMap(({ id, status }) => judgeFreeSpace(id, status?.disk, status?.wal.isFull === true)),
   ...nodes.flatMap(({ id, status }) => judgeSpeed(id, status?.diskSpeed)),
   ...nodes.flatMap(({ id, status }) => judgeCopies(id, status && waitingCopiesOf(status))),
   ...nodes.flatMap(({ id, status }) => judgeClock(id, status?.counters.clockErrorMs)),

@@ -23,7 +23,7 @@ import {
   type ImportedRecord,
   isBad,
 } from './record.js';
-import { noRoom, storeSiblings } from './siblings.js';
+import { siblingsNotSupported, storeSiblings } from './siblings.js';
 
 const recordsPerBatch = 512;
 /** The maximum number of rows in a batch, including those with a duplicate key. */
@@ -291,7 +291,7 @@ class Importer {
     const { key, siblings } = record;
     if (siblings === undefined || record.memberExpiries !== undefined)
       return { ok: false, error: noMemberExpiries(bucket) };
-    if (!holdsSiblings) return { ok: false, error: noRoom(bucket, siblings) };
+    if (!holdsSiblings) return { ok: false, error: siblingsNotSupported(bucket, siblings) };
     return storeSiblings(client, bucket, { key, siblings, options: this.writeOptions(record) }, timeoutMs);
   }
 

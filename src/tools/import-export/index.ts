@@ -1,4 +1,5 @@
 export { Account, type Balance, balanceText, type Outcomes } from './account.js';
+export { type Output, openAtomicFile } from './atomic-file.js';
 export { DistinctKeys } from './distinct-keys.js';
 export { type ExportFormat, type ExportOptions, exportFormats, headingOf, recordText } from './export-text.js';
 export { hasForeignEnding, namedFormat } from './file-name.js';
@@ -18,4 +19,3 @@ export {
 export { RejectsFile } from './rejects-file.js';
 export { chosen, leftOutReasons, whole } from './selection.js';
 export { type Quoting, quotings } from './table-rows.js';
-export { type Output, openWholeFile } from './whole-file.js';

@@ -8,13 +8,13 @@
  */
 import { isUtf8 } from 'node:buffer';
 import { emptyBytes, RingraftError } from '../../base/index.js';
+import { openAtomicFile } from './atomic-file.js';
 import type { Chunks } from './input.js';
 import { readTwice } from './read-twice.js';
 import { atLine, type BadRecord, type Groups, inGroups, maxSourceWords, type Parsed, type Reports } from './record.js';
 import { refuseAppendOnlyContent } from './redis-append-only.js';
 import { Dump, type DumpKey, isDump } from './redis-dump.js';
 import { LeftOut } from './redis-left-out.js';
-import { openWholeFile } from './whole-file.js';
 
 export type RedisOptions = Reports & {
   /** Undefined or `-` means standard input. */
@@ -67,7 +67,7 @@ function oversized({ key, keyBytes, value }: DumpKey, line: number): BadRecord {
 
 async function* strings(dump: Dump, options: RedisOptions): AsyncGenerator<Parsed> {
   const { redisDatabase, redisLeftOut, nowMs, note } = options;
-  const file = redisLeftOut === undefined ? undefined : await openWholeFile(redisLeftOut);
+  const file = redisLeftOut === undefined ? undefined : await openAtomicFile(redisLeftOut);
   const leftOut = new LeftOut(file, options.onLeftOut);
   let database = redisDatabase;
   let number = 0;

@@ -8,10 +8,10 @@ import { stat } from 'node:fs/promises';
 import { RingraftError } from '../../base/index.js';
 import { formatCount } from '../../base/text/index.js';
 import { inOneLine } from '../terminal/index.js';
+import type { Output } from './atomic-file.js';
 import { unpacked } from './input.js';
 import type { Reports } from './record.js';
 import type { DumpKey } from './redis-dump.js';
-import type { Output } from './whole-file.js';
 
 const maxShownKeys = 20;
 /** The reasons are limited, because each database is one and a dump can have any number of databases. */

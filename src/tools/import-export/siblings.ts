@@ -56,7 +56,7 @@ export async function storeSiblings(
 ): Promise<Settled<unknown>> {
   try {
     const { context } = await client.lookUp(bucket, key, { timeoutMs });
-    if (context === undefined) throw noRoom(bucket, siblings);
+    if (context === undefined) throw siblingsNotSupported(bucket, siblings);
     const writes = siblings.map(
       (value): BatchOperation => ({ op: 'put', key, value, options: { ...options, context } }),
     );
@@ -68,7 +68,7 @@ export async function storeSiblings(
   }
 }
 
-export const noRoom = (bucket: string, { length }: readonly Buffer[]): RingraftError =>
+export const siblingsNotSupported = (bucket: string, { length }: readonly Buffer[]): RingraftError =>
   new RingraftError(
     'BAD_REQUEST',
     `the key has ${length} values side by side, and one in bucket ${bucket}: leaderless buckets that merge siblings hold them all`,

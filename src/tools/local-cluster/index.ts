@@ -1,6 +1,6 @@
 export { localConfig } from './access.js';
-export { localFaultGround } from './fault-ground.js';
-export { checkCounts, checkFile, type Founded, readFounded } from './founded.js';
+export { type BootstrappedCluster, checkCounts, checkFile, readBootstrappedCluster } from './bootstrap-settings.js';
+export { localFaultTarget } from './fault-target.js';
 export { readMembership, recordAdded, recordRemoved } from './membership.js';
 export { findNatsServer, installNatsServer } from './nats-server.js';
 export { forgetNode, isClusterRunning, memberIds, startMissingNodes, startNode } from './nodes.js';

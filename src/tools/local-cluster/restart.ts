@@ -3,7 +3,7 @@
  * unavailable.
  */
 import { pause, RingraftError } from '../../base/index.js';
-import { askView, type Waiter, waitUntil } from '../../client/admin/index.js';
+import { fetchView, type Waiter, waitUntil } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import { missingOf, type Needed, type NotBack, reasonToKeep, type Situation, survey } from '../health/index.js';
 import { readMembership } from './membership.js';
@@ -123,7 +123,7 @@ async function lastChance({ processes, clock }: LocalControl, node: LocalNode, n
  * local one.
  */
 export async function situationOf(client: RingraftClient, timeoutMs: number): Promise<Situation> {
-  const view = await askView(client, timeoutMs);
+  const view = await fetchView(client, timeoutMs);
   const { map } = await client.map(timeoutMs);
   const ids = map.nodes.map(({ id }) => id);
   return { view, map, nodes: await survey(client, ids, timeoutMs) };

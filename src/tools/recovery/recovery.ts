@@ -11,7 +11,7 @@ import {
   RingraftError,
   randomId,
 } from '../../base/index.js';
-import { askMap, waitUntil } from '../../client/admin/index.js';
+import { fetchMap, waitUntil } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import { type ClusterMap, generationOf, maxFrozenMs } from '../../protocol/wire/index.js';
 import { NextMap } from './next-map.js';
@@ -104,7 +104,7 @@ export class Recovery {
     let map: ClusterMap | undefined;
     let unmet = 'the cluster has no manager';
     const look = async (): Promise<boolean> => {
-      map = await askMap(client, this.options.timeoutMs);
+      map = await fetchMap(client, this.options.timeoutMs);
       if (generationOf(map) < generation) return false;
       const { survivors = [] } = map.recovery ?? {};
       const nodes = map.nodes.filter(({ id, condition }) => survivors.includes(id) || condition === 'up');

@@ -4,7 +4,7 @@
  * Method: simulated scenarios (`cluster-scenario.ts`) with a subscriber.
  */
 import test from '#ava';
-import { homesOf } from '../../../src/node/cluster/planning.js';
+import { replicaNodesOf } from '../../../src/node/cluster/planning.js';
 import { type ClusterScenario, clusterScenario } from '../../simulation/cluster-scenario.js';
 import { Life } from '../../simulation/life.js';
 import { scenarioBucket } from '../../simulation/scenario-client.js';
@@ -22,7 +22,7 @@ function listen({ world, cluster }: ClusterScenario): string[] {
 
 /** Under steady load the replicas are at the same index only by chance, so the cluster never settles. */
 const isLedAsPlanned = ({ map, cluster }: ClusterScenario): boolean =>
-  map.shards.every((shard) => cluster.leaderOf(shard.id)?.id === homesOf(shard)[0]);
+  map.shards.every((shard) => cluster.leaderOf(shard.id)?.id === replicaNodesOf(shard)[0]);
 
 test(
   'each change is announced at most once while leaders crash or are partitioned, and exactly once without faults',

@@ -5,7 +5,7 @@
  */
 import type { ExecutionContext } from 'ava';
 import test from '#ava';
-import { homesOf } from '../../../src/node/cluster/planning.js';
+import { replicaNodesOf } from '../../../src/node/cluster/planning.js';
 import { type ClusterScenario, clusterScenario } from '../../simulation/cluster-scenario.js';
 import type { SimNode } from '../../simulation/sim-node.js';
 
@@ -95,7 +95,7 @@ test(
     victim.start();
     await s.rest('it has all its replicas');
     const ids = [...(victim.host?.replicas() ?? [])].map(({ replicaId }) => replicaId);
-    t.is(ids.length, s.map.shards.filter((shard) => homesOf(shard).includes(victim.id)).length + 1);
+    t.is(ids.length, s.map.shards.filter((shard) => replicaNodesOf(shard).includes(victim.id)).length + 1);
     t.true(
       ids.every((id) => id >= 0x1_0000),
       'none has the id it had',

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { isRingraftError, type NodeId, type ShardId } from '../../../src/base/index.js';
-import { homesOf } from '../../../src/node/cluster/planning.js';
+import { replicaNodesOf } from '../../../src/node/cluster/planning.js';
 import type { MovePhase } from '../../../src/protocol/wire/index.js';
 import { isJoint } from '../../../src/raft/index.js';
 import { type ClusterScenario, clusterScenario } from '../../simulation/cluster-scenario.js';
@@ -17,7 +17,7 @@ const phases: readonly MovePhase[] = ['waiting', 'copying', 'swapping', 'cleanin
 /** Picks a move of a shard that the manager's node does not lead, from a follower to the node without a replica. */
 function moveOf(s: ClusterScenario): Move {
   for (const shard of s.map.shards) {
-    const homes = homesOf(shard);
+    const homes = replicaNodesOf(shard);
     const to = s.map.nodes.find(({ id }) => !homes.includes(id))?.id;
     const from = homes.find((id) => id !== s.cluster.leaderOf(shard.id)?.id && id !== s.cluster.manager.id);
     if (to !== undefined && from !== undefined) return { shardId: shard.id, from, to };
@@ -71,7 +71,7 @@ for (const phase of phases) {
           await s.run(700);
           victim?.start();
           await s.rest('the move is over');
-          t.deepEqual(homesOf(s.cluster.shardOf(move.shardId)).includes(move.to), true);
+          t.deepEqual(replicaNodesOf(s.cluster.shardOf(move.shardId)).includes(move.to), true);
           await s.expectFilled(t, 20, 400);
         }),
       );
@@ -93,7 +93,7 @@ for (const phase of phases) {
       await s.rest('nothing moves');
       const wasStopped = s.changesOf('moveCancelled').length > 0;
       t.false(wasStopped && !stopped);
-      t.is(homesOf(s.cluster.shardOf(move.shardId)).includes(move.to), !wasStopped);
+      t.is(replicaNodesOf(s.cluster.shardOf(move.shardId)).includes(move.to), !wasStopped);
       await s.expectFilled(t, 20, 400);
     }),
   );
@@ -106,7 +106,7 @@ test(
     s.cluster.kill(s.node(move.to), false);
     await s.ask({ op: 'move', shard: move.shardId, from: move.from, to: move.to });
     await s.rest('the move ends elsewhere', 60_000, () => s.changesOf('moveDone').length > 0);
-    t.false(homesOf(s.cluster.shardOf(move.shardId)).includes(move.to));
+    t.false(replicaNodesOf(s.cluster.shardOf(move.shardId)).includes(move.to));
     await s.expectFilled(t, 20, 400);
   }),
 );

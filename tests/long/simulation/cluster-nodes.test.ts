@@ -5,7 +5,7 @@
  */
 import test from '#ava';
 import { type ReplicaId, systemShardId } from '../../../src/base/index.js';
-import { homesOf } from '../../../src/node/cluster/planning.js';
+import { replicaNodesOf } from '../../../src/node/cluster/planning.js';
 import { type ClusterScenario, clusterScenario } from '../../simulation/cluster-scenario.js';
 import type { SimNode } from '../../simulation/sim-node.js';
 
@@ -13,7 +13,7 @@ const conditionOf = (s: ClusterScenario, node: SimNode): string | undefined =>
   s.map.nodes.find(({ id }) => id === node.id)?.condition;
 
 const holds = (s: ClusterScenario, node: SimNode): number =>
-  [s.map.system, ...s.map.shards].filter((shard) => homesOf(shard).includes(node.id)).length;
+  [s.map.system, ...s.map.shards].filter((shard) => replicaNodesOf(shard).includes(node.id)).length;
 
 /** A node that is not the manager. */
 const another = (s: ClusterScenario): SimNode =>
@@ -126,8 +126,8 @@ test(
     const node = s.cluster.manager;
     s.cluster.kill(node, false);
     await s.rest('all is replicated again', 60_000, () => conditionOf(s, node) === 'down' && holds(s, node) === 0);
-    t.is(homesOf(s.map.system).length, 3);
-    t.false(homesOf(s.map.system).includes(node.id));
+    t.is(replicaNodesOf(s.map.system).length, 3);
+    t.false(replicaNodesOf(s.map.system).includes(node.id));
     await s.expectFilled(t);
   }),
 );
@@ -138,11 +138,11 @@ test(
     await s.begin();
     const { manager } = s.cluster;
     const shard = s.map.shards.find((one) => {
-      const [first, ...others] = homesOf(one);
+      const [first, ...others] = replicaNodesOf(one);
       return first === manager.id || !others.includes(manager.id);
     });
     if (shard === undefined) throw new Error('every shard has a follower beside the manager');
-    const leader = s.node(homesOf(shard)[0] as string);
+    const leader = s.node(replicaNodesOf(shard)[0] as string);
     const group = [...(leader.host?.replicas() ?? [])].find(({ shardId }) => shardId === shard.id);
     if (group === undefined) throw new Error('it does not lead');
     // The first in the list of voters is alive.
@@ -196,12 +196,12 @@ test(
     await s.begin();
     await s.fill(20);
     for (let deaths = 0; deaths < 3; deaths++) {
-      const node = s.node(homesOf(s.map.system)[deaths % 2] as string);
+      const node = s.node(replicaNodesOf(s.map.system)[deaths % 2] as string);
       s.cluster.kill(node, deaths % 2 === 0);
       await s.rest(`death ${deaths + 1} is got over`, 60_000, () => holds(s, node) === 0);
     }
     t.is(s.cluster.dead.size, 3);
-    t.is(homesOf(s.map.system).length, 3);
+    t.is(replicaNodesOf(s.map.system).length, 3);
     await s.expectFilled(t, 20);
   }),
 );

@@ -5,7 +5,7 @@
  */
 import test from '#ava';
 import type { ReadOptions } from '../../../src/client/direct/index.js';
-import { homesOf } from '../../../src/node/cluster/planning.js';
+import { replicaNodesOf } from '../../../src/node/cluster/planning.js';
 import { allShards } from '../../../src/node/multiraft/index.js';
 import { spreadWarnings } from '../../../src/tools/ring-view/index.js';
 import { type ClusterScenario, clusterScenario } from '../../simulation/cluster-scenario.js';
@@ -108,10 +108,10 @@ test(
     await s.fill(20);
     const load = s.startWorkload();
     const hostsOf = (ids: readonly string[]): number => new Set(ids.map((id) => regions[id])).size;
-    t.true(allShards(s.map).some((shard) => hostsOf(homesOf(shard)) < 3));
+    t.true(allShards(s.map).some((shard) => hostsOf(replicaNodesOf(shard)) < 3));
     for (const [node, host] of Object.entries(regions)) await s.ask({ op: 'setNode', node, host });
     await s.rest('replicas are on distinct hosts');
-    t.true(allShards(s.map).every((shard) => hostsOf(homesOf(shard)) === 3));
+    t.true(allShards(s.map).every((shard) => hostsOf(replicaNodesOf(shard)) === 3));
     t.like(load.counts, { failed: 0, unknown: 0 });
     for (const id of ['n1', 'n2']) s.node(id).crash(true);
     await s.fill(20);

@@ -4,7 +4,7 @@
  * faults.
  */
 import test from '#ava';
-import { homesOf } from '../../../src/node/cluster/planning.js';
+import { replicaNodesOf } from '../../../src/node/cluster/planning.js';
 import { allShards } from '../../../src/node/multiraft/index.js';
 import { type ClusterScenario, clusterScenario } from '../../simulation/cluster-scenario.js';
 
@@ -44,7 +44,7 @@ test(
   clusterScenario({ founders: 3, shards: 1, replication: 1, management: { downAfterMs: 60_000 } }, async (t, s) => {
     await s.begin();
     await s.fill();
-    const held = allShards(s.map).flatMap(homesOf);
+    const held = allShards(s.map).flatMap(replicaNodesOf);
     const away = s.cluster.founders.filter(({ id }) => !held.includes(id));
     for (const node of away) node.crash(false);
     const load = s.startWorkload({ quorumShare: 1, leaseShare: 0, oneShare: 0, timeoutMs: 1000 });
@@ -71,7 +71,7 @@ test(
     async (t, s) => {
       await s.begin();
       await s.fill();
-      for (const id of homesOf(s.map.system).slice(1, 3)) s.cluster.kill(s.node(id), false);
+      for (const id of replicaNodesOf(s.map.system).slice(1, 3)) s.cluster.kill(s.node(id), false);
       await s.run(3000);
       await s.ask({ op: 'settings', set: { replication: 3 } });
       await s.until(() => s.movingShards().length > 0, 5000, 'replicas are to be dropped');
@@ -124,14 +124,14 @@ test(
       readQuorum: 1,
     });
     await s.rest('all nodes know the bucket');
-    const [stays = ''] = s.map.shards.flatMap(homesOf);
+    const [stays = ''] = s.map.shards.flatMap(replicaNodesOf);
     const keys = Array.from({ length: 20 }, (_, at) => `key-${at}`);
     s.isolate([stays], 0);
     for (const key of keys) await s.wait(s.client.raw.put('loose', key, Buffer.from(key)));
     await s.ask({ op: 'settings', set: { replication: 1 } });
     s.mend();
     await s.rest('one replica', 60_000, () => isResized(s, 1));
-    t.deepEqual(s.map.shards.flatMap(homesOf), [stays]);
+    t.deepEqual(s.map.shards.flatMap(replicaNodesOf), [stays]);
     const isGivenBack = (): boolean =>
       s.cluster.nodes.every(({ id, host }) => id === stays || host?.leaderlessCopies === 0);
     await s.until(isGivenBack, 120_000, 'the others hold nothing');

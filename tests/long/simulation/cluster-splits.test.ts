@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { isRingraftError, type ShardId } from '../../../src/base/index.js';
-import { homesOf } from '../../../src/node/cluster/planning.js';
+import { replicaNodesOf } from '../../../src/node/cluster/planning.js';
 import { ringHash } from '../../../src/protocol/ring/index.js';
 import { type MapShard, middleOf } from '../../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from '../../simulation/cluster-scenario.js';
@@ -134,7 +134,7 @@ test(
     { shards: 1, limits: { ...retention(0), ...trimming(2000) }, management: { downAfterMs: 600_000 } },
     async (t, s) => {
       await s.begin();
-      const [leader, gone, late] = homesOf(s.cluster.shardOf(first)).map((id) => s.node(id));
+      const [leader, gone, late] = replicaNodesOf(s.cluster.shardOf(first)).map((id) => s.node(id));
       late?.crash(false);
       await splitFirst(s);
       await s.fill(60, 2000);
@@ -156,7 +156,7 @@ test(
   clusterScenario({ shards: 1, management: { downAfterMs: 600_000 } }, async (t, s) => {
     await s.begin();
     await s.fill();
-    const [, gone, stuck] = homesOf(s.cluster.shardOf(first)).map((id) => s.node(id));
+    const [, gone, stuck] = replicaNodesOf(s.cluster.shardOf(first)).map((id) => s.node(id));
     const { store, host, life } = stuck as ReturnType<ClusterScenario['node']>;
     const { apply } = store as NonNullable<typeof store>;
     let isStuck = true;
@@ -191,8 +191,8 @@ test(
     t.regex(await refusalOf(s, 3, 5), /^WRONG_SHARD .*no shard 3/);
     t.is(await refusalOf(s, 1, middle), 'BAD_REQUEST shard 1 can be split at 00010000 to 7fff0000, not at 80000000');
     const moveOf = (shard: MapShard) => {
-      const to = s.map.nodes.find(({ id }) => !homesOf(shard).includes(id))?.id as string;
-      return { op: 'move', shard: shard.id, from: homesOf(shard)[2] as string, to } as const;
+      const to = s.map.nodes.find(({ id }) => !replicaNodesOf(shard).includes(id))?.id as string;
+      return { op: 'move', shard: shard.id, from: replicaNodesOf(shard)[2] as string, to } as const;
     };
     const whole = s.cluster.shardOf(first);
     s.cluster.wasShardMoved = true;

@@ -4,9 +4,9 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
-import { askMap } from '../../../src/client/admin/index.js';
+import { fetchMap } from '../../../src/client/admin/index.js';
 import type { Consistency } from '../../../src/client/direct/index.js';
-import { homesOf } from '../../../src/node/cluster/planning.js';
+import { replicaNodesOf } from '../../../src/node/cluster/planning.js';
 import { allShards } from '../../../src/node/multiraft/index.js';
 import { type ClusterMap, isMoving } from '../../../src/protocol/wire/index.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
@@ -22,8 +22,8 @@ const client = await cluster.client(120_000);
 
 const untilPlaced = (holds: (nodes: readonly string[], map: ClusterMap) => boolean): Promise<unknown> =>
   until('the replicas are in place', async () => {
-    const map = await askMap(client, 120_000);
-    return allShards(map).every((shard) => !isMoving(shard) && holds(homesOf(shard), map));
+    const map = await fetchMap(client, 120_000);
+    return allShards(map).every((shard) => !isMoving(shard) && holds(replicaNodesOf(shard), map));
   });
 
 /** Resolves with the number of rounds, or with the error. */

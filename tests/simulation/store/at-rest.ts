@@ -2,7 +2,7 @@
  * The checks that run after the faults and the load have ended. Each step acts as a client would, within a deadline.
  */
 import { type BucketId, isRingraftError, messageOf, systemBucketId } from '../../../src/base/index.js';
-import { orderBucket } from '../../../src/client/admin/index.js';
+import { runBucketCommand } from '../../../src/client/admin/index.js';
 import { lock } from '../../../src/client/locks/index.js';
 import { gatesBucketId, type MapBucket } from '../../../src/protocol/wire/index.js';
 import { decodeExpiryKey, SystemKind } from '../../../src/storage/state-machine/records/keys.js';
@@ -196,7 +196,7 @@ export class AtRest {
         const { name } = bucket;
         await this.served(`${name} is removed`, async () => {
           if (site.eras.of(name) !== undefined)
-            await command(site, ({ client }) => orderBucket(client, { op: 'removeBucket', name }, orderTimeoutMs));
+            await command(site, ({ client }) => runBucketCommand(client, { op: 'removeBucket', name }, orderTimeoutMs));
         });
       }
     }

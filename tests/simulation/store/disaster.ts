@@ -9,7 +9,7 @@
  */
 import { type NodeId, pause, RingraftError } from '../../../src/base/index.js';
 import { order } from '../../../src/client/admin/index.js';
-import { homesOf } from '../../../src/node/cluster/planning.js';
+import { replicaNodesOf } from '../../../src/node/cluster/planning.js';
 import type { Host } from '../../../src/node/multiraft/index.js';
 import { type ClusterMap, generationOf, middleOf } from '../../../src/protocol/wire/index.js';
 import { Recovery } from '../../../src/tools/recovery/index.js';
@@ -91,11 +91,11 @@ export class Disaster {
     const { run, site } = this;
     const { cluster, world } = site;
     const shard = world.pick(cluster.map.shards);
-    const to = cluster.members.find(({ id }) => !homesOf(shard).includes(id))?.id;
+    const to = cluster.members.find(({ id }) => !replicaNodesOf(shard).includes(id))?.id;
     if (run.has('split') && world.chance(0.5)) site.order({ op: 'split', shard: shard.id, at: middleOf(shard) });
     else if (run.has('move') && to !== undefined) {
       cluster.wasShardMoved = true;
-      site.order({ op: 'move', shard: shard.id, from: world.pick(homesOf(shard)), to });
+      site.order({ op: 'move', shard: shard.id, from: world.pick(replicaNodesOf(shard)), to });
     }
   }
 

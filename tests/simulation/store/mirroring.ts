@@ -7,13 +7,13 @@
  *    allows that.
  */
 import { RingraftError } from '../../../src/base/index.js';
-import { askBucket } from '../../../src/client/admin/index.js';
+import { fetchBucket } from '../../../src/client/admin/index.js';
 import {
   createMirror,
   decodeStatus,
   isMirror,
+  type MirrorCommandParts,
   type MirroredBucket,
-  type MirrorOrderParts,
   type MirrorStatus,
   promoteMirror,
   resyncMirror,
@@ -61,9 +61,9 @@ export class Mirroring {
     return era?.bucket.mirror === undefined ? undefined : era;
   }
 
-  private order<T>(work: (parts: MirrorOrderParts, bucket: MirroredBucket) => Promise<T>): Promise<T> {
+  private order<T>(work: (parts: MirrorCommandParts, bucket: MirroredBucket) => Promise<T>): Promise<T> {
     return command(this.site, async (parts) => {
-      const { bucket } = await askBucket(parts.client, clusterName, name, orderTimeoutMs);
+      const { bucket } = await fetchBucket(parts.client, clusterName, name, orderTimeoutMs);
       if (!isMirror(bucket)) throw new RingraftError('BAD_REQUEST', 'it is promoted already');
       return work({ ...parts, timeoutMs: orderTimeoutMs }, bucket);
     });

@@ -1,7 +1,7 @@
 /** The operator of the first cluster: creates, changes and removes buckets, takes backups, restores, and survives disasters. One command at a time. */
 
 import { isRingraftError, messageOf, pause } from '../../../src/base/index.js';
-import { createUniqueIndex, orderBucket } from '../../../src/client/admin/index.js';
+import { createUniqueIndex, runBucketCommand } from '../../../src/client/admin/index.js';
 import type { RingraftClient } from '../../../src/client/direct/index.js';
 import { type BucketWish, evictionPolicies } from '../../../src/protocol/wire/index.js';
 import { createBackup, findChain, type RestoreOptions, restoreBackup } from '../../../src/tools/backup/index.js';
@@ -151,7 +151,7 @@ export class Operator {
   private async create(parts: Command, name: string): Promise<void> {
     const { run } = this;
     const wish: BucketWish = name === setBucket ? { mode: 'leaderless', merge: 'set' } : this.drawSettings();
-    await orderBucket(parts.client, { op: 'createBucket', name, ...wish }, orderTimeoutMs);
+    await runBucketCommand(parts.client, { op: 'createBucket', name, ...wish }, orderTimeoutMs);
     if (name === setBucket) return;
     if (run.has('index')) await this.createIndex(parts, name, 'group');
     if (run.has('unique')) await this.createIndex(parts, name, 'email');
@@ -164,14 +164,14 @@ export class Operator {
   private createIndex({ client, ...waiter }: Command, name: string, index: string): Promise<unknown> {
     const order = { name, index, on: `$.${index}` };
     if (index === 'email') return createUniqueIndex(client, order, { ...waiter, timeoutMs: orderTimeoutMs });
-    return orderBucket(client, { op: 'createIndex', ...order }, orderTimeoutMs);
+    return runBucketCommand(client, { op: 'createIndex', ...order }, orderTimeoutMs);
   }
 
   private async configure(name: string): Promise<boolean> {
     const wish = this.drawSettings();
     const before = JSON.stringify(this.site.eras.of(name)?.bucket);
     await command(this.site, ({ client }) =>
-      orderBucket(client, { op: 'configureBucket', name, ...wish }, orderTimeoutMs),
+      runBucketCommand(client, { op: 'configureBucket', name, ...wish }, orderTimeoutMs),
     );
     if (JSON.stringify(this.site.eras.of(name)?.bucket) !== before) this.run.effects.note('configure', name);
     return true;
@@ -182,7 +182,7 @@ export class Operator {
     const index = run.has('unique') && (!run.has('index') || run.world.chance(0.5)) ? 'email' : 'group';
     await command(site, async (parts) => {
       const isThere = site.eras.of(name)?.bucket.indexes?.some((one) => one.name === index) === true;
-      if (isThere) await orderBucket(parts.client, { op: 'dropIndex', name, index }, orderTimeoutMs);
+      if (isThere) await runBucketCommand(parts.client, { op: 'dropIndex', name, index }, orderTimeoutMs);
       await pause(parts.clock, run.world.pick([0, 300]));
       await this.createIndex(parts, name, index);
     });
@@ -191,7 +191,7 @@ export class Operator {
 
   private async recreate(name: string): Promise<boolean> {
     try {
-      await command(this.site, ({ client }) => orderBucket(client, { op: 'removeBucket', name }, orderTimeoutMs));
+      await command(this.site, ({ client }) => runBucketCommand(client, { op: 'removeBucket', name }, orderTimeoutMs));
     } finally {
       await this.createMissing();
     }
@@ -246,7 +246,7 @@ export class Operator {
     const as = `${bucket}-keys`;
     if (site.eras.of(as) === undefined) {
       const order = { op: 'createBucket', name: as, ...this.drawSettings() } as const;
-      await command(site, ({ client }) => orderBucket(client, order, orderTimeoutMs));
+      await command(site, ({ client }) => runBucketCommand(client, order, orderTimeoutMs));
     }
     await this.restoreWith({ bucket, as, prefix: Buffer.from(run.world.pick(['{', 'k'])) });
     run.effects.note('restore-keys', bucket);

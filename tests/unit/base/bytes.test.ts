@@ -3,7 +3,7 @@
  * byte values at which a carry or a range end can go wrong.
  */
 import test from '#ava';
-import { keyBehind, prefixEnd } from '../../../src/base/index.js';
+import { keyAfter, prefixEnd } from '../../../src/base/index.js';
 
 const bytes = [0x00, 0x01, 0xfe, 0xff];
 const longer = (keys: readonly Buffer[]): Buffer[] =>
@@ -25,7 +25,7 @@ test('the range from a prefix to its end contains exactly the keys with that pre
 
 test('the range from a key to its successor contains only that key', (t) => {
   for (const key of keys) {
-    const found = keys.filter((other) => isIn(other, key, keyBehind(key)));
+    const found = keys.filter((other) => isIn(other, key, keyAfter(key)));
     t.deepEqual(found, [key], key.toString('hex'));
   }
 });

@@ -11,7 +11,7 @@ import {
   type Indexed,
   parseSource,
   type Source,
-  tooManyElementsWords,
+  tooManyElementsMessage,
   uniqueValuesOf,
 } from '../../../protocol/indexes/index.js';
 import {
@@ -260,4 +260,4 @@ const notUnique = ({ name, on }: BucketIndex): RingraftError =>
   );
 
 const tooManyElements = (index: BucketIndex): RingraftError =>
-  new RingraftError('TOO_LARGE', tooManyElementsWords(index), { fields: { index: index.name } });
+  new RingraftError('TOO_LARGE', tooManyElementsMessage(index), { fields: { index: index.name } });

@@ -7,7 +7,7 @@
 import type { NodeId, Random } from '../../../base/index.js';
 import { fraction, pickOne } from './choice.js';
 import type { GossipCounters } from './counters.js';
-import type { Courier } from './courier.js';
+import type { GossipSender } from './gossip-sender.js';
 import type { Roster } from './roster.js';
 
 /** How often the hello is repeated until a node responds. */
@@ -25,7 +25,7 @@ export class GossipExchange {
     private readonly random: Random,
     private readonly syncMs: number,
     private readonly roster: Roster,
-    private readonly courier: Courier,
+    private readonly courier: GossipSender,
     private readonly counters: GossipCounters,
   ) {}
 

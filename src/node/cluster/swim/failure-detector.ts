@@ -4,15 +4,15 @@
  * dead.
  *
  * This file wires the parts together and is the interface for the rest of the program. `Periods` handles timers,
- * `Conversation` handles messages, and `Members` holds the resulting state.
+ * `GossipReceiver` handles messages, and `Members` holds the resulting state.
  */
 import type { Clock, Logger, NodeId, Random } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
 import { gossipAllSubject, gossipSubject, type NodeFacts } from '../../../protocol/wire/index.js';
-import { Conversation, type MapEpochListener } from './conversation.js';
 import { countBusy, type GossipCounters, noCounts } from './counters.js';
-import { Courier } from './courier.js';
 import { GossipExchange } from './exchange.js';
+import { GossipReceiver, type MapEpochListener } from './gossip-receiver.js';
+import { GossipSender } from './gossip-sender.js';
 import { type Member, type MemberListener, Members } from './members.js';
 import { type FailureDetectorOptions, type Settings, settingsOf } from './options.js';
 import { OwnRecord } from './own-record.js';
@@ -34,10 +34,10 @@ export class FailureDetector {
   private readonly bus: Bus;
   private readonly clock: Clock;
   private readonly own: OwnRecord;
-  private readonly courier: Courier;
+  private readonly courier: GossipSender;
   private readonly known: Members;
   private readonly periods: Periods;
-  private readonly conversation: Conversation;
+  private readonly conversation: GossipReceiver;
   private readonly inbox: string;
   private readonly subscriptions: BusSubscription[] = [];
 
@@ -47,7 +47,7 @@ export class FailureDetector {
     const settings = settingsOf(options);
     const roster = new Roster(counters);
     const own = new OwnRecord(settings.nodeId, settings.life, settings.factsIntervalMs);
-    const courier = new Courier(bus, random, settings, roster, own, counters);
+    const courier = new GossipSender(bus, random, settings, roster, own, counters);
     this.inbox = bus.newInbox();
     const prober = new Prober(random, settings, roster, courier, this.inbox, counters);
     const exchange = new GossipExchange(random, settings.syncMs, roster, courier, counters);
@@ -61,7 +61,7 @@ export class FailureDetector {
     this.courier = courier;
     this.known = members;
     this.periods = periods;
-    this.conversation = new Conversation({ ...shared, members, periods });
+    this.conversation = new GossipReceiver({ ...shared, members, periods });
     bus.onConnectionChange((lane) => {
       if (lane === 'raft' && periods.isRunning) this.timed(() => periods.checkConnection(clock.nowMs()));
     });

@@ -6,7 +6,7 @@
 import type { Clock, Logger, NodeId } from '../../../base/index.js';
 import type { NodeFacts } from '../../../protocol/wire/index.js';
 import type { GossipCounters } from './counters.js';
-import type { Courier } from './courier.js';
+import type { GossipSender } from './gossip-sender.js';
 import type { GossipType, Heartbeat } from './message.js';
 import type { OwnRecord } from './own-record.js';
 import type { Prober } from './prober.js';
@@ -36,7 +36,7 @@ export type MembersParts = {
   readonly logger: Logger;
   readonly own: OwnRecord;
   readonly roster: Roster;
-  readonly courier: Courier;
+  readonly courier: GossipSender;
   readonly prober: Prober;
   readonly counters: GossipCounters;
 };

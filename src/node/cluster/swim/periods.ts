@@ -11,8 +11,8 @@ import type { Clock, Logger, NodeId, Random, Timer } from '../../../base/index.j
 import type { Bus } from '../../../protocol/transport/index.js';
 import { fraction } from './choice.js';
 import { countBusy, type GossipCounters } from './counters.js';
-import type { Courier } from './courier.js';
 import type { GossipExchange } from './exchange.js';
+import type { GossipSender } from './gossip-sender.js';
 import type { Members } from './members.js';
 import { defaultSuspicionMs, type Settings, suspicionTimeoutMs } from './options.js';
 import { OwnLink } from './own-link.js';
@@ -29,7 +29,7 @@ export type PeriodsParts = {
   readonly settings: Settings;
   readonly own: OwnRecord;
   readonly roster: Roster;
-  readonly courier: Courier;
+  readonly courier: GossipSender;
   readonly prober: Prober;
   readonly members: Members;
   readonly exchange: GossipExchange;

@@ -9,7 +9,7 @@
 import type { NodeId, Random } from '../../../base/index.js';
 import { pickOne, pickSome } from './choice.js';
 import type { GossipCounters } from './counters.js';
-import type { Courier } from './courier.js';
+import type { GossipSender } from './gossip-sender.js';
 import type { Settings } from './options.js';
 import { ProbeOrder } from './probe-order.js';
 import { isGone, type MemberState } from './record.js';
@@ -48,7 +48,7 @@ export class Prober {
     private readonly random: Random,
     private readonly settings: Settings,
     private readonly roster: Roster,
-    private readonly courier: Courier,
+    private readonly courier: GossipSender,
     private readonly inbox: string,
     private readonly counters: GossipCounters,
   ) {

@@ -9,11 +9,11 @@ import type { Clock, ShardId } from '../../../base/index.js';
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { NodeClock } from '../crdt/node-clock.js';
 import { maxSkewMs, parcelPatienceMs } from '../nodes/hybrid-clock.js';
-import { type LeaderlessPeers, Question } from '../nodes/peers.js';
+import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { Journal } from '../replicas/journal.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
-import type { ToldOfShard } from '../replicas/tombstone-rule.js';
+import type { StabilityReport } from '../replicas/tombstone-rule.js';
 
 const timeoutMs = 2000;
 /** The node clocks of this many shards fit into one message. */
@@ -27,11 +27,11 @@ export type CausalStabilityParts = {
   readonly places: PreferenceList;
 };
 
-export type Report = { readonly wallMs: number; readonly shards: ReadonlyMap<ShardId, ToldOfShard> };
+export type Report = { readonly wallMs: number; readonly shards: ReadonlyMap<ShardId, StabilityReport> };
 
 export class CausalStability {
   constructor(private readonly parts: CausalStabilityParts) {
-    parts.peers.answer(Question.Settled, (_, request, answer) => {
+    parts.peers.answer(PeerRequest.Settled, (_, request, answer) => {
       const shards: ShardId[] = [];
       for (let left = request.countOf(1); left > 0; left--) shards.push(request.count() as ShardId);
       const told = this.tell(shards);
@@ -43,7 +43,7 @@ export class CausalStability {
     const { clock, copies } = this.parts;
     const wallMs = clock.wallMs();
     const untilUs = Math.max(0, wallMs - parcelPatienceMs) * 1000;
-    const of = (shardId: ShardId): ToldOfShard => {
+    const of = (shardId: ShardId): StabilityReport => {
       const sinceUs = Math.max(0, Math.ceil(wallMs - (clock.nowMs() - copies.sinceMs(shardId))) + maxSkewMs) * 1000;
       return { untilUs, sinceUs, clock: copies.get(shardId)?.copy.clock.copy() };
     };
@@ -54,11 +54,11 @@ export class CausalStability {
    * Returns the report of every node, this one included, for each shard. Returns undefined if a node does not respond
    * or its wall clock is skewed.
    */
-  async ask(shards: readonly ShardId[]): Promise<ReadonlyMap<ShardId, readonly ToldOfShard[]> | undefined> {
+  async ask(shards: readonly ShardId[]): Promise<ReadonlyMap<ShardId, readonly StabilityReport[]> | undefined> {
     const { places, peers, journal, clock } = this.parts;
     const { others } = places;
     if (others.some((node) => peers.isAway(node))) return undefined;
-    const found = new Map<ShardId, readonly ToldOfShard[]>();
+    const found = new Map<ShardId, readonly StabilityReport[]>();
     for (let from = 0; from < shards.length; from += maxShardsPerRequest) {
       const some = shards.slice(from, from + maxShardsPerRequest);
       const own = this.tell(some);
@@ -79,7 +79,7 @@ export class CausalStability {
     return new Promise((resolve) =>
       this.parts.peers.ask(
         node,
-        Question.Settled,
+        PeerRequest.Settled,
         (writer) => {
           writer.count(shards.length);
           for (const shardId of shards) writer.count(shardId);
@@ -105,7 +105,7 @@ function writeReport(writer: ByteWriter, { wallMs, shards }: Report): void {
 
 function readReport(reader: ByteReader): Report {
   const wallMs = reader.long();
-  const shards = new Map<ShardId, ToldOfShard>();
+  const shards = new Map<ShardId, StabilityReport>();
   for (let left = reader.countOf(16); left > 0; left--) {
     const shardId = reader.count() as ShardId;
     const [untilUs, sinceUs] = [reader.long(), reader.long()];

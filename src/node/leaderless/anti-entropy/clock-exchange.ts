@@ -16,7 +16,7 @@ import { NodeClock } from '../crdt/node-clock.js';
 import type { ClockPoll } from '../nodes/clock-poll.js';
 import type { ClusterTime } from '../nodes/cluster-time.js';
 import type { HybridClock } from '../nodes/hybrid-clock.js';
-import { type LeaderlessPeers, Question } from '../nodes/peers.js';
+import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { Journal } from '../replicas/journal.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
@@ -53,7 +53,7 @@ export class ClockExchange {
 
   constructor(private readonly parts: ClockExchangeParts) {
     parts.copies.onBegun = () => this.tellSoon();
-    parts.peers.answer(Question.Clocks, (from, request, answer) => this.onRequest(from, request, answer));
+    parts.peers.answer(PeerRequest.Clocks, (from, request, answer) => this.onRequest(from, request, answer));
   }
 
   start(): void {
@@ -113,7 +113,7 @@ export class ClockExchange {
     journal.afterDurable(() =>
       peers.ask(
         node,
-        Question.Clocks,
+        PeerRequest.Clocks,
         (writer) => this.write(writer, clocks),
         (answer) => {
           if (typeof answer === 'string') return;

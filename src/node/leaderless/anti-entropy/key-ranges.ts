@@ -1,5 +1,5 @@
 /** Reads the keys of a bucket in order, one range at a time. */
-import { type BucketId, keyBehind } from '../../../base/index.js';
+import { type BucketId, keyAfter } from '../../../base/index.js';
 import type { ScanPageResult, StateMachine } from '../../../storage/state-machine/index.js';
 
 export type Accept = (key: Buffer) => boolean;
@@ -20,7 +20,7 @@ export function scanKeyRange(
   accept: Accept,
   limits: KeyRangeLimits,
 ): Promise<ScanPageResult> {
-  const next = after.length === 0 ? after : keyBehind(after);
+  const next = after.length === 0 ? after : keyAfter(after);
   const { gte = next } = limits;
   const query = {
     gte: Buffer.compare(gte, next) < 0 ? next : gte,
@@ -49,7 +49,7 @@ export async function scanKeys(
   accept: Accept,
 ): Promise<readonly Buffer[]> {
   const keys: Buffer[] = [];
-  const lt = upTo.length === 0 ? undefined : keyBehind(upTo);
+  const lt = upTo.length === 0 ? undefined : keyAfter(upTo);
   for (let from = after; ; ) {
     const page = await scanKeyRange(store, bucketId, from, accept, { keys: 4096, bytes: 2 ** 20, keysOnly: true, lt });
     for (const { key } of page.pairs) keys.push(key);

@@ -8,7 +8,7 @@
  */
 import type { NodeId } from '../../../base/index.js';
 import { hasSeenAllOf, isLasting, seenBy } from '../coordinator/contradictions.js';
-import type { CopyView } from '../coordinator/reads.js';
+import type { ReplicaView } from '../coordinator/reads.js';
 import { encodeObject } from '../crdt/crdt-object.js';
 import { type Entry, findEntry } from '../crdt/entry.js';
 import { covers, noContext } from '../crdt/version-vector.js';
@@ -30,8 +30,8 @@ const nameOfEntry = ({ actor, number, kind, field, member }: Entry): string =>
  * Groups the replicas by their version of one entry: its encoded form, or `gone` if the replica has seen the dot and
  * dropped the entry. Replicas that have not seen the dot are left out.
  */
-function showings(wanted: Entry, views: readonly CopyView[], nowMs: number): Showings {
-  const found = new Map<string, CopyView[]>();
+function showings(wanted: Entry, views: readonly ReplicaView[], nowMs: number): Showings {
+  const found = new Map<string, ReplicaView[]>();
   for (const view of views) {
     const held = findEntry(view.object.entries, wanted);
     const entry = held !== undefined && isLasting(held, nowMs) ? held : undefined;
@@ -43,7 +43,7 @@ function showings(wanted: Entry, views: readonly CopyView[], nowMs: number): Sho
   return found;
 }
 
-type Showings = ReadonlyMap<string, readonly CopyView[]>;
+type Showings = ReadonlyMap<string, readonly ReplicaView[]>;
 const gone = 'gone';
 
 /** `before` is the previous read of the same replicas. */
@@ -57,8 +57,8 @@ function isContradiction(now: Showings, before: Showings): boolean {
 }
 
 export function judgeKey(
-  before: readonly CopyView[],
-  now: readonly CopyView[],
+  before: readonly ReplicaView[],
+  now: readonly ReplicaView[],
   replicas: number,
   nowMs: number,
 ): KeyVerdict {
@@ -81,9 +81,9 @@ export function judgeKey(
 }
 
 /** The nodes that still have not seen an entry that another replica held in the earlier read. */
-export function lateOnes(before: readonly CopyView[], now: readonly CopyView[]): readonly NodeId[] {
+export function lateOnes(before: readonly ReplicaView[], now: readonly ReplicaView[]): readonly NodeId[] {
   const entries = before.flatMap(({ object }) => object.entries);
-  const isLate = (view: CopyView): boolean => {
+  const isLate = (view: ReplicaView): boolean => {
     const seen = seenBy(view);
     return entries.some(
       (entry) => !covers(seen, entry.actor, entry.number) && findEntry(view.object.entries, entry) === undefined,

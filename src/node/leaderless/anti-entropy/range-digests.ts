@@ -14,12 +14,12 @@ import {
   TokenBucket,
 } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
-import { isUnreadable, type StateMachine, type StretchQuery } from '../../../storage/state-machine/index.js';
+import { isUnreadable, type ShardRangeQuery, type StateMachine } from '../../../storage/state-machine/index.js';
 import { type ByteReader, type ByteWriter, hashBytes } from '../crdt/bytes.js';
 import { decodeObject } from '../crdt/crdt-object.js';
 import { beforeAnyExpiryMs } from '../crdt/expiry.js';
 import type { HybridClock } from '../nodes/hybrid-clock.js';
-import { type LeaderlessPeers, Question } from '../nodes/peers.js';
+import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
@@ -39,7 +39,7 @@ const groupOf = (key: Buffer): number => ringHash(key) % groupCount;
 /** Sent in place of a bucket id to ask only whether the replica is complete. */
 const noBucket = 0 as BucketId;
 
-export type KeyRange = StretchQuery & { readonly shardId: ShardId; readonly bucketId: BucketId };
+export type KeyRange = ShardRangeQuery & { readonly shardId: ShardId; readonly bucketId: BucketId };
 
 /** Object digests by key. Keys are Latin-1 strings, one character per byte. */
 type Hashes = ReadonlyMap<string, bigint>;
@@ -47,7 +47,7 @@ type Hashes = ReadonlyMap<string, bigint>;
 /** Each `sum` is the XOR of the digests of the keys that it covers. */
 export type RangeDigest = {
   readonly sum: bigint;
-  /** Where the range ends: see `FoundStretch`. */
+  /** Where the range ends: see `ShardRangeResult`. */
   readonly upTo: Buffer;
   /** Indexed by group number. */
   readonly groups: readonly { readonly sum: bigint; readonly hashes: Hashes }[];
@@ -79,7 +79,7 @@ export class RangeDigests {
 
   constructor(private readonly parts: RangeDigestsParts) {
     this.pace = new TokenBucket(parts.clock, bytesPerSecond);
-    parts.peers.answer(Question.Compare, (_, request, answer) => {
+    parts.peers.answer(PeerRequest.Compare, (_, request, answer) => {
       this.onRequest(request, answer).catch(parts.onFatal);
     });
   }
@@ -156,7 +156,7 @@ export class RangeDigests {
     return new Promise((resolve) =>
       this.parts.peers.ask(
         node,
-        Question.Compare,
+        PeerRequest.Compare,
         write,
         (answer) => resolve(typeof answer === 'string' || answer.u8() === 0 ? undefined : readDigest(answer)),
         timeoutMs,

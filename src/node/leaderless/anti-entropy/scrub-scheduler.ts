@@ -19,7 +19,7 @@ import type { MapBucket, ShardComparison, ShardComparisons } from '../../../prot
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { ReadCoordinator } from '../coordinator/reads.js';
 import type { HybridClock } from '../nodes/hybrid-clock.js';
-import { type LeaderlessPeers, Question } from '../nodes/peers.js';
+import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
 import { RangeDigests } from './range-digests.js';
@@ -87,11 +87,11 @@ export class ScrubScheduler {
 
   constructor(private readonly parts: ScrubSchedulerParts) {
     this.digests = new RangeDigests(parts);
-    parts.peers.answer(Question.Doubt, (_, request, answer) => {
+    parts.peers.answer(PeerRequest.Doubt, (_, request, answer) => {
       this.doubt(request.count() as ShardId);
       answer(() => {});
     });
-    parts.peers.answer(Question.Suspect, (_, request, answer) => {
+    parts.peers.answer(PeerRequest.Suspect, (_, request, answer) => {
       this.compareSoon(request.count() as ShardId);
       answer(() => {});
     });
@@ -144,7 +144,7 @@ export class ScrubScheduler {
     this.told.set(shardId, nowMs);
     const node = this.firstOf(shardId);
     if (node === this.parts.places.nodeId) this.compareSoon(shardId);
-    else if (node !== undefined) this.tellOf(Question.Suspect, shardId, node);
+    else if (node !== undefined) this.tellOf(PeerRequest.Suspect, shardId, node);
   }
 
   private compareSoon(shardId: ShardId): void {
@@ -154,7 +154,7 @@ export class ScrubScheduler {
     shard.dueMs = Math.min(shard.dueMs, earliestMs);
   }
 
-  private tellOf(request: Question, shardId: ShardId, node: NodeId): void {
+  private tellOf(request: PeerRequest, shardId: ShardId, node: NodeId): void {
     const nothing = (): void => {};
     this.parts.peers.ask(node, request, (writer) => writer.count(shardId), nothing, timeoutMs);
   }
@@ -239,7 +239,7 @@ export class ScrubScheduler {
     logger.error({ shardId, ...difference }, 'the leaderless replicas of a shard differ');
     for (const node of odd) {
       if (node === places.nodeId) this.doubt(shardId);
-      else this.tellOf(Question.Doubt, shardId, node);
+      else this.tellOf(PeerRequest.Doubt, shardId, node);
     }
   }
 

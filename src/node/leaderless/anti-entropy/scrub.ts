@@ -5,7 +5,7 @@
 import { type BucketId, type Clock, emptyBytes, type NodeId, pause, type ShardId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { MapBucket, ReplicaDifference } from '../../../protocol/wire/index.js';
-import type { CopyView, ReadCoordinator } from '../coordinator/reads.js';
+import type { ReadCoordinator, ReplicaView } from '../coordinator/reads.js';
 import type { HybridClock } from '../nodes/hybrid-clock.js';
 import type { ObjectKey } from '../replicas/object-key.js';
 import { hashOfObject } from './key-digest.js';
@@ -46,7 +46,12 @@ export type Compared = {
 };
 
 /** A key whose digests differ, with the first and the latest read of its replicas. */
-type Suspect = { readonly key: ObjectKey; first: readonly CopyView[]; last: readonly CopyView[]; verdict: KeyVerdict };
+type Suspect = {
+  readonly key: ObjectKey;
+  first: readonly ReplicaView[];
+  last: readonly ReplicaView[];
+  verdict: KeyVerdict;
+};
 
 export class Scrub {
   private readonly missing = new Set<NodeId>();
@@ -178,7 +183,7 @@ export class Scrub {
     for (let vain = 0; vain < maxUndecidedReads && open.length > 0 && !isStopped(); vain++) {
       const views = await Promise.all(open.map(({ key }) => this.parts.reads.views(key)));
       const nodes = [this.reference, ...this.others];
-      const left = open.filter((suspect, at) => !this.isSettled(suspect, views[at] as readonly CopyView[], nodes));
+      const left = open.filter((suspect, at) => !this.isSettled(suspect, views[at] as readonly ReplicaView[], nodes));
       if (left.length < open.length) vain = -1;
       open = left;
       if (open.length > 0) await pause(clock, lookAgainMs);
@@ -195,7 +200,7 @@ export class Scrub {
    * Whether the key's verdict is final, judged by the replicas on `nodes`. Damage counts only after two successive
    * reads agree on it.
    */
-  private isSettled(suspect: Suspect, views: readonly CopyView[], nodes: readonly NodeId[]): boolean {
+  private isSettled(suspect: Suspect, views: readonly ReplicaView[], nodes: readonly NodeId[]): boolean {
     const { times, buckets } = this.parts;
     const isThere = buckets().some(({ id }) => id === suspect.key.bucketId);
     const compared = views.filter(({ node }) => nodes.includes(node));
@@ -241,7 +246,7 @@ function differingKeys(own: ReadonlyMap<string, bigint>, theirs: ReadonlyMap<str
 const arcOf = ({ key }: ObjectKey): readonly [start: number, end: number] => [ringHash(key), ringHash(key) + 1];
 
 /** Groups the nodes by their version of a key, the largest group first. */
-function sidesOf(views: readonly CopyView[], nowMs: number): readonly (readonly NodeId[])[] {
+function sidesOf(views: readonly ReplicaView[], nowMs: number): readonly (readonly NodeId[])[] {
   const sides = new Map<bigint, NodeId[]>();
   for (const { node, object } of [...views].sort((one, other) => (one.node < other.node ? -1 : 1))) {
     const hash = hashOfObject(emptyBytes, object, nowMs);

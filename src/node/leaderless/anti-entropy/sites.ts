@@ -14,7 +14,7 @@ import { decodeObject } from '../crdt/crdt-object.js';
 import { NodeClock } from '../crdt/node-clock.js';
 import type { ClusterTime } from '../nodes/cluster-time.js';
 import { maxSkewMs } from '../nodes/hybrid-clock.js';
-import { type LeaderlessPeers, Question } from '../nodes/peers.js';
+import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
@@ -41,7 +41,7 @@ export type SitesParts = {
 };
 
 /** The dots of each shard at one moment. */
-export type SiteEvents = ReadonlyMap<ShardId, NodeClock>;
+export type SiteDots = ReadonlyMap<ShardId, NodeClock>;
 
 export class Sites {
   /** The buckets that this process has scanned, so that their tombstones from before the restart are known. */
@@ -50,7 +50,7 @@ export class Sites {
   readonly counters = { leaderlessDeletionsForgotten: 0 };
 
   constructor(private readonly parts: SitesParts) {
-    parts.peers.answer(Question.Forget, (_, request, answer) => {
+    parts.peers.answer(PeerRequest.Forget, (_, request, answer) => {
       this.forgetHere(request.count() as BucketId, request.long());
       answer(() => {});
     });
@@ -64,7 +64,7 @@ export class Sites {
    * Resolves once every node has all dots that any node had at the call, and no node accepts an update batch from
    * before the call. Returns those dots, or undefined if the wait was aborted.
    */
-  async settled(signal: AbortSignal): Promise<SiteEvents | undefined> {
+  async settled(signal: AbortSignal): Promise<SiteDots | undefined> {
     const { clock, stability, shards } = this.parts;
     let events: Map<ShardId, NodeClock> | undefined;
     let sinceUs = 0;
@@ -103,7 +103,7 @@ export class Sites {
         writer.count(bucketId);
         writer.long(beforeMs);
       };
-      peers.ask(node, Question.Forget, write, () => {}, timeoutMs);
+      peers.ask(node, PeerRequest.Forget, write, () => {}, timeoutMs);
     }
   }
 

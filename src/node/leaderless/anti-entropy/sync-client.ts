@@ -22,7 +22,7 @@ import type { MapBucket } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 import { ByteReader } from '../crdt/bytes.js';
 import { NodeClock } from '../crdt/node-clock.js';
-import { type LeaderlessPeers, Question } from '../nodes/peers.js';
+import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { ObjectKey } from '../replicas/object-key.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
@@ -103,7 +103,7 @@ export class SyncClient {
     const session = ++this.sessions;
     let from = 1;
     for (let step = 1; ; step++) {
-      const answer = await this.ask(node, Question.Missing, (writer) => {
+      const answer = await this.ask(node, PeerRequest.Missing, (writer) => {
         writer.count(shardId);
         writer.count(session);
         writer.count(step);
@@ -128,7 +128,7 @@ export class SyncClient {
 
   private ask(
     node: NodeId,
-    request: Question,
+    request: PeerRequest,
     write: Parameters<LeaderlessPeers['ask']>[2],
   ): Promise<ByteReader | undefined> {
     return new Promise((resolve) =>
@@ -175,7 +175,9 @@ export class SyncClient {
     const { logger, buckets } = this.parts;
     const shards = copies.map(({ shardId }) => shardId);
     logger.info({ from: node, shards }, 'starting a full sync of leaderless replicas');
-    const begun = await this.ask(node, Question.Stretch, (writer) => writeRangeRequest(writer, shards, 0, emptyBytes));
+    const begun = await this.ask(node, PeerRequest.Stretch, (writer) =>
+      writeRangeRequest(writer, shards, 0, emptyBytes),
+    );
     if (begun === undefined) return;
     const clocks = new Map(shards.map((shardId) => [shardId, readOptionalClock(begun)]));
     const filled = copies.filter(({ shardId }) => clocks.get(shardId) !== undefined);
@@ -241,7 +243,7 @@ export class SyncClient {
   ): Promise<Buffer | undefined> {
     const { store, places } = this.parts;
     const shards = copies.map(({ shardId }) => shardId);
-    const answer = await this.ask(node, Question.Stretch, (writer) =>
+    const answer = await this.ask(node, PeerRequest.Stretch, (writer) =>
       writeRangeRequest(writer, shards, bucketId, after),
     );
     if (answer === undefined) return undefined;

@@ -7,7 +7,7 @@ import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { type CrdtObject, decodeObject } from '../crdt/crdt-object.js';
 import { NodeClock } from '../crdt/node-clock.js';
-import { type LeaderlessPeers, Question } from '../nodes/peers.js';
+import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { Journal } from '../replicas/journal.js';
 import { keyOfName, nameOf } from '../replicas/object-key.js';
@@ -49,10 +49,10 @@ export class SyncServer {
 
   constructor(private readonly parts: SyncServerParts) {
     const { peers, onFatal } = parts;
-    peers.answer(Question.Missing, (from, request, answer) => {
+    peers.answer(PeerRequest.Missing, (from, request, answer) => {
       this.onMissing(from, request, answer).catch(onFatal);
     });
-    peers.answer(Question.Stretch, (_, request, answer) => {
+    peers.answer(PeerRequest.Stretch, (_, request, answer) => {
       this.onRange(request, answer).catch(onFatal);
     });
   }

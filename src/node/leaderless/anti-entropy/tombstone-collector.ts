@@ -9,7 +9,7 @@ import { beforeAnyExpiryMs } from '../crdt/expiry.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
-import { forgettable, type ToldOfShard } from '../replicas/tombstone-rule.js';
+import { forgettable, type StabilityReport } from '../replicas/tombstone-rule.js';
 import type { CausalStability } from './causal-stability.js';
 
 const everyMs = 20_000;
@@ -48,7 +48,7 @@ export class TombstoneCollector {
     if (told !== undefined) this.forget(marked, told);
   }
 
-  private forget(marked: readonly StoredReplica[], told: ReadonlyMap<ShardId, readonly ToldOfShard[]>): void {
+  private forget(marked: readonly StoredReplica[], told: ReadonlyMap<ShardId, readonly StabilityReport[]>): void {
     for (const copy of marked) {
       const isForgettable = forgettable(copy.copy.clock, told.get(copy.shardId) ?? []);
       for (const key of [...copy.marked.values()].slice(0, maxKeysPerRound)) {

@@ -19,7 +19,7 @@ import { contains, shown } from '../crdt/read-view.js';
 import { joined, noContext, type VersionVector } from '../crdt/version-vector.js';
 import type { ClusterTime } from '../nodes/cluster-time.js';
 import type { HybridClock } from '../nodes/hybrid-clock.js';
-import { type LeaderlessPeers, Question } from '../nodes/peers.js';
+import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { ObjectKey } from '../replicas/object-key.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
@@ -50,7 +50,7 @@ export type ReadCoordinatorParts = {
 };
 
 /** The state of a key on one node. */
-export type CopyView = Found & { readonly node: NodeId };
+export type ReplicaView = Found & { readonly node: NodeId };
 
 type Reading = {
   readonly key: ObjectKey;
@@ -68,7 +68,7 @@ type Reading = {
   readonly wantsOutlines: boolean;
   /** The local replica's object, once it has been read. */
   own: CrdtObject | undefined;
-  found: CopyView[];
+  found: ReplicaView[];
   open: number;
   /** The nodes that have not been asked yet: replicas first, then fallback nodes. */
   readonly others: NodeId[];
@@ -90,7 +90,7 @@ export class ReadCoordinator {
   readonly counters = { leaderlessReads: 0, readRepairs: 0 };
 
   constructor(private readonly parts: ReadCoordinatorParts) {
-    parts.peers.answer(Question.Read, (_, request, answer) => this.onRequest(request, answer));
+    parts.peers.answer(PeerRequest.Read, (_, request, answer) => this.onRequest(request, answer));
   }
 
   take(asked: Asked): void {
@@ -118,7 +118,7 @@ export class ReadCoordinator {
    * Reads the key from `wanted` replicas and merges the result into the local replica. `done` receives the responses of
    * the complete replicas.
    */
-  look(key: ObjectKey, wanted: number, done: (replicas: readonly CopyView[]) => void): void {
+  look(key: ObjectKey, wanted: number, done: (replicas: readonly ReplicaView[]) => void): void {
     this.read(key, wanted, (reading) => {
       const { object, seen } = this.together(reading, reading.found);
       const events = this.eventsOf(key, object, reading.found);
@@ -132,7 +132,7 @@ export class ReadCoordinator {
   }
 
   /** Reads the key from every complete replica that responds. */
-  views(key: ObjectKey): Promise<readonly CopyView[]> {
+  views(key: ObjectKey): Promise<readonly ReplicaView[]> {
     const replicas = this.parts.places.replicasOf(this.parts.places.shardOf(key)).length;
     return new Promise((resolve) =>
       this.read(key, replicas, ({ found }) => resolve(found.filter(({ isWhole }) => isWhole))),
@@ -267,7 +267,7 @@ export class ReadCoordinator {
     };
     this.parts.peers.ask(
       node,
-      Question.Read,
+      PeerRequest.Read,
       (writer) => writeWanted(writer, readings.map(wantedBy)),
       (answer) => {
         const count = typeof answer === 'string' ? 0 : take(answer);
@@ -413,7 +413,7 @@ export class ReadCoordinator {
         this.repairs++;
         peers.ask(
           node,
-          Question.Keep,
+          PeerRequest.Keep,
           (writer) => {
             writer.long(sentMs);
             writer.piece(encoded);

@@ -26,7 +26,7 @@ import { noContext } from '../crdt/version-vector.js';
 import type { ClockPoll } from '../nodes/clock-poll.js';
 import type { ClusterTime } from '../nodes/cluster-time.js';
 import type { HybridClock } from '../nodes/hybrid-clock.js';
-import { type LeaderlessPeers, Question } from '../nodes/peers.js';
+import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { Journal } from '../replicas/journal.js';
 import type { ObjectKey } from '../replicas/object-key.js';
@@ -36,7 +36,7 @@ import type { StoredReplica } from '../replicas/stored-replica.js';
 import { encodeUpdateBatch } from '../replicas/update-batch.js';
 import { type Asked, refusal } from './asked.js';
 import type { LargeObjects } from './large-objects.js';
-import type { CopyView, ReadCoordinator } from './reads.js';
+import type { ReadCoordinator, ReplicaView } from './reads.js';
 import { Round, type Waiting } from './round.js';
 
 export type WriteCoordinatorParts = {
@@ -53,7 +53,7 @@ export type WriteCoordinatorParts = {
 };
 
 /** The responses to the read before a write, and the number that make its quorum. */
-type QuorumRead = { readonly views: readonly CopyView[]; readonly needed: number };
+type QuorumRead = { readonly views: readonly ReplicaView[]; readonly needed: number };
 type Begin = (copy: StoredReplica, read?: QuorumRead) => void;
 
 /** The operations that have no effect on a value that the coordinator has not seen. */
@@ -383,7 +383,7 @@ export class WriteCoordinator {
     const { peers } = this.parts;
     peers.ask(
       node,
-      message.every(({ delivery }) => delivery.sending.isEnough) ? Question.KeepInTime : Question.Keep,
+      message.every(({ delivery }) => delivery.sending.isEnough) ? PeerRequest.KeepInTime : PeerRequest.Keep,
       (writer) => {
         writer.long(lowest(message.map(({ delivery }) => delivery.sending.sinceMs)));
         for (const { updateBatch } of message) writer.piece(updateBatch);

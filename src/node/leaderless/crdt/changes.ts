@@ -12,7 +12,7 @@ import { compareEntries, type Entry, EntryKind, entriesByField, startOfField } f
 import { isShown } from './expiry.js';
 import { misfit, misfitOfField, type Refusal, unknownOperation } from './operation-rules.js';
 import { bytesOf, withTombstonesEvicted } from './tombstones.js';
-import { covers, type VersionVector, withEvent } from './version-vector.js';
+import { covers, type VersionVector, withDot } from './version-vector.js';
 
 export type Change = {
   readonly kind: OperationKind;
@@ -221,7 +221,7 @@ function replacing(work: Work, isMeant: IsMeant, added: readonly Entry[]): Chang
       entries.push(entry);
       continue;
     }
-    if (!covers(known, actor, number)) seen = withEvent(seen, actor, number);
+    if (!covers(known, actor, number)) seen = withDot(seen, actor, number);
     wasThere ||= isShown(entry, nowMs);
     if (entry.kind === Count) entries.push(tombstoneOf(work, entry));
   }
@@ -279,7 +279,7 @@ export function seenWith(
   for (const [actor, first, last] of told.events.stretches()) {
     const before = Math.max(known.get(actor) ?? 0, seen.get(actor) ?? 0);
     // A range after a gap is skipped, because a version vector would also cover the gap, which the client has not seen.
-    if (first <= before + 1 && last > before) seen = withEvent(seen, actor, last);
+    if (first <= before + 1 && last > before) seen = withDot(seen, actor, last);
   }
   return seen;
 }

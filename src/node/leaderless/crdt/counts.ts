@@ -11,7 +11,7 @@ import { type Entry, EntryKind, startOfField } from './entry.js';
 /** The count's actor, in the form that a tombstone stores in `member`. */
 export const ownerOf = ({ actor }: Entry): string => actor.toString(36);
 
-export const isCountMark = ({ kind, isDeleted }: Entry): boolean => kind === EntryKind.Count && isDeleted;
+export const isCountTombstone = ({ kind, isDeleted }: Entry): boolean => kind === EntryKind.Count && isDeleted;
 
 /**
  * Whether the entry is a count whose expiry an increment has set. Replicas may hold different expiries for the same

@@ -19,17 +19,9 @@
  */
 import { emptyBytes } from '../../../base/index.js';
 import { ByteReader, ByteWriter } from './bytes.js';
-import { countOf, isCountMark, needlessOf } from './counts.js';
+import { countOf, isCountTombstone, needlessOf } from './counts.js';
 import { areRivals, compareEntries, type Entry, EntryKind, isNewer } from './entry.js';
-import {
-  covers,
-  joined,
-  noContext,
-  readContext,
-  type VersionVector,
-  withEvent,
-  writeContext,
-} from './version-vector.js';
+import { covers, joined, noContext, readContext, type VersionVector, withDot, writeContext } from './version-vector.js';
 
 export type CrdtObject = {
   readonly entries: readonly Entry[];
@@ -45,7 +37,7 @@ function needlessWith(entry: Entry, others: readonly Entry[]): Entry | undefined
   const before = others[others.length - 1];
   if (before === undefined) return undefined;
   if (areRivals(before, entry)) return isNewer(entry, before) ? before : entry;
-  return isCountMark(entry) ? needlessOf(entry, countOf(entry, others)) : undefined;
+  return isCountTombstone(entry) ? needlessOf(entry, countOf(entry, others)) : undefined;
 }
 
 /** Removes superseded entries and adds their dots to the context. */
@@ -57,7 +49,7 @@ export function settled(object: CrdtObject): CrdtObject {
   for (const entry of entries) {
     let needless = needlessWith(entry, left);
     while (needless !== undefined) {
-      context = withEvent(context, needless.actor, needless.number);
+      context = withDot(context, needless.actor, needless.number);
       if (needless === entry) break;
       left.splice(left.lastIndexOf(needless), 1);
       needless = needlessWith(entry, left);

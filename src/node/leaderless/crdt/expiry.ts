@@ -6,7 +6,7 @@
 import { emptyBytes } from '../../../base/index.js';
 import type { CrdtObject } from './crdt-object.js';
 import { type Entry, EntryKind } from './entry.js';
-import { withEvent } from './version-vector.js';
+import { withDot } from './version-vector.js';
 
 /** A time at which nothing has expired. */
 export const beforeAnyExpiryMs = 0;
@@ -26,7 +26,7 @@ export function withoutExpired(object: CrdtObject, nowMs: number): CrdtObject {
     if (!isOver(entry, nowMs)) entries.push(entry);
     else if (entry.kind === EntryKind.Register) {
       entries.push({ ...entry, isDeleted: true, value: emptyBytes, expiresAtMs: 0 });
-    } else context = withEvent(context, entry.actor, entry.number);
+    } else context = withDot(context, entry.actor, entry.number);
   }
   return { entries, context };
 }

@@ -5,10 +5,10 @@
  * that a concurrent older write no longer loses to the deletion.
  */
 
-import { countOf, isCountMark, ownerOf } from './counts.js';
+import { countOf, isCountTombstone, ownerOf } from './counts.js';
 import type { CrdtObject } from './crdt-object.js';
 import { type Entry, EntryKind } from './entry.js';
-import { withEvent } from './version-vector.js';
+import { withDot } from './version-vector.js';
 
 /**
  * The approximate encoded size of an entry apart from its field, member and value. A set member has no timestamp, count
@@ -33,7 +33,9 @@ export function withTombstonesEvicted(object: CrdtObject, maxBytes: number): Crd
   const allBytes = bytesOf(entries);
   if (allBytes <= maxBytes) return object;
   // The tombstone of a count that is still there is part of the counter's value.
-  const tombstones = entries.filter((entry) => entry.isDeleted && !(isCountMark(entry) && countOf(entry, entries)));
+  const tombstones = entries.filter(
+    (entry) => entry.isDeleted && !(isCountTombstone(entry) && countOf(entry, entries)),
+  );
   let leftBytes = bytesOf(tombstones);
   const allowedBytes = (maxBytes - (allBytes - leftBytes)) / 2;
   const evicted = new Set<Entry>();
@@ -42,7 +44,7 @@ export function withTombstonesEvicted(object: CrdtObject, maxBytes: number): Crd
     if (leftBytes <= allowedBytes) break;
     leftBytes -= bytesOf([tombstone]);
     evicted.add(tombstone);
-    context = withEvent(context, tombstone.actor, tombstone.number);
+    context = withDot(context, tombstone.actor, tombstone.number);
   }
   return { entries: entries.filter((entry) => !evicted.has(entry)), context };
 }

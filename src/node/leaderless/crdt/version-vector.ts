@@ -31,7 +31,7 @@ export function joined(one: VersionVector, other: VersionVector): VersionVector 
   return all ?? one;
 }
 
-export function withEvent(context: VersionVector, actor: number, number: number): VersionVector {
+export function withDot(context: VersionVector, actor: number, number: number): VersionVector {
   if (covers(context, actor, number)) return context;
   return new Map(context).set(actor, number);
 }

@@ -8,7 +8,7 @@
 import type { Logger, NodeId, Timer } from '../../../base/index.js';
 import type { ByteReader } from '../crdt/bytes.js';
 import { type ClusterTime, toleranceMs } from './cluster-time.js';
-import { type LeaderlessPeers, Question } from './peers.js';
+import { type LeaderlessPeers, PeerRequest } from './peers.js';
 import type { PreferenceList } from './preference-list.js';
 
 const tickMs = 1000;
@@ -137,7 +137,7 @@ export class ClockPoll {
     this.inFlight.add(node);
     peers.ask(
       node,
-      Question.Clocks,
+      PeerRequest.Clocks,
       (writer) => {
         writer.long(time.local.wallMs());
         writer.count(0);

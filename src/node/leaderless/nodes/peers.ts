@@ -17,7 +17,7 @@ import { copiesSubject } from '../../../protocol/wire/index.js';
 import { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { InFlight } from './in-flight.js';
 
-export const Question = {
+export const PeerRequest = {
   /** Store update batches. The response is empty once they are on disk, or is `notKept`. */
   Keep: 1,
   /** Read the objects of some keys. */
@@ -47,7 +47,7 @@ export const Question = {
   /** Fetch the clocks of a node's replicas, to validate a watcher's resume token. Needs feature level 15. */
   WatchedClocks: 20,
 } as const;
-export type Question = (typeof Question)[keyof typeof Question];
+export type PeerRequest = (typeof PeerRequest)[keyof typeof PeerRequest];
 
 export const notKept = 1;
 
@@ -118,7 +118,7 @@ export class LeaderlessPeers {
     return this.parts.bus.maxPayloadBytes - 1024;
   }
 
-  answer(request: Question, handler: RequestHandler): void {
+  answer(request: PeerRequest, handler: RequestHandler): void {
     this.answerers.set(request, handler);
   }
 
@@ -157,7 +157,7 @@ export class LeaderlessPeers {
   /** Sends a request. `late` receives a response that arrives after `done` was called with `silent`. */
   ask(
     node: NodeId,
-    request: Question,
+    request: PeerRequest,
     write: (writer: ByteWriter) => void,
     done: Done,
     timeoutMs?: number,

@@ -15,7 +15,7 @@ type VisitDot = (actor: number, number: number, key: ObjectKey) => void;
  * A sequence of dots with their keys. Hot path: they are kept encoded, as on disk, so that the garbage collector has
  * nothing to trace.
  */
-export class EventChunk {
+export class DotChunk {
   size = 0;
   /** The last number that was added for each actor. */
   private readonly last = new Map<number, number>();
@@ -58,9 +58,9 @@ export class EventChunk {
     return scratch.finish();
   }
 
-  static decode(bytes: Buffer): EventChunk {
+  static decode(bytes: Buffer): DotChunk {
     const reader = new ByteReader(bytes);
-    const chunk = new EventChunk();
+    const chunk = new DotChunk();
     for (let left = reader.countOf(minDotBytes); left > 0; left--) {
       const [actor, number] = [reader.long(), reader.count()];
       chunk.add(actor, number, { bucketId: reader.count() as BucketId, key: reader.piece() });
@@ -80,7 +80,7 @@ const maxJoinedDots = 256;
 
 export type IsKnownToAll = (actor: number, number: number) => boolean;
 
-type Closed = { readonly index: number; readonly size: number; chunk: EventChunk | undefined };
+type Closed = { readonly index: number; readonly size: number; chunk: DotChunk | undefined };
 
 /** The changes for the next engine batch: the record to add, and the indexes of the records to delete. */
 export type DotRecords = {
@@ -89,9 +89,9 @@ export type DotRecords = {
 };
 
 export class DotKeyMap {
-  private open = new EventChunk();
+  private open = new DotChunk();
   /** The latest dots that every replica already has. They are kept for watchers, which may not have seen them yet. */
-  private recent: EventChunk[] = [];
+  private recent: DotChunk[] = [];
   private recentEvents = 0;
   /** The limit on `recent`. It determines how far a disconnected watcher can fall behind and still resume. */
   maxRecentEvents = 2048;
@@ -130,7 +130,7 @@ export class DotKeyMap {
     if (gone > 0) this.closed = this.closed.slice(gone);
     if (this.closed.length > 0 || this.open.size === 0 || !this.open.areAll(isKnownToAll)) return;
     this.keepRecent(this.open);
-    this.open = new EventChunk();
+    this.open = new DotChunk();
   }
 
   /** Drops all chunks. Called when every replica has every dot. */
@@ -143,10 +143,10 @@ export class DotKeyMap {
     this.inMemory = 0;
     if (this.open.size === 0) return;
     this.keepRecent(this.open);
-    this.open = new EventChunk();
+    this.open = new DotChunk();
   }
 
-  private keepRecent(chunk: EventChunk): void {
+  private keepRecent(chunk: DotChunk): void {
     const last = this.recent.at(-1);
     if (last !== undefined && last.size + chunk.size <= maxJoinedDots) {
       chunk.each((actor, number, key) => last.add(actor, number, key));
@@ -170,7 +170,7 @@ export class DotKeyMap {
     return first !== undefined && first.chunk === undefined ? first.index : undefined;
   }
 
-  bringBack(index: number, chunk: EventChunk): void {
+  bringBack(index: number, chunk: DotChunk): void {
     const first = this.closed.find((closed) => closed.index === index);
     if (first === undefined || first.chunk !== undefined) return;
     first.chunk = chunk;
@@ -189,7 +189,7 @@ export class DotKeyMap {
     this.recent = [];
     this.recentEvents = 0;
     this.inMemory = 0;
-    this.open = new EventChunk();
+    this.open = new DotChunk();
   }
 
   /** Closes the open chunk, and returns the changes to write. */
@@ -199,7 +199,7 @@ export class DotKeyMap {
     if (this.open.size === 0) return { removed };
     const chunk = this.open;
     const index = this.nextIndex++;
-    this.open = new EventChunk();
+    this.open = new DotChunk();
     this.closed.push({ index, size: chunk.size, chunk });
     this.inMemory += chunk.size;
     for (const old of this.closed) {
@@ -215,7 +215,7 @@ export class DotKeyMap {
    * The first chunk with this index or a higher one, if any. Its `chunk` is undefined if it must be read from the
    * engine. The open chunk has the index that it will get.
    */
-  from(index: number): { readonly index: number; readonly chunk: EventChunk | undefined } | undefined {
+  from(index: number): { readonly index: number; readonly chunk: DotChunk | undefined } | undefined {
     const found = this.closed.find((chunk) => chunk.index >= index);
     if (found !== undefined) return found;
     return this.open.size > 0 && this.nextIndex >= index ? { index: this.nextIndex, chunk: this.open } : undefined;

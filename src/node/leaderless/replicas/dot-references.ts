@@ -14,7 +14,7 @@ import {
   noContext,
   readContext,
   type VersionVector,
-  withEvent,
+  withDot,
   writeContext,
 } from '../crdt/version-vector.js';
 
@@ -43,7 +43,7 @@ export class DotReferences {
   note({ entries, context }: CrdtObject, base: VersionVector): void {
     if (context.size > 0) this.events = joined(this.events, context);
     for (const { actor, number, timeUs } of entries) {
-      if (!covers(base, actor, number)) this.events = withEvent(this.events, actor, number);
+      if (!covers(base, actor, number)) this.events = withDot(this.events, actor, number);
       if (timeUs > this.newestUs) this.newestUs = timeUs;
     }
   }

@@ -15,7 +15,7 @@ import type { RecoveredGroup, Wal } from '../../../storage/wal/index.js';
 const firstGroup = 0x1_0000;
 const groupOf = (shardId: ShardId): ShardId => (firstGroup + shardId) as ShardId;
 /** Whether a group of the log belongs to a leaderless replica. */
-export const isCopyGroup = (shardId: ShardId): boolean => shardId >= firstGroup;
+export const isLeaderlessGroup = (shardId: ShardId): boolean => shardId >= firstGroup;
 
 const noMembers: Configuration = { voters: [], outgoing: [], learners: [], learnersNext: [] };
 const term = 1;
@@ -55,7 +55,7 @@ export class Journal {
   onFlush: () => void = () => {};
 
   constructor(private readonly parts: JournalParts) {
-    const groups = [...parts.wal.recovered.values()].filter(({ shardId }) => isCopyGroup(shardId));
+    const groups = [...parts.wal.recovered.values()].filter(({ shardId }) => isLeaderlessGroup(shardId));
     this.earlier = new Map(groups.map((group) => [(group.shardId - firstGroup) as ShardId, group]));
   }
 

@@ -6,10 +6,10 @@ import type { Clock, Logger, Random, ShardId } from '../../../base/index.js';
 import type { ClusterMap } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 import { newActor } from './actors.js';
-import { decodeCopyRecord } from './copy-record.js';
 import type { Journal } from './journal.js';
 import { LookUps } from './look-ups.js';
 import type { ObjectKey } from './object-key.js';
+import { decodeReplicaRecord } from './replica-record.js';
 import type { SharedBuckets } from './shared.js';
 import { StoredReplica } from './stored-replica.js';
 
@@ -162,7 +162,7 @@ export class ReplicaSet implements Iterable<StoredReplica> {
     const copy = new StoredReplica(
       shardId,
       { ...this.parts, lookUps: this.lookUps, onDamage: (id, error) => this.noteDamage(id, error.message) },
-      record === undefined ? undefined : decodeCopyRecord(record),
+      record === undefined ? undefined : decodeReplicaRecord(record),
     );
     copy.events.maxRecentEvents = Math.max(minRecentDots, Math.floor(recentEvents / this.shards));
     copy.events.onEvent = (key) => this.onEvent(shardId, key);

@@ -17,14 +17,14 @@ import { assert } from '../../../base/index.js';
 import { type MergeKind, OperationKind } from '../../../protocol/wire/index.js';
 import type { CausalContext } from '../crdt/causal-context.js';
 import { type Change, type Changed, changed, seenWith } from '../crdt/changes.js';
-import { countOf, isCountMark, isRenewable } from '../crdt/counts.js';
+import { countOf, isCountTombstone, isRenewable } from '../crdt/counts.js';
 import { type CrdtObject, encodeObject, hasSameEntries, merged, noObject } from '../crdt/crdt-object.js';
 import type { Entry } from '../crdt/entry.js';
 import { withoutExpired } from '../crdt/expiry.js';
 import { NodeClock } from '../crdt/node-clock.js';
 import type { Refusal } from '../crdt/operation-rules.js';
 import { hasVanished, mayOverrule } from '../crdt/tombstones.js';
-import { beyond, covers, joined, noContext, type VersionVector, withEvent } from '../crdt/version-vector.js';
+import { beyond, covers, joined, noContext, type VersionVector, withDot } from '../crdt/version-vector.js';
 import { DotReferences } from './dot-references.js';
 import type { ObjectKey } from './object-key.js';
 import { havingSeen, type SharedBuckets, type Sharing } from './shared.js';
@@ -200,7 +200,7 @@ export class ReplicaState {
 
   private explained({ entries, context }: CrdtObject, own: CrdtObject, events: readonly number[]): CrdtObject {
     const [actor, number] = events as [number, number];
-    return { entries, context: withEvent(havingSeen(context, own.entries), actor, number) };
+    return { entries, context: withDot(havingSeen(context, own.entries), actor, number) };
   }
 
   /**
@@ -385,7 +385,7 @@ export class ReplicaState {
   forget(key: ObjectKey): boolean {
     const own = this.objects.find(key);
     const entries = own.entries.filter(
-      (entry) => !entry.isDeleted || (isCountMark(entry) && countOf(entry, own.entries) !== undefined),
+      (entry) => !entry.isDeleted || (isCountTombstone(entry) && countOf(entry, own.entries) !== undefined),
     );
     if (entries.length === own.entries.length && own.context.size === 0) return false;
     this.objects.keep(key, { entries, context: noContext });
@@ -406,7 +406,7 @@ export class ReplicaState {
     const base = this.clock.baseNow;
     const isKept = (entry: Entry): boolean =>
       !entry.isDeleted ||
-      (isCountMark(entry) && countOf(entry, left.entries) !== undefined) ||
+      (isCountTombstone(entry) && countOf(entry, left.entries) !== undefined) ||
       !covers(base, entry.actor, entry.number) ||
       !isForgettable(entry);
     const entries = left.entries.every(isKept) ? left.entries : left.entries.filter(isKept);

@@ -7,7 +7,7 @@
  */
 import type { BucketId } from '../../../base/index.js';
 import type { Entry } from '../crdt/entry.js';
-import { type VersionVector, withEvent } from '../crdt/version-vector.js';
+import { type VersionVector, withDot } from '../crdt/version-vector.js';
 
 /**
  * - `always`: the bucket was created as shared. Its objects may stem from a removed bucket, so node clocks do not apply
@@ -25,6 +25,6 @@ export const nothingShared: SharedBuckets = new Map();
 /** Extends the context by the dots of these entries. An entry implies all earlier writes of its actor to the key. */
 export function havingSeen(context: VersionVector, ...lists: readonly (readonly Entry[])[]): VersionVector {
   let seen = context;
-  for (const entries of lists) for (const { actor, number } of entries) seen = withEvent(seen, actor, number);
+  for (const entries of lists) for (const { actor, number } of entries) seen = withDot(seen, actor, number);
   return seen;
 }

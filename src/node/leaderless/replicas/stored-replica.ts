@@ -15,13 +15,13 @@ import type { Entry } from '../crdt/entry.js';
 import { beforeAnyExpiryMs, lastExpiryMs, nextExpiryMs } from '../crdt/expiry.js';
 import type { NodeClock } from '../crdt/node-clock.js';
 import { newActor } from './actors.js';
-import { type CopyRecord, decodeCopyRecord, encodeCopyRecord } from './copy-record.js';
-import { type Caller, CopyTasks } from './copy-tasks.js';
-import { DotKeyMap, EventChunk, type IsKnownToAll } from './dot-key-map.js';
+import { DotChunk, DotKeyMap, type IsKnownToAll } from './dot-key-map.js';
 import type { Hurry, Journal } from './journal.js';
 import type { LookUps } from './look-ups.js';
 import { nameOf, type ObjectKey } from './object-key.js';
+import { decodeReplicaRecord, encodeReplicaRecord, type ReplicaRecord } from './replica-record.js';
 import { ReplicaState } from './replica-state.js';
+import { type Caller, ReplicaTasks } from './replica-tasks.js';
 import type { SharedBuckets } from './shared.js';
 import { SiteTombstones } from './site-tombstones.js';
 import { encodeUpdateBatch, inPortions, readUpdateBatch, type UpdateBatch, updateBatchFormat } from './update-batch.js';
@@ -75,7 +75,7 @@ export class StoredReplica {
   /** A value was unreadable during the replay, so the clocks in the log may describe lost data. */
   private isReplayDamaged = false;
   private readonly direct: DirectShard;
-  private readonly tasks: CopyTasks;
+  private readonly tasks: ReplicaTasks;
   private isTrimming = false;
   private lastCommit = 0;
   readonly kept = new SiteTombstones();
@@ -91,12 +91,12 @@ export class StoredReplica {
   constructor(
     readonly shardId: ShardId,
     private readonly parts: StoredReplicaParts,
-    record: CopyRecord | undefined,
+    record: ReplicaRecord | undefined,
   ) {
     const { store, random, clock } = parts;
     this.sinceMs = clock.nowMs();
     this.direct = store.direct(shardId);
-    this.tasks = new CopyTasks(parts, this);
+    this.tasks = new ReplicaTasks(parts, this);
     const objects = {
       find: (key: ObjectKey) => this.objectOf(key),
       keep: (key: ObjectKey, object: CrdtObject): CrdtObject => this.keep(key, object),
@@ -121,7 +121,7 @@ export class StoredReplica {
 
   private record(): Buffer {
     const { isWhole, isDoubted, copy } = this;
-    return encodeCopyRecord({ isWhole, isDoubted, clock: copy.clock, mentions: copy.mentions });
+    return encodeReplicaRecord({ isWhole, isDoubted, clock: copy.clock, mentions: copy.mentions });
   }
 
   /** The log index that the store has applied. */
@@ -139,7 +139,7 @@ export class StoredReplica {
     return this.tasks.isIdle && this.leaving.size === 0;
   }
 
-  /** See `CopyTasks.do`. */
+  /** See `ReplicaTasks.do`. */
   do(keys: readonly ObjectKey[], run: () => void, caller?: Caller): void {
     this.tasks.do(keys, run, caller);
   }
@@ -198,7 +198,7 @@ export class StoredReplica {
     else this.do([key], () => done(this.storedOf(key)), caller);
   }
 
-  /** See `CopyTasks.hold`. */
+  /** See `ReplicaTasks.hold`. */
   hold(): Promise<void> {
     return this.tasks.hold();
   }
@@ -348,7 +348,7 @@ export class StoredReplica {
         break;
       default: {
         if (!isLogWhole || this.isReplayDamaged) return;
-        const { clock, mentions, isWhole, isDoubted } = decodeCopyRecord(bytes);
+        const { clock, mentions, isWhole, isDoubted } = decodeReplicaRecord(bytes);
         this.copy.floor = undefined;
         this.copy.adopt(clock);
         this.copy.mentions = mentions;
@@ -388,7 +388,7 @@ export class StoredReplica {
   }
 
   restoreEvents(index: number, bytes: Buffer): void {
-    this.events.restore(index, EventChunk.decode(bytes).size);
+    this.events.restore(index, DotChunk.decode(bytes).size);
   }
 
   /** Drops the objects of removed buckets. Their dots stay in the clock. */
@@ -429,12 +429,12 @@ export class StoredReplica {
    * The first chunk of the dot-key map at or after `index`, read from the engine if necessary; undefined if there is
    * none.
    */
-  async eventsFrom(index: number): Promise<{ readonly index: number; readonly chunk: EventChunk } | undefined> {
+  async eventsFrom(index: number): Promise<{ readonly index: number; readonly chunk: DotChunk } | undefined> {
     const found = this.events.from(index);
     if (found === undefined || found.chunk !== undefined)
-      return found as { index: number; chunk: EventChunk } | undefined;
+      return found as { index: number; chunk: DotChunk } | undefined;
     const [record] = await this.parts.store.copyRecords.events(this.shardId, found.index, 1);
-    return record === undefined ? undefined : { index: record.index, chunk: EventChunk.decode(record.bytes) };
+    return record === undefined ? undefined : { index: record.index, chunk: DotChunk.decode(record.bytes) };
   }
 
   /**
@@ -449,7 +449,7 @@ export class StoredReplica {
     this.parts.store.copyRecords
       .events(this.shardId, index, trimmedTogether)
       .then((records) => {
-        for (const record of records) this.events.bringBack(record.index, EventChunk.decode(record.bytes));
+        for (const record of records) this.events.bringBack(record.index, DotChunk.decode(record.bytes));
         this.events.trim(isKnownToAll);
         this.isTrimming = false;
       })

@@ -9,7 +9,7 @@ import type { NodeClock } from '../crdt/node-clock.js';
 import { covers } from '../crdt/version-vector.js';
 
 /** One node's report on a shard. All of it describes one moment, and is on that node's disk. */
-export type ToldOfShard = {
+export type StabilityReport = {
   /**
    * All future writes of the node are later than this time. The node also rejects update batches with earlier writes,
    * unless the sender has those on disk. In microseconds, by the clock that stamps writes.
@@ -32,7 +32,7 @@ const nothing: IsForgettable = () => false;
  * `own` is the clock of the replica that holds the tombstones. `told` has the latest report of every node, this one
  * included.
  */
-export function forgettable(own: NodeClock, told: readonly ToldOfShard[]): IsForgettable {
+export function forgettable(own: NodeClock, told: readonly StabilityReport[]): IsForgettable {
   let untilUs = Number.POSITIVE_INFINITY;
   for (const one of told) untilUs = Math.min(untilUs, one.untilUs);
   // Writes that an earlier actor lost in a crash may still be in flight. Once `untilUs` has passed the start of the

@@ -10,7 +10,7 @@ import type {
 } from '../../../protocol/wire/index.js';
 import type { Role } from '../../../raft/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
-import type { DiskRoom } from '../disks/disk-room.js';
+import type { DiskSpaceMonitor } from '../disks/disk-space-monitor.js';
 import type { Group } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
 import type { DamagedReplica } from '../replicas/open-groups.js';
@@ -116,7 +116,7 @@ export type StatusParts = {
   readonly damaged: Iterable<DamagedReplica>;
   readonly wal: Wal;
   readonly diskSpeed: ComparedDiskSpeed;
-  readonly room: DiskRoom | undefined;
+  readonly room: DiskSpaceMonitor | undefined;
   readonly startedAtMs: number;
   readonly uptimeMs: number;
   readonly peers: readonly PeerStatus[];

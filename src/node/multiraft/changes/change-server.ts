@@ -16,11 +16,11 @@
 import {
   type BucketId,
   type Clock,
+  defaultWorkLimits,
   emptyBytes,
   type Logger,
   type NodeId,
   type ShardId,
-  usualWorkLimits,
   WorkQueue,
 } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
@@ -51,7 +51,7 @@ const maxConfirmMs = 800;
 const quorumCheckEveryMs = 100;
 const maxRemovalsPerResponse = 1000;
 /** The maximum number of changes per shard in one response. */
-export const maxChangesATime = 4096;
+export const maxChangesPerResponse = 4096;
 /** Each node has one request here for each watched bucket. */
 export const maxWaitingRequests = 65_536;
 /** How long another node waits for the response to a request for removals. */
@@ -109,7 +109,7 @@ export class ChangeServer {
 
   constructor(private readonly parts: ChangeServerParts) {
     this.quiet = new QuietShards(parts.store);
-    this.removalReads = new WorkQueue(parts.clock, 'reads of removals', { ...usualWorkLimits, maxRunning: 4 });
+    this.removalReads = new WorkQueue(parts.clock, 'reads of removals', { ...defaultWorkLimits, maxRunning: 4 });
   }
 
   start(): void {
@@ -327,7 +327,7 @@ export class ChangeServer {
     const { store } = this.parts;
     const { bucketId, prefix = emptyBytes, isExact = false } = request;
     const revision = store.revisionOf(shard);
-    const maxCount = heedsHasMore(request) ? maxChangesATime : Number.POSITIVE_INFINITY;
+    const maxCount = heedsHasMore(request) ? maxChangesPerResponse : Number.POSITIVE_INFINITY;
     const changes = known < 0 ? [] : store.changesSince(shard, known, bucketId as BucketId, { prefix, isExact });
     if (changes === undefined) return { shard, revision, isForgotten: true, changes: [] };
     const head = { shard, revision, isForgotten: false };

@@ -10,7 +10,7 @@ import type { RaftPeers } from '../event-loop/peers.js';
 import type { Duty } from '../event-loop/ticker.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
-import type { DiskRoom } from './disk-room.js';
+import type { DiskSpaceMonitor } from './disk-space-monitor.js';
 import { DiskWatch } from './disk-watch.js';
 import { FullDisk } from './full-disk.js';
 import { SlowDisk, type SlowDiskOf } from './slow-disk.js';
@@ -19,7 +19,7 @@ export type DisksParts = {
   readonly logger: Logger;
   readonly wal: Wal;
   /** If absent, the disk never counts as full. */
-  readonly room?: DiskRoom;
+  readonly room?: DiskSpaceMonitor;
   readonly groups: RaftGroups;
   readonly peers: RaftPeers;
   readonly options: HostOptions;

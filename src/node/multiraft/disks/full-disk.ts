@@ -7,11 +7,11 @@ import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import { StandIns } from '../groups/stand-ins.js';
-import type { DiskRoom } from './disk-room.js';
+import type { DiskSpaceMonitor } from './disk-space-monitor.js';
 
 export type FullDiskParts = {
   /** If absent, the disk never counts as full. */
-  readonly room?: Pick<DiskRoom, 'isFull'>;
+  readonly room?: Pick<DiskSpaceMonitor, 'isFull'>;
   readonly groups: RaftGroups;
   readonly options: Pick<HostOptions, 'raft'>;
 };

@@ -4,7 +4,7 @@ import type { Bus } from '../../../protocol/transport/index.js';
 import type { Contradiction, Message } from '../../../raft/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
-import type { MemoryRoom } from '../groups/memory-room.js';
+import type { MemoryAdmission } from '../groups/memory-admission.js';
 import type { PeersEvents, PeersMemory, RaftPeers } from './peers.js';
 import type { Ticker } from './ticker.js';
 
@@ -37,7 +37,7 @@ export type GroupInboxParts = {
   readonly rollback: RollbackPort;
   /** Whether the shard was split, so that its earliest log entries cover keys that now belong to other shards. */
   readonly wasSplit: (shardId: ShardId) => boolean;
-  readonly memory?: MemoryRoom | undefined;
+  readonly memory?: MemoryAdmission | undefined;
 };
 
 export class GroupInbox implements PeersEvents {

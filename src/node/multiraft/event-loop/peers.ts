@@ -22,7 +22,7 @@ import {
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
 import {
   type ClusterMap,
-  type DiskNews,
+  type DiskReport,
   type DiskSpeed,
   DiskState,
   decodeEnvelope,
@@ -106,7 +106,7 @@ export class RaftPeers {
   private readonly collectors = new Map<string, PartCollector>();
   private keepaliveMs: number;
   private wholesParted = 0;
-  private diskNews: DiskNews = { diskWriteMs: 0, diskState: DiskState.Well };
+  private diskNews: DiskReport = { diskWriteMs: 0, diskState: DiskState.Well };
   private envelopesSent = 0;
   private envelopesReceived = 0;
   private messagesSent = 0;
@@ -274,7 +274,7 @@ export class RaftPeers {
     this.envelopesSent++;
     this.messagesSent += items.length;
     const { nodeId, incarnation } = this.options;
-    let news: DiskNews | undefined;
+    let news: DiskReport | undefined;
     if (nowMs >= link.diskReportDueMs) {
       news = this.diskNews;
       link.diskReportDueMs = nowMs + diskReportIntervalMs;

@@ -12,10 +12,10 @@ import type { ReplicaDifference } from '../../../protocol/wire/index.js';
 import type { Configuration, Raft } from '../../../raft/index.js';
 import type { AppliedEntry } from '../../../storage/state-machine/index.js';
 import { CommandBuilder } from './command-builder.js';
-import { HandOverTries } from './hand-over-tries.js';
 import type { Confirmation, LockedWrite, PendingOperation, PendingProposal, WaitingReads } from './pending.js';
 import type { SpanOpener } from './span-opener.js';
 import { StandIns } from './stand-ins.js';
+import { TransferBackoff } from './transfer-backoff.js';
 import { TransferTurns } from './transfer-turns.js';
 
 export class Group {
@@ -54,7 +54,7 @@ export class Group {
   leaderTerm = 0;
   /** The leader as last seen by the event loop. */
   noticedLeader: ReplicaId = noReplica;
-  readonly handOverTries = new HandOverTries();
+  readonly handOverTries = new TransferBackoff();
   readonly transferTurns = new TransferTurns();
   /** Why the local state is damaged (`state-damage.ts`). Undefined if no damage is known. */
   damage: string | undefined;

@@ -6,13 +6,13 @@ import { emptyBytes } from '../../../base/index.js';
 import { type Command, CommandKind, ownCommand } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
-import { MapNews, type MapNewsParts } from './map-news.js';
+import { MapChangeProposer, type MapChangeProposerParts } from './map-change-proposer.js';
 
 const keepsLeases = Buffer.of(1);
 
-export type BucketDropsParts = MapNewsParts & { readonly store: Pick<StateMachine, 'droppedBuckets'> };
+export type BucketDropsParts = MapChangeProposerParts & { readonly store: Pick<StateMachine, 'droppedBuckets'> };
 
-export class BucketDrops extends MapNews {
+export class BucketDrops extends MapChangeProposer {
   constructor(private readonly parts: BucketDropsParts) {
     super(parts);
   }

@@ -7,15 +7,15 @@ import type { Command, UniqueRule } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
 import { commandOf, type Rules, rulesOf } from '../map/unique-commands.js';
-import { MapNews, type MapNewsParts } from './map-news.js';
+import { MapChangeProposer, type MapChangeProposerParts } from './map-change-proposer.js';
 
-export type UniqueRulesParts = MapNewsParts & {
+export type UniqueRulesParts = MapChangeProposerParts & {
   readonly store: { readonly indexes: Pick<StateMachine['indexes'], 'uniqueFieldsIn'> };
 };
 
 const idsOf = (rule: UniqueRule | undefined): string => (rule?.indexes ?? []).map(({ id }) => id).join();
 
-export class UniqueRules extends MapNews {
+export class UniqueRules extends MapChangeProposer {
   private rules: Rules;
 
   constructor(private readonly parts: UniqueRulesParts) {

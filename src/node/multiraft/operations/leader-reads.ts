@@ -7,13 +7,13 @@
  * value file.
  */
 import { type Clock, emptyBytes, momentOf } from '../../../base/index.js';
-import type { AnswerTurn, Bus, LargeAnswers } from '../../../protocol/transport/index.js';
+import type { Bus, LargeResponses, ResponseTurn } from '../../../protocol/transport/index.js';
 import { type ConsistencyLevel, OperationKind } from '../../../protocol/wire/index.js';
 import type { ReadKey, ReadValue, StateMachine } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { PendingOperation, ReadSteps } from '../groups/pending.js';
-import type { BucketBounds } from '../quotas/bucket-bounds.js';
+import type { BucketQuotas } from '../quotas/bucket-quotas.js';
 import type { Answers } from './answers.js';
 import { largeValueBytes } from './result-outbox.js';
 import { busyResult, elsewhereResult, okResult, readKeyOf, readNow, readResult, replacedResult } from './results.js';
@@ -28,10 +28,10 @@ export type LeaderReadsParts = {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
   readonly clock: Clock;
   readonly store: StateMachine;
-  readonly largeAnswers: LargeAnswers;
+  readonly largeAnswers: LargeResponses;
   readonly answers: Pick<Answers, 'answer' | 'unreadable'>;
   readonly groups: RaftGroups;
-  readonly bounds?: Pick<BucketBounds, 'noteRead'>;
+  readonly bounds?: Pick<BucketQuotas, 'noteRead'>;
   /**
    * Whether a transaction may have committed a write to the key that is not visible here yet. If so, the callee
    * requeues or answers the read.
@@ -116,7 +116,7 @@ export class LeaderReads {
     const { operation, replyTo } = pending;
     pending.steps = { ...(pending.steps as ReadSteps), foundAt: momentOf(clock.nowMs()) };
     const refuse = (): void => answers.answer(pending, busyResult(operation.requestId), true);
-    const send = (turn: AnswerTurn): void => {
+    const send = (turn: ResponseTurn): void => {
       const hit = group.isReadable ? readNow(store, operation, clock.wallMs(), undefined) : undefined;
       if (typeof hit === 'object') this.answer(read, hit.value, true);
       else if (group.isReadable) this.lookUpInTurn(read, turn.hold());

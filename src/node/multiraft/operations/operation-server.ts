@@ -7,7 +7,7 @@ import {
   ConsistencyLevel,
   decodeOperationBatch,
   isLeaseKind,
-  maxToldBytes,
+  maxReturnedValueBytes,
   nodeSubject,
   type OperationBatch,
   OperationKind,
@@ -19,7 +19,7 @@ import type { HostOptions } from '../groups/options.js';
 import type { PendingOperation } from '../groups/pending.js';
 import { HistoryCheck, otherHistoryWords } from '../map/history-check.js';
 import type { LocalMap } from '../map/local-map.js';
-import type { BucketBounds } from '../quotas/bucket-bounds.js';
+import type { BucketQuotas } from '../quotas/bucket-quotas.js';
 import type { Answers } from './answers.js';
 import type { ShardReads } from './reads.js';
 import { errorResult } from './results.js';
@@ -39,7 +39,7 @@ export type OperationServerParts = {
   readonly answers: Answers;
   readonly writes: ShardWrites;
   readonly reads: ShardReads;
-  readonly bounds?: Pick<BucketBounds, 'delayOf'>;
+  readonly bounds?: Pick<BucketQuotas, 'delayOf'>;
   /** Returns undefined until leaderless storage has started on this node. */
   readonly leaderless: () => Leaderless | undefined;
   readonly room?: { readonly isFull: boolean };
@@ -210,7 +210,7 @@ export class OperationServer {
     if (!isWrite(operation)) reads.take(group, pending);
     else {
       // A value that the write removes and returns must fit into the response.
-      operation.maxOldValueBytes = Math.min(operation.maxOldValueBytes, maxToldBytes(bus.maxPayloadBytes));
+      operation.maxOldValueBytes = Math.min(operation.maxOldValueBytes, maxReturnedValueBytes(bus.maxPayloadBytes));
       writes.take(group, pending, batch, bucket, wallMs);
     }
     groups.mark(group);

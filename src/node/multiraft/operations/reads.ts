@@ -9,7 +9,7 @@
  *    shard.
  */
 import { append, type Clock, type Moment, momentOf } from '../../../base/index.js';
-import type { Bus, LargeAnswers } from '../../../protocol/transport/index.js';
+import type { Bus, LargeResponses } from '../../../protocol/transport/index.js';
 import { ConsistencyLevel, gatesBucket, isLeaseKind, type KeyLock } from '../../../protocol/wire/index.js';
 import type { ReadState } from '../../../raft/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
@@ -18,7 +18,7 @@ import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { Confirmation, PendingOperation, ReadRound, ReadSteps } from '../groups/pending.js';
 import type { LocalMap } from '../map/local-map.js';
-import type { BucketBounds } from '../quotas/bucket-bounds.js';
+import type { BucketQuotas } from '../quotas/bucket-quotas.js';
 import { type LockResolver, mayHide } from '../transactions/lock-resolver.js';
 import type { Answers } from './answers.js';
 import { LeaderReads, type ServableRead } from './leader-reads.js';
@@ -35,10 +35,10 @@ export type ShardReadsParts = {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
   readonly clock: Clock;
   readonly store: StateMachine;
-  readonly largeAnswers: LargeAnswers;
+  readonly largeAnswers: LargeResponses;
   readonly groups: RaftGroups;
   readonly maps: Pick<LocalMap, 'bucket'>;
-  readonly bounds?: Pick<BucketBounds, 'noteRead'>;
+  readonly bounds?: Pick<BucketQuotas, 'noteRead'>;
   readonly answers: Answers;
   readonly settling: Pick<LockResolver, 'reveal'>;
 };

@@ -12,7 +12,7 @@
  *    them.
  */
 import { type Clock, mapKey } from '../../../base/index.js';
-import type { AnswerTurn, Bus, LargeAnswers } from '../../../protocol/transport/index.js';
+import type { Bus, LargeResponses, ResponseTurn } from '../../../protocol/transport/index.js';
 import {
   type Command,
   CommandKind,
@@ -30,7 +30,7 @@ import type { ReadValue, StateMachine } from '../../../storage/state-machine/ind
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { PendingOperation } from '../groups/pending.js';
-import type { BucketBounds } from '../quotas/bucket-bounds.js';
+import type { BucketQuotas } from '../quotas/bucket-quotas.js';
 import { mayHide } from '../transactions/lock-resolver.js';
 import type { Answers } from './answers.js';
 import { largeValueBytes } from './result-outbox.js';
@@ -40,10 +40,10 @@ export type LocalReplicaReadsParts = {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
   readonly clock: Clock;
   readonly store: StateMachine;
-  readonly largeAnswers: LargeAnswers;
+  readonly largeAnswers: LargeResponses;
   readonly answers: Pick<Answers, 'answer'>;
   readonly groups: RaftGroups;
-  readonly bounds?: Pick<BucketBounds, 'noteRead'>;
+  readonly bounds?: Pick<BucketQuotas, 'noteRead'>;
 };
 
 /** The `touchedIndex` of a locked key. The transaction's outcome will appear in a future entry. */
@@ -59,7 +59,7 @@ export class LocalReplicaReads {
   constructor(private readonly parts: LocalReplicaReadsParts) {}
 
   /** Returns true if the operation was or will be answered, and false if it needs confirmation by the leader. */
-  serve(group: Group, pending: PendingOperation, turn?: AnswerTurn): boolean {
+  serve(group: Group, pending: PendingOperation, turn?: ResponseTurn): boolean {
     const isInTurn = turn !== undefined;
     const { clock, store, answers } = this.parts;
     const { operation } = pending;
@@ -130,7 +130,7 @@ export class LocalReplicaReads {
   private lookUp(
     group: Group,
     pending: PendingOperation,
-    turn: AnswerTurn | undefined,
+    turn: ResponseTurn | undefined,
     done: (damage: Error | undefined, value: ReadValue) => void,
   ): void {
     const { bus, clock, store } = this.parts;
@@ -158,7 +158,7 @@ export class LocalReplicaReads {
   /** Queues a large value to be read when it can be sent, as `LeaderReads` does. */
   private serveInTurn(group: Group, pending: PendingOperation, bytes: number): void {
     const refuse = (): void => this.parts.answers.answer(pending, busyResult(pending.operation.requestId), true);
-    const send = (turn: AnswerTurn): void => {
+    const send = (turn: ResponseTurn): void => {
       if (!this.serve(group, pending, turn)) refuse();
     };
     this.parts.largeAnswers.add(pending.replyTo, { bytes, heldBytes: 0, send, refuse });

@@ -4,13 +4,13 @@
  *
  * Invariants:
  * 1. A response is added once its operation is decided. It is sent at the end of that turn, or earlier if it fills a
- *    message. Large values wait in the `LargeAnswers` queue.
+ *    message. Large values wait in the `LargeResponses` queue.
  * 2. Once added, only a response with a large value can be refused, and the client may retry. A value returned by a
  *    write is stored with the write's outcome.
  * 3. The in-process client gets its responses last, at the end of the turn, so that its callbacks do not delay the
  *    turn's work.
  */
-import type { Bus, LargeAnswers, ReplyTo, TellResults } from '../../../protocol/transport/index.js';
+import type { Bus, LargeResponses, ReplyTo, TellResults } from '../../../protocol/transport/index.js';
 import {
   ConsistencyLevel,
   encodeResultBatch,
@@ -50,7 +50,7 @@ export class ResultOutbox {
   constructor(
     private readonly bus: Bus,
     private readonly mapEpoch: () => number,
-    private readonly largeAnswers: LargeAnswers,
+    private readonly largeAnswers: LargeResponses,
     private readonly groups: Pick<RaftGroups, 'schedule'>,
     private readonly wallMs: () => number,
   ) {}

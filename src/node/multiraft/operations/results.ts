@@ -6,7 +6,7 @@ import {
   ConsistencyLevel,
   codeNumber,
   codeOf,
-  maxToldBytes,
+  maxReturnedValueBytes,
   missingVersionMessage,
   type Operation,
   OperationKind,
@@ -52,7 +52,7 @@ export function readKeyOf(operation: Operation, maxPayloadBytes: number): ReadKe
   const isOne = condition === ConditionKind.Revision;
   const versions = isOne
     ? { revision: expectedRevision }
-    : { upTo: expectedRevision, maxBytes: maxToldBytes(maxPayloadBytes) };
+    : { upTo: expectedRevision, maxBytes: maxReturnedValueBytes(maxPayloadBytes) };
   return { bucketId, key, versions };
 }
 

@@ -1,20 +1,20 @@
 /** Admission control for the pages of scans and finds: how many run and wait on a node, and the budget of each. */
-import { type Clock, RingraftError, usualWorkLimits, type WorkLimits, WorkQueue } from '../../../base/index.js';
+import { type Clock, defaultWorkLimits, RingraftError, type WorkLimits, WorkQueue } from '../../../base/index.js';
 import type { ScanRequest } from '../../../protocol/wire/index.js';
-import { PageBudget, type PageLimits, usualPageLimits } from '../../../storage/state-machine/index.js';
+import { defaultPageLimits, PageBudget, type PageLimits } from '../../../storage/state-machine/index.js';
 
 /** The maximum total size of the waiting requests. The range bounds of one request can fill a whole message. */
 export const maxWaitingScanBytes = 4 * 1024 * 1024;
 
 /** Short pages mostly wait for the engine, so running only two at a time would leave the node idle. */
-const pageQueueLimits: WorkLimits = { ...usualWorkLimits, maxRunningShort: 16 };
+const pageQueueLimits: WorkLimits = { ...defaultWorkLimits, maxRunningShort: 16 };
 const maxShortPageKeys = 128;
 
 /**
  * Lookups of unique values are part of writes, and mostly wait for the engine. They have their own queue, which never
  * pauses.
  */
-const lookUpLimits: WorkLimits = { ...usualWorkLimits, maxRunning: 16 };
+const lookUpLimits: WorkLimits = { ...defaultWorkLimits, maxRunning: 16 };
 
 export type PageJob = {
   readonly request: ScanRequest;
@@ -41,7 +41,7 @@ export class ScanAdmission {
   constructor(private readonly parts: ScanAdmissionParts) {
     this.pages = new WorkQueue(parts.clock, 'scans', pageQueueLimits, parts.demand);
     this.lookUps = new WorkQueue(parts.clock, 'look-ups of unique values', lookUpLimits);
-    this.pageLimits = { ...usualPageLimits, maxReadBytes: parts.maxPageReadBytes ?? usualPageLimits.maxReadBytes };
+    this.pageLimits = { ...defaultPageLimits, maxReadBytes: parts.maxPageReadBytes ?? defaultPageLimits.maxReadBytes };
   }
 
   get counters(): Readonly<Record<string, number>> {

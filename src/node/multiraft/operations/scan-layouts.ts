@@ -3,7 +3,7 @@
  * release 0.1 do not send that number. They send the epoch of their newest map but keep using the shards that the scan
  * began with, so the node remembers the layout by where each page ended.
  */
-import { keyBehind, supports } from '../../../base/index.js';
+import { keyAfter, supports } from '../../../base/index.js';
 import {
   type ClusterMap,
   levelOf,
@@ -38,7 +38,7 @@ export class ScanLayouts {
     this.counts.delete(nameOf(replyTo, request, request.reverse ? request.lt : request.gte));
     const last = resumeAfter.length > 0 ? resumeAfter : pairs.at(-1)?.key;
     if (!more || last === undefined) return;
-    this.counts.set(nameOf(replyTo, request, request.reverse ? last : keyBehind(last)), shardCount);
+    this.counts.set(nameOf(replyTo, request, request.reverse ? last : keyAfter(last)), shardCount);
     const [oldest] = this.counts.keys();
     if (this.counts.size > maxRemembered) this.counts.delete(oldest as string);
   }

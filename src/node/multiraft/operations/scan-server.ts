@@ -17,7 +17,7 @@ import {
   type Bus,
   type BusMessage,
   type BusSubscription,
-  type LargeAnswers,
+  type LargeResponses,
   minLargeBytes,
 } from '../../../protocol/transport/index.js';
 import {
@@ -58,7 +58,7 @@ export type ScanServerParts = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly store: StateMachine;
-  readonly largeAnswers: LargeAnswers;
+  readonly largeAnswers: LargeResponses;
   readonly options: HostOptions;
   readonly maps: LocalMap;
   readonly groups: RaftGroups;

@@ -18,7 +18,7 @@ import {
 import type { TurnEnder } from '../event-loop/subscribers.js';
 import type { PendingOperation } from '../groups/pending.js';
 import type { LocalMap } from '../map/local-map.js';
-import { BusyKeys, countedPart } from './busy-keys.js';
+import { countedPart, HotKeys } from './hot-keys.js';
 import { SlowOperations } from './slow-operations.js';
 import { isRead } from './validator.js';
 import { WorkMeter } from './work-meter.js';
@@ -51,11 +51,11 @@ export class TimedOperations implements TurnEnder {
    */
   private readonly counts = Array.from({ length: 2 * levels }, () => new LatencyCounts());
   readonly work = new WorkMeter(countedPart);
-  private readonly busy: BusyKeys;
+  private readonly busy: HotKeys;
   private readonly slow: SlowOperations;
 
   constructor(private readonly parts: TimedOperationsParts) {
-    this.busy = new BusyKeys(parts.clock, parts.maps, (operation, shardId, position) =>
+    this.busy = new HotKeys(parts.clock, parts.maps, (operation, shardId, position) =>
       this.noteWork(operation, shardId, position),
     );
     this.slow = new SlowOperations(parts.clock, parts.maps);

@@ -22,7 +22,7 @@ import { numberIn, type StateMachine } from '../../../storage/state-machine/inde
 import type { Wal } from '../../../storage/wal/index.js';
 import { commandKindOf } from '../groups/command-builder.js';
 import type { Group } from '../groups/group.js';
-import type { MemoryRoom } from '../groups/memory-room.js';
+import type { MemoryAdmission } from '../groups/memory-admission.js';
 import type { HostLimits, HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
 import { type Answers, writtenBytesOf } from './answers.js';
@@ -118,7 +118,7 @@ export type ValidatorParts = {
   readonly store: Pick<StateMachine, 'isDropped' | 'pendingWriteBytes'>;
   readonly wal: Pick<Wal, 'fullSinceMs'>;
   readonly answers: Answers;
-  readonly memory?: MemoryRoom | undefined;
+  readonly memory?: MemoryAdmission | undefined;
 };
 
 export class Validator {

@@ -38,7 +38,7 @@ import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { PendingOperation, PendingProposal, WriteSteps } from '../groups/pending.js';
 import type { LocalMap } from '../map/local-map.js';
-import type { BucketBounds } from '../quotas/bucket-bounds.js';
+import type { BucketQuotas } from '../quotas/bucket-quotas.js';
 import type { Answers } from './answers.js';
 import { proposedAsWell } from './duplicate-writes.js';
 import { LeaseMemory } from './lease-memory.js';
@@ -56,7 +56,7 @@ export type ShardWritesParts = {
   readonly groups: RaftGroups;
   readonly maps: LocalMap;
   readonly answers: Answers;
-  readonly bounds?: Pick<BucketBounds, 'delayOf' | 'admit' | 'makeRoom' | 'onProposed'>;
+  readonly bounds?: Pick<BucketQuotas, 'delayOf' | 'admit' | 'makeRoom' | 'onProposed'>;
 };
 
 export class ShardWrites implements Proposer, AppliedFollower, RoleFollower {

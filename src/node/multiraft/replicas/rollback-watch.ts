@@ -19,7 +19,7 @@
 import { assertNever, type Clock, type Logger, type NodeId, type ReplicaId } from '../../../base/index.js';
 import type { LogMarks } from '../../../protocol/wire/index.js';
 import { type Configuration, type Contradiction, type Message, members } from '../../../raft/index.js';
-import { firstLogMarkOf, logMarksPerLife, type NodeMetadata } from '../../../storage/state-machine/index.js';
+import { firstLogMarkOf, logMarksPerIncarnation, type NodeMetadata } from '../../../storage/state-machine/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
 import type { RollbackPort } from '../event-loop/group-inbox.js';
 import type { RaftPeers } from '../event-loop/peers.js';
@@ -166,7 +166,7 @@ export class RollbackWatch implements RollbackPort {
     const kept = suspects.filter((group) => !isReplaceable(group));
     const replaced = suspects.filter(isReplaceable);
     this.startIds = new Set();
-    this.base = Math.max(firstLogMarkOf(options.incarnation), seenMark, this.logMark) + logMarksPerLife;
+    this.base = Math.max(firstLogMarkOf(options.incarnation), seenMark, this.logMark) + logMarksPerIncarnation;
     // A node that started without replicas has nothing to distrust. Only its mark must advance.
     if (ids.size > 0) {
       this.counters.rollbacksFound++;

@@ -26,7 +26,7 @@ import type { Bus, BusSubscription } from '../../../protocol/transport/index.js'
 import { type ClusterMap, snapshotSubject } from '../../../protocol/wire/index.js';
 import type { Ready, SnapshotMetadata, SnapshotRequest } from '../../../raft/index.js';
 import type { SnapshotFiles, StateMachine } from '../../../storage/state-machine/index.js';
-import type { DiskRoom } from '../disks/disk-room.js';
+import type { DiskSpaceMonitor } from '../disks/disk-space-monitor.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
@@ -43,7 +43,7 @@ export type SnapshotMoverParts = {
   readonly logger: Logger;
   readonly store: StateMachine;
   readonly files: SnapshotFiles;
-  readonly room?: DiskRoom;
+  readonly room?: DiskSpaceMonitor;
   readonly options: HostOptions;
   readonly maps: LocalMap;
   readonly groups: RaftGroups;

@@ -17,7 +17,7 @@ import {
   type StagedSnapshot,
   type StagingFile,
 } from '../../../storage/state-machine/index.js';
-import type { DiskRoom } from '../disks/disk-room.js';
+import type { DiskSpaceMonitor } from '../disks/disk-space-monitor.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import { type SnapshotAnswer, type SnapshotBegin, stepOf } from './snapshot-transfer.js';
@@ -37,7 +37,7 @@ export type SnapshotReceiverParts = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly files: SnapshotFiles;
-  readonly room?: Pick<DiskRoom, 'isFull'>;
+  readonly room?: Pick<DiskSpaceMonitor, 'isFull'>;
   readonly groups: RaftGroups;
   /** Resolves once a snapshot whose range ends at `arcEnd` may be installed. Rejects if it may not. */
   readonly makeRoom: (group: Group, arcEnd: number | undefined) => Promise<void>;

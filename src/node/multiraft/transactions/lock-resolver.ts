@@ -21,7 +21,7 @@ import { proposeStep } from './own-steps.js';
  * A client for the other shards of a transaction, on whichever nodes lead them. Each method rejects if a shard is
  * unreachable.
  */
-export type TransactionDoor = {
+export type TransactionClient = {
   /** The primary shard's decision for the attempt, or `None` if it is undecided so far. */
   decisionFor(lock: KeyLock): Promise<Branch>;
   /** Like `decisionFor`, but the result is final: an undecided attempt can never commit afterwards. */
@@ -37,7 +37,7 @@ export type LockResolverParts = {
   readonly maps: LocalMap;
   readonly groups: RaftGroups;
   /** Returns undefined until the node's client is connected. */
-  readonly door: () => TransactionDoor | undefined;
+  readonly door: () => TransactionClient | undefined;
 };
 
 const checkIntervalMs = 100;
@@ -164,7 +164,7 @@ export class LockResolver {
   }
 
   /** Runs at most one task per shard and attempt. A failed one is retried at the next check. */
-  private once({ shardId }: Group, attempt: Buffer, work: (door: TransactionDoor) => Promise<void>): void {
+  private once({ shardId }: Group, attempt: Buffer, work: (door: TransactionClient) => Promise<void>): void {
     const { door, logger } = this.parts;
     const name = `${shardId} ${mapKey(attempt)}`;
     const open = door();

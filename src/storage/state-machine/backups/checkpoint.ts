@@ -21,7 +21,7 @@ import {
   type BucketId,
   type Clock,
   emptyBytes,
-  keyBehind,
+  keyAfter,
   mapKey,
   RingraftError,
   type TokenBucket,
@@ -40,7 +40,7 @@ import type { Engine, EngineIterator, EnginePair, EngineRange } from '../../engi
 import type { ChangeHead, ChangeRing } from '../changes/change-ring.js';
 import { RememberedCuts } from '../changes/remembered-cuts.js';
 import { decodeRemoval, isForgotten, isKnownSince, removalKey } from '../changes/removals.js';
-import { decodeHangingKey, decodeLeaseRecord } from '../leases/lease-records.js';
+import { decodeAttachedKey, decodeLeaseRecord } from '../leases/lease-records.js';
 import {
   type Arc,
   bucketOfDataKey,
@@ -70,14 +70,14 @@ const recentMs = 120_000;
  */
 const maxPieceMs = 2000;
 
-export type CopyPiece = {
+export type CheckpointPiece = {
   readonly lines: string;
   readonly records: number;
   /** The position to continue from. Undefined after the last piece. */
   readonly next: string | undefined;
 };
 
-export type CopyQuestion = {
+export type CheckpointQuery = {
   readonly part: CopyPart;
   readonly after: string | undefined;
   readonly decided: readonly DecidedAttempt[];
@@ -148,7 +148,7 @@ export class Checkpoint {
   }
 
   /** Reads about `maxBytes`, and at least one record. Rejects with CORRUPT if the state is unreadable. */
-  read(request: CopyQuestion, maxBytes: number): Promise<CopyPiece> {
+  read(request: CheckpointQuery, maxBytes: number): Promise<CheckpointPiece> {
     const piece = this.reading.then(() => {
       if (this.closing !== undefined) throw new RingraftError('NOT_FOUND', 'the copy was let go of');
       return this.readPart(request, maxBytes);
@@ -182,13 +182,13 @@ export class Checkpoint {
   }
 
   private async recordOf(key: Buffer): Promise<Buffer | undefined> {
-    const [pair] = await this.pairsFrom(key, keyBehind(key), 1);
+    const [pair] = await this.pairsFrom(key, keyAfter(key), 1);
     if (pair === undefined) return undefined;
     await new PairCheck(this.parts.engine).check([pair]);
     return pair[1];
   }
 
-  private async readPart(request: CopyQuestion, maxBytes: number): Promise<CopyPiece> {
+  private async readPart(request: CheckpointQuery, maxBytes: number): Promise<CheckpointPiece> {
     const { part, after, decided, since, whole = [], buckets } = request;
     const { arc, bucketIds, facts } = this.parts;
     const branches = new Map(decided);
@@ -289,7 +289,7 @@ export class Checkpoint {
     after: string | undefined,
     maxBytes: number,
     lineOf: LineOf,
-  ): Promise<CopyPiece> {
+  ): Promise<CheckpointPiece> {
     const { engine, pace, clock, demand } = this.parts;
     const last = after === undefined ? emptyBytes : Buffer.from(after, 'base64');
     // Single-key ranges are recent changes. Reading them does not yield to foreground load, because an archive must
@@ -302,7 +302,7 @@ export class Checkpoint {
     for (const { gte, lt, isOneKey = false } of ranges) {
       if (Buffer.compare(last, lt) >= 0) continue;
       const check = new PairCheck(engine);
-      let from: Buffer | undefined = Buffer.compare(last, gte) >= 0 ? keyBehind(last) : gte;
+      let from: Buffer | undefined = Buffer.compare(last, gte) >= 0 ? keyAfter(last) : gte;
       while (from !== undefined) {
         const pairs: readonly EnginePair[] = await this.pairsFrom(from, lt, isOneKey ? 1 : pairsPerRead);
         await check.check(pairs);
@@ -322,7 +322,7 @@ export class Checkpoint {
         const readBytes = pairs.reduce((sum, [key, value]) => sum + key.length + value.length, 0);
         await pace.take(readBytes);
         if (clock.nowMs() >= untilMs && from !== undefined) return pieceOf(lines, from);
-        from = from === undefined || isOneKey ? undefined : keyBehind(from);
+        from = from === undefined || isOneKey ? undefined : keyAfter(from);
       }
     }
     return pieceOf(lines, undefined);
@@ -331,7 +331,7 @@ export class Checkpoint {
   /** Reads the next pairs from `from` on. An empty result means that the range is exhausted. */
   private async pairsFrom(from: Buffer, lt: Buffer, count = pairsPerRead): Promise<readonly EnginePair[]> {
     // Avoids a seek where possible: it costs as much as reading many pairs, and discards the read-ahead.
-    if (this.readUpTo === undefined || !from.equals(keyBehind(this.readUpTo))) this.iterator.seek(from);
+    if (this.readUpTo === undefined || !from.equals(keyAfter(this.readUpTo))) this.iterator.seek(from);
     // The iterator's position is unknown if the read fails.
     this.readUpTo = undefined;
     const pairs = await new Promise<readonly EnginePair[]>((resolve, reject) => {
@@ -350,7 +350,7 @@ export class Checkpoint {
       if (last === undefined) return;
       await check.check(pairs);
       yield* pairs;
-      from = keyBehind(last[0]);
+      from = keyAfter(last[0]);
     }
   }
 
@@ -369,7 +369,7 @@ export class Checkpoint {
       if (!isOver) names.set(revision, name);
     }
     for await (const [key, record] of this.pairsOf(systemRange(shardId, SystemKind.LeasedKeys)))
-      hanging.add(nameOf(decodeHangingKey(key, record)));
+      hanging.add(nameOf(decodeAttachedKey(key, record)));
     this.leases = { names, hanging };
     return this.leases;
   }
@@ -387,7 +387,7 @@ export class Checkpoint {
       const { bucketId, name, ttlMs, isOver } = decodeLeaseRecord(key, record);
       return isOver || !isWanted(bucketId) ? undefined : leaseLine(bucketId, name, ttlMs);
     }
-    const { leaseRevision, ...name } = decodeHangingKey(key, record);
+    const { leaseRevision, ...name } = decodeAttachedKey(key, record);
     if (!isWanted(name.bucketId)) return undefined;
     // The transaction's write detaches the key from its lease.
     if (settled.has(nameOf(name))) return undefined;
@@ -427,12 +427,12 @@ function rangesByBucket(keys: readonly Buffer[]): ReadonlyMap<BucketId, readonly
     const id = bucketOfDataKey(key);
     const ranges = found.get(id) ?? [];
     found.set(id, ranges);
-    ranges.push({ gte: key, lt: keyBehind(key), isOneKey: true });
+    ranges.push({ gte: key, lt: keyAfter(key), isOneKey: true });
   }
   return found;
 }
 
-const pieceOf = (lines: readonly string[], last: Buffer | undefined): CopyPiece => ({
+const pieceOf = (lines: readonly string[], last: Buffer | undefined): CheckpointPiece => ({
   lines: lines.map((line) => `${line}\n`).join(''),
   records: lines.length,
   next: last?.toString('base64'),
@@ -453,6 +453,6 @@ function goneIn(pair: EnginePair, branches: ReadonlyMap<string, number>, since: 
     // History is dropped without a new revision, so a record at revision `since` may be newer than the base.
     return removal.revision > since || isForgotten(key) ? removal : undefined;
   }
-  const hanging = decodeHangingKey(key, record);
+  const hanging = decodeAttachedKey(key, record);
   return hanging.revision > since ? hanging : undefined;
 }

@@ -17,7 +17,7 @@ import type { DamagedShards } from '../shards/damaged-shards.js';
 import type { HeldBuckets } from '../shards/held-buckets.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
-import { Checkpoint, type CopyPiece, type CopyQuestion } from './checkpoint.js';
+import { Checkpoint, type CheckpointPiece, type CheckpointQuery } from './checkpoint.js';
 
 const maxCuts = 3;
 /** Long enough for the backup tool to be restarted and to resume. */
@@ -108,7 +108,12 @@ export class Checkpoints {
   }
 
   /** Resolves to undefined if the checkpoint does not exist or was released. */
-  async read(cut: string, shardId: ShardId, question: CopyQuestion, maxBytes: number): Promise<CopyPiece | undefined> {
+  async read(
+    cut: string,
+    shardId: ShardId,
+    question: CheckpointQuery,
+    maxBytes: number,
+  ): Promise<CheckpointPiece | undefined> {
     const copy = this.asked(cut)?.copies.get(shardId);
     try {
       return await copy?.read(question, maxBytes);

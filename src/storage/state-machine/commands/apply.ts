@@ -35,13 +35,13 @@ import { isElsewhere, scatteredOutcome, withoutAcknowledgements } from './after-
 import { effectOf, hasKey, needsOldValue, outlivesBucket } from './command-kinds.js';
 import { holds } from './conditions.js';
 import { ofDroppedBucket, refused } from './effect.js';
-import { EntryMemory } from './entry-memory.js';
+import { EntryDeduplicator } from './entry-deduplicator.js';
 import { overfills } from './full-bucket.js';
 import type { KeyWriter } from './key-writer.js';
 import type { LookedUp } from './prefetch.js';
 import type { PreparedEntry } from './prepared-entry.js';
 import { put } from './put.js';
-import { bringsUnlookedFor } from './unique-guard.js';
+import { addsUncheckedValue } from './unique-guard.js';
 
 /** The whole session table is written after this many entries. */
 const sessionTableEveryEntries = 512;
@@ -65,7 +65,7 @@ export type StepApplier = {
     readonly command: Command;
     readonly step: TransactionStep;
     readonly before: (name: KeyName) => StoredValue | undefined;
-    readonly memory: EntryMemory | undefined;
+    readonly memory: EntryDeduplicator | undefined;
   }): Outcome;
 };
 
@@ -149,7 +149,7 @@ export class Applier {
   private applyOnce(shard: ShardState, prepared: PreparedEntry, lookedUp: LookedUp): Outcome[] {
     const { entry, commands, steps } = prepared;
     const sessions = withoutAcknowledgements(shard, prepared.sessions);
-    const memory = new EntryMemory(shard, sessions, commands.length, lookedUp.records, this.pendingOf);
+    const memory = new EntryDeduplicator(shard, sessions, commands.length, lookedUp.records, this.pendingOf);
     const outcomes = new Array<Outcome>(commands.length);
     for (let at = 0; at < commands.length; at++) {
       const command = commands[at] as Command;
@@ -172,7 +172,7 @@ export class Applier {
     command: Command,
     lookedUp: LookedUp,
     step?: TransactionStep,
-    memory?: EntryMemory,
+    memory?: EntryDeduplicator,
   ): Outcome {
     if (step !== undefined) {
       const before = (name: KeyName): StoredValue | undefined => this.before(name, lookedUp);
@@ -202,7 +202,7 @@ export class Applier {
     const current = before !== undefined && isLive(before, shard.timeMs) ? before : undefined;
     if (command.condition !== ConditionKind.None && !holds(command, current)) return refused(conflict, current);
     if (overfills(shard, command, before, current)) return refused(bucketFull, current);
-    if (bringsUnlookedFor(shard, command, before, current)) return refused(notUnique, current);
+    if (addsUncheckedValue(shard, command, before, current)) return refused(notUnique, current);
     const effect = effectOf(command.kind);
     if (command.maxOldValueBytes === 0) return effect(this.writer, shard, command, before, current);
     // Copied, because the response is sent later, and the memory may be overwritten by then.

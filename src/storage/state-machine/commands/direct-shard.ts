@@ -30,7 +30,7 @@ export const copyEventsKey = (shardId: ShardId, index: number): Buffer =>
 
 export type CopyEvents = { readonly index: number; readonly bytes: Buffer };
 
-export class CopyRecords {
+export class ReplicaRecords {
   constructor(private readonly engine: Engine) {}
 
   /** Reads the record of the replica's state. */

@@ -30,7 +30,7 @@ import { isRequest, slotsThatCount } from '../sessions/request-records.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { Reader } from '../values/reader.js';
 import { hasKey, needsOldBytes, needsOldValue } from './command-kinds.js';
-import type { KnownRecords } from './entry-memory.js';
+import type { KnownRecords } from './entry-deduplicator.js';
 import { type PreparedEntry, stepsIn } from './prepared-entry.js';
 
 /** The prefetched old values and deduplication records. */

@@ -1,6 +1,6 @@
 /** Put: sets the key's value. Hot path. */
 import { type Command, codeNumber, decodeLease } from '../../../protocol/wire/index.js';
-import { maxHangingKeys } from '../leases/lease-table.js';
+import { maxAttachedKeys } from '../leases/lease-table.js';
 import type { StoredValue } from '../records/stored-values.js';
 import type { Outcome } from '../sessions/outcome.js';
 import type { ShardState } from '../shards/shard-state.js';
@@ -32,6 +32,6 @@ function putLeased(
   const { name, revision: wanted } = decodeLease(reference);
   const lease = shard.leases.find(command.bucketId, name, wanted);
   if (lease === undefined) return { code: leaseOver, revision: 0, found: false };
-  if (shard.leases.keyCount >= maxHangingKeys) return { code: tooLarge, revision: 0, found: false };
+  if (shard.leases.keyCount >= maxAttachedKeys) return { code: tooLarge, revision: 0, found: false };
   return { code: 0, revision: writer.putLeased(shard, command, lease, before), found: true };
 }

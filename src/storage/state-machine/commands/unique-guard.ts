@@ -25,7 +25,7 @@ export function valueAfter(
   return plannedChange(effect, shard, command, held, current).plan?.value;
 }
 
-export function bringsUnlookedFor(
+export function addsUncheckedValue(
   shard: ShardState,
   command: Command,
   held: StoredValue | undefined,
@@ -33,7 +33,7 @@ export function bringsUnlookedFor(
 ): boolean {
   if (!shard.uniqueFields.has(command.bucketId)) return false;
   const value = valueAfter(shard, command, held, current);
-  return value !== undefined && isUnlookedFor(shard, command, held, value);
+  return value !== undefined && isUncheckedUnique(shard, command, held, value);
 }
 
 /**
@@ -41,7 +41,7 @@ export function bringsUnlookedFor(
  * indexes rejects an overlong list itself. The error is always NOT_UNIQUE, because a single write of release 0.2 would
  * take any other error of its step for success.
  */
-export function isUnlookedFor(
+export function isUncheckedUnique(
   { uniqueFields, featureLevel }: ShardState,
   write: KeyName & Pick<TransactionOperation, 'isUnique' | 'checkedIndexes'>,
   held: StoredValue | undefined,

@@ -8,7 +8,7 @@ import {
   addsNoElement,
   parseSource,
   type Source,
-  tooManyElementsWords,
+  tooManyElementsMessage,
   uniqueValuesOf,
 } from '../../../protocol/indexes/index.js';
 import { type BucketIndex, gateOf, hasIndexId, type KeyName, type UniqueRule } from '../../../protocol/wire/index.js';
@@ -124,5 +124,5 @@ export function faultOfLists(
   const sources = indexes.map(({ on }) => parseSource(on));
   const values = uniqueValuesOf(sources, key, value);
   const index = indexes.find((_, at) => values[at]?.isCut === true && !isKept(sources[at] as Source, before(), value));
-  return index && tooManyElementsWords(index);
+  return index && tooManyElementsMessage(index);
 }

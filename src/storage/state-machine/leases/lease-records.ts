@@ -10,7 +10,7 @@
 import type { BucketId, ShardId } from '../../../base/index.js';
 import { copyBytes, SystemKind, systemKey } from '../records/keys.js';
 import { u16At, u48At, writeU16, writeU48 } from '../records/numbers.js';
-import type { HangingKey, Lease } from './lease-table.js';
+import type { AttachedKey, Lease } from './lease-table.js';
 
 /** The offset of the revision in a record's key. */
 const revisionAt = 4;
@@ -20,7 +20,7 @@ const legacyKeyBytes = 10;
 const overFlag = 1;
 const currentFlag = 2;
 
-export function hangingRecordKey(shardId: ShardId, { revision, bucketId, key, isLegacy }: HangingKey): Buffer {
+export function attachedRecordKey(shardId: ShardId, { revision, bucketId, key, isLegacy }: AttachedKey): Buffer {
   const bytes = systemKey(shardId, SystemKind.LeasedKeys, revision, isLegacy ? 0 : 2 + key.length);
   if (isLegacy) return bytes;
   writeU16(bytes, bucketId, legacyKeyBytes);
@@ -46,7 +46,7 @@ export const decodeLeaseRecord = (key: Buffer, record: Buffer): Omit<Lease, 'key
   name: Buffer.from(record.subarray(leaseHeaderBytes)),
 });
 
-export function encodeHangingKey({ revision }: Pick<Lease, 'revision'>, { bucketId, key }: HangingKey): Buffer {
+export function encodeAttachedKey({ revision }: Pick<Lease, 'revision'>, { bucketId, key }: AttachedKey): Buffer {
   const bytes = Buffer.allocUnsafe(keyHeaderBytes + key.length);
   writeU48(bytes, revision, 0);
   writeU16(bytes, bucketId, 6);
@@ -54,7 +54,7 @@ export function encodeHangingKey({ revision }: Pick<Lease, 'revision'>, { bucket
   return bytes;
 }
 
-export const decodeHangingKey = (key: Buffer, record: Buffer): HangingKey & { readonly leaseRevision: number } => ({
+export const decodeAttachedKey = (key: Buffer, record: Buffer): AttachedKey & { readonly leaseRevision: number } => ({
   revision: u48At(key, revisionAt),
   isLegacy: key.length === legacyKeyBytes,
   leaseRevision: u48At(record, 0),

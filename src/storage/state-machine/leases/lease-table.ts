@@ -14,16 +14,16 @@ import { placementBytes, ringHash } from '../../../protocol/ring/index.js';
 import type { EnginePair } from '../../engine/index.js';
 import { type Arc, isOnArc, SystemKind, systemKey } from '../records/keys.js';
 import {
-  decodeHangingKey,
+  attachedRecordKey,
+  decodeAttachedKey,
   decodeLeaseRecord,
-  encodeHangingKey,
+  encodeAttachedKey,
   encodeLeaseRecord,
-  hangingRecordKey,
 } from './lease-records.js';
 
 /** Limits per shard, because all leases and leased keys are in memory. */
 export const maxLeases = 100_000;
-export const maxHangingKeys = 100_000;
+export const maxAttachedKeys = 100_000;
 /** The memory of a lease and of a leased key, without the name. The name is held twice: as bytes and as a map key. */
 const leaseBytes = 900;
 const keyBytes = 600;
@@ -38,10 +38,10 @@ export type Lease = {
   /** Whether the lease was granted before feature level 15 and is not migrated yet. */
   readonly isLegacy: boolean;
   /** The attached keys, in write order. */
-  readonly keys: ReadonlySet<HangingKey>;
+  readonly keys: ReadonlySet<AttachedKey>;
 };
 
-export type HangingKey = {
+export type AttachedKey = {
   readonly bucketId: BucketId;
   readonly key: Buffer;
   /** The revision of the write that attached the key. */
@@ -51,8 +51,8 @@ export type HangingKey = {
 };
 
 /** `ring` is the ring position of the lease's name, and so of its keys, which have the same {tag}. */
-type Held = Lease & { isOver: boolean; isLegacy: boolean; readonly keys: Set<HangingKey>; readonly ring: number };
-type Attachment = HangingKey & { readonly lease: Held };
+type Held = Lease & { isOver: boolean; isLegacy: boolean; readonly keys: Set<AttachedKey>; readonly ring: number };
+type Attachment = AttachedKey & { readonly lease: Held };
 /** Receives record changes, which are written to the engine together with the shard's other changes. */
 type Records = { put(key: Buffer, value: Buffer): void; delete(key: Buffer): void };
 
@@ -72,7 +72,7 @@ function heldOf({ bucketId, name, revision, ttlMs, isLegacy }: Omit<Lease, 'isOv
 }
 
 const bytesOfLease = ({ name }: Lease): number => leaseBytes + 2 * name.length;
-const bytesOfKey = ({ key }: HangingKey): number => keyBytes + 2 * key.length;
+const bytesOfKey = ({ key }: AttachedKey): number => keyBytes + 2 * key.length;
 
 function move<Key, Value>(from: Map<Key, Value>, to: Map<Key, Value>, isMoved: (value: Value) => boolean): void {
   from.forEach((value, key) => {
@@ -134,7 +134,7 @@ export class LeaseTable implements Iterable<Lease> {
   }
 
   /** The key's attachment and its lease, or undefined if the key is not leased. */
-  holding(bucketId: BucketId, key: Buffer): (HangingKey & { readonly lease: Lease }) | undefined {
+  holding(bucketId: BucketId, key: Buffer): (AttachedKey & { readonly lease: Lease }) | undefined {
     return this.hanging.get(nameOf(bucketId, key));
   }
 
@@ -146,7 +146,7 @@ export class LeaseTable implements Iterable<Lease> {
   /** The leases and keys that are not migrated yet. */
   get legacy(): {
     readonly leases: ReadonlySet<Lease>;
-    readonly keys: ReadonlySet<HangingKey & { readonly lease: Lease }>;
+    readonly keys: ReadonlySet<AttachedKey & { readonly lease: Lease }>;
   } {
     return { leases: this.legacyLeases, keys: this.legacyKeys };
   }
@@ -155,8 +155,8 @@ export class LeaseTable implements Iterable<Lease> {
     return systemKey(this.shardId, SystemKind.Leases, revision);
   }
 
-  private keyRecordKey(key: HangingKey): Buffer {
-    return hangingRecordKey(this.shardId, key);
+  private keyRecordKey(key: AttachedKey): Buffer {
+    return attachedRecordKey(this.shardId, key);
   }
 
   /** The name must not be in use. */
@@ -204,12 +204,12 @@ export class LeaseTable implements Iterable<Lease> {
   }
 
   /** Attaches a key, which must not be attached yet, to the lease. */
-  hang(records: Records, { revision: of }: Lease, { bucketId, key, revision, isLegacy }: HangingKey): void {
+  hang(records: Records, { revision: of }: Lease, { bucketId, key, revision, isLegacy }: AttachedKey): void {
     const lease = this.leases.get(of);
     if (lease === undefined) return;
     const hanging = { bucketId, key: copyOf(key), revision, isLegacy, lease };
     this.addKey(hanging);
-    records.put(this.keyRecordKey(hanging), encodeHangingKey(lease, hanging));
+    records.put(this.keyRecordKey(hanging), encodeAttachedKey(lease, hanging));
   }
 
   private addKey(hanging: Attachment): void {
@@ -258,7 +258,7 @@ export class LeaseTable implements Iterable<Lease> {
     for (const lease of this.leases.values()) {
       if (!isOnArc(lease.ring, arc)) continue;
       yield [this.recordKey(lease), encodeLeaseRecord(lease)];
-      for (const key of lease.keys) yield [this.keyRecordKey(key), encodeHangingKey(lease, key)];
+      for (const key of lease.keys) yield [this.keyRecordKey(key), encodeAttachedKey(lease, key)];
     }
   }
 
@@ -297,7 +297,7 @@ export class LeaseTable implements Iterable<Lease> {
     }
     for (const lease of this.leases.values()) if (isDropped(lease.bucketId)) this.addOrphan(lease);
     for (const [key, record] of keys) {
-      const { leaseRevision, ...hanging } = decodeHangingKey(key, record);
+      const { leaseRevision, ...hanging } = decodeAttachedKey(key, record);
       const lease = this.leases.get(leaseRevision);
       if (lease !== undefined) this.addKey({ ...hanging, lease });
     }

@@ -13,7 +13,7 @@ import { type Arc, dataName, ringPlaceAt } from '../records/keys.js';
 import { isRemoved } from '../records/versions.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
-import { type FoundStretch, readStretch, type StretchPair } from '../values/shard-stretch.js';
+import { readShardRange, type ShardRangePair, type ShardRangeResult } from '../values/shard-range.js';
 
 const rangeBytes = 256 * 1024;
 /** The number of pairs that are indexed before yielding to the event loop. */
@@ -74,20 +74,20 @@ export class IndexBuilder {
    * Reads the next range at the moment when the engine has everything applied so far. Resolves to undefined if the
    * build is stopped first.
    */
-  private read(shard: ShardState, building: ShardIndex, goesOn: () => boolean): Promise<FoundStretch | undefined> {
+  private read(shard: ShardState, building: ShardIndex, goesOn: () => boolean): Promise<ShardRangeResult | undefined> {
     const { engine, clock, pipeline } = this.parts;
     const query = { after: building.upTo ?? notBegun, upTo: emptyBytes, maxBytes: rangeBytes };
     return new Promise((resolve, reject) => {
       this.giveUp = () => resolve(undefined);
       pipeline.whenWritten(shard, () => {
         this.giveUp = () => {};
-        if (goesOn()) readStretch(engine, clock, building.index.bucketId, shard.arc, query).then(resolve, reject);
+        if (goesOn()) readShardRange(engine, clock, building.index.bucketId, shard.arc, query).then(resolve, reject);
         else resolve(undefined);
       });
     });
   }
 
-  private async entriesOf({ index }: ShardIndex, pairs: readonly StretchPair[]): Promise<Map<string, FieldEntries>> {
+  private async entriesOf({ index }: ShardIndex, pairs: readonly ShardRangePair[]): Promise<Map<string, FieldEntries>> {
     const found = new Map<string, FieldEntries>();
     for (const [at, pair] of pairs.entries()) {
       const [entries] = fieldEntries([index], pair.key, isRemoved(pair) ? undefined : pair);

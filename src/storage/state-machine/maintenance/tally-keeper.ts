@@ -1,5 +1,5 @@
 /** Starts the tallies of buckets with a quota by scanning a shard's data, and finds candidate keys for eviction. */
-import { BackgroundWork, type BucketId, type Clock, keyBehind, pause, type ShardId } from '../../../base/index.js';
+import { BackgroundWork, type BucketId, type Clock, keyAfter, pause, type ShardId } from '../../../base/index.js';
 import type { Engine, EngineRange } from '../../engine/index.js';
 import { type KeyOrder, memoryOfKey, type SizedKey } from '../eviction/key-order.js';
 import { dataRange, ringOfDataKey, userKeyOfDataKey } from '../records/keys.js';
@@ -161,7 +161,7 @@ export class TallyKeeper {
     const work = new BackgroundWork(this.parts.clock);
     const readAll = async (): Promise<Buffer | undefined> => {
       for await (const page of pagesOf([iterator])) {
-        for (const [key, encoded] of page) if (!take(sized(key, encoded)) || this.isStopped) return keyBehind(key);
+        for (const [key, encoded] of page) if (!take(sized(key, encoded)) || this.isStopped) return keyAfter(key);
         await work.rest();
       }
       return undefined;

@@ -10,7 +10,7 @@
  * at a single moment, and only those results must agree. An old value without a checksum is then accepted as the
  * iterator returned it; a replica that installs it goes on to apply the write that replaced it.
  */
-import { keyBehind } from '../../../base/index.js';
+import { keyAfter } from '../../../base/index.js';
 import type { Engine, EngineIterator, EnginePair } from '../../engine/index.js';
 import { hasChecksum, isIntact } from './checksums.js';
 import { isDataKey } from './keys.js';
@@ -61,7 +61,7 @@ export class PairCheck {
    */
   private async isEmptyAcross(pairs: readonly EnginePair[]): Promise<boolean> {
     const [[first], [last]] = [pairs[0] as EnginePair, pairs.at(-1) as EnginePair];
-    const iterator = this.engine.iterate({ gte: first, lt: keyBehind(last), keysOnly: true });
+    const iterator = this.engine.iterate({ gte: first, lt: keyAfter(last), keysOnly: true });
     try {
       return (await firstPair(iterator)) === undefined;
     } finally {
@@ -78,7 +78,7 @@ const firstPair = (iterator: EngineIterator): Promise<EnginePair | undefined> =>
 /** Rejects with CORRUPT unless an iterator and a lookup agree on the key's current value. */
 export async function checkKey(engine: Engine, key: Buffer): Promise<void> {
   // Both reads see the state at the time of this call.
-  const iterator = engine.iterate({ gte: key, lt: keyBehind(key) });
+  const iterator = engine.iterate({ gte: key, lt: keyAfter(key) });
   const asked = readAllSoundly(engine, [key]);
   const inOrder = firstPair(iterator).then((pair) => pair?.[1]);
   try {

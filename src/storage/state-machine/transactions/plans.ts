@@ -25,7 +25,7 @@ import { plannedChange } from '../commands/planned-change.js';
 import { dependsOnOld } from '../commands/prefetch.js';
 import { plainPut } from '../commands/put.js';
 import { touch } from '../commands/touch.js';
-import { isUnlookedFor } from '../commands/unique-guard.js';
+import { isUncheckedUnique } from '../commands/unique-guard.js';
 import { isLive, type StoredValue, valueIn } from '../records/stored-values.js';
 import type { ShardState } from '../shards/shard-state.js';
 
@@ -109,7 +109,7 @@ export function planBranch(
     const effect = effects[kind];
     if (effect === undefined) return readOutcome(place, current);
     const { outcome, plan } = plannedChange(effect, shard, writeOf(shard, operation), held, current);
-    const isDuplicate = plan?.isRemoved === false && isUnlookedFor(shard, operation, held, plan.value);
+    const isDuplicate = plan?.isRemoved === false && isUncheckedUnique(shard, operation, held, plan.value);
     const isFull =
       plan?.isRemoved === false && isFullFor(command, bucketId) && addsBytes(shard, plan, before(operation));
     const isRefused = isFull || isDuplicate;

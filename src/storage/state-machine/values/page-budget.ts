@@ -13,7 +13,7 @@ export type PageLimits = {
   readonly maxReadBytes: number;
 };
 
-export const usualPageLimits: PageLimits = { maxEntries: 20_000, maxReadBytes: 4 * 1024 * 1024 };
+export const defaultPageLimits: PageLimits = { maxEntries: 20_000, maxReadBytes: 4 * 1024 * 1024 };
 
 /** A page stops at the first slice after which its budget is spent, so it always makes progress. */
 export class PageBudget {
@@ -22,7 +22,7 @@ export class PageBudget {
 
   /** `turn` tells when the page's time slice is used up. */
   constructor(
-    private readonly limits: PageLimits = usualPageLimits,
+    private readonly limits: PageLimits = defaultPageLimits,
     private readonly turn?: Pick<WorkTurn, 'isSpent' | 'isShared'>,
   ) {}
 

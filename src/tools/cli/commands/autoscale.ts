@@ -1,7 +1,7 @@
 /** kvctl autoscale: adds and removes nodes according to the load, by running shell commands that the user supplies. */
 import { isNodeId, isRingraftError, RingraftError } from '../../../base/index.js';
 import { formatTime, parseCount, parseDuration, parseZone } from '../../../base/text/index.js';
-import { askBucket, askMap, isPassing, order } from '../../../client/admin/index.js';
+import { fetchBucket, fetchMap, isPassing, order } from '../../../client/admin/index.js';
 import { type Held, lock } from '../../../client/locks/index.js';
 import {
   Autoscaler,
@@ -18,7 +18,7 @@ import { exitCodes, json, jsonLine, write } from '../../terminal/index.js';
 import { type Arguments, type Command, flag, optionalText, text, texts } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { letGo, lockParts } from '../parts/held-locks.js';
-import { lookerAt, targetOptions, targetsOf } from '../parts/load-targets.js';
+import { loadPoller, targetOptions, targetsOf } from '../parts/load-targets.js';
 import { runMachineCommand } from '../parts/machine-command.js';
 
 const lockName = '{ringraft-autoscale}';
@@ -60,10 +60,10 @@ async function checkCluster(context: Context, seen: Seen, policy: Policy): Promi
   const { replication } = seen;
   if (policy.minNodes < replication) throw bad(`--min is at least ${replication}: each shard has so many replicas`);
   const client = await context.connect();
-  const { nodes } = await askMap(client, context.timeoutMs);
+  const { nodes } = await fetchMap(client, context.timeoutMs);
   if (nodes.some(({ region }) => region !== undefined))
     throw bad('the cluster has regions, and autoscale chooses by zones alone');
-  const { bucket } = await askBucket(client, context.cluster, context.args.bucket, context.timeoutMs);
+  const { bucket } = await fetchBucket(client, context.cluster, context.args.bucket, context.timeoutMs);
   const { name, mode, ttlMs, maxBytes } = bucket;
   if (mode === 'leaderless' || ttlMs > 0 || maxBytes !== undefined)
     throw bad(
@@ -109,7 +109,7 @@ async function partsFor(context: Context, policy: Policy, commands: Commands, he
     clock,
     signal,
     say: loggerFor(context),
-    look: lookerAt(client, timeoutMs),
+    look: loadPoller(client, timeoutMs),
     order: (request) => order(client, request, timeoutMs),
     keptStep: () => keptStep(context, policy),
     async keepStep(step) {
@@ -198,7 +198,7 @@ export const autoscale: Command = {
   async run(context, args) {
     const policy = policyOf(args);
     const commands = flag(args, 'dryRun') ? undefined : commandsOf(args);
-    const seen = await lookerAt(await context.connect(), context.timeoutMs)();
+    const seen = await loadPoller(await context.connect(), context.timeoutMs)();
     await checkCluster(context, seen, policy);
     if (commands === undefined) {
       await printNextStep(context, seen, policy);

@@ -10,7 +10,7 @@ import {
   headingOf,
   namedFormat,
   type Output,
-  openWholeFile,
+  openAtomicFile,
   recordText,
 } from '../../import-export/index.js';
 import { exitCodes, write } from '../../terminal/index.js';
@@ -121,7 +121,7 @@ async function runExport(context: Context, args: Arguments): Promise<number> {
     isBare: flag(args, 'bare'),
     onFormula: () => void formulas++,
   };
-  const output = path === undefined || path === '-' ? piped(context) : await openWholeFile(path);
+  const output = path === undefined || path === '-' ? piped(context) : await openAtomicFile(path);
   let leased = 0;
   // Skip keys attached to a lease. No format can record the lease, so an import would make them permanent.
   async function* withoutLeased(items: AsyncIterable<ScanItem>): AsyncGenerator<ScanItem> {

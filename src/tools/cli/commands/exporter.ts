@@ -3,14 +3,14 @@ import type { ShardId } from '../../../base/index.js';
 import { viewIfManaged } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
 import {
-  type ClusterFigures,
+  type ClusterMetrics,
   metricsContentType,
   metricsText,
   openHttpEndpoint,
   type Page,
 } from '../../../protocol/metrics/index.js';
 import type { ClusterMap, ClusterView } from '../../../protocol/wire/index.js';
-import { judgeCluster, leadersTold, shardsWithoutLeader, survey } from '../../health/index.js';
+import { judgeCluster, reportedLeaders, shardsWithoutLeader, survey } from '../../health/index.js';
 import { exitCodes, write } from '../../terminal/index.js';
 import { type Command, text } from '../frame/command.js';
 
@@ -18,7 +18,7 @@ const defaultAddress = '127.0.0.1:9717';
 
 type Seen = { readonly map: ClusterMap; readonly view: ClusterView | undefined };
 
-function clusterGauges({ map, view }: Seen, unled: readonly ShardId[]): ClusterFigures['gauges'] {
+function clusterGauges({ map, view }: Seen, unled: readonly ShardId[]): ClusterMetrics['gauges'] {
   const findings = view === undefined ? [] : judgeCluster(view, unled);
   const problems = findings.filter(({ severity }) => severity === 'problem').length;
   return [
@@ -43,7 +43,7 @@ async function scrape(client: RingraftClient, timeoutMs: number): Promise<Page> 
     // The node metrics are exported even if no manager responds.
     viewIfManaged(client, Math.min(timeoutMs, managerTimeoutMs)),
   ]);
-  const unled = shardsWithoutLeader(map, leadersTold(map, nodes));
+  const unled = shardsWithoutLeader(map, reportedLeaders(map, nodes));
   const figures = {
     cluster: map.cluster,
     silentNodes: nodes.filter(({ status }) => status === undefined).map(({ id }) => id),

@@ -4,7 +4,7 @@ import { formatCount } from '../../../base/text/index.js';
 import { colorsFor, exitCodes, inOneLine, json, table, write } from '../../terminal/index.js';
 import type { Command } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
-import { adviceOn, type Rates, trafficOf } from '../parts/busy-keys.js';
+import { adviceOn, type Rates, trafficOf } from '../parts/hot-keys.js';
 import { askTraffic, bucketNameIn } from '../parts/node-traffic.js';
 
 const maxKeys = 10;

@@ -25,7 +25,7 @@ import type { Context } from '../frame/context.js';
 import { inKebabCase } from '../frame/yargs.js';
 import { defaultPort, firstConfig, knownConfig, parseHost, portOf } from '../parts/first-config.js';
 import { reportRefreshed } from '../parts/refreshed-rights.js';
-import { ordersAfter, type ServerOrders } from '../parts/server-orders.js';
+import { type ReloadInstructions, reloadInstructions } from '../parts/reload-instructions.js';
 
 const changes = ['addApp', 'removeApp', 'rotateKey', 'renewCertificate'] as const;
 
@@ -123,7 +123,7 @@ function rightsOf({ name, publish }: Secured['users'][number], { state }: Secure
   return `the operations on ${application.grants.map(grantText).join(' ')} (${fileNames.server} lists the subjects)`;
 }
 
-async function report(context: Context, secured: Secured, { hint, next, notes }: ServerOrders): Promise<void> {
+async function report(context: Context, secured: Secured, { hint, next, notes }: ReloadInstructions): Promise<void> {
   const { directory, files, users, needsRestart } = secured;
   if (context.args.output === 'json') {
     await write(context.io.out, json({ directory, files, users, next, needsRestart }));
@@ -174,7 +174,7 @@ async function secure(context: Context, args: Arguments, directory: string): Pro
   for (const { bucket } of change.add.flatMap(({ grants }) => grants)) {
     if (!buckets.includes(bucket)) context.io.err.write(`note: the configuration has no bucket ${bucket}\n`);
   }
-  await report(context, secured, ordersAfter(secured));
+  await report(context, secured, reloadInstructions(secured));
 }
 
 export const init: Command = {

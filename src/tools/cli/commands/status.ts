@@ -9,10 +9,10 @@ import {
   judgeClock,
   judgeCopies,
   judgeCredentials,
+  judgeFreeSpace,
   judgeMajorities,
   judgeRecovery,
   judgeRollback,
-  judgeRoom,
   judgeSpeed,
   lastBackupOf,
   mapWithLeaders,
@@ -259,7 +259,7 @@ function drawn(found: Found, withShards: boolean, colors: Colors): string {
   const { cluster, leaderless, nodes, shards, lastBackup, expiryWarnings } = found;
   const led = `${shards.length - leaderless} of ${shards.length} shards have a leader`;
   const findings = nodes.flatMap(({ id, diskSpeed, disk, waitingCopies, clockErrorMs, rebuilding, rollbacksFound }) => [
-    ...judgeRoom(id, disk ?? undefined, false),
+    ...judgeFreeSpace(id, disk ?? undefined, false),
     ...judgeSpeed(id, diskSpeed ?? undefined),
     ...judgeCopies(id, waitingCopies ?? undefined),
     ...judgeClock(id, clockErrorMs),

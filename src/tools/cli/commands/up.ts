@@ -8,16 +8,16 @@ import { isRingraftError, pause, RingraftError } from '../../../base/index.js';
 import { parseCount } from '../../../base/text/index.js';
 import {
   type Backend,
+  type BootstrappedCluster,
   backends,
   type Connect,
   checkCounts,
   checkFile,
-  type Founded,
   findNatsServer,
   installNatsServer,
   isClusterRunning,
   type LocalState,
-  readFounded,
+  readBootstrappedCluster,
   readState,
   type StartOptions,
   serverText,
@@ -88,7 +88,7 @@ const clusteredIsOpen = (): RingraftError =>
   new RingraftError('BAD_REQUEST', '--topology clustered is for tests: it goes without --secure');
 
 /** Throws CONFLICT if the requested options differ from those of the running cluster. */
-function checkRunning(state: LocalState, founded: Founded | undefined, wanted: Wanted): void {
+function checkRunning(state: LocalState, founded: BootstrappedCluster | undefined, wanted: Wanted): void {
   const refuse = (what: string): never => {
     throw new RingraftError('CONFLICT', `a local cluster runs already, ${what}; \`kvctl down\` stops it`);
   };
@@ -133,7 +133,7 @@ async function untilReadyWithProgress(context: Context, state: LocalState): Prom
  */
 async function startAgain(
   context: Context,
-  founded: Founded | undefined,
+  founded: BootstrappedCluster | undefined,
   wanted: Wanted,
 ): Promise<LocalState | undefined> {
   const { io, stateDirectory, processes } = context;
@@ -158,7 +158,12 @@ function defaultConfigPath(context: Context, args: Arguments): string {
 }
 
 /** An existing cluster starts with the settings that it was bootstrapped with, a new one with the requested options. */
-function startOptions(context: Context, args: Arguments, founded: Founded | undefined, wanted: Wanted): StartOptions {
+function startOptions(
+  context: Context,
+  args: Arguments,
+  founded: BootstrappedCluster | undefined,
+  wanted: Wanted,
+): StartOptions {
   const { topology, backend = 'proxy', port = 0, nodes, shards, config } = wanted;
   const secureDirectory = wanted.secureDirectory ?? (config === undefined ? founded?.secureDirectory : undefined);
   if (topology === 'clustered' && secureDirectory !== undefined) throw clusteredIsOpen();
@@ -202,7 +207,7 @@ async function leaveOrStop(context: Context, isFounded: boolean): Promise<void> 
 async function startFresh(
   context: Context,
   args: Arguments,
-  founded: Founded | undefined,
+  founded: BootstrappedCluster | undefined,
   wanted: Wanted,
 ): Promise<LocalState> {
   if (flag(args, 'installNats')) installNatsServer(process.env, (text) => context.io.err.write(`${text}\n`));
@@ -262,7 +267,7 @@ export const up: Command = {
   async run(context, args) {
     const { io, stateDirectory } = context;
     const wanted = wantedBy(context, args);
-    const founded = wanted.fresh ? undefined : readFounded(stateDirectory, context.configPath);
+    const founded = wanted.fresh ? undefined : readBootstrappedCluster(stateDirectory, context.configPath);
     const state = (await startAgain(context, founded, wanted)) ?? (await startFresh(context, args, founded, wanted));
     await write(io.out, `${serverText(state)}\n`);
     // Print the hint only on a terminal. Scripts want just the address.

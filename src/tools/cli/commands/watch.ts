@@ -6,7 +6,7 @@ import { exitCodes, inOneLine, write } from '../../terminal/index.js';
 import { type Arguments, type Command, optionalText } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { runFor } from '../parts/change-command.js';
-import { changeLine, tellSign } from '../parts/change-output.js';
+import { changeLine, reportWatchEvent } from '../parts/change-output.js';
 import { prefixOf, withPrefix } from '../parts/prefix.js';
 import { warnOfPattern } from '../parts/prefix-habits.js';
 import { shownKey } from '../parts/shown.js';
@@ -62,7 +62,7 @@ async function run(context: Context, args: Arguments): Promise<number> {
     if (isReset) isCaughtUp = false;
     const isNews = page.isCaughtUp && !isCaughtUp;
     isCaughtUp ||= page.isCaughtUp;
-    const before = isReset ? tellSign(context, 'reset', page.resetReason) : '';
+    const before = isReset ? reportWatchEvent(context, 'reset', page.resetReason) : '';
     if (command === undefined) {
       warnOfLostBytes(context, page);
       await write(context.io.out, before + changes.map((change) => changeLine(context, change)).join(''));
@@ -70,7 +70,7 @@ async function run(context: Context, args: Arguments): Promise<number> {
       const code = await execForChanges(context, command, page);
       if (code !== exitCodes.ok) return code;
     }
-    const behind = isNews ? tellSign(context, 'caughtUp') : '';
+    const behind = isNews ? reportWatchEvent(context, 'caughtUp') : '';
     if (command === undefined) await write(context.io.out, behind);
     await file?.write(since);
   }

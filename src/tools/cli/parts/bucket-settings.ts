@@ -7,13 +7,13 @@ import {
   type BucketWish,
   bucketLevels,
   bucketModes,
+  defaultEvictionPolicy,
   type MapBucket,
   type MergeKind,
   type Merging,
   mergeKinds,
   type PolicyWord,
   policyWords,
-  usualPolicy,
 } from '../../../protocol/wire/index.js';
 import { type Arguments, optionalFlag, optionalText } from '../frame/command.js';
 import type { Argv } from '../frame/yargs.js';
@@ -52,7 +52,7 @@ export const settingOptions = (parser: Argv): Argv =>
     })
     .option('evict', {
       type: 'string',
-      describe: `Eviction policy at the quota: ${policyWords.join(', ')}. No value means auto, which is ${usualPolicy}; none rejects writes`,
+      describe: `Eviction policy at the quota: ${policyWords.join(', ')}. No value means auto, which is ${defaultEvictionPolicy}; none rejects writes`,
     })
     .option('history', {
       type: 'string',

@@ -1,7 +1,7 @@
 /** Prints the details of one bucket. */
 
 import { formatBytes, formatCount } from '../../../base/text/index.js';
-import { askBucket, shownBucket } from '../../../client/admin/index.js';
+import { fetchBucket, shownBucket } from '../../../client/admin/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import type { BucketReplicas, IndexProgress, UsedOfBucket } from '../../health/index.js';
 import { exitCodes, json, write } from '../../terminal/index.js';
@@ -62,7 +62,7 @@ function indexLine({ name, on, built, unique }: IndexProgress): string {
 
 export async function showBucket(context: Context, name: string): Promise<number> {
   const client = await context.connect();
-  const { bucket, epoch } = await askBucket(client, context.cluster, name, context.timeoutMs);
+  const { bucket, epoch } = await fetchBucket(client, context.cluster, name, context.timeoutMs);
   await show(context, bucket, epoch);
   return exitCodes.ok;
 }

@@ -47,7 +47,7 @@ function textLine(context: Context, change: WatchedChange, value: Buffer): strin
 }
 
 /** With JSON output, returns the event as a line. Otherwise writes a message to stderr and returns an empty string. */
-export function tellSign({ io, args }: Context, sign: Sign, reason?: ResetReason): string {
+export function reportWatchEvent({ io, args }: Context, sign: Sign, reason?: ResetReason): string {
   if (args.output === 'json') return jsonLine({ op: sign, ...(reason && { reason }) });
   const resetWords = `${resetCauses[reason ?? 'expired']}: forget what was told before, everything comes anew`;
   io.err.write(`kvctl: ${sign === 'reset' ? resetWords : caughtUpWords}\n`);

@@ -3,7 +3,12 @@ import type { ShardId } from '../../../base/index.js';
 import { waitUntil } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
 import type { ClusterMap, ShardComparison } from '../../../protocol/wire/index.js';
-import { type AllComparisons, askComparisons, type ComparisonKind, type ToldComparisons } from '../../health/index.js';
+import {
+  type AllComparisons,
+  type ComparisonKind,
+  fetchComparisons,
+  type ReportedComparisons,
+} from '../../health/index.js';
 import { startGauge } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
 
@@ -19,12 +24,12 @@ class Awaited {
 
   constructor(
     private readonly shards: readonly ShardId[],
-    private readonly before: ToldComparisons,
+    private readonly before: ReportedComparisons,
   ) {
     this.order = shards;
   }
 
-  note({ found, underWay }: ToldComparisons): void {
+  note({ found, underWay }: ReportedComparisons): void {
     for (const id of this.shards) {
       const comparison = found.get(id);
       const isNew = comparison !== undefined && comparison.index > (this.before.found.get(id)?.index ?? 0);
@@ -62,7 +67,7 @@ export async function compareShards(
   };
   const look = async (): Promise<boolean> => {
     const order = { led: led.order, leaderless: leaderless.order };
-    const told = await askComparisons(client, map, context.timeoutMs, order);
+    const told = await fetchComparisons(client, map, context.timeoutMs, order);
     led.note(told.led);
     leaderless.note(told.leaderless);
     gauge.show(countDone(), all.length, obstacle());

@@ -1,9 +1,9 @@
 /** Shared code of the `kvctl fault` commands: injects a fault, reports it and heals it. */
 import { formatDuration, RingraftError } from '../../../base/index.js';
 import { parseDuration } from '../../../base/text/index.js';
-import { type FaultGround, type FaultSpec, type Injection, injectFault, removeFault } from '../../faults/index.js';
+import { type FaultSpec, type FaultTarget, type Injection, injectFault, removeFault } from '../../faults/index.js';
 import { mapWithLeaders } from '../../health/index.js';
-import { localFaultGround } from '../../local-cluster/index.js';
+import { localFaultTarget } from '../../local-cluster/index.js';
 import { exitCodes, json, write } from '../../terminal/index.js';
 import { type Arguments, type Command, flag, optionalText, text } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
@@ -16,8 +16,8 @@ const seenTimeoutMs = 5000;
 
 const longMs = 3_600_000;
 
-export const faultGroundOf = (context: Context): FaultGround =>
-  localFaultGround(context.stateDirectory, requireLocal(context, 'faults are for clusters of `kvctl up`'), context);
+export const faultGroundOf = (context: Context): FaultTarget =>
+  localFaultTarget(context.stateDirectory, requireLocal(context, 'faults are for clusters of `kvctl up`'), context);
 
 /** Resolves a node argument. `leader-of:7` means the current leader of shard 7. */
 export async function nodeMeant(context: Context, word: string): Promise<string> {

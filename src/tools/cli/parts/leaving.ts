@@ -25,7 +25,7 @@ export function leavingGauge(context: Context, what: string) {
 }
 
 /** Returns a function that prints each problem once, although every poll reports it for as long as it lasts. */
-export function problemTeller({ io }: Context): (problems: readonly string[]) => void {
+export function problemPrinter({ io }: Context): (problems: readonly string[]) => void {
   const told = new Set<string>();
   return (problems) => {
     for (const problem of problems) {

@@ -1,7 +1,7 @@
 /** Shared code of `cluster advice` and `autoscale`: the target load per node, and polling of the current load. */
 import { RingraftError } from '../../../base/index.js';
 import { parseCount } from '../../../base/text/index.js';
-import { askMap, askView } from '../../../client/admin/index.js';
+import { fetchMap, fetchView } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
 import { type ClusterMap, minReportedPerSecond } from '../../../protocol/wire/index.js';
 import type { Seen, Targets } from '../../autoscale/index.js';
@@ -41,11 +41,11 @@ export function targetsOf(args: Arguments): Targets {
 }
 
 /** Returns a function that polls the cluster. It fetches the map only when the epoch has changed. */
-export function lookerAt(client: RingraftClient, timeoutMs: number): () => Promise<Seen> {
+export function loadPoller(client: RingraftClient, timeoutMs: number): () => Promise<Seen> {
   let map: ClusterMap | undefined;
   return async () => {
-    const view = await askView(client, timeoutMs);
-    if (map === undefined || map.epoch < view.epoch) map = await askMap(client, timeoutMs);
+    const view = await fetchView(client, timeoutMs);
+    if (map === undefined || map.epoch < view.epoch) map = await fetchMap(client, timeoutMs);
     return { view, shards: map.shards.length, replication: map.replication };
   };
 }

@@ -1,13 +1,13 @@
 /** Fetches mirrors and their status for the `kvctl mirror` commands. */
 import { RingraftError } from '../../../base/index.js';
-import { askBucket, askBuckets } from '../../../client/admin/index.js';
+import { fetchBucket, fetchBuckets } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
 import {
-  askStatus,
   decodeOtherSite,
+  fetchMirrorStatus,
   isMirror,
+  type MirrorCommandParts,
   type MirroredBucket,
-  type MirrorOrderParts,
   type MirrorStatus,
   type OtherSite,
   otherKeyOf,
@@ -25,24 +25,24 @@ export type ShownMirror = {
   readonly other: OtherSite | undefined;
 };
 
-export async function orderPartsOf(context: Context): Promise<MirrorOrderParts> {
+export async function orderPartsOf(context: Context): Promise<MirrorCommandParts> {
   const { clock, signal, timeoutMs } = context;
   return { client: await context.connect(), clock, signal, timeoutMs };
 }
 
 export async function askMirror(context: Context, name: string): Promise<MirroredBucket> {
-  const { bucket } = await askBucket(await context.connect(), context.cluster, name, context.timeoutMs);
+  const { bucket } = await fetchBucket(await context.connect(), context.cluster, name, context.timeoutMs);
   if (isMirror(bucket)) return bucket;
   throw new RingraftError('BAD_REQUEST', `bucket ${name} follows no other one`);
 }
 
 export async function askMirrors(client: RingraftClient, timeoutMs: number): Promise<readonly ShownMirror[]> {
-  const { buckets } = await askBuckets(client, timeoutMs);
+  const { buckets } = await fetchBuckets(client, timeoutMs);
   const mirrors = buckets.filter(isMirror);
   return Promise.all(
     mirrors.map(async (bucket) => {
       const other = bucket.merging === undefined ? undefined : askOther(client, bucket, timeoutMs);
-      return { bucket, status: await askStatus(client, bucket, timeoutMs), other: await other };
+      return { bucket, status: await fetchMirrorStatus(client, bucket, timeoutMs), other: await other };
     }),
   );
 }

@@ -4,7 +4,7 @@ import { shellWord } from '../../../base/text/index.js';
 import { fileNames, type Refreshed, type RefreshedUser } from '../../security/index.js';
 import { json, write } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
-import { ordersAfter } from './server-orders.js';
+import { reloadInstructions } from './reload-instructions.js';
 
 const linesOf = ({ name, added: { publish, subscribe }, removed }: RefreshedUser): readonly string[] => [
   ...(removed.publish.length === 0 ? [] : [`  ${name} no longer has the wildcards: ${removed.publish.join(' ')}`]),
@@ -14,7 +14,7 @@ const linesOf = ({ name, added: { publish, subscribe }, removed }: RefreshedUser
 
 export async function reportRefreshed({ io, args }: Context, refreshed: Refreshed): Promise<void> {
   const { directory, files, users, state, unsafeSubjects } = refreshed;
-  const { hint, next, notes } = ordersAfter({ directory, state, needsRestart: false });
+  const { hint, next, notes } = reloadInstructions({ directory, state, needsRestart: false });
   const hasChanged = files.length > 0;
   for (const { name, problem } of users) {
     if (problem !== undefined) io.err.write(`note: ${name} may lack rights: ${problem}\n`);

@@ -1,7 +1,7 @@
 /** The key range and pagination options of scans. */
 
 import { isUtf8 } from 'node:buffer';
-import { keyBehind } from '../../../base/index.js';
+import { keyAfter } from '../../../base/index.js';
 import { decodeText, type Encoding, encodings, shellWord } from '../../../base/text/index.js';
 import type { ScanOptions } from '../../../client/direct/index.js';
 import { type Arguments, flag, optionalText } from '../frame/command.js';
@@ -39,7 +39,7 @@ export function boundsOf(context: Context, args: Arguments): Bounds {
   if (after === undefined) return bounds(gte, lt);
   const last = decodeText(after, (args.afterEncoding as Encoding | undefined) ?? context.args.keyEncoding, 'key');
   if (flag(args, 'reverse')) return bounds(gte, lt === undefined || Buffer.compare(last, lt) < 0 ? last : lt);
-  const next = keyBehind(last);
+  const next = keyAfter(last);
   return bounds(gte === undefined || Buffer.compare(next, gte) > 0 ? next : gte, lt);
 }
 

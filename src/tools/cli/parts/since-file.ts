@@ -1,7 +1,7 @@
 /** `kvctl watch --since-file`: keeps the resume token in a file, so that a later watch continues from it. */
 import { readFile } from 'node:fs/promises';
 import { messageOf, RingraftError } from '../../../base/index.js';
-import { openWholeFile } from '../../import-export/index.js';
+import { openAtomicFile } from '../../import-export/index.js';
 
 export class SinceFile {
   private written: string | undefined;
@@ -24,7 +24,7 @@ export class SinceFile {
    */
   async write(since: string): Promise<void> {
     if (since === this.written) return;
-    const file = await openWholeFile(this.path);
+    const file = await openAtomicFile(this.path);
     try {
       await file.write(`${since}\n`);
       await file.finish();

@@ -8,7 +8,7 @@
  * 3. A range that no replica serves is an error. With `isPartial` it is recorded in `missing` instead.
  */
 
-import { type Clock, highest, isRingraftError, keyBehind, pause, RingraftError } from '../../../base/index.js';
+import { type Clock, highest, isRingraftError, keyAfter, pause, RingraftError } from '../../../base/index.js';
 import { counted } from '../../../base/text/index.js';
 import {
   oneOfSamePlace,
@@ -204,7 +204,7 @@ export class Survivors {
       }
     } catch (error) {
       if (!isRingraftError(error) || !replicaFailures.some((code) => code === error.code)) throw error;
-      const rest = { bucket, options: last === undefined ? options : { ...options, gte: keyBehind(last) } };
+      const rest = { bucket, options: last === undefined ? options : { ...options, gte: keyAfter(last) } };
       if (shards.length > 1) {
         // Retry each shard separately, so that one bad replica does not rule out the node's other replicas.
         yield* inKeyOrder(shards.map((shard) => this.readNode(rest, node, [shard], rank)));

@@ -1,8 +1,8 @@
 /** Starts the web console with kvctl's messages for findings and hot keys. */
 import type { RingraftClient } from '../../../client/direct/index.js';
 import { type BusyKeys, type ConsoleParts, startConsole } from '../../console/index.js';
-import { adviceOn, trafficOf } from './busy-keys.js';
 import { findingText } from './findings.js';
+import { adviceOn, trafficOf } from './hot-keys.js';
 import { askTraffic, bucketNameIn } from './node-traffic.js';
 
 /**

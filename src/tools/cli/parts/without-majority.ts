@@ -1,6 +1,6 @@
 /** Fallbacks and advice of read-only commands when shards have lost their majority. */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
-import { askMap } from '../../../client/admin/index.js';
+import { fetchMap } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
 import { type ClusterMap, withWholeBuckets } from '../../../protocol/wire/index.js';
 import type { Command } from '../frame/command.js';
@@ -54,7 +54,7 @@ export async function readableMap(context: Context, client: RingraftClient): Pro
   const { args, io, timeoutMs } = context;
   if (args.consistency !== 'one') {
     try {
-      return withWholeBuckets(await askMap(client, timeoutMs));
+      return withWholeBuckets(await fetchMap(client, timeoutMs));
     } catch (error) {
       if (!isUnanswered(error)) throw error;
     }

@@ -9,7 +9,7 @@ import { type ConnectRequest, connect, readChanges } from '../../../client/conne
 import { isRunning, type LocalState, readState, serversOf, stopLocalCluster } from '../../local-cluster/index.js';
 import { openConsole } from '../parts/web-console.js';
 import { loadCities } from './cities.js';
-import { endCutCluster } from './cut.js';
+import { endPartitionCluster } from './partition.js';
 import { runTour, type Tour } from './tour.js';
 
 const root = packageRoot();
@@ -45,7 +45,7 @@ const consoleOf: NonNullable<Tour['openConsole']> = (client, state) =>
   );
 
 async function stopEarlier(): Promise<void> {
-  await endCutCluster(stateDirectory);
+  await endPartitionCluster(stateDirectory);
   const running = readState(stateDirectory);
   if (running === undefined || ![...running.brokers, ...running.nodes].some(isRunning)) return;
   process.stdout.write('A cluster of an earlier run is still there: stopping it.\n');

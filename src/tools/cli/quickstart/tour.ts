@@ -15,8 +15,8 @@ import {
   untilReady,
 } from '../../local-cluster/index.js';
 import { type Colors, colorsFor, exitCodes, type Io, table } from '../../terminal/index.js';
-import { showCut } from './cut.js';
 import type { DataSet } from './data-set.js';
+import { showPartition } from './partition.js';
 import { CheckFailed, compareAndSwap, killLeader, load, type Stage, untilCaughtUp, verify } from './steps.js';
 
 type WebConsole = { readonly url: string; close(): Promise<void> };
@@ -150,8 +150,8 @@ export async function runTour(tour: Tour): Promise<number> {
     client = await connect(state, 10_000);
     const shown = await Promise.race([show({ client, io, stateDirectory }, tour.data(), printer), aborted]);
     if (hasCut) heading('7. Cut a cluster in two, and write on both sides');
-    // `showCut` is not raced against the interrupt, because it must stop its own cluster before it rejects.
-    const cut = hasCut ? await showCut({ ...tour, say, interrupted: aborted }) : [];
+    // `showPartition` is not raced against the interrupt, because it must stop its own cluster before it rejects.
+    const cut = hasCut ? await showPartition({ ...tour, say, interrupted: aborted }) : [];
     heading('Summary');
     io.out.write(table([{ name: 'WHAT' }, { name: 'FIGURE', right: true }], [...shown, ...cut], colors));
     if (afterwards === 'end') return exitCodes.ok;

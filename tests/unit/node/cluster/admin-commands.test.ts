@@ -6,7 +6,7 @@ import { isRingraftError, type NodeId, newestFeatureLevel, systemShardId } from 
 import * as orders from '../../../../src/node/cluster/admin-commands.js';
 import { applyChange } from '../../../../src/node/cluster/map-changes.js';
 import type { ChangeDraft } from '../../../../src/node/cluster/map-keeper.js';
-import { homesOf } from '../../../../src/node/cluster/planning.js';
+import { replicaNodesOf } from '../../../../src/node/cluster/planning.js';
 import type { ClusterMap, ClusterSettings, MapNode } from '../../../../src/protocol/wire/index.js';
 import { aMapNode, usualSettings } from '../../../support/maps.js';
 import { aMap, aReport, moving, n1, n2, n3, n4, n5 } from './fake-system.js';
@@ -187,7 +187,7 @@ const move = (map: ClusterMap, shard: number, from: string, to: string) =>
 test('move: the replica moves and keeps its position in the order; a repeat changes nothing', (t) => {
   const moved = after(four, move(four, 1, 'n2', 'n4'));
   const [shard] = moved.shards;
-  t.deepEqual(shard === undefined ? [] : [homesOf(shard), shard.leaving], [[n1, n4, n3], [n2]]);
+  t.deepEqual(shard === undefined ? [] : [replicaNodesOf(shard), shard.leaving], [[n1, n4, n3], [n2]]);
   t.is(move(moved, 1, 'n2', 'n4'), undefined);
   t.deepEqual(after(four, move(four, systemShardId, 'n1', 'n4')).system.leaving, [n1], 'the system shard too');
 });
@@ -240,7 +240,7 @@ test('cancelMove: the replicas return to where they were; a repeat, or a shard t
   for (const phase of ['waiting', 'copying'] as const) {
     const cancelled = after(underWay, orders.cancelMove(underWay, 1, { ...early, phase }));
     const [shard] = cancelled.shards;
-    t.deepEqual(shard === undefined ? [] : [homesOf(shard), shard.leaving], [[n1, n2, n3], [n4]]);
+    t.deepEqual(shard === undefined ? [] : [replicaNodesOf(shard), shard.leaving], [[n1, n2, n3], [n4]]);
   }
   t.is(orders.cancelMove(four, 1, undefined), undefined);
 });

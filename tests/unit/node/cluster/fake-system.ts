@@ -3,7 +3,7 @@
  * that a test sets, and a host that only follows the cluster map.
  */
 import { type NodeId, nodeId, RingraftError, type ShardId, shardId } from '../../../../src/base/index.js';
-import type { NodeSight, NodeWatch } from '../../../../src/node/cluster/node-watch.js';
+import type { NodeLiveness, NodeWatch } from '../../../../src/node/cluster/node-watch.js';
 import { type Host, LocalMap, type SystemRecord, type SystemShard } from '../../../../src/node/multiraft/index.js';
 import { fixedDirectoryLevel } from '../../../../src/node/multiraft/replicas/directory-level.js';
 import { equalArcs } from '../../../../src/protocol/ring/index.js';
@@ -69,7 +69,7 @@ export class FakeSystem {
 }
 
 export class FakeWatch implements NodeWatch {
-  private readonly sights = new Map<NodeId, NodeSight>();
+  private readonly sights = new Map<NodeId, NodeLiveness>();
 
   /** All nodes start alive. */
   constructor(nodes: readonly NodeId[]) {
@@ -80,7 +80,7 @@ export class FakeWatch implements NodeWatch {
     this.sights.set(node, { state, forMs, lastHeardAgoMs: state === 'unknown' ? null : forMs, facts: undefined });
   }
 
-  sightOf(node: NodeId): NodeSight {
+  sightOf(node: NodeId): NodeLiveness {
     return this.sights.get(node) ?? { state: 'unknown', forMs: 0, lastHeardAgoMs: null, facts: undefined };
   }
 }

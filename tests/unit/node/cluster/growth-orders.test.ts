@@ -8,7 +8,7 @@ import * as orders from '../../../../src/node/cluster/admin-commands.js';
 import { checkConfiguration, foundingMap } from '../../../../src/node/cluster/founding-map.js';
 import { applyChange } from '../../../../src/node/cluster/map-changes.js';
 import type { ChangeDraft } from '../../../../src/node/cluster/map-keeper.js';
-import { homesOf, plannedShards, redirected } from '../../../../src/node/cluster/planning.js';
+import { plannedShards, redirected, replicaNodesOf } from '../../../../src/node/cluster/planning.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import type { BucketWish, ClusterMap, MapNode } from '../../../../src/protocol/wire/index.js';
 import { spreadWarnings } from '../../../../src/tools/ring-view/index.js';
@@ -147,7 +147,7 @@ test('the system shard moves to a newly added third region', (t) => {
     plannedShards(after(two, joined(two, { region: 'asia' }))).find(({ shardId }) => shardId === systemShardId)
       ?.homes ?? [];
   t.deepEqual(
-    homes.filter((id) => !homesOf(two.system).includes(id)),
+    homes.filter((id) => !replicaNodesOf(two.system).includes(id)),
     ['n9'],
   );
 });

@@ -5,7 +5,7 @@
 import test from '#ava';
 import { type NodeId, type ShardId, seededRandom, shardId, silentLogger } from '../../../../src/base/index.js';
 import { Manager } from '../../../../src/node/cluster/manager.js';
-import { homesOf, isMoving, movesUnderWay } from '../../../../src/node/cluster/planning.js';
+import { isMoving, movesInFlight, replicaNodesOf } from '../../../../src/node/cluster/planning.js';
 import { clusterView } from '../../../../src/node/cluster/views.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import type { ClusterMap, ClusterView, MapChange, MapNode, MapShard } from '../../../../src/protocol/wire/index.js';
@@ -82,7 +82,7 @@ class Fixture {
     let most = 0;
     for (let round = 0; round < 200; round++) {
       await this.clock.advance(2 * stepMs);
-      most = Math.max(most, movesUnderWay(this.map));
+      most = Math.max(most, movesInFlight(this.map));
       if (this.moving.length === 0 && this.manager.waitingMoves === 0) return most;
       this.settle(this.moving);
     }
@@ -131,7 +131,7 @@ test('the replicas of a dead node move to other nodes, maxMoves at a time, until
   fixture.watch.see(n5, 'dead', 60_000);
   const most = await fixture.untilSettled();
   t.is(most, 2);
-  t.true(fixture.map.shards.every((shard) => !homesOf(shard).includes(n5)));
+  t.true(fixture.map.shards.every((shard) => !replicaNodesOf(shard).includes(n5)));
   t.deepEqual(fixture.view().problems, ['n5 is down']);
   t.deepEqual(fixture.fatal, []);
 });
@@ -203,9 +203,9 @@ test('a node that fails while replicas move to it is replaced, and what it may h
   const { leaving } = fixture.shard(1);
   t.deepEqual(
     [...leaving].sort(),
-    [n1, n5].filter((node) => !homesOf(fixture.shard(1)).includes(node)),
+    [n1, n5].filter((node) => !replicaNodesOf(fixture.shard(1)).includes(node)),
   );
-  t.false(homesOf(fixture.shard(1)).includes(n5));
+  t.false(replicaNodesOf(fixture.shard(1)).includes(n5));
   await fixture.untilSettled();
   t.deepEqual(fixture.shard(1).leaving, []);
 });
@@ -216,7 +216,7 @@ test('a step that the busy system shard refused is repeated in full', async (t) 
   fixture.system.fates.push(busy(), 'ok', busy(), busy());
   await fixture.untilSettled();
   t.deepEqual(fixture.system.fates, [], 'all of them were met');
-  t.true(fixture.map.shards.every((shard) => !homesOf(shard).includes(n5)));
+  t.true(fixture.map.shards.every((shard) => !replicaNodesOf(shard).includes(n5)));
   t.deepEqual(fixture.fatal, []);
 });
 
@@ -233,7 +233,7 @@ test('after a write with an unknown outcome nothing more changes in this term, a
   fixture.system.leaderTerm = 2;
   await fixture.begin();
   await fixture.untilSettled();
-  t.true(fixture.map.shards.every((shard) => !homesOf(shard).includes(n5)));
+  t.true(fixture.map.shards.every((shard) => !replicaNodesOf(shard).includes(n5)));
 });
 
 test('a new manager continues the moves of the previous one, and starts no more than the limit allows', async (t) => {
@@ -241,7 +241,7 @@ test('a new manager continues the moves of the previous one, and starts no more 
   const fixture = await Fixture.start(five(10, { settings }));
   fixture.watch.see(n5, 'dead', 60_000);
   await fixture.clock.advance(2 * stepMs);
-  t.is(movesUnderWay(fixture.map), 3);
+  t.is(movesInFlight(fixture.map), 3);
   const moved = fixture.moving.map(({ id }) => id);
   fixture.manager.stop();
   await fixture.clock.advance(10 * stepMs);
@@ -267,7 +267,8 @@ test('without a target node no move starts, the view says why, and a new node is
   fixture.watch.see(n4, 'alive');
   await fixture.manager.keeper.change(() => ({ kind: 'nodeJoined', summary: '', nodes: [aMapNode(n4)] }));
   await fixture.untilSettled();
-  for (const { id } of [fixture.map.system, ...fixture.map.shards]) t.true(homesOf(fixture.shard(id)).includes(n4));
+  for (const { id } of [fixture.map.system, ...fixture.map.shards])
+    t.true(replicaNodesOf(fixture.shard(id)).includes(n4));
   t.deepEqual(fixture.view().problems, ['n3 is down']);
 });
 
@@ -347,7 +348,7 @@ test('the view shows each move with its source and progress, and the moves that 
   t.like(only(), { shardId: shard.id, from: [n5], phase: 'waiting', progress: null });
   t.is(fixture.view().moves.length, 1);
   t.is(fixture.view().waitingMoves, 5, 'six of thirty replicas were there');
-  const to = homesOf(shard)[0] as NodeId;
+  const to = replicaNodesOf(shard)[0] as NodeId;
   const report = { epoch: shard.epoch, missing: [to], lastIndex: 900 };
   fixture.manager.takeReports([aReport(shard.id, { ...report, phase: 'copying', matchIndex: 300 })]);
   t.like(only(), { to: [to], phase: 'copying', progress: { matchIndex: 300, lastIndex: 900 } });

@@ -5,12 +5,12 @@ import test from '#ava';
 import { type NodeId, type ShardId, systemShardId } from '../../../../src/base/index.js';
 import {
   holdsNothing,
-  homesOf,
   isMoving,
   leadersToSpread,
-  movesUnderWay,
+  movesInFlight,
   plannedShards,
   redirected,
+  replicaNodesOf,
 } from '../../../../src/node/cluster/planning.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import type { ClusterMap, MapNode } from '../../../../src/protocol/wire/index.js';
@@ -55,7 +55,7 @@ test('without rebalancing a new node gets nothing, and a leaving node is still e
 test('all shards of a leaving node are planned, and no other node loses a replica', (t) => {
   const map = condition(aMap(20, [n1, n2, n3, n4, n5]), n2, 'draining');
   const planned = plan(map);
-  for (const { id } of map.shards.filter((shard) => homesOf(shard).includes(n2))) {
+  for (const { id } of map.shards.filter((shard) => replicaNodesOf(shard).includes(n2))) {
     t.true(planned.has(id), `shard ${id}`);
     t.false(planned.get(id)?.includes(n2), `shard ${id}`);
   }
@@ -110,10 +110,10 @@ test('the system shard moves to another zone with the least load, and only off l
 test('a redirected shard lists as leaving every node that it had and is no longer assigned to', (t) => {
   const shard = aMapShard({ id: 1 as ShardId, arcStart: 0, arcEnd: 1 }, [n1, n2, n3]);
   const once = redirected(shard, [n4, n2, n3]);
-  t.deepEqual([homesOf(once), once.leaving], [[n4, n2, n3], [n1]]);
+  t.deepEqual([replicaNodesOf(once), once.leaving], [[n4, n2, n3], [n1]]);
   const twice = redirected(once, [n5, n2, n3]);
   t.deepEqual(
-    [homesOf(twice), twice.leaving],
+    [replicaNodesOf(twice), twice.leaving],
     [
       [n5, n2, n3],
       [n4, n1],
@@ -122,7 +122,7 @@ test('a redirected shard lists as leaving every node that it had and is no longe
   );
   const back = redirected(twice, [n1, n2, n3]);
   t.deepEqual(
-    [homesOf(back), back.leaving],
+    [replicaNodesOf(back), back.leaving],
     [
       [n1, n2, n3],
       [n5, n4],
@@ -133,7 +133,7 @@ test('a redirected shard lists as leaving every node that it had and is no longe
 
 test("the moves in progress are the leaving replicas, including the system shard's", (t) => {
   const map = moving(moving(aMap(4, [n1, n2, n3, n4, n5]), 1, [n5, n2, n3], [n1]), 0, [n4, n2, n5], [n1, n3]);
-  t.is(movesUnderWay(map), 3);
+  t.is(movesInFlight(map), 3);
   t.false(holdsNothing(map, n1));
   t.true(holdsNothing(map, 'n9' as NodeId));
   t.false(holdsNothing(moving(aMap(1, [n1, n2, n3]), 1, [n1], [n2, n3]), n3), 'what is leaving is still there');
@@ -157,7 +157,7 @@ test('leaders are spread evenly over nodes that are up, and a spread map stays a
   t.deepEqual(leadersToSpread(spread), []);
   t.is(count(after(condition(spread, n3, 'down')), n3), 0);
   for (const shard of leadersToSpread(led))
-    t.deepEqual(homesOf(shard).toSorted(), [n1, n2, n3], 'only the order changes');
+    t.deepEqual(replicaNodesOf(shard).toSorted(), [n1, n2, n3], 'only the order changes');
 });
 
 test('for any nodes that join and leave, the plan is feasible, complete, and takes no more steps than one plan', (t) => {
@@ -192,7 +192,8 @@ test('for any nodes that join and leave, the plan is feasible, complete, and tak
         return homes === undefined ? shard : { ...redirected(shard, homes), leaving: [] };
       };
       const settled = { ...map, system: moved(map.system), shards: map.shards.map(moved) };
-      for (const shard of [settled.system, ...settled.shards]) t.true(homesOf(shard).every((home) => up.has(home)));
+      for (const shard of [settled.system, ...settled.shards])
+        t.true(replicaNodesOf(shard).every((home) => up.has(home)));
       t.deepEqual(plannedShards(settled), []);
     }),
     { numRuns: 300 },

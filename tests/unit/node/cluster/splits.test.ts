@@ -3,7 +3,7 @@ import test from '#ava';
 import { levelFor, type ShardId } from '../../../../src/base/index.js';
 import { applyChange } from '../../../../src/node/cluster/map-changes.js';
 import type { ChangeDraft } from '../../../../src/node/cluster/map-keeper.js';
-import { mapOverflow } from '../../../../src/node/cluster/map-room.js';
+import { mapOverflow } from '../../../../src/node/cluster/map-size.js';
 import { AutoSplits, growthSplits, split, splitCalmMs, splitsDone } from '../../../../src/node/cluster/splits.js';
 import {
   type ClusterMap,

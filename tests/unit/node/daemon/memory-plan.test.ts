@@ -1,7 +1,7 @@
 /** Goal: whatever `engine.cacheBytes` says, a node starts, and plans no more memory than its machine and V8 can give. */
 import test from '#ava';
 import { memoryPlan } from '../../../../src/node/daemon/memory-plan.js';
-import { usualCacheBytes } from '../../../../src/protocol/config/index.js';
+import { defaultCacheBytes } from '../../../../src/protocol/config/index.js';
 
 const [mebibyte, gibibyte] = [2 ** 20, 2 ** 30];
 const planOf = (cacheBytes: number | undefined, nodeBytes: number, boundBytes?: number, heapBytes = 4 * gibibyte) =>
@@ -12,7 +12,7 @@ test('a cache that the machine can hold has the configured size', (t) => {
     const { store, warning } = planOf(cacheBytes, 8 * gibibyte);
     t.deepEqual([store.cacheBytes, warning], [cacheBytes, undefined]);
   }
-  t.is(planOf(undefined, 20 * mebibyte).store.cacheBytes, usualCacheBytes);
+  t.is(planOf(undefined, 20 * mebibyte).store.cacheBytes, defaultCacheBytes);
 });
 
 test('a larger cache is cut to half of the machine, and to 16 GiB, with a warning', (t) => {

@@ -1,7 +1,7 @@
 /** Goal: to the log, an injected full or slow disk looks like a real one, and it is normal again afterwards. */
 import test from '#ava';
 import { replicaId } from '../../../../src/base/index.js';
-import { FaultsInForce, faultyClock, faultyDisk } from '../../../../src/node/faults/index.js';
+import { ActiveFaults, faultyClock, faultyDisk } from '../../../../src/node/faults/index.js';
 import { MemoryDisk } from '../../../support/memory-disk.js';
 import { VirtualClock, wallStartMs } from '../../../support/virtual-clock.js';
 import { entriesOf, openLog, settled, shard, snapshotAt, textsOf } from '../../../support/wal-calls.js';
@@ -11,7 +11,7 @@ const segmentBytes = 65_536;
 
 function faulty() {
   const clock = new VirtualClock();
-  const faults = new FaultsInForce();
+  const faults = new ActiveFaults();
   const memory = new MemoryDisk();
   return { clock, faults, memory, disk: faultyDisk(memory, faults, clock) };
 }

@@ -5,7 +5,7 @@
 import test from '#ava';
 import { nodeId } from '../../../../src/base/index.js';
 import { judgeKey, lateOnes } from '../../../../src/node/leaderless/anti-entropy/key-verdict.js';
-import type { CopyView } from '../../../../src/node/leaderless/coordinator/reads.js';
+import type { ReplicaView } from '../../../../src/node/leaderless/coordinator/reads.js';
 import { blankEntry, type Entry, EntryKind } from '../../../../src/node/leaderless/crdt/entry.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 
@@ -21,7 +21,7 @@ const written = (number: number, value: string, fields: Partial<Entry> = {}): En
 });
 
 /** A replica that has seen `seen` dots of the only actor. */
-const view = (node: string, seen: number, ...entries: readonly Entry[]): CopyView => ({
+const view = (node: string, seen: number, ...entries: readonly Entry[]): ReplicaView => ({
   node: nodeId(node),
   seen: new Map([[7, seen]]),
   object: { entries, context: new Map() },
@@ -29,7 +29,7 @@ const view = (node: string, seen: number, ...entries: readonly Entry[]): CopyVie
   isLasting: true,
 });
 
-const judge = (now: readonly CopyView[], before = now) => judgeKey(before, now, 3, nowMs);
+const judge = (now: readonly ReplicaView[], before = now) => judgeKey(before, now, 3, nowMs);
 
 test.before(initHash);
 
@@ -63,7 +63,7 @@ test("a replica that has seen all of another's dots but differs contradicts it, 
 
 test('under continuous writes, what a replica showed a moment ago decides', (t) => {
   const apple = written(3, 'apple');
-  const at = (seen: number): readonly CopyView[] => [
+  const at = (seen: number): readonly ReplicaView[] => [
     view('n1', seen, apple),
     view('n2', seen + 2, apple),
     view('n3', seen + 5),

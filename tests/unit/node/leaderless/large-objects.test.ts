@@ -3,8 +3,8 @@ import test from '#ava';
 import type { BucketId } from '../../../../src/base/index.js';
 import type { Asked } from '../../../../src/node/leaderless/coordinator/asked.js';
 import { LargeObjects } from '../../../../src/node/leaderless/coordinator/large-objects.js';
-import { CopyTasks } from '../../../../src/node/leaderless/replicas/copy-tasks.js';
 import { LookUps } from '../../../../src/node/leaderless/replicas/look-ups.js';
+import { ReplicaTasks } from '../../../../src/node/leaderless/replicas/replica-tasks.js';
 import { OperationKind } from '../../../../src/protocol/wire/index.js';
 import type { StateMachine } from '../../../../src/storage/state-machine/index.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
@@ -27,7 +27,7 @@ async function callsFor(valueBytes: number, isWanted: (at: number) => boolean = 
     );
   };
   const store = { getNow: () => undefined, getMany } as unknown as StateMachine;
-  const tasks = new CopyTasks({ store, lookUps: new LookUps({ clock, store }) }, { isGone: false });
+  const tasks = new ReplicaTasks({ store, lookUps: new LookUps({ clock, store }) }, { isGone: false });
   for (let at = 0; at < 1000; at++) {
     tasks.do([keyOf(at)], () => tasks.storedValueOf(keyOf(at)), {
       instead: () => (isWanted(at) ? undefined : () => {}),

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
-import { LeaderlessPeers, Question } from '../../../../src/node/leaderless/nodes/peers.js';
+import { LeaderlessPeers, PeerRequest } from '../../../../src/node/leaderless/nodes/peers.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
@@ -19,7 +19,7 @@ function setUp() {
     return peers;
   };
   const [asking, answering] = [start(n1), start(n2)];
-  const ask = (question: Question) => {
+  const ask = (question: PeerRequest) => {
     const asked = { answer: 'none yet' };
     asking.ask(
       n2 as NodeId,
@@ -36,21 +36,21 @@ function setUp() {
 
 test('a completely silent peer counts as down within 150 ms', async (t) => {
   const { clock, asking, answering, ask } = setUp();
-  answering.answer(Question.Keep, () => {});
-  const asked = ask(Question.Keep);
+  answering.answer(PeerRequest.Keep, () => {});
+  const asked = ask(PeerRequest.Keep);
   await clock.advance(160);
   t.deepEqual([asked.answer, asking.isAway(n2 as NodeId)], ['silent', true]);
 });
 
 test('a peer that answers other requests meanwhile is busy, and is waited for', async (t) => {
   const { clock, asking, answering, ask } = setUp();
-  answering.answer(Question.Read, (_from, _question, answer) => answer(() => {}));
-  answering.answer(Question.Keep, (_from, _question, answer) => {
+  answering.answer(PeerRequest.Read, (_from, _question, answer) => answer(() => {}));
+  answering.answer(PeerRequest.Keep, (_from, _question, answer) => {
     clock.after(300, () => answer(() => {}));
   });
-  const slow = ask(Question.Keep);
+  const slow = ask(PeerRequest.Keep);
   await clock.advance(20);
-  const quick = ask(Question.Read);
+  const quick = ask(PeerRequest.Read);
   await clock.advance(200);
   t.deepEqual([slow.answer, quick.answer, asking.isAway(n2 as NodeId)], ['none yet', 'answered', false]);
   await clock.advance(100);
@@ -59,10 +59,10 @@ test('a peer that answers other requests meanwhile is busy, and is waited for', 
 
 test('a response that arrived while this node was stalled counts', async (t) => {
   const { clock, asking, answering, ask } = setUp();
-  answering.answer(Question.Keep, (_from, _question, answer) => {
+  answering.answer(PeerRequest.Keep, (_from, _question, answer) => {
     clock.after(100, () => answer(() => {}));
   });
-  const asked = ask(Question.Keep);
+  const asked = ask(PeerRequest.Keep);
   await clock.advance(50);
   clock.skip(400);
   await clock.advance(10);

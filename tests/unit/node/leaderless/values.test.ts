@@ -15,7 +15,7 @@ import { type CrdtObject, noObject } from '../../../../src/node/leaderless/crdt/
 import { contains, type ReadView, shown } from '../../../../src/node/leaderless/crdt/read-view.js';
 import { isRefusal, ReplicaState, type Written } from '../../../../src/node/leaderless/replicas/replica-state.js';
 import { nothingShared } from '../../../../src/node/leaderless/replicas/shared.js';
-import { forgettable, type ToldOfShard } from '../../../../src/node/leaderless/replicas/tombstone-rule.js';
+import { forgettable, type StabilityReport } from '../../../../src/node/leaderless/replicas/tombstone-rule.js';
 import { type MergeKind, OperationKind } from '../../../../src/protocol/wire/index.js';
 
 const { Put, Delete, Touch, Increment, Add, Remove, Enable, Disable } = OperationKind;
@@ -286,12 +286,12 @@ test('pitfall 41: a tombstone stays until every node has reported that no older 
   a.do(Put, 'old');
   meet(a, b);
   a.do(Delete);
-  const told = (side: Side, untilMs: number, sinceMs = 0): ToldOfShard => ({
+  const told = (side: Side, untilMs: number, sinceMs = 0): StabilityReport => ({
     untilUs: untilMs * 1000,
     sinceUs: sinceMs * 1000,
     clock: side.copy.clock,
   });
-  const goes = (all: readonly ToldOfShard[]): boolean => {
+  const goes = (all: readonly StabilityReport[]): boolean => {
     a.copy.tidy(key, nowMs, forgettable(a.copy.clock, all));
     return a.marks === 0;
   };

@@ -1,7 +1,7 @@
 import test from '#ava';
 import { type ReplicaId, replicaId } from '../../../../src/base/index.js';
 import type { Group } from '../../../../src/node/multiraft/groups/group.js';
-import { HandOverTries } from '../../../../src/node/multiraft/groups/hand-over-tries.js';
+import { TransferBackoff } from '../../../../src/node/multiraft/groups/transfer-backoff.js';
 import { TransferTurns } from '../../../../src/node/multiraft/groups/transfer-turns.js';
 import { balanceLeaders, handOverAll } from '../../../../src/node/multiraft/replicas/balance.js';
 
@@ -16,7 +16,7 @@ class Leader {
     replicaId: replicaId(1),
     preferredLeader: replicaId(2),
     preferredNode: 'n2',
-    handOverTries: new HandOverTries(),
+    handOverTries: new TransferBackoff(),
     raft: {
       isLeader: true,
       lastIndex: 100,

@@ -7,7 +7,7 @@ import type { BucketId } from '../../../../src/base/index.js';
 import {
   ChangeServer,
   type ChangeServerParts,
-  maxChangesATime,
+  maxChangesPerResponse,
   maxWaitingRequests,
 } from '../../../../src/node/multiraft/changes/change-server.js';
 import type { Group } from '../../../../src/node/multiraft/groups/group.js';
@@ -69,15 +69,15 @@ test('a write is looked at once, however many other buckets are watched, and the
 
 test('a response has a bounded number of changes, and only the requested ones', (t) => {
   const { ask, write, told } = started();
-  for (let at = 1; at <= maxChangesATime + 100; at++) write(1, `k${at}`);
+  for (let at = 1; at <= maxChangesPerResponse + 100; at++) write(1, `k${at}`);
   ask({ maxBytes: 1_000_000 });
-  ask({ since: [maxChangesATime + 1] });
+  ask({ since: [maxChangesPerResponse + 1] });
   ask({ prefix: Buffer.from('k40') });
   ask({ prefix: Buffer.from('k40'), isExact: true });
   t.deepEqual(
-    told().map(({ changes, revision, hasMore = false }) => [changes.length, revision - maxChangesATime, hasMore]),
+    told().map(({ changes, revision, hasMore = false }) => [changes.length, revision - maxChangesPerResponse, hasMore]),
     [
-      [maxChangesATime, 0, true],
+      [maxChangesPerResponse, 0, true],
       [100, 100, false],
       [111, 100, false],
       [1, 100, false],
@@ -87,9 +87,9 @@ test('a response has a bounded number of changes, and only the requested ones', 
 
 test('a node of release 0.2, which takes a response for complete, gets as many changes as fit', (t) => {
   const { ask, write, told } = started();
-  for (let at = 1; at <= maxChangesATime + 100; at++) write(1, `k${at}`);
+  for (let at = 1; at <= maxChangesPerResponse + 100; at++) write(1, `k${at}`);
   ask({});
-  t.is(told()[0]?.changes.length, maxChangesATime + 100);
+  t.is(told()[0]?.changes.length, maxChangesPerResponse + 100);
 });
 
 test('values are read only as far as they fit the response', (t) => {

@@ -6,7 +6,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from '#ava';
 import { type Clock, silentLogger, systemClock } from '../../../../src/base/index.js';
 import { segmentSpace } from '../../../../src/node/daemon/disk-space.js';
-import { DeleteReserve, DiskRoom } from '../../../../src/node/multiraft/index.js';
+import { DeleteReserve, DiskSpaceMonitor } from '../../../../src/node/multiraft/index.js';
 import { memoryEngine, WaitingEngine } from '../../../../src/storage/engine/index.js';
 import { getValues, writeChanges } from '../../../support/engine-calls.js';
 
@@ -29,7 +29,7 @@ async function started(reserveBytes?: number) {
     };
     return file;
   };
-  const room = new DiskRoom({
+  const room = new DiskSpaceMonitor({
     clock: withoutTimers,
     logger: silentLogger,
     space: async () => ({ ...disk, sizeBytes }),

@@ -10,7 +10,7 @@ import {
   type LeaderReadsParts,
   type ServableRead,
 } from '../../../../src/node/multiraft/operations/leader-reads.js';
-import { type LargeAnswer, LargeAnswers } from '../../../../src/protocol/transport/index.js';
+import { type LargeResponse, LargeResponses } from '../../../../src/protocol/transport/index.js';
 import { ConsistencyLevel, codeNumber, type OperationResult } from '../../../../src/protocol/wire/index.js';
 import { groupsOf } from '../../../support/groups.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
@@ -22,14 +22,14 @@ class Line {
   readonly log: string[] = [];
   isConnected = true;
   private readonly flushes: (() => void)[] = [];
-  readonly answers: LargeAnswers;
+  readonly answers: LargeResponses;
 
   constructor(maxWaitMs?: number, some = limits) {
     const bus = {
       flush: () => new Promise<void>((resolve) => this.flushes.push(resolve)),
       isConnected: () => this.isConnected,
     };
-    this.answers = new LargeAnswers(bus, this.clock, maxWaitMs, some);
+    this.answers = new LargeResponses(bus, this.clock, maxWaitMs, some);
   }
 
   add(asker: string, name: string, bytes = 100, mayRefuse = true): void {
@@ -219,7 +219,7 @@ test("a replica that is being replaced when a large value's turn comes tells the
 test('a response that must be read first keeps its reservation until it was sent and has arrived', async (t) => {
   const line = new Line(undefined, { ...limits, underWayBytesOfAsker: 100 });
   let onSent = (): void => {};
-  const send: LargeAnswer['send'] = (turn) => {
+  const send: LargeResponse['send'] = (turn) => {
     onSent = turn.hold();
   };
   line.answers.add('_INBOX.a.cold', { bytes: 100, heldBytes: 0, send });

@@ -15,7 +15,7 @@ import { ResultOutbox } from '../../../../src/node/multiraft/operations/result-o
 import { Validator } from '../../../../src/node/multiraft/operations/validator.js';
 import { ShardWrites } from '../../../../src/node/multiraft/operations/writes.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
-import { LargeAnswers } from '../../../../src/protocol/transport/index.js';
+import { LargeResponses } from '../../../../src/protocol/transport/index.js';
 import {
   codeNumber,
   decodeResultBatch,
@@ -43,7 +43,7 @@ async function outcomeOf(
 ): Promise<number | 'accepted'> {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
-  const largeAnswers = new LargeAnswers(bus, clock);
+  const largeAnswers = new LargeResponses(bus, clock);
   const outbox = new ResultOutbox(
     bus,
     () => 1,

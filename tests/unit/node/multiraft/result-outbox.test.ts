@@ -2,7 +2,7 @@
 import test from '#ava';
 import { ResultOutbox } from '../../../../src/node/multiraft/operations/result-outbox.js';
 import { okResult } from '../../../../src/node/multiraft/operations/results.js';
-import { LargeAnswers } from '../../../../src/protocol/transport/index.js';
+import { LargeResponses } from '../../../../src/protocol/transport/index.js';
 import { codeNumber, decodeResultBatch } from '../../../../src/protocol/wire/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
@@ -13,7 +13,7 @@ test('a value that appends grew beyond a message does not stop the node that rea
   const outbox = new ResultOutbox(
     bus,
     () => 1,
-    new LargeAnswers(bus, clock),
+    new LargeResponses(bus, clock),
     { schedule: () => {} },
     () => 0,
   );
@@ -36,7 +36,7 @@ test('the members and siblings of leaderless results count towards their message
   const outbox = new ResultOutbox(
     bus,
     () => 1,
-    new LargeAnswers(bus, clock),
+    new LargeResponses(bus, clock),
     { schedule: () => {} },
     () => 0,
   );

@@ -9,7 +9,7 @@ import { Answers } from '../../../../src/node/multiraft/operations/answers.js';
 import { ResultOutbox } from '../../../../src/node/multiraft/operations/result-outbox.js';
 import { okResult } from '../../../../src/node/multiraft/operations/results.js';
 import { Validator } from '../../../../src/node/multiraft/operations/validator.js';
-import { LargeAnswers } from '../../../../src/protocol/transport/index.js';
+import { LargeResponses } from '../../../../src/protocol/transport/index.js';
 import { type Operation, OperationKind } from '../../../../src/protocol/wire/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { putOperation } from '../../../support/put-operation.js';
@@ -67,7 +67,7 @@ test('returned values that wait to be sent hold back a getdel, and no put', asyn
   const real = new ResultOutbox(
     bus,
     () => 1,
-    new LargeAnswers(bus, clock),
+    new LargeResponses(bus, clock),
     { schedule: () => {} },
     () => 0,
   );

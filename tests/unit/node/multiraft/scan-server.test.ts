@@ -5,7 +5,7 @@
 import test from '#ava';
 import { nodeId, shardId, silentLogger } from '../../../../src/base/index.js';
 import { ScanServer } from '../../../../src/node/multiraft/operations/scan-server.js';
-import { LargeAnswers } from '../../../../src/protocol/transport/index.js';
+import { LargeResponses } from '../../../../src/protocol/transport/index.js';
 import {
   ConsistencyLevel,
   codeOf,
@@ -39,7 +39,7 @@ function fixture() {
     bus,
     clock,
     logger: silentLogger,
-    largeAnswers: new LargeAnswers(bus, clock),
+    largeAnswers: new LargeResponses(bus, clock),
     store: store as never,
     options: { cluster: 'test', nodeId: nodeId('n1'), limits: {} } as never,
     maps: {

@@ -10,7 +10,7 @@ import type { PendingOperation } from '../../../../src/node/multiraft/groups/pen
 import { LeaderReads, type LeaderReadsParts } from '../../../../src/node/multiraft/operations/leader-reads.js';
 import { ShardReads, type ShardReadsParts } from '../../../../src/node/multiraft/operations/reads.js';
 import { LocalReplicaReads } from '../../../../src/node/multiraft/operations/replica-reads.js';
-import { LargeAnswers } from '../../../../src/protocol/transport/index.js';
+import { LargeResponses } from '../../../../src/protocol/transport/index.js';
 import {
   ConsistencyLevel,
   codeOf,
@@ -77,7 +77,7 @@ for (const level of [ConsistencyLevel.One, ConsistencyLevel.Quorum]) {
     const bus = new LocalBus(clock);
     const reads = new LocalReplicaReads({
       ...{ bus, clock, store, groups: groupsOf() },
-      largeAnswers: new LargeAnswers(bus, clock),
+      largeAnswers: new LargeResponses(bus, clock),
       answers: { answer: (_, result) => answers.push(result) },
     });
     t.true(reads.serve(group, aRead(level)));
@@ -114,7 +114,7 @@ for (const change of [{ isReadable: false }, { installations: 1 }]) {
     const results: OperationResult[] = [];
     const answers = { answer: (_: PendingOperation, result: OperationResult) => results.push(result) };
     const bus = new LocalBus(clock);
-    const parts = { bus, clock, store, answers, groups: groupsOf(), largeAnswers: new LargeAnswers(bus, clock) };
+    const parts = { bus, clock, store, answers, groups: groupsOf(), largeAnswers: new LargeResponses(bus, clock) };
     const read = aRead(ConsistencyLevel.One);
     const pending = { ...read, operation: { ...read.operation, kind: OperationKind.Exists } };
     Object.assign(group, { isReadable: true, installations: 0 });

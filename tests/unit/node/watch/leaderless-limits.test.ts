@@ -2,7 +2,10 @@
 import test from '#ava';
 import type { BucketId, ShardId } from '../../../../src/base/index.js';
 import type { Found } from '../../../../src/node/leaderless/index.js';
-import { WatchedCopies, type WatchedCopiesParts } from '../../../../src/node/leaderless/watching/watched-copies.js';
+import {
+  WatchedReplicas,
+  type WatchedReplicasParts,
+} from '../../../../src/node/leaderless/watching/watched-replicas.js';
 import { LeaderlessRequest } from '../../../../src/node/watch/leaderless-request.js';
 import { Listener } from '../../../../src/node/watch/listeners.js';
 import { maxRecordsAPage, ReadQueues, ReadTurns } from '../../../../src/node/watch/read-turns.js';
@@ -52,11 +55,11 @@ test('a replica that leaves the node while a request waits for its turn is not r
     look: (_: unknown, done: (object: unknown) => void) => done(deleted.object),
   };
   let isHeld = true;
-  const copies = new WatchedCopies({
+  const copies = new WatchedReplicas({
     copies: { get: () => (isHeld ? copy : undefined), isComplete: () => isHeld },
     peers: { answer: () => {}, maxBytes: 100_000 },
     places: { nodeId: 'n1', isReplica: () => isHeld },
-  } as unknown as WatchedCopiesParts);
+  } as unknown as WatchedReplicasParts);
   const asked = { keys: { bucketId: key.bucketId, prefix: key.key, isExact: true }, shards, after: undefined };
   const found = await copies.find(asked, async () => {
     isHeld = false;

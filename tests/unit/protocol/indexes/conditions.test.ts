@@ -1,11 +1,11 @@
 /** Goal: index conditions, from the command line and from programs, map to the right intervals of the index order. */
 import test from '#ava';
 import {
-  askedWhere,
   type Conditions,
   entriesOf,
   parseCondition,
   parseSource,
+  parseWhere,
   placesFor,
 } from '../../../../src/protocol/indexes/index.js';
 import { fc } from '../../../support/fast-check.js';
@@ -99,9 +99,9 @@ test('conditions are parsed from text', (t) => {
 });
 
 test('conditions from programs are validated field by field', (t) => {
-  t.deepEqual(askedWhere({ email: 'a' }), { index: 'email', conditions: { eq: 'a' } });
-  t.deepEqual(askedWhere({ age: { gte: 18 } }), { index: 'age', conditions: { gte: 18 } });
-  t.deepEqual(askedWhere({ age: {} }), { index: 'age', conditions: {} });
+  t.deepEqual(parseWhere({ email: 'a' }), { index: 'email', conditions: { eq: 'a' } });
+  t.deepEqual(parseWhere({ age: { gte: 18 } }), { index: 'age', conditions: { gte: 18 } });
+  t.deepEqual(parseWhere({ age: {} }), { index: 'age', conditions: {} });
   for (const wrong of [
     undefined,
     null,
@@ -114,7 +114,7 @@ test('conditions from programs are validated field by field', (t) => {
     { a: { eq: {} } },
     { a: { prefix: 1 } },
   ]) {
-    t.throws(() => askedWhere(wrong), { name: 'RingraftError' }, JSON.stringify(wrong));
+    t.throws(() => parseWhere(wrong), { name: 'RingraftError' }, JSON.stringify(wrong));
   }
 });
 
@@ -130,12 +130,12 @@ test('an operator of another query language is understood or refused, and never 
 test('only a literal {} matches everything', (t) => {
   const noConditions = [undefined, new Date(), /a/, new Map(), Buffer.alloc(0), [1n], new (class {})()];
   for (const token of [...noConditions, { eq: undefined }, { gte: undefined, lte: undefined }, { gte: new Date() }]) {
-    t.throws(() => askedWhere({ token }), { code: 'BAD_REQUEST' }, String(token));
+    t.throws(() => parseWhere({ token }), { code: 'BAD_REQUEST' }, String(token));
   }
-  t.throws(() => askedWhere({ token: undefined }), { message: /^token is asked for undefined, which is no condition/ });
-  t.deepEqual(askedWhere({ age: { gte: 18, lte: undefined } }).conditions, { gte: 18 });
-  t.deepEqual(askedWhere({ age: Object.create({ gte: 18 }) }).conditions, { gte: 18 });
-  t.deepEqual(askedWhere({ age: Object.create(null) }).conditions, {});
+  t.throws(() => parseWhere({ token: undefined }), { message: /^token is asked for undefined, which is no condition/ });
+  t.deepEqual(parseWhere({ age: { gte: 18, lte: undefined } }).conditions, { gte: 18 });
+  t.deepEqual(parseWhere({ age: Object.create({ gte: 18 }) }).conditions, { gte: 18 });
+  t.deepEqual(parseWhere({ age: Object.create(null) }).conditions, {});
 });
 
 test('paths lead to values, elements of lists and parts of keys', (t) => {

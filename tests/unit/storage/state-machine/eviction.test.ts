@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { bucketId, randomBetween, seededRandom } from '../../../../src/base/index.js';
-import { type EvictionPolicy, evictionPolicies, usualPolicy } from '../../../../src/protocol/wire/index.js';
+import { defaultEvictionPolicy, type EvictionPolicy, evictionPolicies } from '../../../../src/protocol/wire/index.js';
 import { KeyOrder } from '../../../../src/storage/state-machine/index.js';
 import { dataKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { ValueTable } from '../../../../src/storage/state-machine/values/value-table.js';
@@ -107,7 +107,7 @@ test('under scans, the default policy and tinylfu hit more than lru, and lru mor
   for (const rateOf of [hitRateOfBucket, hitRateOfMemory]) {
     const rate = (policy: EvictionPolicy): number => rateOf(policy, requests, 150);
     const lru = rate('lru');
-    t.true(rate(usualPolicy) > lru + 0.03);
+    t.true(rate(defaultEvictionPolicy) > lru + 0.03);
     t.true(rate('tinylfu') > lru + 0.03);
     t.true(lru > rate('fifo'));
   }

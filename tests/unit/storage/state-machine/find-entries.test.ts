@@ -4,7 +4,7 @@
  * Method: random indexes and queries, compared with a filter over a sorted list.
  */
 import test from '#ava';
-import { emptyBytes, keyBehind, mapKey, randomBetween, seededRandom } from '../../../../src/base/index.js';
+import { emptyBytes, keyAfter, mapKey, randomBetween, seededRandom } from '../../../../src/base/index.js';
 import { IndexQueries, type IndexQueriesParts } from '../../../../src/node/multiraft/operations/index-queries.js';
 import { entryOf } from '../../../../src/protocol/indexes/entries.js';
 import type { ScanRequest } from '../../../../src/protocol/wire/index.js';
@@ -37,7 +37,7 @@ async function allPlaces(engine: Engine, changes: IndexChanges, query: Omit<Entr
     );
     places.push(...pairs.map(({ key }) => mapKey(key)));
     if (!more) return places;
-    gte = keyBehind(resumeAfter);
+    gte = keyAfter(resumeAfter);
   }
 }
 

@@ -2,7 +2,7 @@
 import test from '#ava';
 import { newestFeatureLevel } from '../../../../src/base/index.js';
 import { CommandKind, codeNumber, KeyChange } from '../../../../src/protocol/wire/index.js';
-import { maxHangingKeys, maxLeases } from '../../../../src/storage/state-machine/leases/lease-table.js';
+import { maxAttachedKeys, maxLeases } from '../../../../src/storage/state-machine/leases/lease-table.js';
 import { listOf } from '../../../support/list-of.js';
 import { bucket, type CommandSpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
 
@@ -161,7 +161,7 @@ test('a shard has a limit of leases', async (t) => {
 
 test('a shard has a limit of leased keys', async (t) => {
   const { apply } = await started();
-  await apply(grant(), ...Array.from({ length: maxHangingKeys }, (_, at) => put(`{jobs}/${at}`, 1)));
+  await apply(grant(), ...Array.from({ length: maxAttachedKeys }, (_, at) => put(`{jobs}/${at}`, 1)));
   t.deepEqual(await apply(put('{jobs}/more', 1)), [[tooLarge, 0, false]]);
   await apply({ key: '{jobs}/0', value: 'not leased' });
   t.is((await apply(put('{jobs}/more', 1)))[0]?.[0], 0);

@@ -3,7 +3,7 @@
  * Method: a store over an engine that counts the entries and bytes that it returns.
  */
 import test from '#ava';
-import { emptyBytes, keyBehind, levelFor, newestFeatureLevel } from '../../../../src/base/index.js';
+import { emptyBytes, keyAfter, levelFor, newestFeatureLevel } from '../../../../src/base/index.js';
 import { keyOfPlace, type Places, placesFor } from '../../../../src/protocol/indexes/index.js';
 import { memoryEngine } from '../../../../src/storage/engine/memory-engine.js';
 import {
@@ -184,7 +184,7 @@ for (const reverse of [false, true]) {
         });
         t.true(read.entries <= 513, `${read.entries} entries`);
         pairs.push(...found.pairs);
-        bounds = reverse ? { gte: emptyBytes, lt: found.resumeAfter } : { gte: keyBehind(found.resumeAfter) };
+        bounds = reverse ? { gte: emptyBytes, lt: found.resumeAfter } : { gte: keyAfter(found.resumeAfter) };
         ({ more } = found);
       }
       return reverse ? pairs.reverse() : pairs;

@@ -9,7 +9,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import test from '#ava';
 import { type Clock, systemClock } from '../../../../src/base/index.js';
 import { type Engine, openEngine } from '../../../../src/storage/engine/index.js';
-import { readingAlone, type SeparatingEngine, usualValueLimits } from '../../../../src/storage/value-files/index.js';
+import {
+  decompressOnly,
+  defaultValueLimits,
+  type SeparatingEngine,
+} from '../../../../src/storage/value-files/index.js';
 import { type Change, drain, everything, getValues, nextPairs, writeChanges } from '../../../support/engine-calls.js';
 import { testSeed } from '../../../support/seed.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
@@ -24,7 +28,7 @@ const json = (bytes: number): string =>
   JSON.stringify(Array.from({ length: bytes / 16 }, (_, at) => ({ id: at, name: `city ${at % 50}` }))).slice(0, bytes);
 const keys = (count: number): string[] => Array.from({ length: count }, (_, at) => `d${String(at).padStart(4, '0')}`);
 const ofKeys = { gte: Buffer.from('d'), lt: Buffer.from('e') };
-const small = { ...usualValueLimits, minFileBytes: 200_000, slackBytes: 200_000, minSurveyRestMs: 10 };
+const small = { ...defaultValueLimits, minFileBytes: 200_000, slackBytes: 200_000, minSurveyRestMs: 10 };
 
 async function opened<T>(engine: SeparatingEngine, work: (engine: SeparatingEngine) => Promise<T>): Promise<T> {
   await engine.open();
@@ -68,13 +72,13 @@ test('incompressible values are separated from 512 bytes on, and text from 4 KiB
 test('values stay in the LSM tree below the feature level, without a checksum, and without a compressor', async (t) => {
   t.is(await apartBytes(noise(5000), { maySeparate: () => false }), 0);
   t.is(await apartBytes(noise(5000), { rules: { ranges: [], isInRanges: () => true, hasChecksum: () => false } }), 0);
-  t.is(await apartBytes(json(5000), { compression: readingAlone }), 0);
+  t.is(await apartBytes(json(5000), { compression: decompressOnly }), 0);
 });
 
 test('compressed values are readable on a machine without the library', (t) =>
   inDirectory('values', async (directory) => {
     await opened(valueEngine(directory), (engine) => writeChanges(engine, [['d', json(100_000)]]));
-    const read = await opened(valueEngine(directory, { compression: readingAlone }), (one) => getValues(one, ['d']));
+    const read = await opened(valueEngine(directory, { compression: decompressOnly }), (one) => getValues(one, ['d']));
     t.deepEqual(read, [json(100_000)]);
   }));
 

@@ -1,6 +1,7 @@
 /** An in-memory storage whose files a test can damage. It remembers what was written. */
+
+import { EncryptedStorage } from '../../../../src/tools/backup-targets/encrypted-storage.js';
 import { MemoryStorage, type Storage } from '../../../../src/tools/backup-targets/index.js';
-import { SealedStorage } from '../../../../src/tools/backup-targets/sealed-storage.js';
 
 export const damages = ['remove', 'empty', 'shorten', 'lengthen', 'garble', 'flip'] as const;
 export type Damage = (typeof damages)[number];
@@ -24,7 +25,7 @@ export class DamagedStore extends MemoryStorage {
 
   /** Key 0 means no encryption. */
   withKey(key: number): Storage {
-    return key === 0 ? this : new SealedStorage(this, Buffer.alloc(32, key));
+    return key === 0 ? this : new EncryptedStorage(this, Buffer.alloc(32, key));
   }
 
   override put(name: string, bytes: Buffer): Promise<void> {

@@ -11,9 +11,9 @@ import {
   checkCounts,
   checkFile,
   foundedSettings,
-  readFounded,
+  readBootstrappedCluster,
   recordOrigin,
-} from '../../../../src/tools/local-cluster/founded.js';
+} from '../../../../src/tools/local-cluster/bootstrap-settings.js';
 import { recordAdded } from '../../../../src/tools/local-cluster/membership.js';
 import { FakeLocal } from '../../../support/fake-local.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
@@ -156,12 +156,12 @@ const refusal = (action: () => void): string => {
 
 test('the bootstrap options of a cluster are recovered from its own configuration file', (t) =>
   inDirectory('founded', async (directory) => {
-    t.is(readFounded(directory, 'usual.json'), undefined);
+    t.is(readBootstrappedCluster(directory, 'usual.json'), undefined);
     const file = { cluster: 'test', shards: 16, nodes, engine: { type: 'classic-level' } };
     const source = founded(directory, file, { shards: 4 });
     mkdirSync(join(directory, 'data', 'n4'));
     recordAdded(directory, { id: 'n4', zone: 'z4', weight: 1 });
-    const found = readFounded(directory, 'usual.json');
+    const found = readBootstrappedCluster(directory, 'usual.json');
     if (found === undefined) throw new Error('nothing was found');
     t.like(found, { source, secureDirectory: undefined, members: ['n1', 'n2', 'n3', 'n4'] });
     t.like(found.config, { shards: 4, replication: 3 });
@@ -196,7 +196,7 @@ test('a changed or different configuration file is refused, with the differences
   inDirectory('founded', async (directory) => {
     const file = { cluster: 'test', shards: 16, nodes };
     const source = founded(directory, file, { shards: 4 });
-    const found = readFounded(directory, 'usual.json');
+    const found = readBootstrappedCluster(directory, 'usual.json');
     if (found === undefined) throw new Error('nothing was found');
     const other = join(directory, 'other.json');
     writeFileSync(other, JSON.stringify(file));
@@ -228,7 +228,7 @@ test('a changed or different configuration file is refused, with the differences
     mkdirSync(join(directory, 'data', 'n4'));
     recordAdded(directory, { id: 'n4', zone: 'z4', weight: 1 });
     writeFileSync(source, JSON.stringify({ ...file, nodes: [...nodes, { id: 'n4' }] }));
-    const now = readFounded(directory, 'usual.json');
+    const now = readBootstrappedCluster(directory, 'usual.json');
     t.is(
       refusal(() => checkFile(now ?? found, source, true)),
       '',

@@ -2,7 +2,7 @@
 
 import { afterEffect, RingraftError } from '../../../../base/index.js';
 import { counted, parseCount, parseDuration } from '../../../../base/text/index.js';
-import { type Keeping, pruneBackups } from '../../../backup/index.js';
+import { pruneBackups, type RetentionPolicy } from '../../../backup/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type Arguments, type Command, flag, optionalText } from '../../frame/command.js';
 import { faultLabels } from '../../parts/backup-faults.js';
@@ -15,12 +15,12 @@ const options = {
   monthly: ['monthly', 'Like --daily, for months'],
 } as const;
 
-function keepingIn(args: Arguments, pointsMs: number | undefined): Keeping {
+function keepingIn(args: Arguments, pointsMs: number | undefined): RetentionPolicy {
   const counts = Object.entries(options).map(([name, [option]]) => {
     const given = optionalText(args, option);
     return [name, given === undefined ? 0 : parseCount(given, `--${option}`)] as const;
   });
-  if (counts.some(([, count]) => count > 0)) return Object.fromEntries(counts) as Keeping;
+  if (counts.some(([, count]) => count > 0)) return Object.fromEntries(counts) as RetentionPolicy;
   // `--points` alone prunes only the archive's restore points and keeps every backup.
   if (pointsMs !== undefined) return { newest: Number.POSITIVE_INFINITY, daily: 0, weekly: 0, monthly: 0 };
   throw new RingraftError('BAD_REQUEST', 'all backups would go: say what stays, as --keep 7');

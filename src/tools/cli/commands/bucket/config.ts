@@ -1,5 +1,5 @@
 /** kvctl bucket config: changes or shows the settings of a bucket. */
-import { orderBucket } from '../../../../client/admin/index.js';
+import { runBucketCommand } from '../../../../client/admin/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { type Command, text } from '../../frame/command.js';
 import { nameArgument, settingOptions, settingsGiven, typedSettings } from '../../parts/bucket-settings.js';
@@ -20,7 +20,7 @@ export const config: Command = {
     if (Object.keys(settings).length === 0) return showBucket(context, name);
     const client = await context.connect();
     const request = { op: 'configureBucket', name, ...settings } as const;
-    const { bucket, epoch } = await orderBucket(client, request, context.timeoutMs);
+    const { bucket, epoch } = await runBucketCommand(client, request, context.timeoutMs);
     await show(context, bucket, epoch);
     return exitCodes.ok;
   },

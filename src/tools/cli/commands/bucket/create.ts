@@ -1,5 +1,5 @@
 /** kvctl bucket create: creates a bucket, which is a separate key space. */
-import { orderBucket, shownBucket } from '../../../../client/admin/index.js';
+import { runBucketCommand, shownBucket } from '../../../../client/admin/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type Command, text } from '../../frame/command.js';
 import { nameArgument, settingOptions, settingsGiven, typedSettings } from '../../parts/bucket-settings.js';
@@ -29,7 +29,7 @@ export const create: Command = {
     const settings = settingsGiven(args);
     const { io, timeoutMs } = context;
     const client = await context.connect();
-    const { bucket, epoch } = await orderBucket(client, { op: 'createBucket', name, ...settings }, timeoutMs);
+    const { bucket, epoch } = await runBucketCommand(client, { op: 'createBucket', name, ...settings }, timeoutMs);
     const data = { cluster: context.cluster, epoch, bucket: shownBucket(bucket) };
     const line = `bucket ${name} has id ${bucket.id} (epoch ${epoch})\n`;
     const isText = context.args.output !== 'json';

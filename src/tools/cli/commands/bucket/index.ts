@@ -1,6 +1,11 @@
 /** kvctl bucket index: creates or drops a secondary index, which `kvctl find` queries. */
 import { RingraftError } from '../../../../base/index.js';
-import { createUniqueIndex, orderBucket, shownBucket, type UniqueIndexOrder } from '../../../../client/admin/index.js';
+import {
+  createUniqueIndex,
+  runBucketCommand,
+  shownBucket,
+  type UniqueIndexOrder,
+} from '../../../../client/admin/index.js';
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
 import { type Command, flag, optionalText, text } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
@@ -43,7 +48,7 @@ export const index: Command = {
     const client = await context.connect();
     const order = path === undefined ? { op: 'dropIndex' as const } : { op: 'createIndex' as const, on: path };
     const request = { ...order, name, index: indexName };
-    const { bucket, epoch } = await orderBucket(client, request, timeoutMs);
+    const { bucket, epoch } = await runBucketCommand(client, request, timeoutMs);
     const data = { cluster: context.cluster, epoch, bucket: shownBucket(bucket) };
     const line = isDropped
       ? `bucket ${name} has no index ${indexName} any more (epoch ${epoch})\n`

@@ -2,14 +2,14 @@
 import { RingraftError } from '../../../../base/index.js';
 import { type ClusterMap, liveBucket, type MapBucket } from '../../../../protocol/wire/index.js';
 import {
-  askComparisons,
   type BucketReplicas,
+  bucketUsageOf,
+  fetchComparisons,
   type IndexProgress,
   indexProgress,
   replicasOfBucket,
   survey,
   type UsedOfBucket,
-  usedOfBucket,
 } from '../../../health/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { type Command, text } from '../../frame/command.js';
@@ -29,7 +29,7 @@ async function lookAt(context: Context, map: ClusterMap, bucket: MapBucket): Pro
   const client = await context.connect();
   const isBounded = bucket.maxBytes !== undefined;
   const [{ led, leaderless }, nodes] = await Promise.all([
-    askComparisons(client, map, timeoutMs),
+    fetchComparisons(client, map, timeoutMs),
     isBounded || bucket.indexes !== undefined
       ? survey(
           client,
@@ -41,7 +41,7 @@ async function lookAt(context: Context, map: ClusterMap, bucket: MapBucket): Pro
   return {
     replicas: replicasOfBucket(bucket, map, bucket.merging === undefined ? led : leaderless),
     indexes: indexProgress(bucket, map, nodes),
-    used: isBounded ? usedOfBucket(bucket.id, nodes) : undefined,
+    used: isBounded ? bucketUsageOf(bucket.id, nodes) : undefined,
   };
 }
 

@@ -1,5 +1,5 @@
 /** kvctl bucket rm: deletes a bucket and all its data. */
-import { askBucket, orderBucket } from '../../../../client/admin/index.js';
+import { fetchBucket, runBucketCommand } from '../../../../client/admin/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type Command, flag, text } from '../../frame/command.js';
 import { confirmed } from '../../frame/confirm.js';
@@ -17,14 +17,14 @@ export const rm: Command = {
     const { io, timeoutMs } = context;
     const client = await context.connect();
     if (!flag(args, 'yes')) {
-      const { bucket } = await askBucket(client, context.cluster, name, timeoutMs);
+      const { bucket } = await fetchBucket(client, context.cluster, name, timeoutMs);
       const question = `Remove bucket ${name} (id ${bucket.id}) with all it holds, for good?`;
       if (!(await confirmed(io, question))) {
         io.err.write('nothing was removed\n');
         return io.signal.aborted ? exitCodes.interrupted : exitCodes.error;
       }
     }
-    const { bucket, epoch } = await orderBucket(client, { op: 'removeBucket', name }, timeoutMs);
+    const { bucket, epoch } = await runBucketCommand(client, { op: 'removeBucket', name }, timeoutMs);
     const data = { cluster: context.cluster, epoch, name, id: bucket.id, removed: true };
     const line = `bucket ${name} (id ${bucket.id}) is removed (epoch ${epoch})\n`;
     await write(io.out, context.args.output === 'json' ? json(data) : line);

@@ -5,7 +5,7 @@ import type { LoadView } from '../../../../protocol/wire/index.js';
 import { type Advice, adviceFor } from '../../../autoscale/index.js';
 import { type Colors, colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import type { Command } from '../../frame/command.js';
-import { lookerAt, targetOptions, targetsOf } from '../../parts/load-targets.js';
+import { loadPoller, targetOptions, targetsOf } from '../../parts/load-targets.js';
 
 function verdictOf({ nodes, wantedNodes }: Advice): string {
   if (wantedNodes === nodes) return `keep ${counted(nodes, 'node')}`;
@@ -33,7 +33,7 @@ export const advice: Command = {
   async run(context, args) {
     const targets = targetsOf(args);
     const { io, timeoutMs } = context;
-    const seen = await lookerAt(await context.connect(), timeoutMs)();
+    const seen = await loadPoller(await context.connect(), timeoutMs)();
     const found = adviceFor(seen, targets);
     const { load } = seen.view;
     if (context.args.output === 'json') {

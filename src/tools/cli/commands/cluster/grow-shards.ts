@@ -1,7 +1,7 @@
 /** kvctl cluster grow-shards: splits the widest shards until the cluster has the requested number. */
 import { RingraftError } from '../../../../base/index.js';
 import { counted, parseCount, parseDuration } from '../../../../base/text/index.js';
-import { askMap, order, waitUntil } from '../../../../client/admin/index.js';
+import { fetchMap, order, waitUntil } from '../../../../client/admin/index.js';
 import { type ClusterMap, checkSplitLevel, maxShardCount, mirrorWithLeaders } from '../../../../protocol/wire/index.js';
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
 import { type Command, optionalText, text } from '../../frame/command.js';
@@ -34,13 +34,13 @@ export const growShards: Command = {
     const limitMs = limit === undefined ? undefined : parseDuration(limit);
     const { io, timeoutMs } = context;
     const client = await context.connect();
-    let map = await askMap(client, timeoutMs);
+    let map = await fetchMap(client, timeoutMs);
     const before = map.shards.length;
     checkCount(map, count);
     if (count > before) await order(client, { op: 'settings', set: { minShards: count } }, timeoutMs);
     const gauge = startGauge(io, 'splitting', 'shards');
     const look = async (): Promise<boolean> => {
-      map = await askMap(client, timeoutMs);
+      map = await fetchMap(client, timeoutMs);
       gauge.show(Math.min(count, ledShards(map)), count, '');
       if (map.shards.length >= count) return ledShards(map) === map.shards.length;
       const mirror = mirrorWithLeaders(map);

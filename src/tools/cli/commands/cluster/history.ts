@@ -1,7 +1,7 @@
 /** kvctl cluster history: lists the changes of the cluster map. */
 
 import { formatTime, parseCount } from '../../../../base/text/index.js';
-import { askHistory } from '../../../../client/admin/index.js';
+import { fetchMapHistory } from '../../../../client/admin/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import { type Command, optionalText, text } from '../../frame/command.js';
 
@@ -21,7 +21,7 @@ export const history: Command = {
     const beforeEpoch = before === undefined ? undefined : parseCount(before, '--before', 1);
     const { io, timeoutMs } = context;
     const client = await context.connect();
-    const newestFirst = await askHistory(client, limit, beforeEpoch, timeoutMs);
+    const newestFirst = await fetchMapHistory(client, limit, beforeEpoch, timeoutMs);
     const changes = [...newestFirst].sort((a, b) => a.epoch - b.epoch);
     if (context.args.output === 'json') {
       await write(io.out, json({ cluster: context.cluster, changes }));

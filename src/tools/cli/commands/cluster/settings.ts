@@ -1,5 +1,5 @@
 /** kvctl cluster settings: shows the cluster settings. */
-import { askView } from '../../../../client/admin/index.js';
+import { fetchView } from '../../../../client/admin/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import type { Command } from '../../frame/command.js';
 import { settingRows } from '../../parts/cluster-settings.js';
@@ -13,7 +13,7 @@ export const settings: Command = {
   async run(context) {
     const { io, timeoutMs } = context;
     const client = await context.connect();
-    const { epoch, settings, replication, level, load } = await askView(client, timeoutMs);
+    const { epoch, settings, replication, level, load } = await fetchView(client, timeoutMs);
     if (context.args.output === 'json') {
       await write(io.out, json({ cluster: context.cluster, epoch, settings, replication, level }));
       return exitCodes.ok;

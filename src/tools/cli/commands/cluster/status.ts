@@ -1,10 +1,10 @@
 /** kvctl cluster status: shows the manager's view of the cluster: nodes, replica moves, problems and settings. */
 import type { ShardId } from '../../../../base/index.js';
 import { counted, formatAge, formatCount } from '../../../../base/text/index.js';
-import { askView } from '../../../../client/admin/index.js';
+import { fetchView } from '../../../../client/admin/index.js';
 import type { ClusterView, NodeView } from '../../../../protocol/wire/index.js';
 import {
-  isNodeWell,
+  isNodeHealthy,
   judgeCluster,
   judgeRecovery,
   mapWithLeaders,
@@ -86,7 +86,7 @@ function drawn({ cluster, view, shards, leaderless, problems, warnings }: Found,
     `settings  ${settingsLine(settings)}`,
     ...(level === undefined ? [] : [`level     ${levelText(level)}`]),
   ];
-  const unusual = nodes.filter((node) => node.condition !== 'up' || !isNodeWell(node));
+  const unusual = nodes.filter((node) => node.condition !== 'up' || !isNodeHealthy(node));
   const parts = [
     `${lines.join('\n')}\n`,
     drawUnhealthy(unusual, colors),
@@ -115,7 +115,7 @@ async function watched(context: Context): Promise<Watched<Found>> {
   const colors = colorsFor(context.io.out, context.io.env);
   return {
     async look(timeoutMs) {
-      const view = await askView(client, timeoutMs);
+      const view = await fetchView(client, timeoutMs);
       const { map, leaders } = await mapWithLeaders(client, timeoutMs);
       const said = summarizeFindings(
         view,

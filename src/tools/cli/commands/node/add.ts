@@ -1,7 +1,7 @@
 /** kvctl node add: starts a new local node, which joins the cluster. */
 import { RingraftError } from '../../../../base/index.js';
 import { counted, parseWeight, parseZone } from '../../../../base/text/index.js';
-import { askView, movesLeft, nodeIn, waitUntil } from '../../../../client/admin/index.js';
+import { fetchView, movesLeft, nodeIn, waitUntil } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/direct/index.js';
 import type { NodeView } from '../../../../protocol/wire/index.js';
 import type { LocalNode } from '../../../local-cluster/index.js';
@@ -54,7 +54,7 @@ async function untilMember(
   const look = async (): Promise<boolean> => {
     hasDied = !context.processes.isRunning(started);
     if (hasDied) return true;
-    member = nodeIn(await askView(client, context.timeoutMs), id);
+    member = nodeIn(await fetchView(client, context.timeoutMs), id);
     gauge.show(0, undefined, member === undefined ? 'asks to be taken in' : `is ${member.liveness}`);
     return member?.liveness === 'alive';
   };
@@ -73,7 +73,7 @@ async function untilSettled(context: Context, client: RingraftClient, id: string
   let total = 0;
   let settled = 0;
   const look = async (): Promise<boolean> => {
-    const left = movesLeft(await askView(client, context.timeoutMs));
+    const left = movesLeft(await fetchView(client, context.timeoutMs));
     total = Math.max(total, left);
     settled = left === 0 ? settled + 1 : 0;
     if (total > 0) gauge.show(total - left, total, '');
@@ -107,7 +107,7 @@ export const add: Command = {
     requireLocal(context, `${startElsewhere} with --join --cluster NAME --nats URL --node ${node} --zone ${zone}`);
     const client = await context.connect();
     // This request comes before the process starts, because a join needs a reachable manager.
-    if (nodeIn(await askView(client, timeoutMs), node) !== undefined) {
+    if (nodeIn(await fetchView(client, timeoutMs), node) !== undefined) {
       throw new RingraftError('CONFLICT', `${node} is in the cluster already; \`kvctl node start ${node}\` starts it`);
     }
     const member = await untilMember(context, client, startJoining(context, node, zone, weight));
@@ -119,7 +119,7 @@ export const add: Command = {
       io.err.write(`the order stays in force: ${node} is in the cluster, replicas go on being moved\n`);
       return exitCodes.interrupted;
     }
-    const { epoch, nodes } = await askView(client, timeoutMs);
+    const { epoch, nodes } = await fetchView(client, timeoutMs);
     const replicas = nodes.find(({ id }) => id === node)?.replicas ?? 0;
     const line = `${node} is in the cluster (zone ${member.zone}, weight ${member.weight}, epoch ${epoch})`;
     const holds =

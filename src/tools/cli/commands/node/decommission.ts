@@ -1,13 +1,13 @@
 /** kvctl node decommission: permanently removes a node from the cluster. */
 import { isRingraftError, RingraftError } from '../../../../base/index.js';
-import { askView, nodeIn, order, waitUntil } from '../../../../client/admin/index.js';
+import { fetchView, nodeIn, order, waitUntil } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/direct/index.js';
 import type { ManagerRequest } from '../../../../protocol/wire/index.js';
 import { recordRemoved } from '../../../local-cluster/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { type Command, flag } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { leavingGauge, problemTeller, toGo } from '../../parts/leaving.js';
+import { leavingGauge, problemPrinter, toGo } from '../../parts/leaving.js';
 import { nodeArgument, nodeOf, report } from '../../parts/node-options.js';
 import { waitAsked, waitOptions } from '../../parts/waiting.js';
 
@@ -35,10 +35,10 @@ async function untilRemoved(
 ): Promise<number | undefined> {
   const { node: id } = request;
   const gauge = leavingGauge(context, `draining ${id}`);
-  const tell = problemTeller(context);
+  const tell = problemPrinter(context);
   let epoch: number | undefined;
   const look = async (): Promise<boolean> => {
-    const view = await askView(client, context.timeoutMs);
+    const view = await fetchView(client, context.timeoutMs);
     const node = nodeIn(view, id);
     if (node === undefined) {
       epoch ??= view.epoch;

@@ -1,20 +1,20 @@
 /** kvctl node drain: moves all replicas off a node, so that it can be stopped. */
 import { RingraftError } from '../../../../base/index.js';
-import { askView, nodeIn, order, waitUntil } from '../../../../client/admin/index.js';
+import { fetchView, nodeIn, order, waitUntil } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/direct/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import type { Command } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { leavingGauge, problemTeller } from '../../parts/leaving.js';
+import { leavingGauge, problemPrinter } from '../../parts/leaving.js';
 import { nodeArgument, nodeOf, report } from '../../parts/node-options.js';
 import { waitAsked, waitOptions } from '../../parts/waiting.js';
 
 /** Returns false after Ctrl-C. */
 async function untilDrained(context: Context, client: RingraftClient, id: string, timeoutMs: number | undefined) {
   const gauge = leavingGauge(context, `draining ${id}`);
-  const tell = problemTeller(context);
+  const tell = problemPrinter(context);
   const look = async (): Promise<boolean> => {
-    const view = await askView(client, context.timeoutMs);
+    const view = await fetchView(client, context.timeoutMs);
     const node = nodeIn(view, id);
     // A node that was removed meanwhile holds no replicas.
     if (node === undefined) return true;

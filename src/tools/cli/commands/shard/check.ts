@@ -2,7 +2,7 @@
 import { RingraftError, type ShardId } from '../../../../base/index.js';
 import { listed, parseDuration, parseId } from '../../../../base/text/index.js';
 import type { ClusterMap, MapShard, ShardComparison } from '../../../../protocol/wire/index.js';
-import { askComparisons, type ComparisonKind } from '../../../health/index.js';
+import { type ComparisonKind, fetchComparisons } from '../../../health/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type Command, optionalText, texts } from '../../frame/command.js';
 import { parserRules } from '../../frame/yargs.js';
@@ -78,7 +78,7 @@ export const check: Command = {
     const client = await context.connect();
     const { map } = await client.map(context.timeoutMs);
     const shards = shardsAsked(map, asked);
-    const before = await askComparisons(client, map, context.timeoutMs);
+    const before = await fetchComparisons(client, map, context.timeoutMs);
     const copied = leaderlessAmong(map, shards);
     const isEachAware = before.unaware.length === 0;
     if (copied.length > 0 && !isEachAware) {

@@ -1,7 +1,7 @@
 /** kvctl shard move: moves a replica from one node to another. */
 import { RingraftError } from '../../../../base/index.js';
 import { parseId, parseNodeId } from '../../../../base/text/index.js';
-import { askMap, askView, order, waitUntil } from '../../../../client/admin/index.js';
+import { fetchMap, fetchView, order, waitUntil } from '../../../../client/admin/index.js';
 import type { RingraftClient } from '../../../../client/direct/index.js';
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
 import { type Arguments, type Command, flag, optionalText, text } from '../../frame/command.js';
@@ -25,7 +25,7 @@ function moveOf(args: Arguments, shard: number): Move {
  * node is no longer listed, which means that the move was cancelled or changed.
  */
 async function isInPlace(client: RingraftClient, { shard, from, to }: Move, timeoutMs: number): Promise<boolean> {
-  const map = await askMap(client, timeoutMs);
+  const map = await fetchMap(client, timeoutMs);
   const entry = [map.system, ...map.shards].find(({ id }) => id === shard);
   const placed: readonly string[] = entry?.replicas.map(({ nodeId }) => nodeId) ?? [];
   if (!placed.includes(to)) {
@@ -42,7 +42,7 @@ async function untilMoved(context: Context, client: RingraftClient, move: Move, 
   const { shard, from, to } = move;
   const gauge = startGauge(context.io, `shard ${shard} from ${from} to ${to}`, 'entries');
   const look = async (): Promise<boolean> => {
-    const { moves } = await askView(client, context.timeoutMs);
+    const { moves } = await fetchView(client, context.timeoutMs);
     const found = moves.find(({ shardId }) => shardId === shard);
     if (found === undefined) {
       const isDone = await isInPlace(client, move, context.timeoutMs);

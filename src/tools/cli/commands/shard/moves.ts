@@ -1,5 +1,5 @@
 /** kvctl shard moves: shows the replica moves in progress. */
-import { askView } from '../../../../client/admin/index.js';
+import { fetchView } from '../../../../client/admin/index.js';
 import type { ClusterView } from '../../../../protocol/wire/index.js';
 import { colorsFor, exitCodes } from '../../../terminal/index.js';
 import { type Command, flag } from '../../frame/command.js';
@@ -17,7 +17,7 @@ export const moves: Command = {
     const client = await context.connect();
     const colors = colorsFor(context.io.out, context.io.env);
     const watched = {
-      look: (timeoutMs: number): Promise<ClusterView> => askView(client, timeoutMs),
+      look: (timeoutMs: number): Promise<ClusterView> => fetchView(client, timeoutMs),
       draw: (view: ClusterView): string => {
         const table = view.moves.length === 0 ? '' : drawMoves(view.moves, colors);
         return `${movesSummary(view)}\n${table}`;

@@ -1,7 +1,7 @@
 /** kvctl shard split: turns the upper part of a shard's range into a new shard. */
 import { RingraftError } from '../../../../base/index.js';
 import { parseId } from '../../../../base/text/index.js';
-import { askMap, order, waitUntil } from '../../../../client/admin/index.js';
+import { fetchMap, order, waitUntil } from '../../../../client/admin/index.js';
 import { type MapShard, middleOf } from '../../../../protocol/wire/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
 import { type Command, optionalText, text } from '../../frame/command.js';
@@ -26,14 +26,14 @@ export const split: Command = {
     const given = position === undefined ? undefined : parsePosition(position, '--at');
     const { io, timeoutMs } = context;
     const client = await context.connect();
-    const map = await askMap(client, timeoutMs);
+    const map = await fetchMap(client, timeoutMs);
     const whole = [map.system, ...map.shards].find(({ id }) => id === shard);
     if (whole === undefined) throw new RingraftError('WRONG_SHARD', `cluster ${map.cluster} has no shard ${shard}`);
     const at = given ?? middleOf(whole);
     const epoch = await order(client, { op: 'split', shard, at }, timeoutMs);
     let half: MapShard | undefined;
     const look = async (): Promise<boolean> => {
-      half = (await askMap(client, timeoutMs)).shards.find(({ arcStart }) => arcStart === at);
+      half = (await fetchMap(client, timeoutMs)).shards.find(({ arcStart }) => arcStart === at);
       return half !== undefined && half.isSplitting !== true;
     };
     const unmet = () =>

@@ -6,7 +6,7 @@ import { DotReferences } from '../../../../../src/node/leaderless/replicas/dot-r
 import { nameOf, type ObjectKey } from '../../../../../src/node/leaderless/replicas/object-key.js';
 import type { Objects, ReplicaState } from '../../../../../src/node/leaderless/replicas/replica-state.js';
 import { nothingShared, type SharedBuckets } from '../../../../../src/node/leaderless/replicas/shared.js';
-import type { ToldOfShard } from '../../../../../src/node/leaderless/replicas/tombstone-rule.js';
+import type { StabilityReport } from '../../../../../src/node/leaderless/replicas/tombstone-rule.js';
 import type { UpdateBatch, UpdateBatchItem } from '../../../../../src/node/leaderless/replicas/update-batch.js';
 import type { Ledger, Write } from './ledger.js';
 import type { Rules } from './rules.js';
@@ -62,7 +62,7 @@ export class ModelNode {
   isAway = false;
   isDurable = true;
   readonly removedBuckets = new Set<BucketId>();
-  readonly told = new Map<number, ToldOfShard>();
+  readonly told = new Map<number, StabilityReport>();
 
   constructor(
     readonly id: number,
@@ -268,7 +268,7 @@ export class ModelNode {
     ];
   }
 
-  tell(): ToldOfShard {
+  tell(): StabilityReport {
     this.sync();
     const clock = this.copy?.clock.copy();
     return { untilUs: this.wallUs - patienceUs, sinceUs: this.sinceUs, clock };

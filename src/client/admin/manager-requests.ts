@@ -1,0 +1,63 @@
+/** Queries and admin commands for the allocation manager. */
+import { type ErrorCode, isRingraftError, RingraftError } from '../../base/index.js';
+import type { ClusterMap, ClusterView, ManagerRequest, MapChange, NodeView } from '../../protocol/wire/index.js';
+import type { RingraftClient } from '../direct/index.js';
+
+const unexpected = (): RingraftError =>
+  new RingraftError('BAD_REQUEST', 'the manager gave an answer of another kind than asked for');
+
+export async function fetchView(client: RingraftClient, timeoutMs: number): Promise<ClusterView> {
+  const answer = await client.manage({ op: 'view' }, timeoutMs);
+  if ('view' in answer) return answer.view;
+  throw unexpected();
+}
+
+export async function fetchMap(client: RingraftClient, timeoutMs: number): Promise<ClusterMap> {
+  const answer = await client.manage({ op: 'map' }, timeoutMs);
+  if ('map' in answer) return answer.map;
+  throw unexpected();
+}
+
+export async function fetchMapHistory(
+  client: RingraftClient,
+  limit: number,
+  before: number | undefined,
+  timeoutMs: number,
+): Promise<readonly MapChange[]> {
+  const request: ManagerRequest = { op: 'history', limit, ...(before === undefined ? {} : { before }) };
+  const answer = await client.manage(request, timeoutMs);
+  if ('changes' in answer) return answer.changes;
+  throw unexpected();
+}
+
+/** Runs an admin command, and returns the epoch of the map that contains the change. */
+export async function order(client: RingraftClient, request: ManagerRequest, timeoutMs: number): Promise<number> {
+  const answer = await client.manage(request, timeoutMs);
+  if ('done' in answer) return answer.epoch;
+  throw unexpected();
+}
+
+const passing: readonly ErrorCode[] = ['NO_LEADER', 'NOT_LEADER', 'NO_QUORUM', 'TIMEOUT', 'UNREACHABLE', 'BUSY'];
+
+/**
+ * Whether the error is transient, as during a change of manager or a network fault, so that polling should continue.
+ */
+export const isPassing = (error: unknown): error is RingraftError =>
+  isRingraftError(error) && passing.includes(error.code);
+
+/** The cluster view, or undefined if no manager responds at the moment. */
+export async function viewIfManaged(client: RingraftClient, timeoutMs: number): Promise<ClusterView | undefined> {
+  try {
+    return await fetchView(client, timeoutMs);
+  } catch (error) {
+    if (isPassing(error)) return undefined;
+    throw error;
+  }
+}
+
+export function nodeIn(view: ClusterView, id: string): NodeView | undefined {
+  return view.nodes.find((node) => node.id === id);
+}
+
+/** The number of replicas that are being moved or wait to be. */
+export const movesLeft = ({ moves, waitingMoves }: ClusterView): number => moves.length + waitingMoves;

@@ -1,0 +1,10 @@
+import type { Entry } from '../../../raft/index.js';
+
+/** Admission control by the node's memory limit, for the components that accept writes and log entries. */
+export type MemoryAdmission = {
+  /** Returns why a write is refused now, given the bytes already in flight, or undefined if it is accepted. */
+  refusalOf(bytes: number, inflightBytes: number): string | undefined;
+  /** If this returns false, the entries are dropped and the leader resends them. */
+  takesEntries(entries: readonly Pick<Entry, 'data'>[]): boolean;
+  readonly counters: Readonly<Record<string, number>>;
+};

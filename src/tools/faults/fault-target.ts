@@ -1,0 +1,40 @@
+/** The interface that fault injection needs from a local cluster. */
+
+import type { NodeFaults, NodeFaultsSeen } from '../../protocol/node-faults/index.js';
+import type { Ledger } from './ledger.js';
+import type { SmallDisk } from './small-disk.js';
+import type { Endpoint, FaultControl } from './types.js';
+
+/** `stopped` means paused by SIGSTOP. */
+export type ProcessCondition = 'running' | 'stopped' | 'ended';
+
+/** The processes of a local cluster: nodes (`n1`) and, if each node has its own, brokers (`nats-n1`). */
+export type FaultProcesses = {
+  /** Returns false if the process is not running. */
+  signal(endpoint: Endpoint, signal: 'SIGKILL' | 'SIGTERM' | 'SIGSTOP' | 'SIGCONT'): boolean;
+  conditionOf(endpoint: Endpoint): ProcessCondition;
+  /** Restarts the process with its original command, unless it is running. */
+  start(endpoint: Endpoint): Promise<void>;
+};
+
+export type FaultTarget = {
+  /** The node ids, in the order of the configuration. */
+  readonly nodes: readonly string[];
+  /** Undefined if the nodes share their brokers, so that there are no links to disturb. */
+  readonly control: FaultControl | undefined;
+  readonly processes: FaultProcesses;
+  /** The nodes whose data is on a small file system of its own, which can really be filled. */
+  readonly disks?: ReadonlyMap<string, SmallDisk>;
+  /** Sets the combined disk and clock faults that a node simulates. */
+  setNodeFaults(nodeId: string, faults: NodeFaults): Promise<void>;
+  /** Returns the node's report on its faults, or undefined if it has not written one yet. */
+  nodeFaultsSeen(nodeId: string): Promise<NodeFaultsSeen | undefined>;
+  /**
+   * Counts the disconnects between a node and its broker. `slow`: the broker dropped the node as a slow consumer.
+   * `stale`: it dropped the node for missed pings. `givenUp`: the node dropped a silent broker.
+   */
+  dropsOf(nodeId: string): { readonly slow: number; readonly stale: number; readonly givenUp: number };
+  readonly ledger: Ledger;
+  nowMs(): number;
+  pause(ms: number): Promise<void>;
+};

@@ -1,0 +1,63 @@
+/**
+ * Goal: a cluster map that admin commands have filled stays readable, and the cluster can still replace a node and free
+ * space in the map.
+ */
+import test from '#ava';
+import { newestFeatureLevel } from '../../../../src/base/index.js';
+import { drain, join, settings } from '../../../../src/node/cluster/admin-commands.js';
+import {
+  configureBucket,
+  createBucket,
+  removeBucket,
+  renameBucket,
+} from '../../../../src/node/cluster/bucket-commands.js';
+import { applyChange } from '../../../../src/node/cluster/map-changes.js';
+import type { ChangeDraft } from '../../../../src/node/cluster/map-keeper.js';
+import { mapOverflow } from '../../../../src/node/cluster/map-size.js';
+import { type ClusterMap, maxKeptBranches } from '../../../../src/protocol/wire/index.js';
+import { aMap, n1, n2, n3 } from './fake-system.js';
+
+const maxPayloadBytes = 32_768;
+
+const after = (map: ClusterMap, draft: ChangeDraft | undefined): ClusterMap =>
+  draft === undefined ? map : applyChange(map, { ...draft, epoch: map.epoch + 1, atMs: 0 });
+
+/** Applies the numbered admin commands until one is refused. */
+function fill(start: ClusterMap, order: (map: ClusterMap, at: number) => ChangeDraft | undefined): ClusterMap {
+  for (let map = start, at = 0; ; at++) {
+    const draft = order(map, at);
+    if (mapOverflow(map, draft, maxPayloadBytes) !== undefined) return map;
+    map = after(map, draft);
+  }
+}
+
+/** A map filled with buckets, and then with small changes to them. */
+function fullMap(): ClusterMap {
+  const empty = aMap(8, [n1, n2, n3], { level: newestFeatureLevel });
+  const map = fill(empty, (map, at) => createBucket(map, { op: 'createBucket', name: `b${at}` }));
+  return fill(map, (map, at) => configureBucket(map, { op: 'configureBucket', name: `b${at}`, maxBytes: 10 ** 9 }));
+}
+
+test('a full map takes a new node, a drain, fewer replicas and the removal of buckets', (t) => {
+  const orders: ((map: ClusterMap) => ChangeDraft | undefined)[] = [
+    (map) => join(map, { op: 'join', node: { id: 'n1-replacement', zone: 'z', weight: 1, level: newestFeatureLevel } }),
+    (map) => drain(map, n1),
+    (map) => settings(map, { replication: 1 }),
+    (map) => renameBucket(map, { op: 'renameBucket', name: 'b0', to: 'b1', replace: true }),
+    (map) => removeBucket(map, { op: 'removeBucket', name: 'b2' }),
+  ];
+  let map = fullMap();
+  for (const order of orders) {
+    const draft = order(map);
+    t.is(mapOverflow(map, draft, maxPayloadBytes), undefined, draft?.summary);
+    map = after(map, draft);
+  }
+});
+
+test('a full map still fits into a message after any number of managers', (t) => {
+  let map = fullMap();
+  for (let term = 0; term < 2 * maxKeptBranches; term++)
+    map = after(map, { kind: 'leadersSpread', summary: '', branchMark: 2 ** 32 - 1 });
+  const bytes = JSON.stringify({ map, leaders: map.shards.map(() => n1) }).length;
+  t.true(bytes > 30_000 && bytes <= maxPayloadBytes, `${bytes} bytes`);
+});

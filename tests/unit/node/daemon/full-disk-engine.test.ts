@@ -1,0 +1,39 @@
+/** Goal: an engine that met ENOSPC is reopened once the disk has space, even if it never recovers by itself. Method: a fake disk and clock. */
+import test from '#ava';
+import { type Clock, silentLogger } from '../../../../src/base/index.js';
+import { withFullDiskHandling } from '../../../../src/node/daemon/full-disk-engine.js';
+import { DeleteReserve, DiskSpaceMonitor } from '../../../../src/node/multiraft/index.js';
+import { memoryEngine } from '../../../../src/storage/engine/index.js';
+import { inDirectory } from '../../../support/temporary-directory.js';
+import { until } from '../../../support/until.js';
+
+const gibibyte = 1024 ** 3;
+
+test('an engine that permanently refuses writes is reopened on a disk with free space', (t) =>
+  inDirectory('engine-room', async (directory) => {
+    let nowMs = 0;
+    const clock = { nowMs: () => nowMs } as Clock;
+    const nothing = async (): Promise<void> => {};
+    const room = new DiskSpaceMonitor({
+      clock,
+      logger: silentLogger,
+      space: async () => ({ freeBytes: gibibyte, sizeBytes: 2 * gibibyte }),
+      ballast: { heldBytes: 0, take: nothing, giveBack: nothing },
+      deleteReserve: new DeleteReserve({ heldBytes: 0, resize: nothing }, async () => gibibyte),
+      reserveBytes: undefined,
+    });
+    let [tries, reopenings] = [0, 0];
+    const recover = async (): Promise<boolean> => {
+      tries++;
+      return false;
+    };
+    const engine = Object.assign(memoryEngine(), { recover });
+    const beginAnew = (): void => void reopenings++;
+    withFullDiskHandling(engine, { clock, logger: silentLogger, room, directory, beginAnew }).isBroken = true;
+    await until('the engine is reopened, or asked again and again', async () => {
+      nowMs += 10_000;
+      await room.look();
+      return reopenings > 0 || tries > 4;
+    });
+    t.is(reopenings, 1);
+  }));

@@ -217,7 +217,7 @@ export type OperationResult = {
   maybeStale: boolean;
   leaderHint: string;
   message: string;
-  /** The result of an increment, or the length of the value after an append. */
+  /** The result of an increment, the length of the value after an append, or the branch of a decided transaction. */
   number: number;
   /** Milliseconds since 1970; 0: the key has no TTL. */
   expiresAtMs: number;

@@ -144,7 +144,7 @@ export function checkCounts({ config, members }: BootstrappedCluster, { shards, 
   throw new RingraftError('CONFLICT', `--nodes ${nodes}: ${what}; \`kvctl node add\` adds one while it runs; ${anew}`);
 }
 
-/** Returns the bootstrap settings, which override those of the configuration `given`. */
+/** Returns the settings that were fixed when the cluster was bootstrapped. They override those in `given`. */
 export function foundedSettings(directory: string, given: Settings): Settings {
   const { cluster, shards, replication, nodes, engine } = loadConfig(effectiveConfigOf(directory));
   return {

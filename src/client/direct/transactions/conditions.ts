@@ -19,7 +19,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { RefusableTransaction } from './recorded-refusals.js';
 
-/** The condition of the operation at `place`, as a comparison of a revision or a value for equality. */
+/** A write's condition, as an equality test on revision or value. `place` is the write's index in its branch. */
 export type WriteCondition = Comparison & { readonly branch: 'then' | 'else'; readonly place: number };
 
 /** A condition that did not hold, with the revision that its key had. */

@@ -105,8 +105,8 @@ export class WriteCoordinator {
       // A coordinator that is no replica needs no turn: it reads from peers first, which send only a few large objects
       // at a time.
       if (isReplica && this.waitsForTurn(copy, asked, context)) return;
-      // A write replaces what its context names or, without one, what the shard holds. If the local replica lacks some
-      // of that, peers are read first.
+      // A write supersedes the versions in its causal context or, without one, the key's current versions. If the local
+      // replica lacks some of them, peers are read first.
       const isHere =
         context === undefined ? places.isReplica(shardId) && copy.isWhole : copy.copy.knows(asked.key, context);
       // While no peer has confirmed the wall clock, a write is certain to be newer than the current value only if it

@@ -248,7 +248,7 @@ test(
     const abandoned = recovery.carryOut(await s.wait(recovery.plan()), () => control.abort());
     t.true(isRingraftError(await t.throwsAsync(s.wait(abandoned)), 'CLOSED'));
     await s.run(maxFrozenMs + 100);
-    t.is(s.logged('restarting as before'), 1);
+    t.is(s.logged('restarting without it'), 1);
     t.is(generationOf(s.map), 0);
   }),
 );

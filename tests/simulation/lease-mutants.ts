@@ -6,7 +6,8 @@ import type { ClusterTime } from '../../src/node/leaderless/index.js';
 import { LeaseKeeper } from '../../src/node/multiraft/leases/lease-keeper.js';
 import { LedLeases } from '../../src/node/multiraft/leases/led-leases.js';
 import { LeaseRules } from '../../src/node/multiraft/operations/lease-rules.js';
-import { type AttachedKey, LeaseTable } from '../../src/storage/state-machine/leases/lease-table.js';
+import type { AttachedKey } from '../../src/storage/state-machine/leases/lease-records.js';
+import { LeaseTable } from '../../src/storage/state-machine/leases/lease-table.js';
 import { SystemKind, systemKey } from '../../src/storage/state-machine/records/keys.js';
 
 /** A lease's remaining time follows the wall clock of the current leader. */

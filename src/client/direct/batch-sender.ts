@@ -69,7 +69,7 @@ export class BatchSender {
    * Sends everything in `link.outgoing`. `onSend` is called for each operation just before it is sent, and sets its
    * `dueMs`.
    */
-  send(link: NodeLink, onSend: (pending: PendingOperation) => void): void {
+  send(link: NodeLink<PendingOperation>, onSend: (pending: PendingOperation) => void): void {
     const { outgoing } = link;
     link.outgoing = [];
     // A node in this process gets copies, because a retry changes the request id of the original.

@@ -14,11 +14,12 @@ import {
 import type { BucketIndex, IndexQuery, MapBucket, ScanPair } from '../../protocol/wire/index.js';
 import { type BucketNames, isGone } from './bucket-names.js';
 import type { BucketScans } from './bucket-scans.js';
+import type { RingraftClient } from './client-interface.js';
 import { toBytes } from './operation-builder.js';
 import { findOptions } from './options-taken.js';
 import { toScanItem } from './scan.js';
 import { scanLimit } from './scan-bounds.js';
-import type { FindOptions, FoundItem, Key, ReadOptions, RingraftClient } from './types.js';
+import type { FindOptions, FoundItem, Key, ReadOptions } from './types.js';
 
 export type BucketFindsParts = {
   readonly buckets: BucketNames;

@@ -3,6 +3,7 @@ import { type Clock, checkedOptions, isNodeId, type NodeId, type Random, Ringraf
 import { ringHash } from '../../protocol/ring/index.js';
 import { ConsistencyLevel, type IndexQuery, type MapBucket, type ScanPair } from '../../protocol/wire/index.js';
 import { type BucketNames, isGone } from './bucket-names.js';
+import type { RingraftClient } from './client-interface.js';
 import type { Inbox } from './inbox.js';
 import { notOrdered } from './merging.js';
 import { replicaScanOptions, scanOptions } from './options-taken.js';
@@ -13,7 +14,7 @@ import { mergedScan, toScanItem } from './scan.js';
 import { oneOfSamePlace, type ScanBounds, scanBounds, scanLimit } from './scan-bounds.js';
 import { onPassed, timeLeft } from './scan-hooks.js';
 import { ScanProgress } from './scan-progress.js';
-import type { RingRange, RingraftClient, ScanItem, ScanOptions } from './types.js';
+import type { RingRange, ScanItem, ScanOptions } from './types.js';
 
 const pageItems = 5000;
 const pageBytes = 256 * 1024;

@@ -26,6 +26,7 @@ import { BucketFinds } from './bucket-finds.js';
 import { BucketNames, isGone, mapFreshMs, optionsIn } from './bucket-names.js';
 import { BucketScans } from './bucket-scans.js';
 import { newClientId } from './client-id.js';
+import type { RingraftClient } from './client-interface.js';
 import { LevelWait, prepareForLevel, wantsNewerMap } from './feature-gates.js';
 import type { Inbox } from './inbox.js';
 import type { ManyKeys } from './many-methods.js';
@@ -58,7 +59,6 @@ import type {
   Key,
   PutResult,
   ReadOptions,
-  RingraftClient,
   ScanItem,
   ScanOptions,
   Settled,

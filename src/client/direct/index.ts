@@ -1,3 +1,4 @@
+export type { KeyClient, RingraftClient } from './client-interface.js';
 export * from './common.js';
 export { connectClient } from './connect.js';
 export { Inbox } from './inbox.js';

@@ -6,7 +6,6 @@
  * was executed. Otherwise any of them may have been.
  */
 import type { NodeId } from '../../base/index.js';
-import type { PendingOperation } from './pending-operation.js';
 import { UsualTime } from './usual-time.js';
 
 const probeEpoch = 'probe';
@@ -17,7 +16,8 @@ const usualMs = 60;
 /** No response is delayed this long, so a larger drop in the clock offset means that the node's clock was set back. */
 const jumpMs = 1000;
 
-export class NodeLink {
+/** `Queued` is the type of the operations in `outgoing`. Code that does not read them can omit it. */
+export class NodeLink<Queued = unknown> {
   /** The number of attempts sent and not yet answered, refused or abandoned. */
   outstanding = 0;
   /** Set after "no responders". Until this time the node is used only if there is no other choice. */
@@ -39,7 +39,7 @@ export class NodeLink {
   /** Reply subject of probes, separate so that a 503 for a probe is not counted for a batch. */
   readonly probeReplyTo: string;
   /** The operations queued for the next batch. */
-  outgoing: PendingOperation[] = [];
+  outgoing: Queued[] = [];
   private epoch = 0;
   private batches = 0;
   private refusedBatches = 0;

@@ -21,6 +21,7 @@ import {
   nodeSubject,
 } from '../../protocol/wire/index.js';
 import { NodeLink } from './node-link.js';
+import type { PendingOperation } from './pending-operation.js';
 
 export type ShardRoute = {
   readonly id: ShardId;
@@ -39,8 +40,8 @@ export type ShardRoute = {
 export type NodeShards = { readonly link: NodeLink; readonly routes: readonly ShardRoute[] };
 
 export class RoutingTable {
-  private readonly links: NodeLink[] = [];
-  private readonly linkOf = new Map<NodeId, NodeLink>();
+  private readonly links: NodeLink<PendingOperation>[] = [];
+  private readonly linkOf = new Map<NodeId, NodeLink<PendingOperation>>();
   private clusterMap: ClusterMap;
   private arcStarts: readonly number[] = [];
   private routes: readonly ShardRoute[] = [];
@@ -175,7 +176,7 @@ export class RoutingTable {
     return this.links[Number.parseInt(token, 10)];
   }
 
-  get allLinks(): readonly NodeLink[] {
+  get allLinks(): readonly NodeLink<PendingOperation>[] {
     return this.links;
   }
 

@@ -4,7 +4,6 @@ import type { SourceDescription } from '../../protocol/wire/index.js';
 import type { ChangeReader, Watched } from '../api/index.js';
 import type { MirroredPage, MirrorSource } from './follower.js';
 import type { SiteFollowerParts } from './site-follower.js';
-import type { SourceMonitor } from './source-monitor.js';
 
 type Changes = Pick<ChangeReader, 'next' | 'confirm' | 'close'>;
 
@@ -29,7 +28,12 @@ const maxSilenceMs = 8000;
 export type RemoteBucketParts = {
   readonly clock: Clock;
   readonly changes: Changes;
-  readonly monitor: Pick<SourceMonitor, 'latest' | 'refresh' | 'checkReset'>;
+  /** See `SourceMonitor`. */
+  readonly monitor: {
+    readonly latest: SourceDescription | undefined;
+    refresh(): Promise<SourceDescription | undefined>;
+    checkReset(): Promise<void>;
+  };
   /** Called with the time for which the source has not responded. */
   readonly onSilence: (silentMs: number) => void;
 };

@@ -10,6 +10,7 @@ export * from './locking/index.js';
 export { type FaultWatch, Nemesis, type NemesisOptions, type NemesisPorts } from './nemesis.js';
 export * from './operation.js';
 export * from './report.js';
+export type { ChaosResult } from './result.js';
 export * from './run.js';
 export { sidesOf } from './sides.js';
 export * from './timeline/index.js';

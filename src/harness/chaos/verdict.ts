@@ -4,7 +4,7 @@
  */
 import { speedTargets, type Wait, waitNames } from './limits.js';
 import { inTimeMs, leastShare, type MergingResult } from './merging/index.js';
-import type { ChaosResult } from './report.js';
+import type { ChaosResult } from './result.js';
 import { seconds } from './words.js';
 
 type Findings = Omit<ChaosResult, 'passed'>;

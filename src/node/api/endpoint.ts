@@ -3,13 +3,15 @@ import type { Clock } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import type { PublicRequestName } from '../../protocol/wire/index.js';
-import type { Watches } from '../watch/index.js';
+import type { Asker, Watches } from '../watch/index.js';
 import type { Answer, Form } from './answer.js';
 import type { Fields } from './fields.js';
-import type { Keepalives } from './keepalives.js';
-import type { LongRequest } from './long-request.js';
+import type { HeldKeepalive, Keepalives } from './keepalives.js';
 import type { RangeReads } from './range-reads.js';
 import type { RawShape } from './raw-request.js';
+
+/** A long poll, as an endpoint sees it. `LongRequest` implements it. */
+export type WaitingRequest = Asker<Answer> & { hold(beat: HeldKeepalive): void };
 
 /** The dependencies for executing a request. */
 export type Serving = {
@@ -31,7 +33,7 @@ export type Work = {
    * Starts a long poll, which responds through `request`, possibly minutes later. It may throw only before the wait has
    * begun.
    */
-  | { readonly wait: (serving: Serving, request: LongRequest) => void }
+  | { readonly wait: (serving: Serving, request: WaitingRequest) => void }
 );
 
 export type Endpoint = {

@@ -4,10 +4,9 @@
  */
 
 import type { TraceParent } from '../../protocol/wire/index.js';
-import type { Asker } from '../watch/index.js';
 import type { Ticket } from './admission.js';
 import type { Answer, Form } from './answer.js';
-import type { Endpoint } from './endpoint.js';
+import type { Endpoint, WaitingRequest } from './endpoint.js';
 import type { HeldKeepalive } from './keepalives.js';
 import type { EndpointCounter } from './statistics.js';
 
@@ -23,7 +22,7 @@ export type Received = {
   readonly traced?: { readonly parent: TraceParent; readonly bucket: string };
 };
 
-export class LongRequest implements Asker<Answer> {
+export class LongRequest implements WaitingRequest {
   private beat: HeldKeepalive | undefined;
 
   constructor(

@@ -11,9 +11,8 @@ import {
 import { type EventSink, hasIdentity, type Pages, type WatchAnswer, type WatchEvent } from '../watch/index.js';
 import { type Answer, bytesField, type Form, headersOf, shownList } from './answer.js';
 import { descriptionWork } from './description.js';
-import type { Serving, Work } from './endpoint.js';
+import type { Serving, WaitingRequest, Work } from './endpoint.js';
 import { badRequest, type Fields, quoted } from './fields.js';
-import type { LongRequest } from './long-request.js';
 import { timeoutOf } from './options.js';
 import { surroundingBytes } from './response-budget.js';
 
@@ -81,7 +80,7 @@ export function prepareWatch(
   fields.finish();
   if (isExact && prefix.length === 0) throw badRequest(`${fields.nameOf('exact')}: there is no key`);
   // The request's fields are not retained while the watcher waits, because there may be thousands of watchers.
-  const wait = ({ client, watches, beats, maxPayloadBytes }: Serving, request: LongRequest): void => {
+  const wait = ({ client, watches, beats, maxPayloadBytes }: Serving, request: WaitingRequest): void => {
     if (beat !== undefined) request.hold(beats.hold(beat));
     const pages = pagesOf(form, maxPayloadBytes, hasLineage, form === 'raw' ? maxTokenLength : undefined);
     const asked = {

@@ -6,7 +6,6 @@ import { type Clock, type NodeId, RingraftError, type ShardId } from '../../base
 import type { RingraftClient } from '../../client/direct/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import {
-  type ChangeWord,
   changeWords,
   KeyChange,
   type MapBucket,
@@ -21,59 +20,11 @@ import { HoldDeadline } from './hold-deadline.js';
 import type { Leaders } from './leaders.js';
 import type { Selection } from './prefix-index.js';
 import type { ReadTurns } from './read-turns.js';
+import type { EventSink, Pages, WatchAnswer } from './response-format.js';
 import { decodePlace, encodePlace, hasIdentity, type Identity, newestOf, type Reading } from './resume-token.js';
 import { afterSplits } from './split-places.js';
 import { TokenProof } from './token-proof.js';
 import type { Woken } from './watcher-groups.js';
-
-export type WatchEvent = {
-  readonly op: ChangeWord;
-  readonly key: Buffer;
-  readonly value?: Buffer;
-  /** 0 in leaderless buckets, which have no revisions. */
-  readonly revision: number;
-  /** Milliseconds since 1970; 0 means never. */
-  readonly expiresAtMs: number;
-  /** In a leaderless bucket: all siblings, if the key has several. */
-  readonly siblings?: readonly Buffer[];
-  /** The put attached the key to a lease. */
-  readonly isLeased?: true;
-};
-
-/** Collects the events of one response, up to its size limit, and encodes the message. */
-export type EventSink<Message = unknown> = {
-  /** Returns false if the event does not fit. The first event is always accepted. */
-  add(event: WatchEvent): boolean;
-  clear(): void;
-  readonly count: number;
-  finish(answer: WatchAnswer): Message;
-};
-
-/** A response format. Waiting requests with the same selection and the same `Pages` object share one message. */
-export type Pages<Message = unknown> = {
-  begin(): EventSink<Message>;
-  /** Whether tokens identify their history. They do from feature level 15 on. */
-  readonly hasLineage?: boolean;
-  /**
-   * The longest token that the watcher can send back. A token that would be longer omits the failover numbers of the
-   * shards, but still identifies its cluster and bucket.
-   */
-  readonly maxTokenLength?: number;
-};
-
-/** The fields of a response other than its events. */
-export type WatchAnswer = {
-  readonly since: string;
-  readonly isCaughtUp: boolean;
-  readonly isReset: boolean;
-  readonly resetReason?: ResetReason | undefined;
-  /** In a response to another site: the bucket's merge kind. */
-  readonly merge?: string;
-  /** This node cannot reach the leader of a watched shard, or any replica in a leaderless bucket. Another node may. */
-  readonly lacksLeader?: boolean;
-  /** With `lacksLeader`: some nodes that the watcher can ask instead. */
-  readonly otherNodes?: readonly string[];
-};
 
 export type WatchQuestion<Message = unknown> = {
   readonly bucket: MapBucket;

@@ -25,10 +25,11 @@ import {
   writeContext,
 } from '../leaderless/index.js';
 import type { ShardAt } from './bucket-watch.js';
-import type { AnsweredQuestion, WatchAnswer, WatchEvent } from './cursor.js';
+import type { AnsweredQuestion } from './cursor.js';
 import { minHoldMs } from './hold-deadline.js';
 import type { Listener } from './listeners.js';
 import { backfillKind } from './read-turns.js';
+import type { WatchAnswer, WatchEvent } from './response-format.js';
 import { leaderlessVersion, partsOfToken, withIdentity } from './resume-token.js';
 
 const retryMs = 50;

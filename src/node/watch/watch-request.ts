@@ -15,8 +15,9 @@ import type { Change } from '../../storage/state-machine/index.js';
 import { Backfill } from './backfill.js';
 import { changeOf, type ShardFeed } from './bucket-feed.js';
 import { isPassing } from './bucket-watch.js';
-import { Cursor, type CursorQuestion, type WatchAnswer, type WatchRequestParts } from './cursor.js';
+import { Cursor, type CursorQuestion, type WatchRequestParts } from './cursor.js';
 import { isSelected } from './prefix-index.js';
+import type { WatchAnswer } from './response-format.js';
 
 /** How long a response with events is held back so that it can also report `isCaughtUp`. */
 const caughtUpWaitMs = 50;

@@ -10,8 +10,8 @@
 import { append, type Clock, type RingraftError, type Timer } from '../../base/index.js';
 import type { Change } from '../../storage/state-machine/index.js';
 import type { ShardFeed } from './bucket-feed.js';
-import type { Pages } from './cursor.js';
 import { PrefixIndex, type Selection } from './prefix-index.js';
+import type { Pages } from './response-format.js';
 
 /** The position of a woken group in each shard that woke it. In the other shards it is at the feed's revision. */
 export type Woken = ReadonlyMap<ShardFeed, number>;

@@ -16,13 +16,14 @@ import type { ClusterMap, MapBucket, ResetReason } from '../../protocol/wire/ind
 import { isLeaderless, type LeaderlessBucket, type WatchedReplicas } from '../leaderless/index.js';
 import { BucketWatch, isPassing, type ShardAt } from './bucket-watch.js';
 import { ChangeRequests, type ChangeRequestsParts } from './change-requests.js';
-import type { AnsweredQuestion, WatchAnswer, WatchQuestion, WatchRequestParts } from './cursor.js';
+import type { AnsweredQuestion, WatchQuestion, WatchRequestParts } from './cursor.js';
 import { IdentityJudge, identityIn } from './identity-judge.js';
 import { LeaderlessRequest } from './leaderless-request.js';
 import { type LeaderLocations, Leaders } from './leaders.js';
 import { Listeners } from './listeners.js';
 import { backfillKind, ReadQueues, ReadTurns } from './read-turns.js';
 import { RecentChanges } from './recent-changes.js';
+import type { WatchAnswer } from './response-format.js';
 import { selectionOf } from './resume-token.js';
 import { SharedValues } from './shared-values.js';
 import { WatchRequest } from './watch-request.js';

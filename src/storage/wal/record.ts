@@ -22,7 +22,6 @@ import {
   type HardState,
   type SnapshotMetadata,
 } from '../../raft/index.js';
-import type { BatchWriter } from './batch-writer.js';
 
 export const segmentHeaderBytes = 32;
 const oldHeaderBytes = 24;
@@ -106,9 +105,19 @@ export function decodeBatchHeader(bytes: Buffer, at: number): BatchHeader | unde
   return { number: readU53(bytes, at + 8), bytes: bytes.readUInt32BE(at + 16), records: bytes.readUInt32BE(at + 20) };
 }
 
+/** The methods of `BatchWriter` that encode one record. */
+type RecordWriter = {
+  begin(shardId: ShardId, type: RecordType, length: number): void;
+  u8(value: number): void;
+  u32(value: number): void;
+  u53(value: number): void;
+  data(bytes: Buffer): void;
+  end(): void;
+};
+
 /** Writes a base record (Group, Snapshot or Release): the replica's id and the position at which its log begins. */
 export function writeBase(
-  batch: BatchWriter,
+  batch: RecordWriter,
   shardId: ShardId,
   type: typeof RecordType.Group | typeof RecordType.Snapshot | typeof RecordType.Release,
   replicaId: ReplicaId,
@@ -128,7 +137,7 @@ export function writeBase(
  * The entries are consecutive.
  */
 export function writeEntries(
-  batch: BatchWriter,
+  batch: RecordWriter,
   shardId: ShardId,
   entries: readonly Entry[],
   commitIndex: number,
@@ -148,7 +157,7 @@ export function writeEntries(
   batch.end();
 }
 
-export function writeHardState(batch: BatchWriter, shardId: ShardId, hardState: HardState): void {
+export function writeHardState(batch: RecordWriter, shardId: ShardId, hardState: HardState): void {
   batch.begin(shardId, RecordType.HardState, hardStateBytes);
   batch.u53(hardState.currentTerm);
   batch.u32(hardState.votedFor);
@@ -156,7 +165,7 @@ export function writeHardState(batch: BatchWriter, shardId: ShardId, hardState: 
   batch.end();
 }
 
-export function writeTombstone(batch: BatchWriter, shardId: ShardId): void {
+export function writeTombstone(batch: RecordWriter, shardId: ShardId): void {
   batch.begin(shardId, RecordType.Tombstone, 0);
   batch.end();
 }

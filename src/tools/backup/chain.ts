@@ -4,14 +4,8 @@
 import { RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';
 import { inOrder } from './in-order.js';
-import { fileOf, type Manifest, readManifest } from './manifest.js';
+import { fileOf, type Layer, type Manifest, readManifest } from './manifest.js';
 import { type Point, pointsBefore, readPoint } from './points.js';
-
-export type Layer = {
-  readonly manifest: Manifest;
-  /** Reads a file named in the manifest. Returns undefined if it is missing. */
-  readonly read: (name: string) => Promise<Buffer | undefined>;
-};
 
 export type Chain = {
   readonly newest: Layer;

@@ -7,13 +7,21 @@
  */
 import type { RingraftClient } from '../../client/direct/index.js';
 import { MemoryStorage } from '../backup-targets/index.js';
-import type { Chain, Layer } from './chain.js';
+import type { Chain } from './chain.js';
 import { copyLeaderless } from './contents.js';
 import type { CopyingParts } from './copying.js';
 import { newId } from './create.js';
 import { FileWriter } from './file-writer.js';
 import { LatestLines } from './latest-lines.js';
-import { type BackupFile, encodeJson, formatVersion, type Holds, type Manifest, manifestOf } from './manifest.js';
+import {
+  type BackupFile,
+  encodeJson,
+  formatVersion,
+  type Holds,
+  type Layer,
+  type Manifest,
+  manifestOf,
+} from './manifest.js';
 import { wholeBuckets } from './moment.js';
 import { readLines } from './reading.js';
 import type { Line } from './records.js';

@@ -202,3 +202,10 @@ export async function findBackup(files: Storage, id: string): Promise<Manifest> 
     isThere ? `backup ${id} is not finished: it has no manifest` : `there is no ${id} backup`,
   );
 }
+
+/** A full backup or an incremental point, with access to its files. */
+export type Layer = {
+  readonly manifest: Manifest;
+  /** Reads a file named in the manifest. Returns undefined if it is missing. */
+  readonly read: (name: string) => Promise<Buffer | undefined>;
+};

@@ -8,9 +8,8 @@
  */
 import { RingraftError } from '../../base/index.js';
 import type { Sizes, Storage } from '../backup-targets/index.js';
-import type { Layer } from './chain.js';
 import { gzip } from './gzip.js';
-import { fileOf, type Manifest, manifestIn } from './manifest.js';
+import { fileOf, type Layer, type Manifest, manifestIn } from './manifest.js';
 
 export type Point = {
   readonly name: string;

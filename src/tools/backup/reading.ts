@@ -1,11 +1,11 @@
 /** Reads the lines of a backup chain, file by file. Each file's checksum is verified first. */
 import { RingraftError } from '../../base/index.js';
-import type { Chain, Layer } from './chain.js';
+import type { Chain } from './chain.js';
 import { sha256Of } from './file-writer.js';
 import { gzip } from './gzip.js';
 import { inOrder } from './in-order.js';
 import { LatestLines } from './latest-lines.js';
-import type { BackupFile, Holds, Manifest } from './manifest.js';
+import type { BackupFile, Holds, Layer, Manifest } from './manifest.js';
 import { keyIn, type Line, linesIn } from './records.js';
 
 /** Returns the files of one kind that have lines of any of the buckets. */

@@ -1,8 +1,7 @@
 /** Verifies the files of a backup against the checksums in its manifest. */
 import { isRingraftError } from '../../base/index.js';
-import type { Layer } from './chain.js';
 import { sha256Of } from './file-writer.js';
-import type { BackupFile } from './manifest.js';
+import type { BackupFile, Layer } from './manifest.js';
 
 export type WrongFile = { readonly name: string; readonly wrong: 'missing' | 'changed' };
 

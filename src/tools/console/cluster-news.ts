@@ -17,21 +17,18 @@ import type {
 } from '../../protocol/wire/index.js';
 import type { SurveyedNode } from '../health/index.js';
 import {
-  type BackupFinding,
-  type ClusterFinding,
   judgeBackup,
   judgeCluster,
   judgeMajorities,
   judgeNodes,
   judgeRecovery,
   lastBackupOf,
-  type NodeFinding,
   reportedLeaders,
   shardsWithoutLeader,
 } from '../health/index.js';
 import type { BusyNews, ClusterNews, Finding, MoveNews, NodeNews, ShardNews } from './messages/cluster.js';
 import type { BucketNews } from './messages/keys.js';
-import type { BusyKeys } from './parts.js';
+import type { BusyKeys, Words } from './parts.js';
 import type { Rate } from './rates.js';
 import { keyName } from './shown-keys.js';
 
@@ -45,9 +42,6 @@ export type Seen = ClusterMapAnswer & {
   readonly busy: BusyKeys;
   readonly wallMs: number;
 };
-
-/** Formats a health finding as a message. */
-export type Words = (finding: BackupFinding | ClusterFinding | NodeFinding) => string;
 
 const ringSize = 2 ** 32;
 

@@ -7,9 +7,9 @@ import { fetchMapHistory, viewIfManaged } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { ClusterMap, ClusterMapAnswer, MapChange } from '../../protocol/wire/index.js';
 import { survey } from '../health/index.js';
-import { clusterNews, type Words } from './cluster-news.js';
+import { clusterNews } from './cluster-news.js';
 import type { ClusterNews, Look, Sample } from './messages/cluster.js';
-import type { BusyKeys } from './parts.js';
+import type { BusyKeys, Words } from './parts.js';
 import { addCounts, type Counted, msWithin, type Rate, ratesBetween } from './rates.js';
 
 const everyMs = 2000;

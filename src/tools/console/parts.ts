@@ -2,7 +2,10 @@
 import type { Clock } from '../../base/index.js';
 import type { ChangePage, Watched } from '../../client/connection/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
-import type { Words } from './cluster-news.js';
+import type { BackupFinding, ClusterFinding, NodeFinding } from '../health/index.js';
+
+/** Formats a health finding as a message. */
+export type Words = (finding: BackupFinding | ClusterFinding | NodeFinding) => string;
 
 export type BusyKeys = {
   /** The hot keys, busiest first. */

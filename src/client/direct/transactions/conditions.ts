@@ -18,9 +18,7 @@ import {
   type OperationResult,
 } from '../../../protocol/wire/index.js';
 import type { RefusableTransaction } from './recorded-refusals.js';
-
-/** A write's condition, as an equality test on revision or value. `place` is the write's index in its branch. */
-export type WriteCondition = Comparison & { readonly branch: 'then' | 'else'; readonly place: number };
+import type { WriteCondition } from './request.js';
 
 /** A condition that did not hold, with the revision that its key had. */
 export type FailedCondition = WriteCondition & { readonly foundRevision: number };

@@ -17,7 +17,6 @@ import {
   type TransactionOperation,
 } from '../../../protocol/wire/index.js';
 import { keyBytes, toBytes } from '../operation-builder.js';
-import type { WriteCondition } from './conditions.js';
 import type {
   ComparisonSign,
   TransactionComparison,
@@ -62,6 +61,9 @@ export type KnownTransaction = {
   /** An extra outcome that the primary shard records with those of the `then` branch. */
   readonly receipt?: OperationOutcome;
 };
+
+/** A write's condition, as an equality test on revision or value. `place` is the write's index in its branch. */
+export type WriteCondition = Comparison & { readonly branch: 'then' | 'else'; readonly place: number };
 
 /** Resolves a bucket name. undefined stands for the bucket of the transaction. */
 export type BucketOf = (name: string | undefined) => MapBucket;

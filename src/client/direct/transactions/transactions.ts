@@ -25,10 +25,18 @@ import { contentionBackoff } from '../retry-policy.js';
 import type { RoutingTable } from '../routing-table.js';
 import { isUnlookedForIn } from '../unique/writes.js';
 import type { BoundSteps } from './bound-steps.js';
-import { assuming, type FailedCondition, failedConditions, type WriteCondition } from './conditions.js';
+import { assuming, type FailedCondition, failedConditions } from './conditions.js';
 import { checkTransaction } from './fields.js';
 import type { RefusableTransaction } from './recorded-refusals.js';
-import { type BucketOf, conditionsOf, errorOfOutcome, knownTransaction, outcomeOf, receiptPlace } from './request.js';
+import {
+  type BucketOf,
+  conditionsOf,
+  errorOfOutcome,
+  knownTransaction,
+  outcomeOf,
+  receiptPlace,
+  type WriteCondition,
+} from './request.js';
 import type { Identity } from './steps.js';
 import type { TransactionOptions, TransactionRequest, TransactionResult } from './types.js';
 

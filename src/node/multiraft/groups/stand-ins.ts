@@ -8,7 +8,10 @@
  * having none.
  */
 import { Backoff, noReplica, type ReplicaId } from '../../../base/index.js';
-import type { Group } from './group.js';
+import type { Raft } from '../../../raft/index.js';
+
+/** This node's replica of a Raft group. */
+type LocalReplica = { readonly raft: Raft; readonly replicaId: ReplicaId };
 
 const backoff = new Backoff(1000, 30_000);
 const lookAgainMs = 100;
@@ -55,14 +58,14 @@ export class StandIns {
   }
 
   /** The recently active voters that have not been asked yet. One of them may still take over. */
-  expected({ raft, replicaId }: Group): readonly ReplicaId[] {
+  expected({ raft, replicaId }: LocalReplica): readonly ReplicaId[] {
     return raft.configuration.voters.filter(
       (id) => id !== replicaId && !this.asked.has(id) && raft.progressOf(id)?.isActive === true,
     );
   }
 
   /** The `expected` voters that are responsive now, the most up to date first. */
-  candidates(group: Group): readonly ReplicaId[] {
+  candidates(group: LocalReplica): readonly ReplicaId[] {
     const { raft } = group;
     const matchOf = (id: ReplicaId): number => raft.progressOf(id)?.matchIndex ?? 0;
     return this.expected(group)
@@ -71,7 +74,7 @@ export class StandIns {
   }
 
   /** Whether the group has a leader, or an election in progress may still produce one. Must be called periodically. */
-  isLed({ raft }: Group, nowMs: number, electionTimeoutMs: number): boolean {
+  isLed({ raft }: LocalReplica, nowMs: number, electionTimeoutMs: number): boolean {
     if (raft.leader !== noReplica) this.ledMs = nowMs;
     this.ledMs ??= nowMs;
     return nowMs - this.ledMs <= electionTimeouts * electionTimeoutMs;

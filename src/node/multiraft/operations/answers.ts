@@ -12,7 +12,6 @@ import type { HostOptions } from '../groups/options.js';
 import type { PendingOperation } from '../groups/pending.js';
 import type { ResultOutbox } from './result-outbox.js';
 import { errorResult } from './results.js';
-import type { TimedOperations } from './timed-operations.js';
 
 const stuckMessage =
   'the shard cannot go on: a write needs a value that cannot be read on this node, and no other has it';
@@ -33,7 +32,8 @@ export const writtenBytesOf = ({ kind, key, value, expectedValue }: Operation): 
 export type AnswersParts = {
   readonly outbox: ResultOutbox;
   readonly options: Pick<HostOptions, 'nodeId'>;
-  readonly times: Pick<TimedOperations, 'note' | 'flush'>;
+  /** See `TimedOperations`. */
+  readonly times: { note(pending: PendingOperation, result: OperationResult): void; flush(): void };
 };
 
 export class Answers {

@@ -9,7 +9,7 @@ import { type Barrier, type Command, KeyChange, type Version } from '../../../pr
 import type { ChangeRing } from '../changes/change-ring.js';
 import { encodeRemoval, encodeRemovalsFrom, forgottenKey, removalKey } from '../changes/removals.js';
 import { type Held, heldIn } from '../indexes/field-entries.js';
-import type { Lease } from '../leases/lease-table.js';
+import type { Lease } from '../leases/lease-records.js';
 import { dataKey, expiryKey, indexValue, SystemKind, systemKey } from '../records/keys.js';
 import { type StoredValue, storedBytesOf, valueIn, versionsIn } from '../records/stored-values.js';
 import { isRemoved, removedAtMs } from '../records/versions.js';

@@ -10,7 +10,28 @@
 import type { BucketId, ShardId } from '../../../base/index.js';
 import { copyBytes, SystemKind, systemKey } from '../records/keys.js';
 import { u16At, u48At, writeU16, writeU48 } from '../records/numbers.js';
-import type { AttachedKey, Lease } from './lease-table.js';
+
+export type AttachedKey = {
+  readonly bucketId: BucketId;
+  readonly key: Buffer;
+  /** The revision of the write that attached the key. */
+  readonly revision: number;
+  /** Whether the key was written before feature level 15 and is not migrated yet. */
+  readonly isLegacy: boolean;
+};
+
+export type Lease = {
+  readonly bucketId: BucketId;
+  readonly name: Buffer;
+  /** The revision of the grant, which identifies the lease within the shard. */
+  readonly revision: number;
+  readonly ttlMs: number;
+  readonly isOver: boolean;
+  /** Whether the lease was granted before feature level 15 and is not migrated yet. */
+  readonly isLegacy: boolean;
+  /** The attached keys, in write order. */
+  readonly keys: ReadonlySet<AttachedKey>;
+};
 
 /** The offset of the revision in a record's key. */
 const revisionAt = 4;

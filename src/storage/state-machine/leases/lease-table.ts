@@ -14,11 +14,13 @@ import { placementBytes, ringHash } from '../../../protocol/ring/index.js';
 import type { EnginePair } from '../../engine/index.js';
 import { type Arc, isOnArc, SystemKind, systemKey } from '../records/keys.js';
 import {
+  type AttachedKey,
   attachedRecordKey,
   decodeAttachedKey,
   decodeLeaseRecord,
   encodeAttachedKey,
   encodeLeaseRecord,
+  type Lease,
 } from './lease-records.js';
 
 /** Limits per shard, because all leases and leased keys are in memory. */
@@ -27,28 +29,6 @@ export const maxAttachedKeys = 100_000;
 /** The memory of a lease and of a leased key, without the name. The name is held twice: as bytes and as a map key. */
 const leaseBytes = 900;
 const keyBytes = 600;
-
-export type Lease = {
-  readonly bucketId: BucketId;
-  readonly name: Buffer;
-  /** The revision of the grant, which identifies the lease within the shard. */
-  readonly revision: number;
-  readonly ttlMs: number;
-  readonly isOver: boolean;
-  /** Whether the lease was granted before feature level 15 and is not migrated yet. */
-  readonly isLegacy: boolean;
-  /** The attached keys, in write order. */
-  readonly keys: ReadonlySet<AttachedKey>;
-};
-
-export type AttachedKey = {
-  readonly bucketId: BucketId;
-  readonly key: Buffer;
-  /** The revision of the write that attached the key. */
-  readonly revision: number;
-  /** Whether the key was written before feature level 15 and is not migrated yet. */
-  readonly isLegacy: boolean;
-};
 
 /** `ring` is the ring position of the lease's name, and so of its keys, which have the same {tag}. */
 type Held = Lease & { isOver: boolean; isLegacy: boolean; readonly keys: Set<AttachedKey>; readonly ring: number };

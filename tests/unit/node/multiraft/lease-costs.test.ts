@@ -9,7 +9,8 @@ import { LedLeases } from '../../../../src/node/multiraft/leases/led-leases.js';
 import { LeaseMemory } from '../../../../src/node/multiraft/operations/lease-memory.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { encodeLease, type ListedLeases, OperationKind } from '../../../../src/protocol/wire/index.js';
-import { type Lease, LeaseTable } from '../../../../src/storage/state-machine/leases/lease-table.js';
+import type { Lease } from '../../../../src/storage/state-machine/leases/lease-records.js';
+import { LeaseTable } from '../../../../src/storage/state-machine/leases/lease-table.js';
 import { putOperation } from '../../../support/put-operation.js';
 import { testSeed } from '../../../support/seed.js';
 

@@ -1,0 +1,40 @@
+/** The result of a chaos run, which `verdict.ts` judges and `report.ts` prints. */
+import type { SpeedMode, Waited } from './limits.js';
+import type { MergingResult } from './merging/index.js';
+import type { WorkloadName } from './operation.js';
+import type { KindFigures, Vacuous } from './unavailability.js';
+import type { WatchFigures } from './watching/index.js';
+import type { WorkloadReport } from './workload.js';
+import type { LockFigures } from './workloads/index.js';
+
+export type ChaosResult = {
+  readonly violations: number;
+  /** The number of faults of each kind. */
+  readonly faults: Readonly<Record<string, number>>;
+  readonly operations: { readonly ok: number; readonly failed: number; readonly unknown: number };
+  readonly unavailability: Readonly<Record<string, KindFigures>>;
+  readonly seed: number;
+  readonly durationMs: number;
+  readonly vacuous: readonly Vacuous[];
+  /** Requests that got no response in time even with all faults healed. Their keys were not verified. */
+  readonly unanswered: readonly string[];
+  readonly workloads: readonly WorkloadReport[];
+  /** The workloads in which nothing was checked. */
+  readonly idle: readonly WorkloadName[];
+  /** The first violations, each with the path of its timeline page. */
+  readonly found: readonly { readonly workload: string; readonly what: string; readonly page?: string }[];
+  /** Present if the run had leaderless buckets. */
+  readonly leaderless?: MergingResult;
+  /** The metrics of the `watch` workload. */
+  readonly watches?: WatchFigures;
+  /** The metrics of the `lock` workload. */
+  readonly locks?: LockFigures;
+  /** Whether a missed speed target fails the run. */
+  readonly speed: SpeedMode;
+  readonly waitedMs: Waited;
+  /**
+   * True if there was no violation and nothing was vacuous, unanswered, idle or undecided, so that all work was
+   * verified.
+   */
+  readonly passed: boolean;
+};

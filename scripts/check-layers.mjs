@@ -1,355 +1,13 @@
 #!/usr/bin/env node
 // Checks the import rules between layers, and a few tidiness rules, in src/ and tests/. It prints every violation and
-// exits with code 1 if there is one. It reads the sources, so type-only imports count too.
+// exits with code 1 if there is one. It reads the sources, so type-only imports count too. The tables of permitted
+// imports are in layer-rules.mjs.
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { allowed, areas, builders, builderUsers, oneDoor, rooms, roots, typeCycleException } from './layer-rules.mjs';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
-
-/** Area of src -> the areas that its modules may import, besides their own. */
-export const areas = {
-  base: [],
-  raft: ['base'],
-  protocol: ['base', 'raft'],
-  storage: ['base', 'raft', 'protocol'],
-  client: ['base', 'protocol'],
-  node: ['base', 'raft', 'protocol', 'storage', 'client'],
-  tools: ['base', 'protocol', 'client'],
-  harness: ['base', 'raft', 'protocol', 'storage', 'client', 'node', 'tools'],
-};
-
-/** Module (its folder under src) -> the modules that it may import. */
-export const allowed = {
-  base: [],
-  'base/text': ['base'],
-  raft: ['base'],
-  'protocol/ring': ['base'],
-  'protocol/proto': ['base'],
-  'protocol/wire': ['base', 'protocol/proto', 'raft'],
-  'protocol/indexes': ['base'],
-  'protocol/operations': ['protocol/wire'],
-  'protocol/transport': ['base', 'protocol/wire'],
-  'protocol/metrics': ['base', 'protocol/wire'],
-  'protocol/config': ['base', 'base/text'],
-  'protocol/node-faults': ['base'],
-  'storage/engine': ['base'],
-  'storage/wal': ['base', 'raft'],
-  'storage/value-files': ['base', 'storage/engine', 'storage/wal'],
-  'storage/state-machine': ['base', 'protocol/indexes', 'protocol/ring', 'protocol/wire', 'raft', 'storage/engine'],
-  'client/direct': [
-    'base',
-    'protocol/indexes',
-    'protocol/operations',
-    'protocol/ring',
-    'protocol/transport',
-    'protocol/wire',
-  ],
-  'client/api': [
-    'base',
-    'client/direct',
-    'protocol/indexes',
-    'protocol/operations',
-    'protocol/proto',
-    'protocol/transport',
-    'protocol/wire',
-  ],
-  'client/nats-kv': ['base', 'protocol/wire'],
-  'client/mirror': [
-    'base',
-    'client/admin',
-    'client/api',
-    'client/direct',
-    'protocol/ring',
-    'protocol/transport',
-    'protocol/wire',
-  ],
-  'client/connection': [
-    'base',
-    'client/api',
-    'client/direct',
-    'protocol/config',
-    'protocol/ring',
-    'protocol/transport',
-  ],
-  'client/locks': ['base', 'client/api', 'client/direct'],
-  'client/sdk': [
-    'base',
-    'client/admin',
-    'client/api',
-    'client/direct',
-    'client/locks',
-    'protocol/config',
-    'protocol/indexes',
-    'protocol/transport',
-  ],
-  'client/admin': ['base', 'client/direct', 'protocol/indexes', 'protocol/wire'],
-  'node/leaderless': [
-    'base',
-    'protocol/ring',
-    'protocol/transport',
-    'protocol/wire',
-    'raft',
-    'storage/state-machine',
-    'storage/wal',
-  ],
-  'node/multiraft': [
-    'base',
-    'node/leaderless',
-    'protocol/metrics',
-    'protocol/ring',
-    'protocol/transport',
-    'protocol/wire',
-    'raft',
-    'storage/state-machine',
-    'storage/wal',
-  ],
-  'node/watch': [
-    'base',
-    'client/direct',
-    'node/leaderless',
-    'protocol/ring',
-    'protocol/transport',
-    'protocol/wire',
-    'storage/state-machine',
-  ],
-  'node/api': [
-    'base',
-    'client/direct',
-    'node/multiraft',
-    'node/watch',
-    'protocol/indexes',
-    'protocol/operations',
-    'protocol/transport',
-    'protocol/wire',
-  ],
-  'node/jetstream-api': ['base', 'client/direct', 'node/api', 'protocol/transport', 'protocol/wire'],
-  'node/cluster': [
-    'base',
-    'client/direct',
-    'node/multiraft',
-    'protocol/indexes',
-    'protocol/ring',
-    'protocol/transport',
-    'protocol/wire',
-    'storage/state-machine',
-  ],
-  'node/daemon': [
-    'base',
-    'base/text',
-    'node/api',
-    'node/cluster',
-    'node/multiraft',
-    'protocol/config',
-    'protocol/metrics',
-    'protocol/wire',
-    'storage/engine',
-    'storage/state-machine',
-    'storage/value-files',
-    'storage/wal',
-  ],
-  'node/faults': ['base', 'protocol/node-faults', 'storage/wal'],
-  'tools/faults': ['base', 'protocol/config', 'protocol/node-faults', 'protocol/transport'],
-  'tools/load-generator': ['base'],
-  'tools/backup-targets': ['base'],
-  'tools/terminal': ['base', 'base/text'],
-  'tools/security': ['base', 'protocol/operations'],
-  'tools/import-export': ['base', 'base/text', 'client/direct', 'protocol/ring', 'tools/terminal'],
-  'tools/recovery': ['base', 'client/admin', 'client/direct', 'protocol/wire'],
-  'tools/autoscale': ['base', 'base/text', 'client/admin', 'protocol/wire'],
-  'tools/backup': [
-    'base',
-    'client/admin',
-    'client/direct',
-    'protocol/ring',
-    'protocol/wire',
-    'tools/backup-targets',
-    'tools/import-export',
-  ],
-  'tools/health': ['base', 'client/direct', 'protocol/wire'],
-  'tools/ring-view': ['base', 'base/text', 'protocol/config', 'protocol/ring', 'protocol/wire', 'tools/terminal'],
-  'tools/local-cluster': [
-    'base',
-    'base/text',
-    'client/admin',
-    'client/direct',
-    'protocol/config',
-    'protocol/node-faults',
-    'protocol/wire',
-    'tools/faults',
-    'tools/health',
-    'tools/security',
-  ],
-  'tools/console': [
-    'base',
-    'base/text',
-    'client/admin',
-    'client/connection',
-    'client/direct',
-    'protocol/wire',
-    'tools/health',
-  ],
-  'tools/cli': [
-    'base',
-    'base/text',
-    'client/admin',
-    'client/connection',
-    'client/direct',
-    'client/locks',
-    'client/mirror',
-    'protocol/config',
-    'protocol/indexes',
-    'protocol/metrics',
-    'protocol/operations',
-    'protocol/ring',
-    'protocol/wire',
-    'tools/autoscale',
-    'tools/backup',
-    'tools/backup-targets',
-    'tools/console',
-    'tools/faults',
-    'tools/health',
-    'tools/import-export',
-    'tools/load-generator',
-    'tools/local-cluster',
-    'tools/recovery',
-    'tools/ring-view',
-    'tools/security',
-    'tools/terminal',
-  ],
-  'harness/checker': ['base'],
-  'harness/chaos': [
-    'base',
-    'base/text',
-    'client/connection',
-    'client/direct',
-    'client/sdk',
-    'harness/checker',
-    'protocol/ring',
-    'protocol/wire',
-    'tools/faults',
-    'tools/local-cluster',
-    'tools/terminal',
-  ],
-  'harness/benchmarks': [
-    'base',
-    'base/text',
-    'client/connection',
-    'client/direct',
-    'protocol/proto',
-    'protocol/transport',
-    'tools/load-generator',
-    'tools/local-cluster',
-    'tools/terminal',
-  ],
-};
-
-/**
- * Rooms are the submodules (subfolders) of a module. Module -> room -> the sibling rooms whose files it may import. The
- * files directly in the module compose the rooms: they may import every room, and no room may import them.
- */
-export const rooms = {
-  'tools/console': {
-    messages: [],
-    pages: ['messages'],
-  },
-  'tools/cli': {
-    frame: [],
-    parts: ['frame'],
-    bench: [],
-    commands: ['bench', 'frame', 'parts', 'quickstart'],
-    quickstart: ['parts'],
-  },
-  'node/multiraft': {
-    groups: [],
-    map: [],
-    'event-loop': ['groups'],
-    transactions: ['groups', 'map'],
-    quotas: ['groups', 'map'],
-    operations: ['quotas', 'groups', 'map', 'transactions', 'event-loop'],
-    replicas: ['groups', 'map', 'operations', 'event-loop'],
-    leases: ['groups', 'map', 'operations', 'event-loop'],
-    disks: ['groups', 'replicas', 'event-loop'],
-    snapshots: ['disks', 'groups', 'map'],
-    maintenance: ['groups', 'map'],
-    digests: ['groups', 'map'],
-    changes: ['groups', 'map', 'operations'],
-    announcements: ['groups', 'map', 'event-loop'],
-    backups: ['groups', 'map'],
-    administration: ['backups', 'digests', 'disks', 'groups', 'leases', 'map', 'operations', 'replicas'],
-  },
-  'node/leaderless': {
-    crdt: [],
-    replicas: ['crdt'],
-    nodes: ['replicas', 'crdt'],
-    coordinator: ['replicas', 'nodes', 'crdt'],
-    'anti-entropy': ['replicas', 'nodes', 'coordinator', 'crdt'],
-    watching: ['replicas', 'nodes', 'anti-entropy', 'crdt'],
-  },
-  'storage/state-machine': {
-    records: [],
-    sessions: ['records'],
-    splits: ['changes', 'commands', 'indexes', 'records', 'sessions', 'shards'],
-    eviction: [],
-    values: ['eviction', 'indexes', 'records'],
-    changes: ['records'],
-    indexes: ['records'],
-    leases: ['records'],
-    shards: ['changes', 'indexes', 'leases', 'records', 'sessions', 'values'],
-    commands: ['changes', 'indexes', 'leases', 'records', 'sessions', 'values', 'shards'],
-    transactions: ['commands', 'leases', 'records', 'sessions', 'shards'],
-    snapshots: ['indexes', 'records', 'sessions', 'values', 'shards'],
-    digests: ['records', 'shards'],
-    backups: ['changes', 'leases', 'records', 'shards'],
-    maintenance: ['changes', 'eviction', 'indexes', 'records', 'values', 'shards'],
-  },
-};
-
-const nodeModules = Object.keys(allowed).filter((folder) => !/^(tools|harness)\//.test(folder));
-
-/** Composition roots, which assemble a program, and the modules that each may import. */
-const roots = {
-  'src/node/main.ts': nodeModules,
-  'src/node/serve.ts': nodeModules,
-  'src/index.ts': ['base', 'client/direct', 'client/locks', 'client/sdk', 'protocol/transport'],
-  'src/tools/faults/main.ts': allowed['tools/faults'],
-  'src/harness/benchmarks/bare/member.ts': ['base', 'storage/engine', 'protocol/transport'],
-  'src/harness/benchmarks/ringraft/other-build.ts': ['base', 'storage/engine'],
-  'src/harness/chaos/main.ts': allowed['harness/chaos'],
-};
-
-/**
- * The adapter factories with their modules, and the only files outside those modules that may import them. Tests may
- * too.
- */
-const builders = { connectNats: 'protocol/transport', openEngine: 'storage/engine', nodeDisk: 'storage/wal' };
-const builderUsers =
-  /^src\/(index|node\/main|tools\/faults\/main|client\/(connection|sdk)\/connect|harness\/benchmarks\/(main|load-process|bare\/member))\.ts$/;
-
-/** Package -> the only files or folders that may import it. */
-const oneDoor = {
-  nats: 'src/protocol/transport/nats-client.ts',
-  'level-rocksdb': 'src/storage/engine/',
-  'classic-level': 'src/storage/engine/classic-engine.ts',
-  snappy: 'src/storage/value-files/compression.ts',
-  '@aws-sdk/client-s3': 'src/tools/backup-targets/s3-sdk.ts',
-  '@aws-sdk/credential-provider-node': 'src/tools/backup-targets/s3-sdk.ts',
-  '@smithy/core': 'src/tools/backup-targets/s3-sdk.ts',
-  yargs: 'src/tools/cli/frame/yargs.ts',
-  'string-width': 'src/tools/terminal/table.ts',
-  pino: 'src/node/daemon/logging.ts',
-  'pino-pretty': 'src/node/daemon/logging.ts',
-  'prom-client': 'src/protocol/metrics/metrics-text.ts',
-  zod: ['src/protocol/config/', 'src/tools/cli/bench/earlier-run.ts'],
-  protobufjs: 'src/protocol/proto/',
-  'nkeys.js': 'src/tools/security/user-keys.ts',
-  '@peculiar/x509': 'src/tools/security/certificates.ts',
-  'reflect-metadata': 'src/tools/security/certificates.ts',
-  'xxhash-wasm': 'src/protocol/ring/hash.ts',
-  echarts: 'src/harness/benchmarks/charts.ts',
-  preact: 'src/tools/console/pages/',
-  uplot: 'src/tools/console/pages/',
-};
 
 const maxLines = 500;
 const importPattern = /(?:^|\n)\s*(?:import|export)\s[^;]*?\bfrom\s+'([^']+)'|\bimport\(\s*'([^']+)'\s*\)/g;
@@ -537,7 +195,26 @@ export function check(files, plan = rooms) {
     if (spreadsIntoCall(text)) say('makes a list the arguments of a call: use highest, lowest or append of src/base');
   }
   for (const cycle of cycles(edges)) breaches.push(`src: a cycle of folders: ${cycle.join(' -> ')}`);
+  for (const cycle of cycles(fileImports(files))) breaches.push(`src: a cycle of files: ${cycle.join(' -> ')}`);
   return breaches;
+}
+
+/** File of src -> the files that it imports or re-exports, including those that it needs only for types. */
+function fileImports(files) {
+  const inSrc = files.filter(({ path }) => path.startsWith('src/'));
+  const pathOf = new Map(inSrc.map(({ path }) => [path.replace(/\.tsx?$/, '.js'), path]));
+  const edges = new Map();
+  for (const { path, text } of inSrc) {
+    const imported = new Set();
+    for (const [statement, from, dynamic] of text.matchAll(importPattern)) {
+      const target = from ?? dynamic;
+      const file = target.startsWith('.') ? pathOf.get(resolveImport(path, target).join('/')) : undefined;
+      const isExempt = file === typeCycleException && /^\s*import type\b/.test(statement);
+      if (file !== undefined && !isExempt) imported.add(file);
+    }
+    edges.set(path, imported);
+  }
+  return edges;
 }
 
 /** The modules of src that lack the index.ts through which other modules import them. */
@@ -550,14 +227,14 @@ export function foldersWithoutIndex(files) {
 function cycles(edges) {
   const found = [];
   const done = new Set();
-  const visit = (folder, trail) => {
-    if (trail.includes(folder)) found.push([...trail.slice(trail.indexOf(folder)), folder]);
-    else if (!done.has(folder)) {
-      for (const next of edges.get(folder) ?? []) visit(next, [...trail, folder]);
-      done.add(folder);
+  const visit = (vertex, trail) => {
+    if (trail.includes(vertex)) found.push([...trail.slice(trail.indexOf(vertex)), vertex]);
+    else if (!done.has(vertex)) {
+      for (const next of edges.get(vertex) ?? []) visit(next, [...trail, vertex]);
+      done.add(vertex);
     }
   };
-  for (const folder of edges.keys()) visit(folder, []);
+  for (const vertex of edges.keys()) visit(vertex, []);
   return found;
 }
 

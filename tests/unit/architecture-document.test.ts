@@ -1,6 +1,6 @@
 /**
  * Goal: docs/architecture.md names only files that exist, lists every module, and states the imports of each area.
- * Method: the page and its drawing are compared with the tree and with scripts/check-layers.mjs.
+ * Method: the page and its drawing are compared with the tree and with scripts/layer-rules.mjs.
  */
 import { existsSync, readFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
@@ -11,7 +11,7 @@ type Imports = Readonly<Record<string, readonly string[]>>;
 type Rules = { readonly areas: Imports; readonly allowed: Imports };
 
 const { areas, allowed } = (await import(
-  pathToFileURL(join(process.cwd(), 'scripts', 'check-layers.mjs')).href
+  pathToFileURL(join(process.cwd(), 'scripts', 'layer-rules.mjs')).href
 )) as Rules;
 const read = (path: string): string => readFileSync(join(process.cwd(), path), 'utf8');
 const page = read('docs/architecture.md');

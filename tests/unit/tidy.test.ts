@@ -108,6 +108,22 @@ test('submodules of a folder import only the permitted submodules', (t) => {
   t.true(cycle.some((line) => line.includes('cycle of folders: node/multiraft/')));
 });
 
+test('files do not import each other in a cycle, even for types', (t) => {
+  const breachesOf = (texts: Readonly<Record<string, string>>): string[] =>
+    checker.check(Object.entries(texts).map(([name, text]) => ({ path: `src/raft/${name}`, text })));
+  const chain = { 'a.ts': "import { b } from './b.js';", 'b.tsx': "export * from './c.js';" };
+  t.deepEqual(breachesOf({ ...chain, 'c.ts': '' }), []);
+  t.deepEqual(breachesOf({ ...chain, 'c.ts': "import type { A } from './a.js';" }), [
+    'src: a cycle of files: src/raft/a.ts -> src/raft/b.tsx -> src/raft/c.ts -> src/raft/a.ts',
+  ]);
+  // The exception covers the types of replica.ts, but not its values.
+  const replica = { 'replica.ts': "import { a } from './a.js';" };
+  t.deepEqual(breachesOf({ ...replica, 'a.ts': "import type { R } from './replica.js';" }), []);
+  t.deepEqual(breachesOf({ ...replica, 'a.ts': "import { R } from './replica.js';" }), [
+    'src: a cycle of files: src/raft/replica.ts -> src/raft/a.ts -> src/raft/replica.ts',
+  ]);
+});
+
 test('the check accepts what the rules allow', (t) => {
   t.is(breach('src/base/a.ts', 'list.push({ ...row, id }, [...rows], size(...rows));\n'), '');
   t.is(breach('src/node/main.ts', "import { connectNats } from '../protocol/transport/index.js';\n"), '');

@@ -31,9 +31,12 @@ const roots = {
  *   uncopied   Large bytes become a piece of their own (`WireWriter.dataField`).
  *   unwritten  The writer ignores the field, because the caller appends it.
  *   ignored    The field is neither written nor read, because the caller does both.
+ *   converted  A root's list holds the caller's own items. The writer takes `fieldsOf(item)`, and the reader `itemOf(fields)`, which
+ *              skips an item by returning undefined.
  *
  * `properties` orders the properties like the objects that other code builds, so that V8 sees one shape. A name that is not in the
- * schema is a number that the caller sets.
+ * schema is a number that the caller sets. With `isReused` the reader returns the same object each time, which saves an allocation
+ * for each converted item.
  */
 const options = {
   OperationBatch: { latin1: ['clientId'], omissible: ['notAfterMs', 'mapBranches'] },
@@ -50,8 +53,8 @@ const options = {
   TransactionAnswer: { omissible: true, shared: true },
   TransactionComparison: { omissible: ['isNeeded'] },
   TransactionOperation: { omissible: ['isUnique', 'checkedIndexes'] },
-  Envelope: { shared: true, ignored: ['checksum'] },
-  RaftMessage: { shared: true },
+  Envelope: { shared: true, ignored: ['checksum'], converted: ['messages'] },
+  RaftMessage: { shared: true, isReused: true },
   LogEntry: { uncopied: ['data'], properties: ['term', 'index', 'type', 'data'] },
   RaftSnapshot: { required: ['configuration'] },
 };
@@ -143,21 +146,25 @@ function listCode(field, isRoot) {
     read: { [tag]: readItem },
   });
   // Most lists have at most one item, and a push onto an empty array would allocate space for 17.
-  const append = (item) =>
-    `const item = ${item}; if (${name}?.length) (${name} as unknown[]).push(item); else ${name} = [item]`;
+  const push = `if (${name}?.length) (${name} as unknown[]).push(item); else ${name} = [item]`;
+  const append = (item) => `const item = ${item}; ${push}`;
   if (field.type === 'bytes') {
     const write = `writer.lengthField(${tag}, item.length); writer.append(item);`;
     return list('Buffer', 'item.length', write, `{ ${append('reader.view()')}; }`);
   }
   if (!(field.resolvedType instanceof protobuf.Type)) throw unsupported(field);
   const inner = field.resolvedType.name;
-  const size = `sizeOf${inner}(item)`;
-  return list(
-    `${inner}Fields`,
+  const isConverted = has(field, 'converted');
+  const fields = isConverted ? 'fieldsOf(item)' : 'item';
+  const size = `sizeOf${inner}(${fields})`;
+  const read = `read${inner}(reader)`;
+  const code = list(
+    isConverted ? 'Item' : `${inner}Fields`,
     isRoot ? `itemSizes[sized++] = ${size}` : size,
-    `writer.lengthField(${tag}, ${isRoot ? 'itemSizes[written++]!' : size}); write${inner}(writer, item);`,
-    readNested(append(`read${inner}(reader)`)),
+    `writer.lengthField(${tag}, ${isRoot ? 'itemSizes[written++]!' : size}); write${inner}(writer, ${fields});`,
+    readNested(isConverted ? `const item = itemOf(${read}); if (item !== undefined) { ${push}; }` : append(read)),
   );
+  return isConverted ? { ...code, convertedType: `${inner}Fields` } : code;
 }
 
 function fieldCode(field, isRoot) {
@@ -167,16 +174,25 @@ function fieldCode(field, isRoot) {
 
 const lines = (list, line) => list.map(line).join('\n');
 
+/** The type parameter and the further arguments of a root that has a converted list. */
+function conversionOf(fields) {
+  const type = fields.find(({ convertedType }) => convertedType)?.convertedType;
+  if (type === undefined) return { generic: '', fieldsOf: '', itemOf: '' };
+  const itemOf = `, itemOf: (fields: ${type}) => Item | undefined`;
+  return { generic: '<Item>', fieldsOf: `, fieldsOf: (item: Item) => ${type}`, itemOf };
+}
+
 function writerCode(name, fields, isRoot) {
+  const { generic, fieldsOf } = conversionOf(fields);
   const locals = fields.map((field) => (field.isOmissible ? `${field.name} = ${field.blank}` : field.name));
-  const message = `{ ${locals.join(', ')} }: ${name}Fields`;
+  const message = `{ ${locals.join(', ')} }: ${name}Fields${generic}`;
   const sizePass = `let size = 0;\n${lines(fields, ({ size }) => size)}`;
   const writePass = lines(fields, ({ write }) => write);
   if (!isRoot) {
     return `function sizeOf${name}(${message}): number {\n${sizePass}\nreturn size;\n}
 function write${name}(writer: WireWriter, ${message}): void {\n${writePass}\n}`;
   }
-  return `export function write${name}(${message}, writerFor: (size: number) => WireWriter): WireWriter {
+  return `export function write${name}${generic}(${message}, writerFor: (size: number) => WireWriter${fieldsOf}): WireWriter {
 ${sizePass.includes('itemSizes') ? 'let sized = 0, written = 0;' : ''}
 ${sizePass}
 const writer = writerFor(size);
@@ -195,7 +211,13 @@ function readerCode(name, properties, depth, isMerged) {
   );
   const source = depth === 0 ? 'payload: Buffer' : 'reader: WireReader';
   const before = `{ ${properties.map((it) => it.name).join(', ')} } = blank${name}()`;
-  return `export function read${name}(${source}${isMerged ? `, ${before}` : ''}): ${name}Fields {
+  const { generic, itemOf } = conversionOf(properties);
+  const isReused = options[name]?.isReused === true;
+  const result = isReused
+    ? `const read = reused${name};\n${lines(always, (it) => `read.${it.name} = ${it.decoded ?? it.name};`)}`
+    : `const read: ${name}Fields${generic} = { ${always.map((it) => (it.decoded ? `${it.name}: ${it.decoded}` : it.name)).join(', ')} };`;
+  return `${isReused ? `const reused${name} = blank${name}();` : ''}
+export function read${name}${generic}(${source}${isMerged ? `, ${before}` : ''}${itemOf}): ${name}Fields${generic} {
 ${depth === 0 ? `const reader = new WireReader(payload, '${roots[name]}');` : ''}
 ${isMerged ? '' : `let ${locals.join(', ')};`}
 while (reader.hasMore) {
@@ -205,7 +227,7 @@ ${lines(cases, ([tag, statement]) => `case ${tag}: ${statement} break;`)}
 default: reader.skip(tag, ${depth});
 }
 }
-const read: ${name}Fields = { ${always.map((it) => (it.decoded ? `${it.name}: ${it.decoded}` : it.name)).join(', ')} };
+${result}
 ${lines(sometimes, (it) => `if (${it.isPresent}) read.${it.name} = ${it.name};`)}
 return read;
 }`;
@@ -229,7 +251,7 @@ function codec({ name, fieldsArray }, depth, isMerged) {
   const blanks = properties.filter(({ blank }) => blank).map((it) => `${it.name}: ${it.blank}`);
   const written = fields.filter(({ isWritten }) => isWritten);
   return `
-export type ${name}Fields = { ${types.join(' ')} };
+export type ${name}Fields${conversionOf(fields).generic && '<Item = never>'} = { ${types.join(' ')} };
 export const blank${name} = (): ${name}Fields => ({ ${blanks.join(', ')} });
 ${writerCode(name, written, depth === 0)}
 ${readerCode(name, properties, depth, isMerged)}

@@ -8,7 +8,7 @@
 import { crc32 } from 'node:zlib';
 import { joined, type NodeId, RingraftError, type ShardId } from '../../base/index.js';
 import type { Message } from '../../raft/index.js';
-import { readEnvelope, WireWriter, writeEnvelope } from '../proto/index.js';
+import { type RaftMessageFields, readEnvelope, WireWriter, writeEnvelope } from '../proto/index.js';
 import { fieldsOfMessage, messageOfFields } from './raft-message-fields.js';
 
 export type EnvelopeItem = { readonly shardId: ShardId; readonly message: Message };
@@ -58,6 +58,13 @@ function apartBytesOf(message: Message): number {
   return bytes;
 }
 
+const fieldsOfItem = ({ shardId, message }: EnvelopeItem): RaftMessageFields => fieldsOfMessage(shardId, message);
+
+function itemOfFields(fields: RaftMessageFields): EnvelopeItem | undefined {
+  const message = messageOfFields(fields);
+  return message && { shardId: fields.shard as ShardId, message };
+}
+
 export const encodeEnvelope = (...all: Parameters<typeof envelopePieces>): Buffer => joined(envelopePieces(...all));
 
 /**
@@ -71,17 +78,13 @@ export function envelopePieces(
   { diskWriteMs, diskState }: DiskReport = noDiskNews,
   { logMark, heardLogMark, earlierLogMark }: LogMarks = noLogMarks,
 ): readonly Buffer[] {
-  let apartBytes = 0;
-  const messages = items.map(({ shardId, message }) => {
-    apartBytes += apartBytesOf(message);
-    return fieldsOfMessage(shardId, message);
-  });
+  const apartBytes = items.reduce((bytes, { message }) => bytes + apartBytesOf(message), 0);
   const writer = writeEnvelope(
     {
       fromNode,
       fromIncarnation,
       toIncarnation,
-      messages,
+      messages: items,
       diskWriteMs,
       diskState,
       logMark,
@@ -89,6 +92,7 @@ export function envelopePieces(
       earlierLogMark,
     },
     (size) => new WireWriter(Buffer.allocUnsafe(size - apartBytes + 1 + checksumBytes), minApartBytes),
+    fieldsOfItem,
   );
   writer.varint(checksumTag);
   const pieces = writer.writtenPieces;
@@ -110,19 +114,14 @@ function isWhole(payload: Buffer): boolean {
 /** Throws BAD_REQUEST for a malformed or corrupted envelope. Skips messages of unknown types. */
 export function decodeEnvelope(payload: Buffer): Envelope {
   if (!isWhole(payload)) throw new RingraftError('BAD_REQUEST', 'not an envelope: the checksum does not match');
-  const read = readEnvelope(payload);
-  const items: EnvelopeItem[] = [];
-  for (const fields of read.messages) {
-    const message = messageOfFields(fields);
-    if (message !== undefined) items.push({ shardId: fields.shard as ShardId, message });
-  }
+  const read = readEnvelope(payload, itemOfFields);
   const { fromIncarnation, toIncarnation, diskWriteMs, diskState, logMark, heardLogMark, earlierLogMark } = read;
   const fromNode = read.fromNode as NodeId;
   return {
     fromNode,
     fromIncarnation,
     toIncarnation,
-    items,
+    items: read.messages,
     diskWriteMs,
     diskState,
     logMark,

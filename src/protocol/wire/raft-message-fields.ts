@@ -17,8 +17,16 @@ const typeNumbers = {
 
 type Addressed = RaftMessageFields & { readonly from: ReplicaId; readonly to: ReplicaId };
 
+const reusedFields = blankRaftMessage();
+const noEntries = reusedFields.entries;
+
+/** Returns the same object each time, because a node encodes many messages and each is written at once. */
 export function fieldsOfMessage(shardId: ShardId, message: Message): RaftMessageFields {
-  const fields = blankRaftMessage();
+  const fields = reusedFields;
+  fields.index = fields.logTerm = fields.commitIndex = fields.round = fields.hintIndex = fields.hintTerm = 0;
+  fields.verdict = fields.preVote = fields.leadershipTransfer = false;
+  fields.entries = noEntries;
+  fields.snapshot = null;
   fields.type = typeNumbers[message.type];
   fields.shard = shardId;
   fields.from = message.from;

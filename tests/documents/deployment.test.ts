@@ -110,7 +110,7 @@ t.test('three machines with a nats-server and a node each go through a rolling u
     node.kill('SIGTERM');
     const [code] = await once(node, 'exit');
     t.equal(code, 0, `${machine.node} stops in good order`);
-    t.equal((await kvctl('node', 'ready', machine.node)).code, 1, 'it is away');
+    t.equal((await kvctl('--timeout', '60s', 'node', 'ready', machine.node)).code, 1, 'it is away');
     t.equal(await mustRun('-b', 'orders', 'get', '1001'), 'two chairs', 'the others serve');
     startNode(machine);
     t.equal(await mustRun('--timeout', '60s', 'node', 'ready', machine.node, '--wait'), `${machine.node} is ready\n`);

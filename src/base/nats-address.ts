@@ -45,7 +45,3 @@ export function parseNatsAddress(text: string): NatsAddress {
     ...(at < 0 ? {} : accessIn(rest.slice(0, at))),
   };
 }
-
-/** Formats addresses for display, without their credentials. */
-export const shownAddresses = (servers: readonly string[]): string =>
-  servers.map((server) => parseNatsAddress(server).shown).join(', ');

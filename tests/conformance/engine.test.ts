@@ -1,10 +1,11 @@
 /** The numbered contract of src/storage/engine/engine.ts, against every adapter. */
 import test from '#ava';
 import { RingraftError } from '../../src/base/index.js';
-import { type Engine, EnginePart, engineTypes, memoryEngine, openEngine } from '../../src/storage/engine/index.js';
+import { type Engine, EnginePart, engineTypes, openEngine } from '../../src/storage/engine/index.js';
 import { defaultValueLimits } from '../../src/storage/value-files/index.js';
 import { type Change, drain, everything, getValues, nextPairs, writeChanges } from '../support/engine-calls.js';
 import { fc } from '../support/fast-check.js';
+import { memoryEngine } from '../support/memory-engine.js';
 import { inDirectory } from '../support/temporary-directory.js';
 import { valueEngine } from '../support/value-engine.js';
 

@@ -4,9 +4,10 @@
  */
 import { firstFeatureLevel } from '../../src/base/index.js';
 import type { DirectoryLevel, DiskSpace } from '../../src/node/multiraft/index.js';
-import { type Engine, type EngineBatch, type MemoryEngine, memoryEngine } from '../../src/storage/engine/index.js';
+import type { Engine, EngineBatch } from '../../src/storage/engine/index.js';
 import type { SnapshotFiles, StagedSnapshot } from '../../src/storage/state-machine/index.js';
 import type { Disk, DiskFile } from '../../src/storage/wal/index.js';
+import { type MemoryEngine, memoryEngine } from '../support/memory-engine.js';
 import { Violation } from './checks.js';
 import { imageOf } from './image.js';
 import type { Life } from './life.js';

@@ -8,10 +8,11 @@
  */
 import { crc32 } from 'node:zlib';
 import { messageOf, pause, silentLogger } from '../../src/base/index.js';
-import { type Engine, type EnginePair, isDiskFullError, memoryEngine } from '../../src/storage/engine/index.js';
+import { type Engine, type EnginePair, isDiskFullError } from '../../src/storage/engine/index.js';
 import { decodePointer } from '../../src/storage/value-files/format.js';
 import { type Compression, SeparatingEngine, type ValueLimits } from '../../src/storage/value-files/index.js';
 import { lookUp } from '../../src/storage/value-files/tree-reads.js';
+import { memoryEngine } from '../support/memory-engine.js';
 import { Violation } from './checks.js';
 import { Life } from './life.js';
 import { ValueDisk, valueDirectory } from './value-disk.js';

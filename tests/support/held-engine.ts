@@ -1,6 +1,6 @@
 /** The in-memory engine, with writes that stay pending until the test finishes them. */
 import type { EngineBatch } from '../../src/storage/engine/index.js';
-import { type MemoryEngine, memoryEngine } from '../../src/storage/engine/memory-engine.js';
+import { type MemoryEngine, memoryEngine } from './memory-engine.js';
 
 export type HeldEngine = { readonly engine: MemoryEngine; readonly writes: { finish(error?: Error): void }[] };
 

@@ -9,8 +9,6 @@ import {
   encodeLease,
 } from '../../src/protocol/wire/index.js';
 import { type Configuration, type Entry, EntryType } from '../../src/raft/index.js';
-// Not through the folder's index: that would load the native engines into every test that only needs this one.
-import { type MemoryEngine, memoryEngine } from '../../src/storage/engine/memory-engine.js';
 import {
   type AppliedEntry,
   type ReadValue,
@@ -22,6 +20,8 @@ import {
 } from '../../src/storage/state-machine/index.js';
 import { SystemKind } from '../../src/storage/state-machine/records/keys.js';
 import type { ShardState } from '../../src/storage/state-machine/shards/shard-state.js';
+// Not through the folder's index: that would load the native engines into every test that only needs this one.
+import { type MemoryEngine, memoryEngine } from './memory-engine.js';
 
 export const bucket = bucketId(1);
 const expiryTag = 0x78;

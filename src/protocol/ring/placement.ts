@@ -64,17 +64,6 @@ export function firstOnWalk(
   return undefined;
 }
 
-/** Distinct nodes clockwise from `position`, the first `nodeCount` of them. */
-export function preferenceList(
-  points: readonly Point[],
-  position: number,
-  nodeCount: number,
-): readonly PlacementNode[] {
-  const seen = new Set<PlacementNode>();
-  firstOnWalk(points, position, (node) => seen.size === nodeCount || seen.add(node).size === nodeCount);
-  return [...seen];
-}
-
 /** Counts the replicas and preferred leaders of each node, and tracks which zones have spare capacity. */
 class Loads {
   private readonly bound: ReadonlyMap<PlacementNode, number>;

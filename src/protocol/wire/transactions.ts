@@ -32,8 +32,6 @@ export type ComparisonOperator = (typeof ComparisonOperator)[keyof typeof Compar
 export const TransactionStatus = { Done: 1, Prepared: 2, Blocked: 3, Aborted: 4, Impossible: 5, Outdated: 6 } as const;
 export type TransactionStatus = (typeof TransactionStatus)[keyof typeof TransactionStatus];
 
-export const attemptBytes = 8;
-
 export type KeyName = { readonly bucketId: BucketId; readonly key: Buffer };
 
 /** A key with its bucket, as one string. */

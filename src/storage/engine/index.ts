@@ -4,7 +4,6 @@ export * from './deletions.js';
 export * from './engine.js';
 export { isDiskFullError, isEngineDamage } from './engine-errors.js';
 export { EnginePart } from './engine-part.js';
-export { type MemoryEngine, memoryEngine } from './memory-engine.js';
 export { openEngine } from './open.js';
 export { rocksdbDirectory } from './rocks-binding.js';
 export { decompress } from './snappy.js';

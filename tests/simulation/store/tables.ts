@@ -1,13 +1,13 @@
 /** A shard's tables in memory must be what a restart would load from the engine. */
 import { isDeepStrictEqual } from 'node:util';
 import type { ShardId } from '../../../src/base/index.js';
-import { memoryEngine } from '../../../src/storage/engine/index.js';
 import type { KnownIndexes } from '../../../src/storage/state-machine/indexes/known-indexes.js';
 import { dataRange, userKeyOfDataKey } from '../../../src/storage/state-machine/records/keys.js';
 import { decodeValue, valueIn, versionsIn } from '../../../src/storage/state-machine/records/stored-values.js';
 import type { SessionLimits } from '../../../src/storage/state-machine/sessions/sessions.js';
 import { loadShard } from '../../../src/storage/state-machine/shards/shard-loader.js';
 import { ShardState } from '../../../src/storage/state-machine/shards/shard-state.js';
+import { memoryEngine } from '../../support/memory-engine.js';
 import { Violation } from '../checks.js';
 import type { SimNode } from '../sim-node.js';
 

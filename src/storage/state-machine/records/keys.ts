@@ -151,8 +151,6 @@ export const bucketOfDataKey = (bytes: Buffer, at = 0): BucketId =>
 /** The bucket of a data key that is given as a string. */
 export const bucketOfName = (name: string): BucketId => ((name.charCodeAt(1) << 8) | name.charCodeAt(2)) as BucketId;
 export const userKeyOfDataKey = (bytes: Buffer): Buffer => bytes.subarray(dataHeaderBytes);
-/** The user's key of a data key that is given as a string. Such strings sort like their bytes. */
-export const userKeyOfName = (name: string): string => name.slice(dataHeaderBytes);
 /** The offset in a data key at which its *place* begins: the ring position followed by the user's key. */
 export const ringPlaceAt = 3;
 export const isSystemKey = (bytes: Buffer): boolean => bytes[0] === systemTag;

@@ -3,7 +3,7 @@ import test from '#ava';
 import { type Clock, silentLogger } from '../../../../src/base/index.js';
 import { withFullDiskHandling } from '../../../../src/node/daemon/full-disk-engine.js';
 import { DeleteReserve, DiskSpaceMonitor } from '../../../../src/node/multiraft/index.js';
-import { memoryEngine } from '../../../../src/storage/engine/index.js';
+import { memoryEngine } from '../../../support/memory-engine.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 import { until } from '../../../support/until.js';
 

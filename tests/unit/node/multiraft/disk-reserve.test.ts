@@ -7,8 +7,9 @@ import test from '#ava';
 import { type Clock, silentLogger, systemClock } from '../../../../src/base/index.js';
 import { segmentSpace } from '../../../../src/node/daemon/disk-space.js';
 import { DeleteReserve, DiskSpaceMonitor } from '../../../../src/node/multiraft/index.js';
-import { memoryEngine, WaitingEngine } from '../../../../src/storage/engine/index.js';
+import { WaitingEngine } from '../../../../src/storage/engine/index.js';
 import { getValues, writeChanges } from '../../../support/engine-calls.js';
+import { memoryEngine } from '../../../support/memory-engine.js';
 
 const mebibyte = 1024 * 1024;
 const sizeBytes = 500 * mebibyte;

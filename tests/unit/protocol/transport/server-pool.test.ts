@@ -2,7 +2,7 @@
  * Goal: a connection tries every allowed server in turn, with the credentials and the transport that its URL specifies.
  */
 import test from '#ava';
-import { parseNatsAddress, shownAddresses } from '../../../../src/base/index.js';
+import { parseNatsAddress } from '../../../../src/base/index.js';
 import { ServerPool } from '../../../../src/protocol/transport/server-pool.js';
 
 const inOrder = (): number => 0;
@@ -20,7 +20,10 @@ test('a URL is parsed in its usual forms, and shown without secrets', (t) => {
     ['t0ken@h', { host: 'h', port: 4222, shown: 'h', token: 't0ken' }],
   ];
   for (const [text, parts] of cases) t.deepEqual(parseNatsAddress(text) as object, parts, text);
-  t.is(shownAddresses(['nats://u:p@a', 't@b:1']), 'nats://a, b:1');
+  t.deepEqual(
+    ['nats://u:p@a', 't@b:1'].map((server) => parseNatsAddress(server).shown),
+    ['nats://a', 'b:1'],
+  );
 });
 
 test('servers are tried in turn, including discovered ones, and configured ones are never dropped', (t) => {

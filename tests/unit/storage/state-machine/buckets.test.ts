@@ -5,9 +5,9 @@
 import test from '#ava';
 import { type BucketId, bucketId, systemClock } from '../../../../src/base/index.js';
 import { codeNumber } from '../../../../src/protocol/wire/index.js';
-import { type MemoryEngine, memoryEngine } from '../../../../src/storage/engine/memory-engine.js';
 import { SystemKind, systemKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { fc } from '../../../support/fast-check.js';
+import { type MemoryEngine, memoryEngine } from '../../../support/memory-engine.js';
 import { type CommandSpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
 import { until } from '../../../support/until.js';
 

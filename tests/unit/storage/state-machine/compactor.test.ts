@@ -3,9 +3,10 @@
  * compaction on the engines.
  */
 import test from '#ava';
-import { Deletions, type Engine, memoryEngine } from '../../../../src/storage/engine/index.js';
+import { Deletions, type Engine } from '../../../../src/storage/engine/index.js';
 import { Compactor } from '../../../../src/storage/state-machine/maintenance/compactor.js';
 import { writeChanges } from '../../../support/engine-calls.js';
+import { memoryEngine } from '../../../support/memory-engine.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const nameOf = (kind: string, i: number): string => `${kind}${String(i).padStart(6, '0')}`;

@@ -13,7 +13,6 @@ import {
   ringOfDataKey,
   userKeyOfDataKey,
   userKeyOfIndexKey,
-  userKeyOfName,
 } from '../../../../src/storage/state-machine/records/keys.js';
 import { writeU48 } from '../../../../src/storage/state-machine/records/numbers.js';
 import {
@@ -49,7 +48,6 @@ test('the name of a data key is its bytes, however long the key', (t) => {
       const name = dataName(b, r, key);
       t.is(name, mapKey(dataKey(b, r, key)));
       t.is(bucketOfName(name), b);
-      t.is(userKeyOfName(name), mapKey(key));
     }),
   );
 });

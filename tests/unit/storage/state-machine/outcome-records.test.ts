@@ -6,8 +6,8 @@
 import test, { type ExecutionContext } from '#ava';
 import { randomBetween, seededRandom } from '../../../../src/base/index.js';
 import type { Engine } from '../../../../src/storage/engine/index.js';
-import { memoryEngine } from '../../../../src/storage/engine/memory-engine.js';
 import { SystemKind, systemKey } from '../../../../src/storage/state-machine/records/keys.js';
+import { memoryEngine } from '../../../support/memory-engine.js';
 import { testSeed as seed } from '../../../support/seed.js';
 import { type EntrySpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
 

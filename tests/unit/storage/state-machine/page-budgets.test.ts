@@ -5,7 +5,6 @@
 import test from '#ava';
 import { emptyBytes, keyAfter, levelFor, newestFeatureLevel } from '../../../../src/base/index.js';
 import { keyOfPlace, type Places, placesFor } from '../../../../src/protocol/indexes/index.js';
-import { memoryEngine } from '../../../../src/storage/engine/memory-engine.js';
 import {
   PageBudget,
   type ReadValue,
@@ -14,6 +13,7 @@ import {
 } from '../../../../src/storage/state-machine/index.js';
 import { isDataKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { indexOn } from '../../../support/index-fixture.js';
+import { memoryEngine } from '../../../support/memory-engine.js';
 import { bucket, type CommandSpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
 import { until } from '../../../support/until.js';
 

@@ -1,9 +1,9 @@
 /** Goal: one iterator over a list of ranges returns what one iterator per range would. */
 import test from '#ava';
 import type { EnginePair } from '../../../../src/storage/engine/index.js';
-import { memoryEngine } from '../../../../src/storage/engine/index.js';
 import { iterateAll } from '../../../../src/storage/state-machine/records/range-list.js';
 import { pagesOf, writeBatch } from '../../../../src/storage/state-machine/records/ranges.js';
+import { memoryEngine } from '../../../support/memory-engine.js';
 
 const engine = memoryEngine();
 const range = (from: string, to: string) => ({ gte: Buffer.from(from), lt: Buffer.from(to) });

@@ -1,8 +1,8 @@
 /** Goal: reads and scans show every applied mutation and nothing older, at every stage of its flush to the engine. */
 import test from '#ava';
-import { memoryEngine } from '../../../../src/storage/engine/index.js';
 import { fc } from '../../../support/fast-check.js';
 import { heldEngine } from '../../../support/held-engine.js';
+import { memoryEngine } from '../../../support/memory-engine.js';
 import { bucket, StoreFixture } from '../../../support/store-fixture.js';
 
 const keys = ['', 'a', 'a\x00', 'aa', 'b', 'ba', '\x80', '\xff', '\xff\xff'].filter((key) => key !== '');

@@ -3,7 +3,7 @@
  * contract allows.
  */
 import test from '#ava';
-import { memoryEngine } from '../../../../src/storage/engine/memory-engine.js';
+import { memoryEngine } from '../../../support/memory-engine.js';
 import { StoreFixture, theShard } from '../../../support/store-fixture.js';
 
 function stingyEngine(most: number) {

@@ -5,11 +5,11 @@
 import test from '#ava';
 import { systemBucketId } from '../../../../src/base/index.js';
 import { gatesBucketId } from '../../../../src/protocol/wire/index.js';
-import { memoryEngine } from '../../../../src/storage/engine/memory-engine.js';
 import { dataKey } from '../../../../src/storage/state-machine/records/keys.js';
 import { writeBatch } from '../../../../src/storage/state-machine/records/ranges.js';
 import { DamagedShards } from '../../../../src/storage/state-machine/shards/damaged-shards.js';
 import { HeldBuckets } from '../../../../src/storage/state-machine/shards/held-buckets.js';
+import { memoryEngine } from '../../../support/memory-engine.js';
 import { StoreFixture, theShard } from '../../../support/store-fixture.js';
 
 const dataTag = 0x64;

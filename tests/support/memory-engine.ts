@@ -3,8 +3,15 @@
  * machine may lose. It is a sorted array of keys plus a map. An insert shifts the tail of the array, which is fast up
  * to about 100,000 keys.
  */
-import { lowerBound } from '../../base/index.js';
-import type { Engine, EngineBatch, EngineCallback, EngineIterator, EnginePair, EngineRange } from './engine.js';
+import { lowerBound } from '../../src/base/index.js';
+import type {
+  Engine,
+  EngineBatch,
+  EngineCallback,
+  EngineIterator,
+  EnginePair,
+  EngineRange,
+} from '../../src/storage/engine/engine.js';
 
 type Mutation = { readonly key: Buffer; readonly value: Buffer | undefined };
 type Table = { keys: Buffer[]; readonly values: Map<string, Buffer> };

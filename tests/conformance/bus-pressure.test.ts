@@ -15,7 +15,7 @@ import { numberedPayload } from '../support/numbered-payload.js';
 const listenerPath = join(dirname(fileURLToPath(import.meta.url)), '..', 'support', 'bus-listener.js');
 const bulkBytes = 64 * 1024;
 
-test('pitfall 37: bulk data on one lane do not hold up a message on another', async (t) => {
+test('pitfall 37: bulk data on one lane do not delay a message on another', async (t) => {
   const server = await startNatsServer();
   t.teardown(() => server.stop());
   const [from, to] = await Promise.all(
@@ -35,7 +35,7 @@ test('pitfall 37: bulk data on one lane do not hold up a message on another', as
   t.log(`${before} of ${bulkCount} bulk messages came before the heartbeat`);
 });
 
-test('pitfall 38: a consumer that stalls loses messages, gets none changed or out of order, and comes back', async (t) => {
+test('pitfall 38: a stalled consumer loses messages, gets none corrupted or out of order, and recovers', async (t) => {
   const server = await startNatsServer('max_pending: 1048576\nwrite_deadline: "1s"');
   t.teardown(() => server.stop());
   const bus = await connectNats({ servers: [server.url], name: 'publisher' }, ['raft']);

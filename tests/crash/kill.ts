@@ -19,10 +19,10 @@ import { closing, type Outcome, progressLine } from './report.js';
 import { Violations } from './violations.js';
 
 const usage = `npm run crash -- [options]: kills nodes of a real cluster under load, checks that nothing is lost.
-  --kills N      how many (100)
-  --seed N       of the random choices; printed when not given
-  --keep         leave the cluster's directory behind
-  -o json        one closing object on standard output
+  --kills N      number of kills (100)
+  --seed N       seed of the random choices; printed when not given
+  --keep         keep the cluster's directory
+  -o json        print the result as one JSON object
 `;
 
 /** The minimum that the configuration allows, so that segments are rolled and dropped all the time. */

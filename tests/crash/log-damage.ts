@@ -18,10 +18,10 @@ import {
 import { judgeCut, judgeFlip, lastBatch, type Verdict } from './log-judge.js';
 import { Violations } from './violations.js';
 
-const usage = `npm run crash:log -- [options]: cuts and corrupts a write-ahead log, checks what recovery makes of it.
+const usage = `npm run crash:log -- [options]: truncates and corrupts a write-ahead log, checks its recovery.
   --samples N    bits to flip besides those of the headers (20000)
-  --seed N       of the random choices; printed when not given
-  -o json        one closing object on standard output
+  --seed N       seed of the random choices; printed when not given
+  -o json        print the result as one JSON object
 `;
 
 const commits = 160;

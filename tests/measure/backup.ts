@@ -16,10 +16,10 @@ import { loadSpecs, underLoad } from './under-load.js';
 
 const specs = {
   ...loadSpecs,
-  keys: { default: 1_000_000, least: 1, describe: 'how many are loaded' },
-  'value-bytes': { default: 100, least: 24, describe: 'of every value' },
-  rate: { default: 0, least: 0, describe: 'operations a second; 0: a quarter of what the machine does' },
-  etcd: { default: 1, least: 0, describe: '0: not beside etcd' },
+  keys: { default: 1_000_000, least: 1, describe: 'number of keys to load' },
+  'value-bytes': { default: 100, least: 24, describe: 'size of each value' },
+  rate: { default: 0, least: 0, describe: 'operations per second; 0: a quarter of the peak rate' },
+  etcd: { default: 1, least: 0, describe: '0: skip the comparison with etcd' },
 };
 type Options = { readonly [Name in keyof typeof specs]: number };
 
@@ -103,7 +103,7 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
 
 const program: Program<typeof specs> = {
   name: 'backup',
-  summary: 'keys are backed up under load and in quiet, and restored, beside etcd',
+  summary: 'keys are backed up under load and when idle, and restored; compared with etcd',
   specs,
   clusterOf: () => ({ shards: 16 }),
   measure,

@@ -15,10 +15,10 @@ import { bucket, type Measurement, main, operationTimeoutMs, type Program, type 
 import { restartOne } from './restart-timing.js';
 
 const specs = {
-  keys: { default: 20_000_000, least: 1000, describe: 'how many are loaded' },
+  keys: { default: 20_000_000, least: 1000, describe: 'number of keys to load' },
   value: { default: 256, least: 24, describe: 'bytes of a value, which does not compress' },
-  shards: { default: 16, least: 1, describe: 'how many' },
-  seconds: { default: 15, least: 1, describe: 'of gets, and of scans' },
+  shards: { default: 16, least: 1, describe: 'number of shards' },
+  seconds: { default: 15, least: 1, describe: 'duration of the gets, and of the scans' },
 };
 type Options = { readonly [Name in keyof typeof specs]: number };
 

@@ -19,13 +19,13 @@ const timeoutMs = 10_000;
 const downAfterMs = 5000;
 
 const specs = {
-  minutes: { default: 30, least: 0.1, describe: 'how long', fraction: true },
-  seed: { default: 0, least: 0, describe: 'of what is done to the nodes; 0: a random one' },
-  nodes: { default: 4, least: 3, describe: 'how many there are at first' },
-  shards: { default: 16, least: 1, describe: 'how many' },
-  clients: { default: 4, least: 1, describe: 'each with a connection of its own' },
-  workers: { default: 3, least: 1, describe: 'of each client, on the shared keys' },
-  'interval-ms': { default: 25, least: 1, describe: 'between two writes of keys of its own, per client' },
+  minutes: { default: 30, least: 0.1, describe: 'duration', fraction: true },
+  seed: { default: 0, least: 0, describe: 'seed of the node events; 0: random' },
+  nodes: { default: 4, least: 3, describe: 'initial number of nodes' },
+  shards: { default: 16, least: 1, describe: 'number of shards' },
+  clients: { default: 4, least: 1, describe: 'number of clients, each with its own connection' },
+  workers: { default: 3, least: 1, describe: 'workers per client on the shared keys' },
+  'interval-ms': { default: 25, least: 1, describe: 'interval between writes of a client to its own keys' },
 };
 type Options = { readonly [Name in keyof typeof specs]: number };
 
@@ -128,7 +128,7 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
 
 const program: Program<typeof specs> = {
   name: 'churn',
-  summary: 'nodes join, go, die and come back at random; clients must see one linearizable store',
+  summary: 'nodes join, leave, crash and restart at random; clients must see one linearizable store',
   specs,
   clusterOf: ({ nodes, shards }) => ({ nodes, shards }),
   measure,

@@ -21,12 +21,12 @@ import { checkProcessorTime, processorSeconds } from './processor-time.js';
 import { bucket, type Measurement, main, operationTimeoutMs, type Program, type Stage } from './program.js';
 
 const specs = {
-  members: { default: 200, least: 1, describe: 'scanners, counters and finders at once' },
-  memory: { default: 256, least: 192, describe: 'bound of the node, in MiB' },
-  'small-keys': { default: 50_000, least: 1, describe: 'with values of 100 bytes' },
-  'large-keys': { default: 600, least: 1, describe: 'with large values' },
-  'large-bytes': { default: 400_000, least: 100, describe: 'of each large value' },
-  seconds: { default: 12, least: 1, describe: 'without the crowd, and again with it' },
+  members: { default: 200, least: 1, describe: 'concurrent clients that scan, count and find' },
+  memory: { default: 256, least: 192, describe: 'memory limit of the node, in MiB' },
+  'small-keys': { default: 50_000, least: 1, describe: 'keys with values of 100 bytes' },
+  'large-keys': { default: 600, least: 1, describe: 'keys with large values' },
+  'large-bytes': { default: 400_000, least: 100, describe: 'size of each large value' },
+  seconds: { default: 12, least: 1, describe: 'duration without those clients, and again with them' },
 };
 type Options = OptionValues<typeof specs>;
 
@@ -166,7 +166,8 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
 
 const program: Program<typeof specs> = {
   name: 'crowd',
-  summary: 'a node with --memory under 200 scanners, counters and finders: its memory, and what others notice',
+  summary:
+    'a node with --memory under 200 clients that scan, count and find: its memory, and the effect on other clients',
   specs,
   clusterOf: () => ({ nodes: 1, shards: 8, environment: allocatorSettings }),
   measure,

@@ -15,9 +15,9 @@ const lookEveryMs = 100;
 
 const specs = {
   ...loadSpecs,
-  nodes: { default: 5, least: 4, describe: 'how many, one of which dies' },
-  shards: { default: 32, least: 1, describe: 'how many' },
-  'down-after-ms': { default: 5000, least: 1000, describe: 'a node that is gone for so long is replaced' },
+  nodes: { default: 5, least: 4, describe: 'number of nodes, one of which dies' },
+  shards: { default: 32, least: 1, describe: 'number of shards' },
+  'down-after-ms': { default: 5000, least: 1000, describe: 'downtime after which a node is replaced' },
 };
 type Options = { readonly [Name in keyof typeof specs]: number };
 
@@ -92,7 +92,7 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
 
 const program: Program<typeof specs> = {
   name: 'death',
-  summary: 'a node of five dies for good under load: when everything is whole again',
+  summary: 'a node of five fails permanently under load: the time until full replication is restored',
   specs,
   clusterOf: ({ nodes, shards }) => ({ nodes, shards }),
   measure,

@@ -15,8 +15,8 @@ const lookEveryMs = 50;
 
 const specs = {
   ...loadSpecs,
-  nodes: { default: 5, least: 4, describe: 'how many, one of which is drained' },
-  shards: { default: 32, least: 1, describe: 'how many' },
+  nodes: { default: 5, least: 4, describe: 'number of nodes, one of which is drained' },
+  shards: { default: 32, least: 1, describe: 'number of shards' },
 };
 type Options = { readonly [Name in keyof typeof specs]: number };
 

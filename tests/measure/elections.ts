@@ -17,9 +17,9 @@ const progressMs = 5000;
 const shownChanges = 20;
 
 const specs = {
-  minutes: { default: 10, least: 0.05, describe: 'how long', fraction: true },
-  concurrency: { default: 256, least: 1, describe: 'puts under way' },
-  shards: { default: 16, least: 1, describe: 'how many' },
+  minutes: { default: 10, least: 0.05, describe: 'duration', fraction: true },
+  concurrency: { default: 256, least: 1, describe: 'puts in flight' },
+  shards: { default: 16, least: 1, describe: 'number of shards' },
   value: { default: 256, least: 16, describe: 'bytes of a value' },
 };
 type Options = { readonly [Name in keyof typeof specs]: number };
@@ -167,7 +167,7 @@ function ofMinute(
 
 const program: Program<typeof specs> = {
   name: 'elections',
-  summary: 'full load of puts for long; no shard may change its leader',
+  summary: 'sustained full load of puts; no shard may change its leader',
   specs,
   clusterOf: ({ shards }) => ({ shards }),
   measure,

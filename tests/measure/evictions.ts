@@ -11,12 +11,12 @@ import { cacheLoads, hitRateOfBucket, hitRateOfMemory, type Requests } from '../
 import { runToEnd, unlessStopped } from '../support/program-runner.js';
 import { optionsFrom, UsageError } from './options.js';
 
-const summary = 'hit rates of the policies of eviction on zipfian, scanning and shifting loads; nothing is timed';
+const summary = 'hit rates of the eviction policies on zipfian, scanning and shifting workloads; nothing is timed';
 const specs = {
-  keys: { default: 50_000, least: 1000, describe: 'keys that are asked for again and again' },
-  requests: { default: 500_000, least: 1000, describe: 'of each load' },
-  rooms: { defaults: [1, 10], least: 1, describe: 'what the cache has room for, in percent of the keys' },
-  seed: { default: 1, least: 0, describe: 'of the loads' },
+  keys: { default: 50_000, least: 1000, describe: 'keys that are requested repeatedly' },
+  requests: { default: 500_000, least: 1000, describe: 'requests per workload' },
+  rooms: { defaults: [1, 10], least: 1, describe: 'cache capacities, in percent of the keys' },
+  seed: { default: 1, least: 0, describe: 'seed of the workloads' },
 } as const;
 
 type Case = { readonly name: string; readonly requests: Requests; readonly room: number };

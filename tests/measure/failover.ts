@@ -19,9 +19,9 @@ const afterFirstMs = 200;
 const slowestShown = 3;
 
 const specs = {
-  kills: { default: 50, least: 1, describe: 'how many' },
-  shards: { default: 16, least: 1, describe: 'how many' },
-  'interval-ms': { default: 5, least: 1, describe: 'between the beginnings of two writes to a shard' },
+  kills: { default: 50, least: 1, describe: 'number of kills' },
+  shards: { default: 16, least: 1, describe: 'number of shards' },
+  'interval-ms': { default: 5, least: 1, describe: 'interval between the starts of writes to a shard' },
 };
 type Options = { readonly [Name in keyof typeof specs]: number };
 
@@ -265,7 +265,7 @@ function result({ shards, totals, servedMs, returnedMs, slowestWritesMs }: Failo
 
 const program: Program<typeof specs> = {
   name: 'failover',
-  summary: 'kills leaders under load; how long until their shards take writes again',
+  summary: 'kills leaders under load; the time until their shards accept writes again',
   specs,
   clusterOf: ({ shards }) => ({ shards }),
   measure,

@@ -6,15 +6,15 @@ import type { TestCluster } from '../support/cluster.js';
 
 export const usualSizes = {
   keys: { default: 5000, least: 1000, describe: 'small values in one bucket, and half as many removed ones' },
-  'value-bytes': { default: 20_000, least: 1, describe: 'of 100 large values' },
+  'value-bytes': { default: 20_000, least: 1, describe: 'size of each of 100 large values' },
   buckets: { default: 30, least: 1, describe: 'further buckets, with a few keys each' },
-  indexes: { default: 1, least: 1, describe: 'of a bucket with 1,000 keys' },
+  indexes: { default: 1, least: 1, describe: 'indexes of a bucket with 1,000 keys' },
   history: { default: 6, least: 2, describe: 'versions of each of 100 keys' },
-  members: { default: 500, least: 100, describe: 'of a set, and a fifth as many fields of a map' },
-  watchers: { default: 100, least: 1, describe: 'each of its own key; a tenth as many share one key' },
-  leases: { default: 100, least: 1, describe: 'each with one key' },
-  waiters: { default: 30, least: 1, describe: 'for one lock' },
-  shards: { default: 4, least: 1, describe: 'of the cluster' },
+  members: { default: 500, least: 100, describe: 'members of a set, and a fifth as many fields of a map' },
+  watchers: { default: 100, least: 1, describe: 'watchers with one key each; a tenth as many share one key' },
+  leases: { default: 100, least: 1, describe: 'leases, each with one key' },
+  waiters: { default: 30, least: 1, describe: 'clients that wait for one lock' },
+  shards: { default: 4, least: 1, describe: 'number of shards' },
 };
 export type Dimension = keyof typeof usualSizes;
 export type Sizes = Readonly<Record<Dimension, number>>;

@@ -29,7 +29,7 @@ const shortMs = 150;
 const specs = {
   ...usualSizes,
   grow: { defaults: dimensions.map((_, at) => at + 1), least: 1, describe: 'which sizes, by their place in this list' },
-  nodes: { default: 3, least: 1, describe: 'of the cluster' },
+  nodes: { default: 3, least: 1, describe: 'number of nodes' },
   direct: { default: 0, least: 0, describe: "1: an administrator's client; 0: an application's, on the NATS API" },
 };
 type Options = OptionValues<typeof specs>;
@@ -187,7 +187,7 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
 
 const program: Program<typeof specs> = {
   name: 'growth',
-  summary: 'every operation at a usual size and at ten times that: processor time and memory',
+  summary: 'every operation at a typical size and at ten times that size: CPU time and memory',
   specs,
   clusterOf,
   measure,

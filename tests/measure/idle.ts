@@ -15,8 +15,8 @@ const quietLimitMs = 60_000;
 const quietIntervalMs = 2000;
 
 const specs = {
-  shards: { default: 512, least: 1, describe: 'how many' },
-  seconds: { default: 60, least: 1, describe: 'how long the cluster is left alone' },
+  shards: { default: 512, least: 1, describe: 'number of shards' },
+  seconds: { default: 60, least: 1, describe: 'how long the cluster is idle' },
 };
 type Options = { readonly [Name in keyof typeof specs]: number };
 
@@ -137,7 +137,7 @@ async function checkAlive({ violations }: Stage<Options>, client: RingraftClient
 
 const program: Program<typeof specs> = {
   name: 'idle',
-  summary: 'what a cluster costs that nobody asks for anything',
+  summary: 'the resource use of an idle cluster',
   specs,
   clusterOf: ({ shards }) => ({ shards }),
   measure,

@@ -15,7 +15,7 @@ import { peakResidentBytes } from '../support/node-memory.js';
 import { type Measurement, main, operationTimeoutMs, type Program, type Stage } from './program.js';
 
 const specs = {
-  rows: { default: 1_000_000, least: 1, describe: 'of the large files' },
+  rows: { default: 1_000_000, least: 1, describe: 'rows in each large file' },
 };
 
 type Source = { readonly name: string; readonly file: string; readonly key?: string; readonly value?: string };
@@ -173,7 +173,7 @@ async function measure(stage: Stage<{ rows: number }>): Promise<Measurement> {
 
 const program: Program<typeof specs> = {
   name: 'imports',
-  summary: 'files of strangers and large ones are imported, exported and compared',
+  summary: 'third-party files and large files are imported, exported and compared',
   specs,
   clusterOf: () => ({ shards: 8 }),
   measure,

@@ -17,9 +17,9 @@ const specs = {
   ...loadSpecs,
   keys: { ...loadSpecs.keys, default: 500_000 },
   seconds: { ...loadSpecs.seconds, default: 20 },
-  shards: { default: 64, least: 1, describe: 'how many' },
-  'max-moves': { default: 0, least: 0, describe: 'replicas moved at once; 0: as the nodes have it' },
-  'snapshot-bytes': { default: 0, least: 0, describe: 'of snapshots a second and node; 0: as the nodes have it' },
+  shards: { default: 64, least: 1, describe: 'number of shards' },
+  'max-moves': { default: 0, least: 0, describe: 'replicas moved at once; 0: the node default' },
+  'snapshot-bytes': { default: 0, least: 0, describe: 'snapshot bytes per second per node; 0: the node default' },
 };
 type Options = { readonly [Name in keyof typeof specs]: number };
 
@@ -112,7 +112,7 @@ const management = (options: Options): object => ({
 
 const program: Program<typeof specs> = {
   name: 'join',
-  summary: 'a fourth node joins three under load: what is moved, how long it takes, what users notice',
+  summary: 'a fourth node joins three under load: what is moved, how long it takes, the effect on clients',
   specs,
   clusterOf: (options) => ({ shards: options.shards, settings: { management: management(options) } }),
   measure,

@@ -16,10 +16,10 @@ import { bucket, type Measurement, main, operationTimeoutMs, type Program, type 
 
 const specs = {
   reads: { default: 400, least: 1, describe: 'large reads at once' },
-  bytes: { default: 500_000, least: 1, describe: 'of each large value' },
-  keys: { default: 50, least: 1, describe: 'with large values' },
-  seconds: { default: 5, least: 1, describe: 'of each part' },
-  rounds: { default: 3, least: 1, describe: 'of parts without and with large reads, for each door' },
+  bytes: { default: 500_000, least: 1, describe: 'size of each large value' },
+  keys: { default: 50, least: 1, describe: 'keys with large values' },
+  seconds: { default: 5, least: 1, describe: 'duration of each phase' },
+  rounds: { default: 3, least: 1, describe: 'pairs of phases without and with large reads, per API' },
 };
 type Options = { readonly [Name in keyof typeof specs]: number };
 
@@ -167,7 +167,7 @@ async function measure({ options, measured, violations, say }: Stage<Options>): 
 
 const program: Program<typeof specs> = {
   name: 'large',
-  summary: 'one client reads large values: what others notice',
+  summary: 'one client reads large values: the effect on other clients',
   specs,
   clusterOf: () => ({ shards: 8 }),
   measure,

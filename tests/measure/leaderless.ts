@@ -10,11 +10,11 @@ import { rounded, summaryOf } from './figures.js';
 import { type Measurement, main, operationTimeoutMs, type Program, type Stage } from './program.js';
 
 const specs = {
-  rounds: { default: 5, least: 1, describe: 'how often each is measured' },
-  seconds: { default: 3, least: 1, describe: 'how long each time' },
+  rounds: { default: 5, least: 1, describe: 'measurements of each case' },
+  seconds: { default: 3, least: 1, describe: 'duration of each measurement' },
   'in-flight': { defaults: [1, 256], least: 1, describe: 'operations at a time' },
-  keys: { default: 100_000, least: 1, describe: 'in each bucket' },
-  'value-bytes': { default: 256, least: 1, describe: 'of each value' },
+  keys: { default: 100_000, least: 1, describe: 'keys per bucket' },
+  'value-bytes': { default: 256, least: 1, describe: 'size of each value' },
 };
 type Options = Stage<{
   readonly rounds: number;
@@ -128,7 +128,7 @@ function result(found: readonly Found[]): Measurement {
 
 const program: Program<typeof specs> = {
   name: 'leaderless',
-  summary: 'puts and gets of leaderless buckets beside those of one with a leader',
+  summary: 'puts and gets of leaderless buckets compared with a Raft bucket',
   specs,
   clusterOf: () => ({
     shards: 16,

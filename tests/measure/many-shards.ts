@@ -9,7 +9,7 @@ import { type Measurement, main, operationTimeoutMs, type Program, type Stage } 
 import { type Contender, mediansSection, putsInTurns, turnSpecs } from './turns.js';
 
 const specs = {
-  shards: { defaults: [16, 512], least: 1, describe: 'of each cluster; the others are compared with the first' },
+  shards: { defaults: [16, 512], least: 1, describe: 'shard counts; the others are compared with the first' },
   ...turnSpecs(8192),
 };
 type Options = OptionValues<typeof specs>;
@@ -37,7 +37,7 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
 
 const program: Program<typeof specs> = {
   name: 'many-shards',
-  summary: 'many shards beside few: puts, and processor time a put',
+  summary: 'many shards compared with few: throughput and CPU time per put',
   specs,
   clusterOf: ({ shards }) => clusterWith(shards[0]),
   measure,

@@ -20,12 +20,12 @@ import { type Measurement, main, operationTimeoutMs, type Program, type Stage } 
 const mebibyte = 1024 * 1024;
 
 const specs = {
-  bounds: { defaults: [0, 192, 256, 512], least: 0, describe: 'in MiB, one after another; 0: none' },
-  keys: { default: 1000, least: 1, describe: 'that are written again and again' },
-  'value-bytes': { default: 500_000, least: 24, describe: 'of every value' },
-  concurrency: { default: 128, least: 1, describe: 'operations under way; every fourth is a get' },
-  seconds: { default: 20, least: 1, describe: 'of load for each bound' },
-  allocator: { default: 1, least: 0, describe: '0: without the settings of the C library that the unit has' },
+  bounds: { defaults: [0, 192, 256, 512], least: 0, describe: 'memory limits to measure, in MiB; 0: no limit' },
+  keys: { default: 1000, least: 1, describe: 'keys that are overwritten repeatedly' },
+  'value-bytes': { default: 500_000, least: 24, describe: 'size of each value' },
+  concurrency: { default: 128, least: 1, describe: 'operations in flight; every fourth is a get' },
+  seconds: { default: 20, least: 1, describe: 'duration of the load for each limit' },
+  allocator: { default: 1, least: 0, describe: '0: without the malloc settings of the systemd unit' },
 };
 type Options = OptionValues<typeof specs>;
 
@@ -104,7 +104,7 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
 
 const program: Program<typeof specs> = {
   name: 'memory',
-  summary: 'nodes with and without --memory under large values: resident memory against the bound',
+  summary: 'nodes with and without --memory under large values: resident memory against the limit',
   specs,
   clusterOf,
   measure,

@@ -34,8 +34,8 @@ function usageOf(name: string, summary: string, specs: OptionSpecs): string {
   return [
     `npm run measure -- ${name} [options]: ${summary}`,
     ...lines,
-    '  --keep            leave the directory of the cluster behind',
-    '  -o json, --json   one closing object on standard output',
+    '  --keep            keep the directory of the cluster',
+    '  -o json, --json   print the result as one JSON object',
     '',
     'Exit codes: 0 measured, all checks held; 1 a check failed; 2 usage; 130 interrupted.',
     '',

@@ -14,9 +14,9 @@ import { type Measurement, main, operationTimeoutMs, type Program, type Stage } 
 import { type Contender, type Medians, mediansSection, putsInTurns, turnSpecs } from './turns.js';
 
 const specs = {
-  processes: { defaults: [1, 2], least: 1, describe: 'of each machine; the others are compared with the first' },
-  machines: { default: 3, least: 1, describe: 'of every cluster; all of them are this one' },
-  shards: { default: 16, least: 1, describe: 'of every cluster' },
+  processes: { defaults: [1, 2], least: 1, describe: 'processes per machine; the others are compared with the first' },
+  machines: { default: 3, least: 1, describe: 'machines per cluster, all simulated on this one' },
+  shards: { default: 16, least: 1, describe: 'shards per cluster' },
   ...turnSpecs(4096),
 };
 type Options = OptionValues<typeof specs>;
@@ -80,7 +80,7 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
 
 const program: Program<typeof specs> = {
   name: 'processes',
-  summary: 'one process a machine beside several: puts, and processor time a put',
+  summary: 'one process per machine compared with several: throughput and CPU time per put',
   specs,
   clusterOf,
   measure,

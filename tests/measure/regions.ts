@@ -14,8 +14,8 @@ import { homeOf, NotYet } from './measured-cluster.js';
 import { bucket, type Measurement, main, operationTimeoutMs, type Program, type Stage } from './program.js';
 
 const specs = {
-  'round-trip-ms': { default: 40, least: 1, describe: 'between any two regions' },
-  operations: { default: 100, least: 1, describe: 'of each kind, from each place' },
+  'round-trip-ms': { default: 40, least: 1, describe: 'round-trip time between any two regions' },
+  operations: { default: 100, least: 1, describe: 'operations of each kind, from each location' },
 };
 type Options = { readonly 'round-trip-ms': number; readonly operations: number };
 
@@ -132,7 +132,7 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
 
 const program: Program<typeof specs> = {
   name: 'regions',
-  summary: 'puts and gets in a cluster of three regions, beside the leaders and far from them',
+  summary: 'puts and gets in a cluster of three regions, near the leaders and far from them',
   specs,
   clusterOf: () => ({ settings: { buckets: [{ name: bucket, id: 1 }, loose] } }),
   measure,

@@ -15,10 +15,10 @@ import { type Restart, type RestartOfAll, residentOf, restartAll, restartOne } f
 const targets = { servingMs: 5_000, allLedMs: 5_000, residentBytes: 250 * 1024 * 1024 } as const;
 
 const specs = {
-  keys: { default: 1_000_000, least: 1, describe: 'how many are loaded' },
+  keys: { default: 1_000_000, least: 1, describe: 'number of keys to load' },
   value: { default: 256, least: 24, describe: 'bytes of a value' },
-  shards: { default: 16, least: 1, describe: 'how many' },
-  behind: { default: 10_000, least: 0, describe: 'keys overwritten while a node is away' },
+  shards: { default: 16, least: 1, describe: 'number of shards' },
+  behind: { default: 10_000, least: 0, describe: 'keys overwritten while a node is down' },
 };
 type Options = { readonly [Name in keyof typeof specs]: number };
 
@@ -145,7 +145,7 @@ const whole = (times: object): object =>
 
 const program: Program<typeof specs> = {
   name: 'restart',
-  summary: 'loads many keys; how long nodes need to come back with them',
+  summary: 'loads many keys; how long nodes take to restart with them',
   specs,
   clusterOf: ({ shards }) => ({ shards }),
   measure,

@@ -14,8 +14,8 @@ const lookEveryMs = 100;
 
 const specs = {
   ...loadSpecs,
-  nodes: { default: 3, least: 3, describe: 'how many, each of which is restarted' },
-  shards: { default: 16, least: 1, describe: 'how many' },
+  nodes: { default: 3, least: 3, describe: 'number of nodes, each of which is restarted' },
+  shards: { default: 16, least: 1, describe: 'number of shards' },
   rounds: { default: 1, least: 1, describe: 'how often each is restarted' },
 };
 type Options = { readonly [Name in keyof typeof specs]: number };

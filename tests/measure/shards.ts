@@ -16,9 +16,9 @@ const defaultCounts = [1, 3, 64, 512];
 
 const specs = {
   counts: { defaults: defaultCounts, least: 1, describe: 'numbers of shards, one after another' },
-  keys: { default: 20_000, least: 1, describe: 'how many are written' },
-  'value-bytes': { default: 256, least: 24, describe: 'of every value' },
-  concurrency: { default: 64, least: 1, describe: 'single operations under way' },
+  keys: { default: 20_000, least: 1, describe: 'number of keys to write' },
+  'value-bytes': { default: 256, least: 24, describe: 'size of each value' },
+  concurrency: { default: 64, least: 1, describe: 'single operations in flight' },
 };
 type Options = Stage<{
   readonly counts: readonly number[];
@@ -117,7 +117,7 @@ async function measure(stage: Options): Promise<Measurement> {
 
 const program: Program<typeof specs> = {
   name: 'shards',
-  summary: 'clusters of several numbers of shards: they come up, serve, restart and grow',
+  summary: 'clusters with different shard counts start, serve, restart and grow',
   specs,
   clusterOf: ({ counts }) => ({ shards: counts[0] ?? 1 }),
   measure,

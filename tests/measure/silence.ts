@@ -25,9 +25,9 @@ const titles: Readonly<Record<Kind, string>> = {
 };
 
 const specs = {
-  faults: { default: 20, least: 1, describe: 'of each kind' },
-  'more-writes': { default: 5, least: 0, describe: 'that follow in each fault, one at a time' },
-  shards: { default: 4, least: 1, describe: 'how many' },
+  faults: { default: 20, least: 1, describe: 'faults of each kind' },
+  'more-writes': { default: 5, least: 0, describe: 'further writes during each fault, one at a time' },
+  shards: { default: 4, least: 1, describe: 'number of shards' },
 };
 type Options = { readonly [Name in keyof typeof specs]: number };
 
@@ -168,7 +168,7 @@ async function measure({ options, measured, say }: Stage<Options>): Promise<Meas
 
 const program: Program<typeof specs> = {
   name: 'silence',
-  summary: 'how soon a watcher hears of changes when the node that has its request falls silent',
+  summary: 'notification latency when the node that serves a watch stops responding',
   specs,
   clusterOf: ({ shards }) => ({ shards }),
   measure,

@@ -11,11 +11,11 @@ import { checkProcessorTime, processorSeconds } from './processor-time.js';
 import { bucket, type Measurement, type Stage } from './program.js';
 
 export const turnSpecs = (concurrency: number) => ({
-  keys: { default: 100_000, least: 1, describe: 'that are written again and again' },
-  'value-bytes': { default: 256, least: 1, describe: 'of every value' },
-  concurrency: { default: concurrency, least: 1, describe: 'puts under way' },
-  seconds: { default: 4, least: 1, describe: 'of a turn' },
-  rounds: { default: 7, least: 1, describe: 'of turns, after those that do not count' },
+  keys: { default: 100_000, least: 1, describe: 'keys that are overwritten repeatedly' },
+  'value-bytes': { default: 256, least: 1, describe: 'size of each value' },
+  concurrency: { default: concurrency, least: 1, describe: 'puts in flight' },
+  seconds: { default: 4, least: 1, describe: 'duration of a turn' },
+  rounds: { default: 7, least: 1, describe: 'rounds of turns after the warm-up' },
 });
 type Options = OptionValues<ReturnType<typeof turnSpecs>>;
 

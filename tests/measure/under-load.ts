@@ -9,10 +9,10 @@ import { withProgress } from './progress.js';
 import { maxPerSecond, SteadyLoad } from './steady-load.js';
 
 export const loadSpecs = {
-  keys: { default: 100_000, least: 1, describe: 'how many are loaded' },
-  'value-bytes': { default: 256, least: 24, describe: 'of every value' },
-  rate: { default: 0, least: 0, describe: 'operations a second; 0: half of what the machine does' },
-  seconds: { default: 10, least: 1, describe: 'of load before, and after' },
+  keys: { default: 100_000, least: 1, describe: 'number of keys to load' },
+  'value-bytes': { default: 256, least: 24, describe: 'size of each value' },
+  rate: { default: 0, least: 0, describe: 'operations per second; 0: half of the peak rate' },
+  seconds: { default: 10, least: 1, describe: 'duration of the load before and after' },
 };
 type LoadOptions = { readonly [Name in keyof typeof loadSpecs]: number };
 

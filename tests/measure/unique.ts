@@ -13,11 +13,11 @@ import { checkProcessorTime, processorSeconds } from './processor-time.js';
 import { type Measurement, main, operationTimeoutMs, type Program, type Stage } from './program.js';
 
 const specs = {
-  shards: { default: 16, least: 1, describe: 'of the cluster' },
+  shards: { default: 16, least: 1, describe: 'number of shards' },
   'at-once': { defaults: [1, 200], least: 1, describe: 'writes in flight' },
-  turns: { default: 3, least: 1, describe: 'of each kind of write' },
+  turns: { default: 3, least: 1, describe: 'turns for each kind of write' },
   'turn-ms': { default: 700, least: 1, describe: 'how long a turn starts new writes' },
-  'warm-up': { default: 8000, least: 0, describe: 'writes to each bucket before the turns, half through each door' },
+  'warm-up': { default: 8000, least: 0, describe: 'writes to each bucket before the turns, half through each API' },
   'request-ids': { default: 0, least: 0, describe: '1: every write has a request id' },
 };
 type Options = OptionValues<typeof specs>;
@@ -171,7 +171,7 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
 
 const program: Program<typeof specs> = {
   name: 'unique',
-  summary: 'writes with a new unique value beside plain ones: processor time and counts a write',
+  summary: 'writes with a new unique value compared with plain writes: CPU time and counts per write',
   specs,
   clusterOf: ({ shards }) => ({ shards, environment: allocatorSettings, timeoutMs: operationTimeoutMs }),
   measure,

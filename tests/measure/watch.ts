@@ -21,13 +21,13 @@ import { startWatchers } from './waiting-watchers.js';
 
 const specs = {
   waiting: { default: 10_000, least: 1, describe: 'watches that wait at one node' },
-  seconds: { default: 60, least: 1, describe: 'how long nothing happens' },
-  connections: { default: 4, least: 1, describe: 'that the watchers share' },
-  watchers: { default: 1000, least: 1, describe: 'that hear of the same change' },
-  changes: { default: 200, least: 1, describe: 'that all of them hear of, one after the other' },
-  writes: { default: 2000, least: 1, describe: 'that one watcher hears of, one at a time and at a steady rate' },
-  rate: { default: 200, least: 1, describe: 'writes a second, where they are steady' },
-  shards: { default: 16, least: 1, describe: 'how many' },
+  seconds: { default: 60, least: 1, describe: 'duration of the idle phase' },
+  connections: { default: 4, least: 1, describe: 'connections that the watchers share' },
+  watchers: { default: 1000, least: 1, describe: 'watchers that receive the same change' },
+  changes: { default: 200, least: 1, describe: 'sequential changes that all watchers receive' },
+  writes: { default: 2000, least: 1, describe: 'writes that one watcher receives, one at a time and at a steady rate' },
+  rate: { default: 200, least: 1, describe: 'writes per second in the steady phase' },
+  shards: { default: 16, least: 1, describe: 'number of shards' },
 };
 type Options = { readonly [Name in keyof typeof specs]: number };
 
@@ -238,7 +238,7 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
 
 const program: Program<typeof specs> = {
   name: 'watch',
-  summary: 'what watches cost that wait, and how soon their watchers know of a change',
+  summary: 'the cost of idle watches, and the latency of change notifications',
   specs,
   clusterOf: ({ shards }) => ({ shards }),
   measure,

@@ -10,7 +10,7 @@ import { scenarioBucket } from './scenario-client.js';
 const options = { segmentBytes: 16 * 1024, limits: { diskStallMs: 2000 } };
 
 test(
-  'pitfall 34: the disks of all 3 nodes are full: writes are refused, reads and deletes go on, and once there is room nothing is lost',
+  'pitfall 34: the disks of all 3 nodes are full: writes are refused, reads and deletes continue, and nothing is lost once space is freed',
   scenario(options, async (t, s) => {
     await s.put('a', 'before');
     await s.wait(s.client.raw.put(scenarioBucket, 'gone', Buffer.from('before')));
@@ -44,7 +44,7 @@ test(
 );
 
 test(
-  'pitfall 34: the disk of one follower is full: no write waits for it, and it catches up once there is room',
+  'pitfall 34: the disk of one follower is full: no write waits for it, and it catches up once space is freed',
   scenario(options, async (t, s) => {
     const node = s.follower();
     node.machine.weather.isFull = true;
@@ -61,7 +61,7 @@ test(
 );
 
 test(
-  "pitfall 34: the leader's disk alone is full: its shard takes writes, and reads stay current",
+  "pitfall 34: only the leader's disk is full: its shard accepts writes, and reads stay current",
   scenario(options, async (t, s) => {
     const node = s.leader();
     node.machine.weather.isFull = true;
@@ -78,7 +78,7 @@ test(
 );
 
 test(
-  'pitfall 34: a node whose full disk it died on does not start before there is room, and then comes back whole',
+  'pitfall 34: a node that crashed on a full disk does not start until space is freed, and then recovers fully',
   scenario(options, async (t, s) => {
     const node = s.follower();
     await s.fill(5, 2000);

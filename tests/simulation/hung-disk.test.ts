@@ -8,7 +8,7 @@ import { scenario } from './scenario.js';
 const options = { shards: 3, limits: { diskStallMs: 500 } };
 
 test(
-  'pitfall 36: a leader whose disk hangs hands over, its shards take writes while it hangs, and it catches up after',
+  'pitfall 36: a leader whose disk hangs transfers leadership, its shards accept writes meanwhile, and it catches up afterwards',
   scenario(options, async (t, s) => {
     const node = s.leader();
     const key = s.keyOf(s.shard);
@@ -30,7 +30,7 @@ test(
 );
 
 test(
-  'pitfall 36: a leader with a hung disk and no write under way leads on, for nothing is owed',
+  'pitfall 36: a leader with a hung disk and no write in flight remains leader',
   scenario(options, async (t, s) => {
     const node = s.leader();
     await s.run(500);
@@ -60,7 +60,7 @@ test(
 );
 
 test(
-  'pitfall 36: 2 of 3 disks hang: writes wait, none is lost or answered wrongly, and they go on when one answers',
+  'pitfall 36: 2 of 3 disks hang: writes wait, none is lost or answered wrongly, and they resume when one disk recovers',
   scenario(options, async (t, s) => {
     const [a, b] = s.nodes;
     if (a === undefined || b === undefined) throw new Error('three nodes');
@@ -75,7 +75,7 @@ test(
 );
 
 test(
-  'pitfall 36: a leader whose disk hangs with nobody to hand over to steps down within two checks of the quorum',
+  'pitfall 36: a leader whose disk hangs and that has no successor steps down within two quorum checks',
   scenario({ ...options, shards: 1 }, async (t, s) => {
     const node = s.leader();
     s.isolate([node.id, 'c1']);

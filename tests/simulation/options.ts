@@ -10,21 +10,21 @@ import { type Feature, features, type Preset } from './store/features.js';
 export const usage = `npm run sim -- [options]
 
 Runs the real node code in one process on a virtual clock, network and disk, with faults, from a seed; checks Raft's
-safety properties after every event, that all replicas come to agree, and that what clients saw is linearizable.
+safety properties after every event, that all replicas converge, and that the client history is linearizable.
 
-  --seeds N        how many                                   [default: 200]
-  --from N         the first one                              [default: 1]
+  --seeds N        number of seeds                            [default: 200]
+  --from N         the first seed                             [default: 1]
   --store          the whole store: each seed draws features, bucket settings and the operator's actions
   --on A,B         with --store: these features in every seed. The flags below are presets of it
   --off A,B        with --store: these features in no seed
   --cluster        clusters that manage themselves: nodes join, leave and die, shards are moved
-  --splits         the same, and shards are split: beside watchers, transactions or leaderless buckets by turns
-  --value-files    as --cluster, or with --splits, and nearly all values lie in value files
-  --residents      each node has a client in its own process, too, as behind the public API; not with --cluster
-  --leaderless     leaderless buckets of each kind beside the other one, on five nodes; or, with --cluster, there
+  --splits         the same, and shards are split: with watchers, transactions or leaderless buckets in turn
+  --value-files    as --cluster, or with --splits, and nearly all values are stored in value files
+  --residents      each node also has an in-process client, like that of the NATS API; not with --cluster
+  --leaderless     leaderless buckets of each kind as well as the Raft bucket, on five nodes or with --cluster
   --shared-since N with --leaderless: another site writes them too, since the map of epoch N; not with --cluster
-  --watched        watchers of a bucket of their own; not with --cluster
-  --indexed        indexes of the bucket, which come and go; not with --cluster
+  --watched        watchers on a separate bucket; not with --cluster
+  --indexed        indexes of the bucket are created and dropped; not with --cluster
   --transactions   transactions over several shards; not with --cluster
   --faults A,B     only these kinds of fault                  [default: all]
   --with A,B       these kinds as well
@@ -33,8 +33,8 @@ safety properties after every event, that all replicas come to agree, and that w
   --seed N         one seed, with its trace on standard output
   --mutant NAME    with this known bug switched on
   --mutants        every known bug, each until it is found
-  --most N         with --mutants: seeds to try before a bug has escaped   [default: 2000]
-  -o json          a closing JSON object on standard output
+  --most N         with --mutants: maximum number of seeds for each bug    [default: 2000]
+  -o json          print the result as one JSON object
   --help
 
 Faults: ${faultKinds.join(', ')}

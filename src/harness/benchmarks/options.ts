@@ -33,31 +33,31 @@ export type CompareFlags = SessionFlags & {
   readonly json: boolean;
 };
 
-export const compareUsage = `npm run bench:compare -- [options]: Ringraft beside what people would take instead, on this machine
+export const compareUsage = `npm run bench:compare -- [options]: compares Ringraft with other systems on this machine
 
-  --quick                six workloads, once: some minutes
+  --quick                six workloads, once each; takes a few minutes
   --only a,b             workloads or families of them: put, get@256, put@64/4KiB, sizes, ycsb, ycsb-a, batch, shards,
                          keys, matrix (every size with every number in flight), page (what docs/benchmarks.md shows), all
-  --peers a,b            beside Ringraft: etcd, jetstream, jetstream-sync   [default: all of them]
-  --before KVD           and beside another build: the path of its dist/bin/kvd.js; a workload of --only
+  --peers a,b            systems to compare: etcd, jetstream, jetstream-sync [default: all of them]
+  --before KVD           also compare another build: the path of its dist/bin/kvd.js; a workload of --only
                          that the other build cannot run is refused
-  --bare                 and beside bare programs that only pass puts on and sync them
+  --bare                 also compare minimal programs that only forward puts and sync them
   --repeats N            interleaved; medians are shown                      [default: 3; quick: 1]
-  --seconds S            of each measurement                                 [default: 5; quick: 2]
-  --warmup S             before each                                         [default: 1; quick: 0.5]
+  --seconds S            duration of each measurement                        [default: 5; quick: 2]
+  --warmup S             warm-up before each measurement                     [default: 1; quick: 0.5]
   --settle S             once for each cluster, before its first measurement [default: 10; quick: 2]
-  --shards N             of Ringraft                                         [default: 16]
+  --shards N             shards of Ringraft                                  [default: 16]
   --brokers N            nats-servers of Ringraft: 1, as \`kvctl up\` has it, or a cluster [default: 3]
   --records N            keys of most workloads                              [default: 100000]
   --many-keys N          keys of the family \`keys\`                           [default: 1000000]
-  --client-processes N   at most; one more is tried when they are busy       [default: 2]
-  --directory DIR        where data go: on the disk to be measured           [default: a temporary one]
-  --keep                 leave data and logs behind
+  --client-processes N   maximum; one more is tried when they are busy       [default: 2]
+  --directory DIR        data directory, on the disk to be measured          [default: a temporary one]
+  --keep                 keep data and logs
   --installed            compare what is installed; otherwise current versions of etcd and nats-server are fetched from
                          Debian 13 once, where older ones are installed, and unpacked into .build
   --install              install with apt what is missing even then
-  --list                 show all workloads and end
-  --docs                 write tables and pictures into docs/benchmarks.md and the README
+  --list                 list all workloads and exit
+  --docs                 write tables and charts into docs/benchmarks.md and the README
   --from FILE            show what an earlier run printed with -o json, measure nothing
   -o json, --json        the result as one object on standard output
 

@@ -33,23 +33,23 @@ export type ChaosFlags = {
 
 const allWorkloads = [...workloadNames, ...mergingNames] as const;
 
-export const chaosUsage = `npm run chaos -- [options]: breaks a real cluster while clients work on it, and checks what they saw
+export const chaosUsage = `npm run chaos -- [options]: injects faults into a real cluster under load, and checks the client history
 
-  --seconds S       how long, without start and last reading     [default: 120]
-  --seed N          of faults and workloads                      [default: a random one, printed]
+  --seconds S       duration, excluding startup and final reads  [default: 120]
+  --seed N          seed of faults and workloads                 [default: a random one, printed]
   --faults a,b      only these: ${wrapped(faultKinds)}
   --workloads a,b   only these: ${wrapped(allWorkloads)}
   --nodes N         nodes, each with a nats-server of its own    [default: 5]
   --replication N   replicas of a shard: 1, 3 or 5               [default: 3]
   --shards N        shards                                       [default: 16]
   --backend B       proxy, or netns (root)                       [default: proxy]
-  --probe-rate N    probe writes a second, client and shard      [default: 3]
+  --probe-rate N    probe writes per second, client and shard    [default: 3]
   --bucket-limits   locks and watches use buckets with a TTL, history and a quota
   --speed MODE      enforce: a missed speed target fails the run [default: enforce]
-                    report: it is only printed; the run waits up to 5 minutes for each condition, and goes on
-                    until every kind of fault has had its turn. For CI and busy machines
-  --directory DIR   where history and pictures go                [default: a temporary one]
-  --keep            leave the directory, data and logs behind
+                    report: it is only printed; the run waits up to 5 minutes for each condition, and continues
+                    until every kind of fault has been injected. For CI and busy machines
+  --directory DIR   directory for history and charts             [default: a temporary one]
+  --keep            keep the directory, data and logs
   --broken NAME     run builds of kvd that are broken on purpose: read-without-quorum, acknowledge-after-one, no-dedupe,
                     expiry-without-revision, lease-by-local-clock, renewal-forgotten
   -o json, --json   the result as one object on standard output

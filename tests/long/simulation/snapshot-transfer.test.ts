@@ -390,7 +390,7 @@ test(
 );
 
 test(
-  'pitfall 37: the snapshot lane is blocked for 30 s: no heartbeat is late, no election, writes go on, and then it arrives',
+  'pitfall 37: the snapshot lane is blocked for 30 s: no late heartbeat, no election, writes continue, and the snapshot arrives later',
   scenario(options, async (t, s) => {
     const node = s.follower();
     await leaveBehind(s, [node]);

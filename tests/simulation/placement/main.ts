@@ -18,15 +18,15 @@ import { type CaseResult, type Row, summarize } from './summary.js';
 
 const usage = `npm run sim:placement -- [options]
 
-Plans the placement of clusters of many sizes through their lives, on the real planner, with 3 replicas a shard, 1, 3, 5
-and 20 zones, equal weights and weights of 1, 2 and 4: founding, a node joins, a node leaves, a zone leaves, weights
+Plans the placement of clusters of many sizes as they change, on the real planner, with 3 replicas a shard, 1, 3, 5
+and 20 zones, equal weights and weights of 1, 2 and 4: bootstrap, a node joins, a node leaves, a zone leaves, weights
 change, 10 random joins and leaves, shards split. Further clusters have hosts of 4 or 8 nodes and 2, 3 or 5 regions:
-there a host leaves as well, and a region leaves and returns. Checks all that placement promises after each step.
+there a host leaves as well, and a region leaves and returns. Checks all placement guarantees after each step.
 
-  --nodes N     of the largest clusters                 [default: 1000]
-  --shards N    of the largest clusters                 [default: 100000]
+  --nodes N     nodes of the largest clusters           [default: 1000]
+  --shards N    shards of the largest clusters          [default: 100000]
   --seed N                                              [default: 1]
-  --chart FILE  draw the figures as SVG
+  --chart FILE  draw the results as SVG
   -o json       every step of every case, as one object
   --help
 

@@ -48,7 +48,7 @@ test('pitfall 19: a configuration whose entry is replaced is rolled back', (t) =
   t.deepEqual(raft.status.configuration, configuration);
 });
 
-test('pitfall 21: late answers of a removed replica do not count', (t) => {
+test('pitfall 21: late responses from a removed replica do not count', (t) => {
   const cluster = new Cluster(3, 21);
   const leader = cluster.elect();
   const [removed, kept] = voters.filter((id) => id !== leader.id) as [ReplicaId, ReplicaId];
@@ -63,7 +63,7 @@ test('pitfall 21: late answers of a removed replica do not count', (t) => {
   t.is(leader.raft.commitIndex, commitIndex);
 });
 
-test('pitfall 24: a promoted learner that has not heard of it still votes', (t) => {
+test('pitfall 24: a learner that is unaware of its promotion still votes', (t) => {
   const learner = core(three, {
     snapshot: { index: 0, term: 0, configuration: of([one, two], { learners: [three] }) },
   });
@@ -73,7 +73,7 @@ test('pitfall 24: a promoted learner that has not heard of it still votes', (t) 
   t.is(learner.role, 'follower', 'and does not campaign by itself');
 });
 
-test('pitfall 16: a leader cut off with the newcomers commits nothing with their help', (t) => {
+test('pitfall 16: a leader partitioned with the new members commits nothing with their acknowledgements', (t) => {
   const learners = [replicaId(4), replicaId(5)];
   const cluster = new Cluster(5, 16, testOptions, learners);
   const leader = cluster.elect();
@@ -102,7 +102,7 @@ test('pitfall 17: a new leader begins no change before the one it inherited is d
   t.not(typeof raft.proposeConfiguration(target), 'string');
 });
 
-test('pitfall 18: a configuration is in force as soon as it is in the log, applied or not', (t) => {
+test('pitfall 18: a configuration takes effect as soon as it is in the log, applied or not', (t) => {
   const raft = core(one);
   const joint = of([one, two, four], { outgoing: voters });
   raft.step(append(two, one, 1, [0, 0], [changeEntry(1, 1, joint)], 1), 0);
@@ -141,7 +141,7 @@ test('pitfall 22: a replica that restarts alone does not shrink to the group it 
   t.is(raft.currentTerm, 1);
 });
 
-test('pitfall 23: a message for another replica id is for the past', (t) => {
+test('pitfall 23: a message for another replica id is ignored as stale', (t) => {
   const raft = core(one);
   raft.step(append(two, four, 7, [0, 0], [entry(1, 7)], 1), 0);
   raft.step(ask(two, four, 7), 0);

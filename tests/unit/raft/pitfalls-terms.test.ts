@@ -25,7 +25,7 @@ import {
 const appendsIn = (messages: readonly Message[]): readonly Message[] =>
   messages.filter(({ type }) => type === 'AppendRequest');
 
-test('pitfall 4: nothing that is behind takes the term back, mismatch and snapshot included', (t) => {
+test('pitfall 4: no stale message lowers the term, not even a mismatch or a snapshot', (t) => {
   const raft = core(one, { term: 5, entries: [entry(1, 2), entry(2, 5)] });
   const old = { from: two, to: one, term: 3 };
   const snapshot = { index: 9, term: 3, configuration };
@@ -46,7 +46,7 @@ test('pitfall 4: nothing that is behind takes the term back, mismatch and snapsh
   t.is(raft.commitIndex, 9, 'the snapshot of this term was taken, its entries are of an older one');
 });
 
-test('pitfall 5: the last voter that is left leads in a term of its own, after its own copy is durable', (t) => {
+test('pitfall 5: the last remaining voter leads in a new term, after its own copy is durable', (t) => {
   const raft = core(one);
   const joint: Configuration = { ...configuration, voters: [one], outgoing: voters };
   const alone: Configuration = { ...configuration, voters: [one] };
@@ -62,7 +62,7 @@ test('pitfall 5: the last voter that is left leads in a term of its own, after i
   t.is(raft.commitIndex, 3);
 });
 
-test('pitfall 6: a pre-vote is neither contact nor vote, and whoever is behind is told', (t) => {
+test('pitfall 6: a pre-vote is neither leader contact nor a vote, and a stale sender learns the term', (t) => {
   const raft = core(one, { term: 5 });
   const { nextDeadlineMs } = raft;
   raft.step(ask(two, one, 6, { preVote: true }), 220);
@@ -76,7 +76,7 @@ test('pitfall 6: a pre-vote is neither contact nor vote, and whoever is behind i
   t.like(answer, { type: 'VoteResponse', term: 5, granted: false, preVote: true });
 });
 
-test("pitfall 6: a leader's own wish is heard by voters that still hear it, anybody else's is not", (t) => {
+test('pitfall 6: voters in contact with a leader grant a vote only for a leadership transfer', (t) => {
   const hears = (leadershipTransfer: boolean): boolean => {
     const raft = core(two);
     raft.step(beat(one, two, 1), 1000);
@@ -88,7 +88,7 @@ test("pitfall 6: a leader's own wish is heard by voters that still hear it, anyb
   t.false(hears(false));
 });
 
-test('pitfall 13: where the log is compacted past a follower in flight, it gets a snapshot and no empty match', (t) => {
+test('pitfall 13: a follower whose in-flight entries were compacted gets a snapshot, not an empty append', (t) => {
   const raft = core(one);
   lead(raft, 0);
   flush(raft);
@@ -116,7 +116,7 @@ test('pitfall 13: where the log is compacted past a follower in flight, it gets 
   );
 });
 
-test('pitfall 14: what an earlier leadership took is neither sent nor confirmed by a later one', (t) => {
+test('pitfall 14: requests accepted in an earlier leadership are neither sent nor confirmed in a later one', (t) => {
   const raft = core(one);
   lead(raft, 0);
   flush(raft);
@@ -135,7 +135,7 @@ test('pitfall 14: what an earlier leadership took is neither sent nor confirmed 
   t.is(raft.term(2), 2, 'the host knows by the term that index 2 is not what it proposed');
 });
 
-test('pitfall 2: what a replica promised before a restart it still keeps', (t) => {
+test('pitfall 2: a replica keeps its promises across a restart', (t) => {
   const raft = core(one);
   raft.step(ask(two, one, 1), 1000);
   const ready = raft.ready();

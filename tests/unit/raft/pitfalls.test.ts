@@ -23,7 +23,7 @@ import {
   voters,
 } from './one-core.js';
 
-test('pitfall 1: a vote outlives stepping down in the same term', (t) => {
+test('pitfall 1: a vote survives stepping down in the same term', (t) => {
   const raft = core(one);
   raft.step(ask(two, one, 1), 1000);
   t.true(granted(flush(raft)));
@@ -31,7 +31,7 @@ test('pitfall 1: a vote outlives stepping down in the same term', (t) => {
   t.false(granted(flush(raft)));
 });
 
-test('pitfall 2: neither a vote nor a candidacy leaves before it is durable', (t) => {
+test('pitfall 2: neither a vote nor a vote request is sent before it is durable', (t) => {
   const voter = core(one);
   voter.step(ask(two, one, 1), 1000);
   t.true(voter.hasReady());
@@ -85,7 +85,7 @@ test('pitfall 9 and pitfall 10: a leader counts itself only once its own copy is
   t.deepEqual(sent.committedEntries, [], 'and nothing to apply');
 });
 
-test('pitfall 11: a doubled or reordered append never touches what is committed', (t) => {
+test('pitfall 11: a duplicated or reordered append never changes committed entries', (t) => {
   const raft = core(two);
   raft.step(append(one, two, 1, [0, 0], [entry(1, 1), entry(2, 1), entry(3, 1)], 3), 0);
   flush(raft);
@@ -96,7 +96,7 @@ test('pitfall 11: a doubled or reordered append never touches what is committed'
   t.is(raft.commitIndex, 3);
 });
 
-test('pitfall 11: a late append cuts off nothing that came after it', (t) => {
+test('pitfall 11: a delayed append does not truncate later entries', (t) => {
   const raft = core(two);
   raft.step(append(one, two, 1, [0, 0], [entry(1, 1), entry(2, 1), entry(3, 1)]), 0);
   flush(raft);
@@ -106,7 +106,7 @@ test('pitfall 11: a late append cuts off nothing that came after it', (t) => {
   t.is(raft.lastIndex, 3, 'acknowledged, perhaps counted already, though not known here to be committed');
 });
 
-test('pitfall 12: a completion for a rewritten index says nothing', (t) => {
+test('pitfall 12: a write completion for an overwritten index is ignored', (t) => {
   const raft = core(two);
   raft.step(append(one, two, 1, [0, 0], [entry(1, 1)]), 0);
   raft.ready();
@@ -118,7 +118,7 @@ test('pitfall 12: a completion for a rewritten index says nothing', (t) => {
   t.is(raft.status.persistedIndex, 1);
 });
 
-test('pitfall 26: no read is vouched for before the term has a commit', (t) => {
+test('pitfall 26: no read is confirmed before the term has a commit', (t) => {
   const raft = core(one);
   lead(raft, 0);
   raft.readIndex('early');
@@ -131,7 +131,7 @@ test('pitfall 26: no read is vouched for before the term has a commit', (t) => {
   t.deepEqual(raft.ready().readStates, [{ context: 'early', index: 1 }]);
 });
 
-test('pitfall 27: answers to an older round release nothing newer', (t) => {
+test('pitfall 27: responses to an older heartbeat round confirm no newer read', (t) => {
   const raft = core(one);
   lead(raft, 0);
   flush(raft);

@@ -113,7 +113,7 @@ test('pitfall 35: after any single flipped bit all acknowledged data are there o
   t.true(whole > 0 && reported > 0);
 });
 
-test('pitfall 35: damage in the middle keeps the file as it is, restart after restart', async (t) => {
+test('pitfall 35: a file that is corrupt in the middle stays unmodified across restarts', async (t) => {
   const { image, acknowledged } = await writtenLog(20);
   const { segment, end } = acknowledged[3] as Acknowledged;
   const disk = MemoryDisk.of(image);

@@ -59,7 +59,7 @@ function place({ cluster }: Fixture, homes: readonly NodeId[], leaving: readonly
   Object.assign(cluster, { map: { ...map, epoch: map.epoch + 1 } });
 }
 
-test('pitfall 40: a write in flight while its shard moves is repeated where the shard is, and applied once', async (t) => {
+test('pitfall 40: a write in flight while its shard moves is retried at the new location and applied once', async (t) => {
   for (const fate of ['lost', 'unanswered'] as const) {
     const fixture = await startFixture({ nodes: 4, shards: 1, timeoutMs: 10_000 });
     const { clock, cluster, client } = fixture;

@@ -108,7 +108,7 @@ test('a node that should have a replica and has none is invited', (t) => {
   t.deepEqual(step({}, shardOn([n1, n2, n3])), nothing, 'all are where they should be');
 });
 
-test('pitfall 40: a new replica takes the place of an old one only once it has nearly everything, and both in one step', (t) => {
+test('pitfall 40: a new replica replaces an old one in one step, and only once it has nearly caught up', (t) => {
   const learning = { own: two, learners: [fresh] };
   for (const behind of [17, 500]) {
     t.deepEqual(step({ ...learning, match: new Map([[fresh, lastIndex - behind]]) }), nothing, `${behind} behind`);
@@ -166,7 +166,7 @@ test('a replica that is recreated on its own node replaces the old one there', (
   t.deepEqual(step({ own: three, learners: [other], nodes }, shardOn([n1, n2, n3])), nothing, 'not under the leader');
 });
 
-test('pitfall 40: a leader whose map is older than the one its group follows takes nothing back', (t) => {
+test('pitfall 40: a leader whose map is older than the one its group follows reverts nothing', (t) => {
   for (const setting of [
     { own: two, learners: [fresh] },
     { own: two },
@@ -193,7 +193,7 @@ test('an unwanted learner is dropped: its move was cancelled', (t) => {
   } as never);
 });
 
-test('pitfall 40: a voter too many goes only when all that should vote do', (t) => {
+test('pitfall 40: a surplus voter is removed only when all target replicas are voters', (t) => {
   const four = { own: two, voters: [one, two, three, fresh] };
   t.deepEqual(step(four).proposed, [{ voters: [two, three, fresh], learners: [] }]);
   t.deepEqual(step({ ...four, own: one }).handedTo, [two], 'it is the leader: it hands over');

@@ -125,7 +125,7 @@ test('a state behind the end of the log resumes from its position, and what it h
   t.deepEqual([currentTerm, votedFor, commitIndex, appliedIndex, lastIndex], [4, replicaId(3), 2, 2, 3]);
 });
 
-test('pitfall 30: a state ahead of its log, as a crash after installing a snapshot leaves it, is where the log begins anew', async (t) => {
+test('pitfall 30: if a crash after a snapshot install leaves the state ahead of the log, the log restarts at the state', async (t) => {
   const disk = await diskWith('a', 'b', 'c');
   const { status } = (await start(disk, 9, 3)).raft;
   t.deepEqual([status.firstIndex, status.lastIndex, status.commitIndex, status.appliedIndex], [10, 9, 9, 9]);
@@ -141,7 +141,7 @@ test('pitfall 30: an entry of another term at the applied index is not what was 
   t.deepEqual([status.firstIndex, status.lastIndex, status.commitIndex], [3, 2, 2], 'what followed it was never ours');
 });
 
-test('pitfall 23: the log says which replica lives here, whatever the map says', async (t) => {
+test('pitfall 23: the log, not the cluster map, determines which replica a node hosts', async (t) => {
   const group = await start(await diskWith('a'), 1, 1, [...nodes].reverse());
   t.is(group.replicaId, replicaId(1));
 });
@@ -155,7 +155,7 @@ test('state without a log does not take part: it is to be replaced', async (t) =
   );
 });
 
-test('pitfall 22: a replica that was given up does not begin anew when the state is gone as well', async (t) => {
+test('pitfall 22: an abandoned replica does not bootstrap again when its state is lost too', async (t) => {
   const disk = new MemoryDisk();
   const wal = await openLog(disk);
   wal.appendGroup(shard(2), replicaId(1), snapshotAt(0, 0));
@@ -165,7 +165,7 @@ test('pitfall 22: a replica that was given up does not begin anew when the state
   t.deepEqual([opened.length, damaged.length], [0, 1], 'the log shows that the node has lived before');
 });
 
-test('pitfall 22: a replica that was given up does not begin anew with the first configuration', async (t) => {
+test('pitfall 22: an abandoned replica does not bootstrap again with the initial configuration', async (t) => {
   const { opened, damaged } = await open(new MemoryDisk(), 0, 0, nodes, true);
   t.deepEqual([opened.length, damaged.length], [0, 1]);
 });

@@ -49,7 +49,7 @@ function setUp() {
   return { clock, bus, start };
 }
 
-test('pitfall 23: a message to an earlier life of a node, or from one, is dropped', async (t) => {
+test('pitfall 23: a message to or from an earlier incarnation of a node is dropped', async (t) => {
   const { clock, bus, start } = setUp();
   const first = start('n1', 11, 'n2');
   const second = start('n2', 21, 'n1');

@@ -28,7 +28,7 @@ function randomLog(length: number, logSeed: number): Entry[] {
   });
 }
 
-test('pitfall 33: after a crash at every step position and data belong together', async (t) => {
+test('pitfall 33: the applied index and the data are consistent after a crash at any step', async (t) => {
   t.log(`seed ${seed}`);
   const log = randomLog(24, seed);
   const whole = await StoreFixture.start();

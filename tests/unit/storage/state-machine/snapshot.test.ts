@@ -133,7 +133,7 @@ test('a late read that overlaps a snapshot installation does not stay in the cac
   t.is(await target.text('k399'), undefined);
 });
 
-test('pitfall 31: a snapshot that is not the announced one, or not whole, leaves the state untouched', async (t) => {
+test('pitfall 31: a snapshot that is incomplete or not the announced one leaves the state untouched', async (t) => {
   const source = await filled(12, 'new');
   const target = await filled(5, 'old');
   const before = target.dump();
@@ -195,7 +195,7 @@ function stopAtBatch(store: StoreFixture, number: number, keep: number): { reado
   return { stopped };
 }
 
-test('pitfall 30: a crash at any batch of an installation leaves the old state or is made good', async (t) => {
+test('pitfall 30: a crash at any batch of an installation leaves the old state or is recovered', async (t) => {
   const source = await filled(700, 'new');
   const [before, after] = [(await filled(30, 'old')).dump(), source.dump()];
   const ends = new Set<string>();
@@ -227,7 +227,7 @@ test('pitfall 30: a crash at any batch of an installation leaves the old state o
   t.deepEqual([...ends].sort(), ['30 true', '700 false', '700 true']);
 });
 
-test('pitfall 30: an interrupted installation whose staged bytes are gone asks for another snapshot', async (t) => {
+test('pitfall 30: an interrupted installation whose staged bytes are lost requests another snapshot', async (t) => {
   const source = await filled(700, 'new');
   const target = await filled(30, 'old');
   const { path, metadata } = await source.stageSnapshot(target.files, 100_000);
@@ -267,7 +267,7 @@ test('a snapshot and a shard removal cover every bucket with data, whether or no
   t.deepEqual(joined.dump(), []);
 });
 
-test('pitfall 32: staged files hold what was appended, take no name in use, and an abandoned one is gone', (t) =>
+test('pitfall 32: staged files hold what was appended, take no name in use, and are deleted if abandoned', (t) =>
   inDirectory('staging', async (directory) => {
     const files = nodeSnapshotFiles(join(directory, 'staging'));
     const first = await files.create(theShard);

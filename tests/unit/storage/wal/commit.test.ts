@@ -15,7 +15,7 @@ async function startedLog(segmentBytes = 65536, clock = new VirtualClock()) {
   return { disk, wal, clock };
 }
 
-test('pitfall 9: commits that come while a write is under way share one more sync, and wait for it', async (t) => {
+test('pitfall 9: commits that arrive while a write is in flight share one more sync, and wait for it', async (t) => {
   const { disk, wal } = await startedLog();
   const before = wal.statistics.syncs;
   disk.hold();
@@ -94,7 +94,7 @@ test('pitfall 34: a failed write poisons the log: every commit fails and nothing
   t.is(disk.counts.writes, writes);
 });
 
-test('pitfall 34: a full disk is waited for at a segment boundary, and the log goes on once there is room', async (t) => {
+test('pitfall 34: on a full disk the log waits at a segment boundary, and resumes once space is freed', async (t) => {
   const { disk, wal, clock } = await startedLog(1000);
   disk.freeBytes = 0;
   let acknowledged = 0;

@@ -118,7 +118,7 @@ test('pitfall 9: nothing is reported durable before the write is', async (t) => 
   t.not(wal.writingSinceMs, undefined, 'and a watchdog can see it');
 });
 
-test('pitfall 34: a failed write poisons the log, nothing is tried again', async (t) => {
+test('pitfall 34: a failed write poisons the log, and nothing is retried', async (t) => {
   const disk = new SimpleDisk();
   const wal = await open(disk);
   wal.appendGroup(shard, replicaId(1), snapshotAt(0, 0));

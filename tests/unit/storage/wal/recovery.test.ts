@@ -15,7 +15,7 @@ import {
 const one = shard(1);
 const two = shard(2);
 
-test('pitfall 3: groups come back with vote, base and entries after each of several restarts', async (t) => {
+test('pitfall 3: groups recover their vote, base and entries after each of several restarts', async (t) => {
   const disk = new MemoryDisk();
   let wal = await openLog(disk);
   wal.appendGroup(one, replicaId(11), snapshotAt(0, 0));
@@ -187,7 +187,7 @@ test('released segments are removed from the front, and needed ones stay', async
   t.is(recovered.get(two)?.damage, undefined);
 });
 
-test('pitfall 3: a segment goes only after what replaces its records is durable', async (t) => {
+test('pitfall 3: a segment is deleted only after the records that replace it are durable', async (t) => {
   const disk = new MemoryDisk();
   const wal = await openLog(disk, { segmentBytes: 600 });
   wal.appendGroup(one, replicaId(1), snapshotAt(0, 0));

@@ -14,6 +14,7 @@ import { kvctlPath, kvdPath, type RunResult, runProgram } from '../support/clust
 import { hangGuardMs } from '../support/hang-guard.js';
 import { kvctl as inProcess } from '../support/kvctl.js';
 import { findNatsBinary, freePort } from '../support/nats-server.js';
+import { until } from '../support/until.js';
 
 t.setTimeout(hangGuardMs);
 
@@ -115,5 +116,6 @@ t.test('three machines with a nats-server and a node each go through a rolling u
     startNode(machine);
     t.equal(await mustRun('--timeout', '60s', 'node', 'ready', machine.node, '--wait'), `${machine.node} is ready\n`);
   }
-  t.equal((await kvctl('cluster', 'status')).code, 0, 'all is well');
+  // Leaderships are still returning to the last node, and a shard has no leader during its transfer.
+  await t.resolves(until('the cluster is healthy', async () => (await kvctl('cluster', 'status')).code === 0));
 });

@@ -36,6 +36,7 @@ export type { StateMachineOptions, StoreStatistics } from './state-machine-optio
 export { isWriteInTransaction } from './transactions/plans.js';
 export { valueRules } from './value-rules.js';
 export type { ScanPageResult } from './values/page.js';
+export { pairOverheadBytes } from './values/page.js';
 export { defaultPageLimits, PageBudget, type PageLimits } from './values/page-budget.js';
 export type { ReadKey, ReadValue } from './values/reader.js';
 export type { ScanQuery } from './values/scan.js';

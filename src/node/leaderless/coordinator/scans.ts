@@ -1,7 +1,12 @@
 /** Scans of a leaderless bucket. A page is read from this node's replicas only, so it may be stale. */
 import { emptyBytes, type ShardId } from '../../../base/index.js';
 import type { MapBucket, Merging, ScanPage, ScanPair, ScanRequest } from '../../../protocol/wire/index.js';
-import { type PageBudget, type StateMachine, visibleUntilIn } from '../../../storage/state-machine/index.js';
+import {
+  type PageBudget,
+  pairOverheadBytes,
+  type StateMachine,
+  visibleUntilIn,
+} from '../../../storage/state-machine/index.js';
 import { decodeObject } from '../crdt/crdt-object.js';
 import { memberExpiries } from '../crdt/member-expiries.js';
 import { shown } from '../crdt/read-view.js';
@@ -9,7 +14,6 @@ import type { PreferenceList } from '../nodes/preference-list.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
 
 const maxPageKeys = 10_000;
-const pairOverheadBytes = 32;
 
 export type ScansParts = {
   readonly store: StateMachine;

@@ -10,7 +10,7 @@ import type { Engine, EngineIterator } from '../../engine/index.js';
 import { fieldKey, placeAt } from '../indexes/field-keys.js';
 import type { IndexChanges } from '../indexes/index-changes.js';
 import type { FindQuery } from './find.js';
-import type { ScanCallback, ScanPageResult, ScanParts } from './page.js';
+import { pairOverheadBytes, type ScanCallback, type ScanPageResult, type ScanParts } from './page.js';
 
 /** The query always runs forwards, starting at `gte`. */
 export type EntryQuery = Pick<FindQuery, 'index' | 'gte' | 'limit' | 'maxBytes' | 'accept'> & {
@@ -30,7 +30,6 @@ const minRangesOfIterator = 8;
  * How many keys an iterator may read beyond the page limit, because keys of other shards do not count towards the page.
  */
 const spareNames = 256;
-const pairOverheadBytes = 32;
 
 const none: ScanPageResult = { pairs: [], more: false, resumeAfter: emptyBytes };
 

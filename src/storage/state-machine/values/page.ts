@@ -88,7 +88,8 @@ export type Names = {
 const maxSliceBytes = 256 * 1024;
 /** Larger values are not cached. They would displace many small ones, and a scan does not read them again. */
 const maxCachedBytes = 16 * 1024;
-const pairOverheadBytes = 32;
+/** What a pair is taken to add to a page beside its key and value. */
+export const pairOverheadBytes = 32;
 
 /** The placeholder for an unreadable value: empty, with revision 0. */
 const unreadValue: StoredValue = { revision: 0, expiresAtMs: 0, encoded: Buffer.alloc(7) };

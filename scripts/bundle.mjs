@@ -65,6 +65,19 @@ const oneTslib = {
   },
 };
 
+/**
+ * The library and its lazily loaded configuration share the table of bucket settings. If `ringraft/kv` imports it too,
+ * it joins the chunk that all entry points share, instead of becoming a chunk of its own.
+ */
+const sharedSettings = {
+  name: 'shared-settings',
+  setup({ onLoad }) {
+    onLoad({ filter: /nats-kv\/index\.js$/ }, ({ path }) => ({
+      contents: `import '../../protocol/wire/bucket-settings.js';\n${readFileSync(path, 'utf8')}`,
+    }));
+  },
+};
+
 function copyRocksdb() {
   const source = join(root, 'node_modules', 'rocksdb');
   const target = join(root, 'dist', 'rocksdb');
@@ -97,7 +110,7 @@ async function bundle(name, entryPoints, external, options = {}) {
     format: 'esm',
     target: 'node20',
     external,
-    plugins: [s3Sdk, oneTslib, declarations, rocksdb],
+    plugins: [s3Sdk, oneTslib, declarations, rocksdb, sharedSettings],
     logLevel: 'error',
     metafile: true,
     // Bundled CommonJS libraries need `require` for Node's built-in modules.
@@ -111,13 +124,13 @@ async function bundle(name, entryPoints, external, options = {}) {
 }
 
 /**
- * The certificate chunk is almost entirely library code. This minifies its white space and syntax, but keeps its names.
+ * Minifies the white space and syntax of a chunk that is almost entirely library code, but keeps its names.
  */
-async function compactCertificates(programs) {
-  const parts = join(programs, 'parts');
+async function compactChunk(bundled, chunk) {
+  const parts = join(bundled, 'parts');
   const path = join(
     parts,
-    readdirSync(parts).find((name) => name.startsWith('certificates-')),
+    readdirSync(parts).find((name) => name.startsWith(`${chunk}-`)),
   );
   const { code } = await transform(readFileSync(path, 'utf8'), { minifyWhitespace: true, minifySyntax: true });
   writeFileSync(path, code);
@@ -158,8 +171,10 @@ const programs = await bundle(
   ['classic-level', 'pino', 'pino-pretty', 'snappy'],
 );
 for (const name of ['kvctl', 'kvd']) chmodSync(join(programs, `${name}.js`), 0o755);
-await compactCertificates(programs);
-await bundle('lib', { index: 'dist/src/index.js', kv: 'dist/src/client/nats-kv/index.js' }, ['nats']);
+await compactChunk(programs, 'certificates');
+await compactChunk(programs, 'level-rocksdb');
+const library = await bundle('lib', { index: 'dist/src/index.js', kv: 'dist/src/client/nats-kv/index.js' }, ['nats']);
+await compactChunk(library, 'config');
 // The SDK's ES modules, unlike its CommonJS files, allow unused operations to be tree-shaken. Only its browser code
 // imports bowser. The bundle has none of our names, so it is minified.
 await bundle('s3', { sdk: 'dist/src/tools/backup-targets/s3-sdk.js' }, ['bowser'], {

@@ -5,7 +5,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { allowed, areas, builders, builderUsers, oneDoor, rooms, roots, typeCycleException } from './layer-rules.mjs';
+import { allowed, areas, builders, builderUsers, oneDoor, rooms, roots } from './layer-rules.mjs';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
 
@@ -206,11 +206,10 @@ function fileImports(files) {
   const edges = new Map();
   for (const { path, text } of inSrc) {
     const imported = new Set();
-    for (const [statement, from, dynamic] of text.matchAll(importPattern)) {
+    for (const [, from, dynamic] of text.matchAll(importPattern)) {
       const target = from ?? dynamic;
       const file = target.startsWith('.') ? pathOf.get(resolveImport(path, target).join('/')) : undefined;
-      const isExempt = file === typeCycleException && /^\s*import type\b/.test(statement);
-      if (file !== undefined && !isExempt) imported.add(file);
+      if (file !== undefined) imported.add(file);
     }
     edges.set(path, imported);
   }

@@ -18,6 +18,8 @@ const roots = {
   TransactionAnswer: 'answer to a transaction',
   MergeFacts: 'result of a leaderless bucket',
   Envelope: 'envelope',
+  TermCheckRequest: 'term check',
+  TermCheckAnswer: 'answer to a term check',
 };
 
 /**

@@ -24,7 +24,7 @@ export const allowed = {
   'protocol/operations': ['protocol/wire'],
   'protocol/transport': ['base', 'protocol/wire'],
   'protocol/metrics': ['base', 'protocol/wire'],
-  'protocol/config': ['base', 'base/text'],
+  'protocol/config': ['base', 'base/text', 'protocol/wire'],
   'protocol/node-faults': ['base'],
   'storage/engine': ['base'],
   'storage/wal': ['base', 'raft'],
@@ -229,10 +229,12 @@ export const allowed = {
     'base/text',
     'client/connection',
     'client/direct',
+    'client/sdk',
     'protocol/proto',
     'protocol/transport',
     'tools/load-generator',
     'tools/local-cluster',
+    'tools/security',
     'tools/terminal',
   ],
 };
@@ -321,7 +323,7 @@ export const builderUsers =
 
 /** Package -> the only files or folders that may import it. */
 export const oneDoor = {
-  nats: 'src/protocol/transport/nats-client.ts',
+  nats: 'src/protocol/transport/nats-signing.ts',
   'level-rocksdb': 'src/storage/engine/',
   'classic-level': 'src/storage/engine/classic-engine.ts',
   snappy: 'src/storage/value-files/compression.ts',
@@ -343,11 +345,3 @@ export const oneDoor = {
   preact: 'src/tools/console/pages/',
   uplot: 'src/tools/console/pages/',
 };
-
-/**
- * The one exception to the rule against import cycles: other files may import the types of this file although it
- * imports them. `RaftReplica` constructs the components of the Raft state machine, and they call each other through it
- * in both directions (heartbeats and followers, for example). Only a second declaration of each component's methods
- * could remove that cycle of types. At run time there is no cycle.
- */
-export const typeCycleException = 'src/raft/replica.ts';

@@ -7,7 +7,7 @@ const programs = {
   failover: 'kills leaders: the time until their shards accept writes again',
   idle: 'the resource use of an idle cluster',
   restart: 'loads many keys; how long nodes take to restart with them',
-  'big-data': '20 million keys: loading, gets, scans, a start, the join of a node, and memory',
+  'big-data': '20 million keys: loading, gets, scans, a restart, a node joining, and memory',
   elections: 'sustained full load: no shard changes its leader',
   join: 'a fourth node joins three under load',
   death: 'a node fails permanently: the other nodes take over its replicas',

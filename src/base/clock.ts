@@ -62,3 +62,13 @@ export function pauseUnlessAborted(clock: Clock, delayMs: number, signal: AbortS
     signal.addEventListener('abort', done);
   });
 }
+
+/** The result of `work`, or undefined as soon as the signal is aborted. The outcome of `work` is then ignored. */
+export function resultUnlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T | undefined> {
+  return new Promise((resolve, reject) => {
+    const stop = (): void => resolve(undefined);
+    if (signal.aborted) stop();
+    signal.addEventListener('abort', stop, { once: true });
+    work.then(resolve, reject).finally(() => signal.removeEventListener('abort', stop));
+  });
+}

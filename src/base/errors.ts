@@ -117,8 +117,9 @@ export const isRingraftError = <Code extends ErrorCode = ErrorCode>(
 export const messageOf = (error: unknown): string => (error instanceof Error ? error.message : String(error));
 
 /**
- * For the failure of a later step of a call whose earlier step took effect: the call must not say `happened: no`. `done` says what took
- * effect, unless the caller has reported that already. Other errors make no such claim, and are returned as they are.
+ * Converts the error of a call whose earlier step has taken effect: `happened: 'no'` becomes `unknown`. Any other error
+ * is returned unchanged. `done` describes the earlier effect for the message, unless the caller has reported it
+ * already.
  */
 export function afterEffect(error: unknown, done?: string, more: ErrorDetails['fields'] = {}): unknown {
   if (!isRingraftError(error) || error.happened !== 'no') return error;

@@ -22,7 +22,7 @@ export const maxLevelVariable = 'RINGRAFT_MAX_LEVEL';
 
 /** The level that introduces each feature. */
 export const featureLevels = {
-  /** Log entries and the position of a shard name their level. */
+  /** Each log entry, and the stored record of a shard's applied position, names its feature level. */
   levelInRecords: 2,
   valueChecksums: 2,
   /** The outcomes of requests are stored on disk, and are discarded only by age. */
@@ -91,19 +91,27 @@ export const featureLevels = {
   forcedRecovery: 15,
   /** The system shard records the last good backup. */
   lastBackup: 15,
-  /** Envelopes carry log marks, which show that a node runs on an older copy of its disk. */
+  /**
+   * Envelopes carry log marks (counters of synced log batches), which reveal a node that runs on an older copy of its
+   * disk.
+   */
   logMarks: 15,
   /** One query of an index can name many entries. */
   entryQueries: 15,
-  /** A write names the unique indexes that it was checked against, and may not give a key more elements than one of them holds. */
+  /**
+   * A write names the unique indexes that it was checked against, and may not give a key more list elements than such
+   * an index holds per key.
+   */
   checkedIndexes: 15,
   /** The ordered index has the size of each value, and the revision and expiry time of a large one. */
   valueHeads: 15,
   /**
-   * The head of a leaderless object records until when its key is visible, and a read that returns no value gets
-   * outlines from other nodes.
+   * The header of a leaderless object records until when its key is visible. For a read that returns no value, other
+   * nodes send large objects without their values.
    */
   objectHeads: 15,
+  /** A leader and one follower confirm reads by a term check, and the follower may serve them. */
+  termChecks: 15,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

@@ -7,7 +7,7 @@
  * `counts[i]` is the number of samples above the previous bound and at most `latencyBoundsMs[i]`. The last element
  * counts the samples above all bounds.
  */
-export type LatencyFigures = { readonly counts: readonly number[]; readonly sumMs: number };
+export type LatencySnapshot = { readonly counts: readonly number[]; readonly sumMs: number };
 
 /**
  * A timestamp as a small integer, which needs no heap allocation. It wraps every 37 hours, so only differences are
@@ -44,7 +44,7 @@ export class LatencyCounts {
     this.counts[at] = (this.counts[at] as number) + 1;
   }
 
-  get figures(): LatencyFigures {
+  get figures(): LatencySnapshot {
     return { counts: [...this.counts], sumMs: this.sumMoments / momentsPerMs };
   }
 }

@@ -7,8 +7,3 @@ export type Logger = {
   readonly warn: LogMethod;
   readonly error: LogMethod;
 };
-
-const nothing: LogMethod = () => {};
-
-/** For tests and tools that report in other ways. */
-export const silentLogger: Logger = { debug: nothing, info: nothing, warn: nothing, error: nothing };

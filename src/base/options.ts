@@ -105,7 +105,9 @@ export const oneOf = <const Word extends string>(words: readonly Word[]): Option
   words,
 });
 
-/** For options where null always meant the same as undefined. The type does not offer it. */
+/**
+ * Makes an option accept null at run time, with the same meaning as undefined. The option's type does not include null.
+ */
 export const orNull = <Value>(kind: OptionKind<Value>): OptionKind<Value> => ({
   ...kind,
   accepts: (value) => value === null || kind.accepts(value),
@@ -150,8 +152,8 @@ export function checkedOptions<Options extends object>(options: Options, known: 
 const noOptions = knownOptions({});
 
 /**
- * For a method that takes no options: throws BAD_REQUEST if its further arguments hold some. Other surplus arguments pass, such as those that
- * `Array.map` gives its callback.
+ * For a method that takes no options: throws BAD_REQUEST if one of its surplus arguments is an object with options.
+ * Other surplus arguments are ignored, such as those that `Array.map` passes to its callback.
  */
 export function refuseOptions(method: string, surplus: readonly unknown[]): void {
   for (const argument of surplus.filter(isRecord)) {

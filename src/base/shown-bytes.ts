@@ -13,10 +13,20 @@ export function bytesOfShown(shown: unknown): Buffer | undefined {
   return typeof shown.base64 === 'string' ? Buffer.from(shown.base64, 'base64') : undefined;
 }
 
+/** Reads bytes from a JSON object: text in the field `name`, or base64 in `<name>B64`. */
+export const bytesOfField = (fields: Readonly<Record<string, unknown>>, name: string): Buffer | undefined => {
+  const { [name]: text, [`${name}B64`]: base64 } = fields;
+  if (typeof text === 'string') return Buffer.from(text);
+  return typeof base64 === 'string' ? Buffer.from(base64, 'base64') : undefined;
+};
+
 /**
  * Expiry times in milliseconds since 1970: one for all members, or one per member in the order of the set, with null
  * for never.
  */
 export type SetExpiries = number | readonly (number | null)[];
-/** When the parts of a leaderless set or map expire. The object of a map leaves out the fields that never do. */
+/**
+ * The expiry times of a leaderless set's members or a map's fields. For a map it is an object by field name, which
+ * omits the fields that never expire.
+ */
 export type MemberExpiries = SetExpiries | Readonly<Record<string, SetExpiries>>;

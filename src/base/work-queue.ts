@@ -21,13 +21,16 @@ export type WorkLimits = {
   readonly maxWaiting: number;
   /** A job that has waited this long is refused, so that its caller gets BUSY instead of a timeout. */
   readonly maxWaitMs: number;
-  /** The length of a turn while no other job waits. */
+  /** How long a job may keep its slot while no other job waits. */
   readonly maxTurnMs: number;
-  /** The length of a turn while other jobs wait. */
+  /** How long a job may keep its slot while other jobs wait. */
   readonly maxSharedTurnMs: number;
 };
 
-/** Two jobs leave half of libuv's threads to point reads and the log. Released clients wait 1.6 s for a page. */
+/**
+ * Two running jobs leave half of libuv's threads to point reads and the log. `maxWaitMs` is below the 1.6 s that
+ * released clients wait for a page.
+ */
 export const defaultWorkLimits: WorkLimits = {
   maxRunning: 2,
   maxWaiting: 512,
@@ -37,9 +40,12 @@ export const defaultWorkLimits: WorkLimits = {
 };
 
 export type WorkTurn = {
-  /** The turn's time is used up, or the deadline has passed: the job should stop at the next place it can resume from. */
+  /**
+   * Whether the job has used up its time in the slot, or its deadline has passed. It should then stop at the next point
+   * that it can resume from.
+   */
   readonly isSpent: boolean;
-  /** Other jobs wait for their turn. */
+  /** Whether other jobs are waiting for a slot. */
   readonly isShared: boolean;
   /**
    * Frees the slot. Further calls do nothing. A job that mostly waited for other nodes passes its approximate working
@@ -53,7 +59,7 @@ export type QueuedJob = {
   readonly deadlineMs: number;
   /** The job costs about as much as a batch of point reads. */
   readonly isShort?: boolean;
-  /** May be called before `add` returns. Must end the turn, whatever happens. */
+  /** Runs the job, possibly before `add` returns. It must call `turn.end`, whatever happens. */
   run(turn: WorkTurn): void;
   /** The job did not run. The error is BUSY, or TIMEOUT once the deadline has passed. */
   refuse(error: RingraftError): void;
@@ -62,11 +68,11 @@ export type QueuedJob = {
 type Waiting = { readonly job: QueuedJob; readonly sinceMs: number };
 
 const sweepMs = 50;
-/** The share of time that all turns together take while slots pause. */
+/** The share of time that all jobs together may run while slots pause in favour of point operations. */
 const workShare = 1 / 4;
 /** Point operations count as arriving for this long after the last one. */
 const demandMs = 1000;
-/** Caps the pause, since a long turn has probably waited for the disk rather than used the processor. */
+/** Caps a slot's pause, since a job that ran long has probably waited for the disk rather than used the processor. */
 const maxRestMs = 20;
 
 export class WorkQueue {

@@ -67,7 +67,7 @@ async function prepare(given: Given, stopping: AbortSignal): Promise<Setting | u
   const directoryLevel = await retryWhileDiskIsFull(claim, { clock: systemClock, logger, directory, stopping });
   if (directoryLevel === undefined) return undefined;
   checkMaxLevel(flags.maxLevel, directoryLevel.current);
-  const room = await openDiskSpaceMonitor(directory, {
+  const diskSpace = await openDiskSpaceMonitor(directory, {
     clock: systemClock,
     logger,
     reserveBytes: config.disk.reserveBytes,
@@ -79,7 +79,7 @@ async function prepare(given: Given, stopping: AbortSignal): Promise<Setting | u
   const onPayload = youngBufferCollector();
   const nats = { ...config.nats, name: `ringraft ${config.cluster} ${nodeId}` };
   const connectBus = () => connectNats(nats, lanes, onPayload);
-  return { ...given, ...surroundings, directoryLevel, room, guard, connectBus };
+  return { ...given, ...surroundings, directoryLevel, diskSpace, guard, connectBus };
 }
 
 /** Requests a renewal of the state at the next start, in any process. Returns false if that fails, as on a full disk. */
@@ -102,9 +102,9 @@ async function openFiles(
   place: StateDirectory,
   stopping: AbortSignal,
 ): Promise<OpenedFiles | undefined> {
-  const { config, directory, memory, room, logger, clock, disk } = setting;
+  const { config, directory, memory, diskSpace, logger, clock, disk } = setting;
   const { segmentBytes } = config.wal;
-  const space = segmentSpace(directory, room);
+  const space = segmentSpace(directory, diskSpace);
   let opening: ReturnType<typeof openWal> | undefined;
   const openLog = (): ReturnType<typeof openWal> => {
     opening ??= openWal(disk, { directory: join(directory, 'log'), segmentBytes, clock, space });
@@ -113,7 +113,7 @@ async function openFiles(
   let state: OpenState | undefined;
   try {
     const { type, lack } = await chooseEngine(config.engine.type, [place.path, place.lock]);
-    if (lack !== undefined) logger.warn({ lack }, 'RocksDB does not load here: the state is kept in LevelDB');
+    if (lack !== undefined) logger.warn({ lack }, 'cannot load RocksDB: storing the state in LevelDB');
     const parts = {
       clock,
       logger,
@@ -125,7 +125,7 @@ async function openFiles(
       freeBytes: async () => (await spaceOf(directory)).freeBytes,
       stopping,
     };
-    state = await withSpaceToStart(directory, room, () => openState(parts));
+    state = await withSpaceToStart(directory, diskSpace, () => openState(parts));
     return state === undefined ? undefined : { ...state, wal: await openLog() };
   } catch (error) {
     await state?.engine.close();
@@ -136,17 +136,17 @@ async function openFiles(
 
 /** Starts one incarnation of the node: opens its files and serves them. */
 async function start(setting: Setting, stopping: AbortSignal, beginAnew: () => void): Promise<Running> {
-  const { directory, room, logger, clock } = setting;
+  const { directory, diskSpace, logger, clock } = setting;
   const place = new StateDirectory(directory);
   const opened = await retryWhileDiskIsFull(() => openFiles(setting, place, stopping), { ...setting, stopping });
   if (opened === undefined) return nothingRuns;
   const { isDamaged } = opened;
-  const engine = withFullDiskHandling(opened.engine, { clock, logger, room, directory, isDamaged, beginAnew });
-  const letGo = (): void => engine.letGo();
-  stopping.addEventListener('abort', letGo, { once: true });
-  void room.start();
+  const engine = withFullDiskHandling(opened.engine, { clock, logger, diskSpace, directory, isDamaged, beginAnew });
+  const stopWaiting = (): void => engine.stopWaiting();
+  stopping.addEventListener('abort', stopWaiting, { once: true });
+  void diskSpace.start();
   const renewState = (reason: string): void => {
-    logger.warn({ reason }, 'the state is damaged: stopping for a moment, to renew it');
+    logger.warn({ reason }, 'the state is damaged: restarting briefly to renew it');
     if (noteDamage(place, reason, logger)) beginAnew();
   };
   const onFailure = (error: unknown): void => {
@@ -156,8 +156,8 @@ async function start(setting: Setting, stopping: AbortSignal, beginAnew: () => v
     const running = await serve(setting, { ...opened, engine, renewState, onFailure, beginAnew }, stopping);
     return {
       async stop() {
-        letGo();
-        stopping.removeEventListener('abort', letGo);
+        stopWaiting();
+        stopping.removeEventListener('abort', stopWaiting);
         await running.stop();
         await place.settle();
       },

@@ -57,7 +57,7 @@ export type Given = Member & {
 export type Setting = Given &
   NodeSurroundings & {
     readonly directoryLevel: ClaimedDirectory;
-    readonly room: DiskSpaceMonitor;
+    readonly diskSpace: DiskSpaceMonitor;
     readonly guard: MemoryGuard | undefined;
     readonly connectBus: () => Promise<Bus>;
   };
@@ -76,7 +76,7 @@ export type Opened = OpenedFiles & {
 type Context = Setting & { readonly version: string; readonly stopping: AbortSignal };
 type Storage = Awaited<ReturnType<typeof openStorage>>;
 type Connected = Context & { readonly bus: Bus };
-type Beginning = Awaited<ReturnType<typeof beginningOf>>;
+type StartState = Awaited<ReturnType<typeof beginningOf>>;
 type Serving = Connected & {
   readonly host: Host;
   readonly client: Awaited<ReturnType<typeof connectClient>>;
@@ -118,7 +118,7 @@ export async function serve(setting: Setting, opened: Opened, stopping: AbortSig
   if (client === undefined) return { stop: () => node.stop().then(close) };
   host.statusSources.push(credentials);
   view.status = () => host.status;
-  host.transactionDoor = client.homeDoor;
+  host.transactionClient = client.homeDoor;
 
   const serving = { ...connected, host, client, tracer };
   const watches = startWatches(serving);
@@ -144,7 +144,7 @@ export async function serve(setting: Setting, opened: Opened, stopping: AbortSig
 
 /** Opens the two stores and the node's metadata on the engine. `close` also closes the log and the engine. */
 async function openStorage(
-  { directory, memory, room, guard, logger, clock }: Context,
+  { directory, memory, diskSpace, guard, logger, clock }: Context,
   { engine, wal, onFailure }: Opened,
 ) {
   let isClosed = false;
@@ -152,7 +152,7 @@ async function openStorage(
     // Background work that outlives the files fails only because they are closed. It is redone at the next start.
     if (isClosed) return;
     // The node is stopping on a full disk. Whatever the engine could not write is in the log.
-    if (engine.isLetGo && isDiskFullError(error)) return;
+    if (engine.hasStoppedWaiting && isDiskFullError(error)) return;
     // No response may be sent after a fatal error, so the process exits without cleanup and without draining NATS.
     logger.error({ error: error instanceof Error ? (error.stack ?? error.message) : String(error) }, 'stopping: fatal');
     onFailure(error);
@@ -165,7 +165,7 @@ async function openStorage(
     ...memory.store,
     files,
     onFailure: onFatal,
-    freeBytes: async () => room.compactionBytes,
+    freeBytes: async () => diskSpace.compactionBytes,
   });
   const objects = await StateMachine.open(leaderlessPart(engine), {
     clock,
@@ -173,7 +173,7 @@ async function openStorage(
     files,
     onFailure: onFatal,
   });
-  room.backlogBytes = () => store.pendingWriteBytes + objects.pendingWriteBytes;
+  diskSpace.backlogBytes = () => store.pendingWriteBytes + objects.pendingWriteBytes;
   if (guard !== undefined) guard.backlog = { wal, store };
   const notebook = new NodeMetadata(engine, clock);
   const close = async (): Promise<void> => {
@@ -185,7 +185,7 @@ async function openStorage(
       logger.warn({}, 'the disk is full: writes that the engine could not store remain in the log');
     } finally {
       isClosed = true;
-      // Whatever the engine could not write is in the log.
+      // No data is lost if the engine could not write everything, because the rest is in the log.
       await wal.close();
       await engine.close();
     }
@@ -231,7 +231,7 @@ function enterCluster(
   { wal }: Opened,
   { notebook }: Storage,
   origin: Origin,
-): Promise<Beginning | undefined> {
+): Promise<StartState | undefined> {
   const { flags, config, nodeId, directoryLevel, bus, clock, logger, stopping } = context;
   const { hasData } = logFacts(wal);
   const parts = { bus, clock, logger, notebook, directoryLevel, hasData, stopping };
@@ -248,9 +248,9 @@ function startNode(
   { engine, wal, isDamaged, lostState, renewState, beginAnew }: Opened,
   { files, store, objects, notebook, onFatal }: Storage,
   origin: Origin,
-  beginning: Beginning,
+  beginning: StartState,
 ): Promise<ClusterNode> {
-  const { flags, config, nodeId, directory, directoryLevel, room, guard, bus, clock, logger, tracer } = context;
+  const { flags, config, nodeId, directory, directoryLevel, diskSpace, guard, bus, clock, logger, tracer } = context;
   return ClusterNode.start(
     {
       clock,
@@ -268,7 +268,7 @@ function startNode(
       restart: beginAnew,
       ...(isDamaged ? {} : { renewState }),
       diskUsage: () => spaceOf(directory),
-      room,
+      diskSpace,
       memory: guard,
       onTraced: tracer && (({ kind, ...traced }) => tracer.note({ ...traced, name: nameOfKind(kind) })),
     },
@@ -298,9 +298,9 @@ const limitsOf = ({ config, memory }: Setting, shards: number) => ({
 });
 
 /**
- * Connects the client behind the public API, which reaches the shards led here in memory. The node is already running,
- * so one that starts in a network partition serves its peers as soon as they are reachable. Resolves with undefined if
- * stopped first.
+ * Connects the in-process client that serves the public API. It reaches the shards led here without NATS. The Raft
+ * groups are already running, so a node that starts in a network partition serves its peers as soon as they are
+ * reachable. Resolves with undefined if stopped first.
  */
 function connectOwnClient({ config, bus, clock, logger, stopping }: Connected, { door }: Host) {
   return retryUntilAvailable(() => connectClient(bus, { cluster: config.cluster, clock, door }), {
@@ -342,9 +342,9 @@ function startApis(serving: Serving, watches: Watches) {
     ...memory.service,
   });
   const { jetstreamDomain: domain } = config;
-  const { desk } = service;
-  host.counting.push(service.ranges, desk.refusals);
-  const jetStream = domain === undefined ? undefined : startJetStream(bus, client, { domain, desk, logger });
+  const { responder } = service;
+  host.counting.push(service.ranges, responder.refusals);
+  const jetStream = domain === undefined ? undefined : startJetStream(bus, client, { domain, responder, logger });
   const roots = [config.subjectPrefix, `_kv.${cluster}`, ...(domain === undefined ? [] : [`$JS.${domain}.API`])];
   const ownSubjects = roots.map((root) => `${root}.>`);
   warnOfStreams(bus, ownSubjects, { clock, logger });

@@ -6,7 +6,7 @@
  * contradiction is set.
  */
 import { noReplica } from '../base/index.js';
-import type { RaftReplica } from './replica.js';
+import type { ReplicaView } from './replica-view.js';
 import type { AppendRequest, Contradiction, HeartbeatRequest, Message } from './types.js';
 
 export class Audit {
@@ -15,7 +15,7 @@ export class Audit {
   private acknowledgedIndex = 0;
   private acknowledgedTerm = 0;
 
-  constructor(private readonly replica: RaftReplica) {}
+  constructor(private readonly replica: ReplicaView) {}
 
   /** Whether the message may be processed. This is a hot path. */
   admits(message: Message): boolean {

@@ -1,11 +1,12 @@
 /**
- * The election timer and the vote hold: when a replica campaigns, and until when it refuses to vote.
+ * The election timer, which decides when a replica campaigns, and the *vote hold*: the period after hearing from a
+ * leader in which the replica refuses to vote.
  *
  * Invariant: until `holdUntilMs` this replica helps no candidate to replace the leader it last heard from, because that
  * leader's lease depends on it (thesis §6.4.1). `dueMs` is never earlier than that.
  */
 import { noReplica, randomBetween } from '../base/index.js';
-import type { RaftReplica } from './replica.js';
+import type { ReplicaView } from './replica-view.js';
 
 const never = Number.POSITIVE_INFINITY;
 /** Allows for another replica having heard from the leader slightly later than this one. */
@@ -27,7 +28,7 @@ export class ElectionTimer {
   private candidacies = 0;
 
   constructor(
-    private readonly replica: RaftReplica,
+    private readonly replica: ReplicaView,
     yieldMs: number,
   ) {
     const { clock, standing, log, options, id, isSoleVoter } = replica;
@@ -64,8 +65,8 @@ export class ElectionTimer {
   }
 
   /**
-   * Returns when to campaign once the leader is presumed gone. A vote request is futile before the other replicas' vote
-   * hold expires, which may be slightly later than this replica's.
+   * Returns when to campaign once the leader is presumed gone. The other replicas refuse votes for `voteHoldMs` after
+   * they last heard from the leader, which may have been slightly later than this replica did.
    */
   private earliestMs(spreadMs: number): number {
     const { clock, random } = this.replica;
@@ -95,7 +96,7 @@ export class ElectionTimer {
     this.reset();
   }
 
-  /** Called for a message from the leader. Renews the vote hold and restarts the timer. */
+  /** Called for a message from the leader. Refuses votes for another `voteHoldMs`, and restarts the timer. */
   hearLeader(): void {
     const { clock, options } = this.replica;
     this.isEarly = false;
@@ -112,7 +113,9 @@ export class ElectionTimer {
     this.candidacies = 0;
   }
 
-  /** If this leader committed nothing, the group still lacks a working leader, so the next election is early. */
+  /**
+   * If this leader committed nothing, the group still lacks a working leader, so the next election uses short timeouts.
+   */
   endLeadership(committedNothing: boolean): void {
     this.isEarly = committedNothing;
   }
@@ -124,7 +127,7 @@ export class ElectionTimer {
   loseLeader(): void {
     const { role, leader } = this.replica.standing;
     if (role !== 'follower' || leader === noReplica) return;
-    // Every undeliverable message repeats the report. Keep the time that is already set.
+    // NATS reports no responders for every undeliverable message. Only the first report sets the election time.
     if (this.isEarly) return;
     this.isEarly = true;
     this.dueMs = Math.min(this.dueMs, this.earliestMs(earlySpreadMs));
@@ -136,8 +139,8 @@ export class ElectionTimer {
   }
 
   /**
-   * Restarts the timer after quiescence. The vote hold applies as if the leader had last been heard from at
-   * `leaderHeardMs`.
+   * Restarts the timer after quiescence. Votes are refused until `voteHoldMs` after `leaderHeardMs`, as if the leader
+   * had last been heard from then.
    */
   resume(leaderHeardMs: number): void {
     this.holdUntilMs = Math.max(this.holdUntilMs, leaderHeardMs + this.replica.options.voteHoldMs);

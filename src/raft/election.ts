@@ -2,18 +2,19 @@
 import { assertNever, noReplica, type ReplicaId } from '../base/index.js';
 import { isVoter, members } from './configuration.js';
 import { quorumVotes } from './quorum.js';
-import type { RaftReplica } from './replica.js';
+import type { ReplicaView } from './replica-view.js';
 import type { TimeoutNow, VoteRequest, VoteResponse } from './types.js';
 
 export class Election {
   /** The votes that this candidate has received so far, including its own. */
   private votes = new Map<ReplicaId, boolean>();
 
-  constructor(private readonly replica: RaftReplica) {}
+  constructor(private readonly replica: ReplicaView) {}
 
   /**
-   * A voter campaigns until its removal is committed (thesis §4.2.2): the other voters may still need its vote, which it refuses to their
-   * older logs. Its own vote does not count then, because votes are counted by the newest configuration.
+   * A voter campaigns until its removal is committed (thesis §4.2.2). Until then it may be the only electable replica:
+   * the other voters may need its vote, and it refuses them because their logs are older. Its own vote does not count
+   * then, because votes are counted by the newest configuration.
    */
   get mayCampaign(): boolean {
     const { id, configuration, log } = this.replica;
@@ -81,7 +82,8 @@ export class Election {
   /** Requires that the message is of the current term, or is a pre-vote for a later one. */
   onVoteRequest(message: VoteRequest): void {
     const { id, log, standing, electionTimer, outbox } = this.replica;
-    // Another message may have moved this replica into the candidate's term while the vote hold still applies.
+    // Another message may have moved this replica into the candidate's term while it must still refuse votes to protect
+    // the old leader's lease.
     const isHeld = electionTimer.withholdsVotes && !message.leadershipTransfer;
     const mayVote = message.preVote
       ? message.term > standing.currentTerm

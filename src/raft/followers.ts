@@ -6,14 +6,14 @@ import type { ReplicaId } from '../base/index.js';
 import { members } from './configuration.js';
 import { Progress } from './progress.js';
 import { quorumReached } from './quorum.js';
-import type { RaftReplica } from './replica.js';
+import type { ReplicaView } from './replica-view.js';
 
 export class Followers {
   private progress = new Map<ReplicaId, Progress>();
   /** When all members were last assumed to be active without having responded. */
   private assumedMs = Number.NEGATIVE_INFINITY;
 
-  constructor(private readonly replica: RaftReplica) {}
+  constructor(private readonly replica: ReplicaView) {}
 
   get all(): ReadonlyMap<ReplicaId, Readonly<Progress>> {
     return this.progress;

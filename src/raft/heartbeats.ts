@@ -7,7 +7,7 @@
  */
 import { holdMarginMs } from './election-timer.js';
 import { quorumReached } from './quorum.js';
-import type { RaftReplica } from './replica.js';
+import type { ReplicaView } from './replica-view.js';
 import type { HeartbeatRequest, HeartbeatResponse } from './types.js';
 
 const never = Number.POSITIVE_INFINITY;
@@ -39,7 +39,7 @@ export class Heartbeats {
   /** When the next heartbeat with staleness information (`RoundFacts`) is due. */
   private factsDueMs = Number.NEGATIVE_INFINITY;
 
-  constructor(private readonly replica: RaftReplica) {}
+  constructor(private readonly replica: ReplicaView) {}
 
   /** Called when this replica becomes leader. */
   begin(): void {
@@ -98,13 +98,13 @@ export class Heartbeats {
   /**
    * Whether this heartbeat can be skipped.
    *
-   * Appends that every member acknowledged since the last heartbeat serve the same purpose: they renew the vote holds,
-   * confirm leadership and carry the commit index. In a frequently written group the next append comes soon enough to
-   * do so too, unless the lease is in use. A heartbeat is never skipped while reads wait, or while a follower gets
-   * staleness queries, which only heartbeats can answer.
+   * Appends that every member acknowledged since the last heartbeat serve the same purpose: they keep the members from
+   * voting for another leader, confirm leadership and carry the commit index. In a frequently written group the next
+   * append comes soon enough to do so too, unless the lease is in use. A heartbeat is never skipped while reads wait,
+   * or while a follower gets staleness queries, which only heartbeats can answer.
    *
-   * No member goes without a message for as long as its vote hold. That is measured from the send time, because an
-   * acknowledgement may arrive much later.
+   * No member goes without a message for as long as `voteHoldMs`, after which it would grant votes again. That is
+   * measured from the send time, because an acknowledgement may arrive much later.
    */
   private maySkip(): boolean {
     const { followers, lease, options, proposals, reads, transfer } = this.replica;
@@ -172,8 +172,8 @@ export class Heartbeats {
   onRequest(message: HeartbeatRequest): void {
     this.replica.hearLeader(message.from);
     const { clock, freshness, id, log, outbox, quiet, standing } = this.replica;
-    // The leader caps the commit index at what it knows this log to hold. Only an entry of its term proves that this is
-    // still the same log.
+    // The leader caps the commit index at this follower's `matchIndex`. That is trusted only if the last entry here is
+    // of the leader's term, which proves that this is still the log that the leader matched.
     if (log.lastTerm === message.term) log.commitTo(message.commitIndex);
     const { round, answeredRound = 0, confirmedRound = 0, leaderCommitIndex = 0 } = message;
     if (leaderCommitIndex > 0) {
@@ -192,11 +192,12 @@ export class Heartbeats {
   }
 
   onResponse(message: HeartbeatResponse): void {
-    const { clock, followers, log, replication, standing } = this.replica;
+    const { clock, followers, log, pairedReads, replication, standing } = this.replica;
     const progress = followers.get(message.from);
     if (standing.role !== 'leader' || progress === undefined) return;
     progress.noteAnswer(clock.nowMs);
     progress.answeredHeartbeat(message.round, message.asksAge);
+    pairedReads.onHeartbeatResponse(message.from, message.round);
     if (progress.matchIndex < log.lastIndex || progress.state === 'probe') {
       progress.suspect();
       replication.wantAppends();

@@ -19,7 +19,8 @@ export function receive(replica: RaftReplica, message: Message): void {
 function acceptHigherTerm(replica: RaftReplica, message: Message): boolean {
   switch (message.type) {
     case 'VoteRequest': {
-      // During the vote hold, a vote request does not raise the term either (thesis §4.2.3).
+      // While this replica refuses votes to protect a leader's lease, a vote request does not raise its term either
+      // (thesis §4.2.3).
       if (replica.electionTimer.withholdsVotes && !message.leadershipTransfer) return false;
       if (!message.preVote) replica.becomeFollower(message.term, noReplica);
       return true;

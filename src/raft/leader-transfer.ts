@@ -1,7 +1,7 @@
 /** Leadership transfer: the leader hands over to a chosen voter (thesis §3.10). */
 import { noReplica, type ReplicaId } from '../base/index.js';
 import { isJoint } from './configuration.js';
-import type { RaftReplica } from './replica.js';
+import type { ReplicaView } from './replica-view.js';
 
 const never = Number.POSITIVE_INFINITY;
 
@@ -12,7 +12,7 @@ export class LeaderTransfer {
   /** When the transfer times out. */
   dueMs = never;
 
-  constructor(private readonly replica: RaftReplica) {}
+  constructor(private readonly replica: ReplicaView) {}
 
   get isUnderWay(): boolean {
     return this.target !== noReplica;

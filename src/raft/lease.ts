@@ -8,7 +8,7 @@
  * 3. Sending TimeoutNow forbids leases for the rest of the term, since the target may act on it at any later time
  *    (docs/pitfalls.md 28).
  */
-import type { RaftReplica } from './replica.js';
+import type { ReplicaView } from './replica-view.js';
 
 type SentRound = { readonly round: number; readonly sentMs: number };
 
@@ -28,7 +28,7 @@ export class Lease {
   /** The time of the last attempted lease read. */
   private askedMs = never;
 
-  constructor(private readonly replica: RaftReplica) {}
+  constructor(private readonly replica: ReplicaView) {}
 
   noteSent(round: number, sentMs: number): void {
     this.sent.push({ round, sentMs });

@@ -9,7 +9,7 @@
 import { assert, noReplica, type ReplicaId } from '../base/index.js';
 import { encodeConfiguration, enterConfiguration, isJoint, isVoter, leaveConfiguration } from './configuration.js';
 import { quorumReached } from './quorum.js';
-import type { RaftReplica } from './replica.js';
+import type { ReplicaView } from './replica-view.js';
 import { EntryType, type MembershipTarget } from './types.js';
 
 export type Proposed = { readonly index: number; readonly term: number };
@@ -23,7 +23,7 @@ export class Proposals {
   private termStartIndex = 0;
   private uncommittedBytes = 0;
 
-  constructor(private readonly replica: RaftReplica) {}
+  constructor(private readonly replica: ReplicaView) {}
 
   /** A new leader appends a no-op entry, because entries of earlier terms commit only together with one of its own. */
   begin(): void {

@@ -4,7 +4,7 @@
  * Invariant: the leader lease ends when the group quiesces.
  */
 import { isJoint } from './configuration.js';
-import type { RaftReplica } from './replica.js';
+import type { ReplicaView } from './replica-view.js';
 
 export class Quiescence {
   /** The group is quiescent, and no timers run. */
@@ -12,7 +12,7 @@ export class Quiescence {
   /** On the leader: the time of the last request or wake-up. */
   private activeAtMs: number;
 
-  constructor(private readonly replica: RaftReplica) {
+  constructor(private readonly replica: ReplicaView) {
     this.activeAtMs = replica.clock.nowMs;
   }
 
@@ -59,7 +59,8 @@ export class Quiescence {
 
   /**
    * Ends quiescence and restarts the timers. `leaderHeardMs` (host clock) is when the leader's node was last heard
-   * from, which is all that a quiescent group knows about its leader. A follower's vote hold runs from that time.
+   * from, which is all that a quiescent group knows about its leader. A follower refuses votes for `voteHoldMs` from
+   * that time.
    */
   wake(leaderHeardMs = Number.NEGATIVE_INFINITY): void {
     if (!this.isQuiet) return;

@@ -4,14 +4,14 @@
  */
 import { noReplica } from '../base/index.js';
 import { quorumVotes } from './quorum.js';
-import type { RaftReplica } from './replica.js';
+import type { ReplicaView } from './replica-view.js';
 
 const never = Number.POSITIVE_INFINITY;
 
 export class QuorumCheck {
   dueMs = never;
 
-  constructor(private readonly replica: RaftReplica) {}
+  constructor(private readonly replica: ReplicaView) {}
 
   /** Starts a period in which a quorum must respond. */
   begin(): void {

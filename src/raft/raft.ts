@@ -169,6 +169,35 @@ export class Raft {
     return 'queued';
   }
 
+  /**
+   * The replica with which one exchange can confirm a read (`paired-reads.ts`): for a follower its leader, and for the
+   * leader its quickest follower. It is `noReplica` if the two are not a quorum.
+   */
+  get readPartner(): ReplicaId {
+    return this.replica.pairedReads.partner;
+  }
+
+  /** Whether this replica is a follower of `leader` in `term`. */
+  follows(leader: ReplicaId, term: number): boolean {
+    return this.replica.pairedReads.follows(leader, term);
+  }
+
+  /**
+   * On the leader: the read index for the reads that arrived before `follower` was in `term`. Returns 0 unless that is
+   * this leader's term and the two are a quorum.
+   */
+  pairedReadIndex(follower: ReplicaId, term: number): number {
+    return this.replica.pairedReads.indexWith(follower, term);
+  }
+
+  /**
+   * On a follower: commits up to a read index of the leader of `term`, if the local log has that entry. Returns whether
+   * the index can be applied without waiting for entries or for the disk.
+   */
+  commitForRead(index: number, term: number): boolean {
+    return this.replica.pairedReads.commitForRead(index, term);
+  }
+
   /** Removes and returns every pending read. Called when the host abandons the replica. */
   takeReads(): readonly unknown[] {
     this.replica.lease.revoke();

@@ -1,8 +1,8 @@
 /**
  * One Raft replica: its components, and the role changes that affect several of them at once.
  *
- * Each component alone assigns its own fields. Other components only read them and call its methods, which `Readonly`
- * enforces.
+ * Each component alone assigns its own fields. Other components only read them and call its methods, as far as
+ * `ReplicaView` lists them.
  */
 import { assert, type Random, type ReplicaId } from '../base/index.js';
 import { Audit } from './audit.js';
@@ -15,16 +15,18 @@ import { LeaderTransfer } from './leader-transfer.js';
 import { Lease } from './lease.js';
 import { RaftLog } from './log.js';
 import { Outbox } from './outbox.js';
+import { PairedReads } from './paired-reads.js';
 import { Proposals } from './proposals.js';
 import { Quiescence } from './quiescence.js';
 import { QuorumCheck } from './quorum-check.js';
 import { ReadIndexQueue } from './read-index.js';
+import type { ReplicaView } from './replica-view.js';
 import { Replication } from './replication.js';
 import { RoleState } from './role-state.js';
 import { SteadyClock } from './steady-clock.js';
 import type { Configuration, RaftInitialState, RaftOptions } from './types.js';
 
-export class RaftReplica {
+export class RaftReplica implements ReplicaView {
   readonly id: ReplicaId;
   readonly clock: Readonly<SteadyClock>;
   readonly standing: Readonly<RoleState>;
@@ -38,6 +40,7 @@ export class RaftReplica {
   readonly audit: Readonly<Audit> = new Audit(this);
   readonly freshness: Readonly<Freshness> = new Freshness();
   readonly quiet: Readonly<Quiescence>;
+  readonly pairedReads: Readonly<PairedReads> = new PairedReads(this);
 
   // The following components are mainly for the leader.
   readonly followers: Readonly<Followers> = new Followers(this);
@@ -78,7 +81,8 @@ export class RaftReplica {
 
   /**
    * Advances to the host's time. If that clock jumps backwards, the real elapsed time is unknown, so the lease and the
-   * staleness bounds are discarded (docs/pitfalls.md 29). Vote holds only get longer, which is safe.
+   * staleness bounds are discarded (docs/pitfalls.md 29). The period in which votes are refused only gets longer, which
+   * is safe.
    */
   advanceClock(hostNowMs: number): void {
     if (!this.clock.advance(hostNowMs)) return;

@@ -2,7 +2,7 @@
 import { noReplica, type ReplicaId } from '../base/index.js';
 import type { RaftLog } from './log.js';
 import type { Progress } from './progress.js';
-import type { RaftReplica } from './replica.js';
+import type { ReplicaView } from './replica-view.js';
 import type { AppendRequest, AppendResponse, Entry, SnapshotMetadata, SnapshotRequest } from './types.js';
 
 const noEntries: readonly Entry[] = [];
@@ -25,7 +25,7 @@ export class Replication {
   /** On a follower: a received snapshot that the host has not taken yet. */
   restored: SnapshotMetadata | undefined;
 
-  constructor(private readonly replica: RaftReplica) {}
+  constructor(private readonly replica: ReplicaView) {}
 
   wantAppends(): void {
     this.areAppendsWanted = true;
@@ -96,7 +96,8 @@ export class Replication {
       return;
     }
     if (message.index > log.lastIndex) {
-      // The follower has committed entries that this leader lacks: voters from older disks have elected it.
+      // The follower has committed entries that this leader lacks, so this leader was elected by voters whose disks
+      // were rolled back.
       this.replica.becomeFollower(standing.currentTerm + 1, noReplica);
       return;
     }

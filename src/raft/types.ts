@@ -103,7 +103,10 @@ export type VoteRequest = Common & {
   readonly preVote: boolean;
   readonly lastIndex: number;
   readonly lastTerm: number;
-  /** Set for an election that the leader requested: voters may grant it despite their vote hold (thesis §3.10). */
+  /**
+   * Set for an election that the leader requested: voters may grant their vote even though they recently heard from
+   * that leader (thesis §3.10).
+   */
   readonly leadershipTransfer: boolean;
 };
 
@@ -162,7 +165,7 @@ export type ReadState = { readonly context: unknown; readonly index: number };
 export type Ready = {
   /** Set if the term or vote changed. */
   readonly hardState: HardState | undefined;
-  /** At most the index of the last of the entries, when there are any. */
+  /** If `entries` is not empty, this is at most the index of the last entry. */
   readonly commitIndex: number;
   /** Whether `hardState`, `entries` or `snapshot` must be durable before `messagesAfterPersist` leave. */
   readonly mustSync: boolean;

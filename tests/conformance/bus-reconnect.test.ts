@@ -1,8 +1,7 @@
 /**
- * Goal: abandoned connection attempts of the NATS client never corrupt the data on its current connection. Method: a
+ * Goal: abandoned connection attempts never corrupt the data on the current connection. Method: a
  * minimal server leaves one attempt without a greeting, then greets and closes it in the middle of a message on the
- * next connection. The client (nats 2.29) takes that for the end of the current connection, opens another, and reads
- * two byte streams as one.
+ * next connection.
  */
 import { createServer, type Socket } from 'node:net';
 import test from '#ava';

@@ -2,9 +2,11 @@
  * Goal: the message port keeps its contract. Method: the NATS adapter on a real server. Each test that stops the server
  * has its own.
  */
+import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import { createUser } from 'nkeys.js';
 import test from '#ava';
 import type { RingraftError } from '../../src/base/index.js';
@@ -288,6 +290,34 @@ test('a header that the NATS client rejects does not stop the reading of its con
   t.is(seen.at(-2)?.payload.toString(), 'x');
   t.deepEqual(seen.at(-1)?.headers, { A: '1', B: '2' });
   t.is(seen.at(-1)?.hasBadHeaders, undefined);
+});
+
+test('an empty subject is refused, and a string payload is sent as UTF-8', async (t) => {
+  const bus = await connect();
+  const { seen, until } = collect(bus, 'text');
+  t.throws(() => bus.publish('client', '', Buffer.from('x'), { replyTo: 'text' }), { code: 'BAD_REQUEST' });
+  t.throws(() => bus.subscribe('client', '', () => {}), { code: 'BAD_REQUEST' });
+  bus.publish('client', 'text', 'größe' as never);
+  await until(1);
+  t.is(seen[0]?.payload.toString(), 'größe');
+});
+
+test('what a process publishes just before it exits is sent', async (t) => {
+  const bus = await connect();
+  const { seen, until } = collect(bus, 'last.*');
+  await bus.flush('client');
+  const transport = new URL('../../src/protocol/transport/index.js', import.meta.url);
+  const program = `const { connectNats } = await import('${transport}');
+    const bus = await connectNats({ servers: ['${server.url}'], name: 'brief' }, ['client']);
+    bus.publish('client', 'last.words', Buffer.from('bye'));
+    await null;
+    process.exit(0);`;
+  await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', program]);
+  // Another connection's round trip gives the server time to deliver.
+  await (await connect()).flush('client');
+  bus.publish('client', 'last.mark', Buffer.from(''));
+  await until(1);
+  t.is(seen[0]?.subject, 'last.words');
 });
 
 test('a standalone server is known to be the only one', async (t) => {

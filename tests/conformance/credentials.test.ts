@@ -6,14 +6,15 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from '#ava';
-import { type Clock, silentLogger, systemClock } from '../../src/base/index.js';
+import { type Clock, systemClock } from '../../src/base/index.js';
 import { CredentialCheck, CredentialWatch, connectNats, tlsServersOf } from '../../src/protocol/transport/index.js';
-import { dialNats, isConnection } from '../../src/protocol/transport/nats-client.js';
+import { dialNats, isConnection } from '../../src/protocol/transport/nats-dial.js';
 import { ServerPool } from '../../src/protocol/transport/server-pool.js';
 import { type Credentials, isExpiring } from '../../src/protocol/wire/index.js';
 import type { Certified } from '../../src/tools/security/certificates.js';
 import { authorityUntil, certificateUntil, inDays, JwtOperator } from '../support/credentials.js';
 import { startNatsServer } from '../support/nats-server.js';
+import { silentLogger } from '../support/silent-logger.js';
 import { until } from '../support/until.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'ringraft-credentials-'));

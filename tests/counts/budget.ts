@@ -1,17 +1,18 @@
 /**
- * The recorded costs of the fixed workloads, and the margin by which they may grow. Update a figure here when a change
- * makes it worse on purpose, and also when a change improves it, so that the gain is kept.
+ * The recorded costs of the fixed workloads, and the margin by which they may grow. Lower a figure here when a change
+ * improves it, so that the gain is kept. A figure is not raised to make a feature fit.
+ * `node dist/tests/counts/print-rows.js` prints the current costs as rows for these tables.
  *
  * Everything but the heap is the same in every run. A workload's heap is the minimum of ten runs in one process. Over
  * twelve processes that varies by 1 to 2 %, and the budget is at most 1 % above their maximum (for a message: four
  * processes, and 0.5 %).
  */
 import type { ChildResult, Figures } from './run-child.js';
-import { type WorkloadName, workloads } from './workload.js';
+import { directWorkloads, plainWorkloads } from './workload.js';
 
 type Row<Length extends readonly unknown[]> = { readonly [At in keyof Length]: number };
 
-/** Costs per operation: put and get with 256 in flight, scans of 50 keys with 16, put and get with one. */
+/** The direct client's costs per operation: put and get with 256 in flight, scans of 50 keys with 16, put and get with one. */
 const measured: Readonly<Record<string, Row<[put: 0, get: 0, scan: 0, putAlone: 0, getAlone: 0]>>> = {
   'messages, client to node': [0.01172, 0.01172, 1, 1, 1],
   'messages, node to node': [0.04688, 0.04688, 1.875, 4.031, 4.094],
@@ -39,7 +40,35 @@ const measured: Readonly<Record<string, Row<[put: 0, get: 0, scan: 0, putAlone: 
   'bytes to and from strings': [3.06, 0.1875, 26.25, 60.06, 16.19],
   'bytes of heap': [7450, 3950, 218_800, 48_650, 29_850],
 };
-const columns: readonly WorkloadName[] = ['put', 'get', 'scan', 'put alone', 'get alone'];
+
+/** The costs per plain request, which the nodes receive in turn: put and get with 256 in flight, and with one. */
+const plain: Readonly<Record<string, Row<[put: 0, get: 0, putAlone: 0, getAlone: 0]>>> = {
+  'messages, client to node': [1, 1, 1, 1],
+  'messages, node to node': [0.1406, 0.2051, 5.406, 5.297],
+  'messages, node to client': [1, 1, 1, 1],
+  'Raft messages in them': [0.4961, 0.8086, 4.031, 4.469],
+  'bytes, client to node': [256, 0, 256, 0],
+  'bytes, node to node': [794.4, 211.6, 1001, 341.8],
+  'bytes, node to client': [0, 256, 0, 256],
+  'syncs of the log': [0.03516, 0, 3, 0],
+  'pieces written to the log': [0.03516, 0, 3, 0],
+  'bytes written to the log': [884.7, 0, 1137, 0],
+  'batches to the engine': [0.0009766, 0, 0, 0],
+  'keys written to the engine': [0.2676, 0, 0, 0],
+  'bytes written to the engine': [81.39, 0, 0, 0],
+  'keys asked of the engine': [0, 0, 0, 0],
+  'keys walked in the engine': [0, 0, 0, 0],
+  'turns of the nodes': [0.09375, 0.08203, 7.023, 4.047],
+  'timers, client': [0, 0, 0, 0],
+  'timers, nodes': [0.01855, 0.01758, 0.6484, 0.3281],
+  'virtual microseconds from first to last': [7.422, 3.516, 1038, 520.3],
+  'copies of bytes': [8.658, 4.426, 14.41, 4.859],
+  'bytes copied per byte of value': [9.753, 1.79, 10.84, 1.745],
+  'buffers made': [1.373, 2.213, 7.922, 7.297],
+  'bytes of buffers made': [1138, 479.7, 1562, 609.8],
+  'bytes to and from strings': [19.81, 12.57, 69.56, 25],
+  'bytes of heap': [14_490, 12_360, 54_260, 35_880],
+};
 
 /** By message: the bytes copied per byte of the message, and the bytes allocated per item in it. */
 const codecs: Readonly<Record<string, Row<[encodeCopies: 0, decodeCopies: 0, encodeHeap: 0, decodeHeap: 0]>>> = {
@@ -93,18 +122,29 @@ function excessIn(
 const column = (rows: Readonly<Record<string, readonly number[]>>, at: number): Figures =>
   Object.fromEntries(Object.entries(rows).map(([figure, row]) => [figure, row[at] as number]));
 
+/** The columns of each table are in the order of its workloads. */
+const budgets = [
+  ...Object.entries(directWorkloads).map(([name, { operations }], at) => ({
+    name,
+    operations,
+    usual: column(measured, at),
+  })),
+  ...Object.entries(plainWorkloads).map(([name, { operations }], at) => ({
+    name,
+    operations,
+    usual: column(plain, at),
+  })),
+];
+
 const codecUsual = (row: readonly number[]): Figures =>
   Object.fromEntries(codecColumns.map((figure, at) => [figure, row[at] as number]));
 
 /** Describes each figure that exceeds its budget. Empty if none does. */
 export function excessOf(found: ChildResult, nodeVersion = process.versions.node): readonly string[] {
   const nodeMajor = Number.parseInt(nodeVersion, 10);
-  const worse = columns.flatMap((name, at) => {
-    const { operations } = workloads[name];
-    return excessIn(name, found.workloads[name] ?? {}, column(measured, at), (figure, usual) =>
-      maxOf(figure, usual, operations, nodeMajor),
-    );
-  });
+  const worse = budgets.flatMap(({ name, operations, usual }) =>
+    excessIn(name, found.workloads[name] ?? {}, usual, (figure, value) => maxOf(figure, value, operations, nodeMajor)),
+  );
   const names = new Set([...Object.keys(found.codecs), ...Object.keys(codecs)]);
   const worseCodecs = [...names].flatMap((name) =>
     excessIn(name, found.codecs[name] ?? {}, codecUsual(codecs[name] ?? []), (figure, usual) =>
@@ -117,7 +157,7 @@ export function excessOf(found: ChildResult, nodeVersion = process.versions.node
 /** A result that matches the budgets exactly, for testing the guard itself. */
 export function usualResult(): ChildResult {
   return {
-    workloads: Object.fromEntries(columns.map((name, at) => [name, column(measured, at)])),
+    workloads: Object.fromEntries(budgets.map(({ name, usual }) => [name, usual])),
     codecs: Object.fromEntries(Object.entries(codecs).map(([name, row]) => [name, codecUsual(row)])),
   };
 }

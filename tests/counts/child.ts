@@ -5,12 +5,15 @@
  */
 import { countCopies, installCopyCounts } from './copies.js';
 import type { ChildResult, Figures, Mode } from './run-child.js';
+import type { Runner, Workload } from './workload.js';
 
 /**
  * Followers apply the last writes of a run during the next one, so a run counts one run's worth only after another of
  * its kind. Compiled code allocates less, and it takes about this many runs until all of it is compiled.
  */
 const warmUps = { copies: 1, heap: 2 };
+/** Outstanding responses, and the engine's batch of earlier writes, finish in this time before counting begins. */
+const settleMs = 300;
 const codecRuns = 100;
 /** Compilation allocates too, but only in some runs. The minimum of many runs excludes it. */
 const heapRuns = 10;
@@ -37,17 +40,30 @@ async function leastAllocated(work: () => Promise<void>): Promise<number> {
 
 async function workloads(what: 'copies' | 'heap'): Promise<Record<string, Figures>> {
   const { CountedCluster } = await import('./counted-cluster.js');
+  const { PlainRunner } = await import('./plain-requests.js');
+  const { DirectRunner, directWorkloads, plainWorkloads } = await import('./workload.js');
+  return {
+    ...(await costsOf(what, new DirectRunner(await CountedCluster.start()), directWorkloads)),
+    ...(await costsOf(what, new PlainRunner(await CountedCluster.startWithApi()), plainWorkloads)),
+  };
+}
+
+/** The first workload must be a put. It runs once beforehand, to write the keys. */
+async function costsOf(
+  what: 'copies' | 'heap',
+  runner: Runner,
+  all: Readonly<Record<string, Workload>>,
+): Promise<Record<string, Figures>> {
   const { copyFiguresOf, figuresOf } = await import('./figures.js');
-  const { countsOf, WorkloadRunner, workloadNames, workloads } = await import('./workload.js');
+  const { countsOf } = await import('./workload.js');
   const found: Record<string, Figures> = {};
-  const cluster = await CountedCluster.start();
-  const runner = new WorkloadRunner(cluster);
-  await runner.run('put');
-  for (const name of workloadNames) {
-    const { operations } = workloads[name];
-    for (let run = 0; run < warmUps[what]; run++) await runner.run(name);
-    await runner.settle();
-    const work = (): Promise<void> => runner.run(name);
+  const { cluster } = runner;
+  await runner.run(Object.values(all)[0] as Workload);
+  for (const [name, workload] of Object.entries(all)) {
+    const { operations } = workload;
+    const work = (): Promise<void> => runner.run(workload);
+    for (let run = 0; run < warmUps[what]; run++) await work();
+    await cluster.loop.runFor(settleMs);
     if (what === 'heap') {
       found[name] = { 'bytes of heap': (await leastAllocated(work)) / operations };
       continue;

@@ -11,13 +11,13 @@ import {
   decodeResultBatch,
   type EnvelopeItem,
   encodeCommandBatch,
-  encodeEnvelope,
   encodeOperationBatch,
   encodeResultBatch,
   type Operation,
   OperationKind,
 } from '../../src/protocol/wire/index.js';
 import { EntryType } from '../../src/raft/index.js';
+import { encodeEnvelope } from '../support/encode-envelope.js';
 import { valueBytes } from './workload.js';
 
 export type CodecCase = {

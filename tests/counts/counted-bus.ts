@@ -9,7 +9,9 @@ export const legs = ['client to node', 'node to node', 'node to client'] as cons
 export type Leg = (typeof legs)[number];
 export type LegCounts = { messages: number; bytes: number };
 
-type Listener = { readonly kind: Kind; readonly handler: (message: BusMessage) => void };
+type Listener = { readonly kind: Kind; readonly isQueued: boolean; readonly handler: (message: BusMessage) => void };
+/** The listeners of one subscribed subject, and the number of messages that they got. */
+type Listeners = { readonly all: Listener[]; messages: number };
 
 export const hopMs = 0.1;
 
@@ -19,10 +21,10 @@ export class CountedNetwork {
     'node to node': { messages: 0, bytes: 0 },
     'node to client': { messages: 0, bytes: 0 },
   };
-  /** By subject, or by its root where that ends in `.*`. */
-  private readonly listeners = new Map<string, Listener[]>();
-  /** Caches the listener of each subject until a subscription changes. */
-  private readonly routes = new Map<string, Listener | undefined>();
+  /** By the subscribed subject, which may end in `.*` or `.>`. */
+  private readonly listeners = new Map<string, Listeners>();
+  /** Caches the listeners of each published subject until a subscription changes. */
+  private readonly routes = new Map<string, Listeners | undefined>();
   private inboxes = 0;
 
   constructor(private readonly loop: EventLoop) {}
@@ -30,7 +32,8 @@ export class CountedNetwork {
   connect(kind: Kind): Bus {
     return {
       maxPayloadBytes: 1024 * 1024,
-      subscribe: (_lane, subject, handler) => this.subscribe(subject, { kind, handler }),
+      subscribe: (_lane, subject, handler, options) =>
+        this.subscribe(subject, { kind, isQueued: options?.queue !== undefined, handler }),
       publish: (_lane: Lane, subject: string, payload: Buffer, options: PublishOptions = {}) =>
         this.publish(kind, subject, payload, options),
       // In production the kernel joins the pieces.
@@ -51,9 +54,10 @@ export class CountedNetwork {
   }
 
   private subscribe(subject: string, listener: Listener): BusSubscription {
-    const all = this.listeners.get(subject) ?? [];
+    const listeners = this.listeners.get(subject) ?? { all: [], messages: 0 };
+    const { all } = listeners;
     all.push(listener);
-    this.listeners.set(subject, all);
+    this.listeners.set(subject, listeners);
     this.routes.clear();
     const unsubscribe = (): void => {
       all.splice(all.indexOf(listener), 1);
@@ -81,12 +85,19 @@ export class CountedNetwork {
     });
   }
 
-  /** In a queue group the first member gets the message. */
+  /** The members of a queue group take turns. Otherwise the first listener gets the message. */
   private listenerOf(subject: string): Listener | undefined {
-    if (this.routes.has(subject)) return this.routes.get(subject);
-    const root = subject.slice(0, subject.lastIndexOf('.'));
-    const found = (this.listeners.get(subject) ?? this.listeners.get(`${root}.*`))?.[0];
-    this.routes.set(subject, found);
-    return found;
+    if (!this.routes.has(subject)) this.routes.set(subject, this.matching(subject));
+    const listeners = this.routes.get(subject);
+    if (listeners === undefined) return undefined;
+    const { all } = listeners;
+    return all[all[0]?.isQueued === true ? listeners.messages++ % all.length : 0];
+  }
+
+  private matching(subject: string): Listeners | undefined {
+    const tokens = subject.split('.');
+    const roots = tokens.slice(1).map((_, at) => tokens.slice(0, at + 1).join('.'));
+    const patterns = [subject, `${roots.at(-1)}.*`, ...roots.map((root) => `${root}.>`)];
+    return patterns.map((pattern) => this.listeners.get(pattern)).find((found) => found !== undefined);
   }
 }

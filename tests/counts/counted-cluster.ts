@@ -2,11 +2,22 @@
  * Three nodes and one client as they are in production, from the client's calls to the log and the engine, in one process
  * over counted ports: bus, disk, engine and clock. Everything is configured as it is by default.
  */
-import { type BucketId, type Clock, type Logger, type NodeId, nodeId, seededRandom } from '../../src/base/index.js';
+import assert from 'node:assert';
+import {
+  type BucketId,
+  type Clock,
+  type Logger,
+  type NodeId,
+  newestFeatureLevel,
+  nodeId,
+  seededRandom,
+} from '../../src/base/index.js';
 import { connectClient, type RingraftClient } from '../../src/client/direct/index.js';
+import { startService } from '../../src/node/api/index.js';
 import { foundingMap } from '../../src/node/cluster/index.js';
 import { Host, LocalMap } from '../../src/node/multiraft/index.js';
 import { initHash } from '../../src/protocol/ring/index.js';
+import type { Bus } from '../../src/protocol/transport/index.js';
 import type { ClusterMap } from '../../src/protocol/wire/index.js';
 import type { Engine } from '../../src/storage/engine/index.js';
 import { NodeMetadata } from '../../src/storage/state-machine/node-metadata.js';
@@ -19,6 +30,7 @@ import { type ClockCounts, EventLoop } from './event-loop.js';
 
 export const shards = 16;
 export const bucket = 'default';
+export const prefix = 'kv';
 const cluster = 'counts';
 const electionTimeoutMs = 1000;
 const maxStartMs = 30_000;
@@ -54,6 +66,7 @@ type WrapEngine = (tree: Engine, clock: Clock) => Engine;
 type CountedNode = {
   readonly id: NodeId;
   readonly host: Host;
+  readonly bus: Bus;
   readonly storage: StorageCounts;
   readonly clock: ClockCounts;
 };
@@ -67,12 +80,21 @@ export class CountedCluster {
     readonly clientClock: ClockCounts,
   ) {}
 
+  /** A cluster at the newest feature level, whose nodes also serve plain requests. */
+  static async startWithApi(): Promise<CountedCluster> {
+    const started = await CountedCluster.start(undefined, newestFeatureLevel);
+    const { loop, nodes } = started;
+    for (const node of nodes) await during(loop, serveApi(loop, node));
+    await loop.runFor(3000);
+    return started;
+  }
+
   /** Resolves once every shard is led by its preferred node and no work is pending. */
-  static async start(wrapEngine: WrapEngine = (tree) => tree): Promise<CountedCluster> {
+  static async start(wrapEngine: WrapEngine = (tree) => tree, level?: number): Promise<CountedCluster> {
     await initHash();
     const loop = new EventLoop();
     const network = new CountedNetwork(loop);
-    const map = mapOf(['n1', 'n2', 'n3'].map(nodeId));
+    const map = { ...mapOf(['n1', 'n2', 'n3'].map(nodeId)), ...(level === undefined ? {} : { level }) };
     const nodes = await during(
       loop,
       Promise.all(map.nodes.map(({ id }, at) => startNode(loop, network, map, id, at, wrapEngine))),
@@ -139,7 +161,23 @@ async function startNode(
   };
   const options = { nodeId: id, cluster, version: 'counted', incarnation: 1, mayFound: true, raft, limits };
   const host = await Host.start({ ...parts, maps: new LocalMap(map) }, options);
-  return { id, host, storage, clock: counts };
+  return { id, host, bus, storage, clock: counts };
+}
+
+/** Starts the node's own client and its NATS API, as src/node/serve.ts does. */
+async function serveApi(loop: EventLoop, { id, host, bus, clock: counts }: CountedNode): Promise<void> {
+  const options = {
+    cluster,
+    clock: loop.clock(counts),
+    random: seededRandom(10 + Number(id.slice(1))),
+    door: host.door,
+  };
+  startService(bus, await connectClient(bus, options), {
+    ...{ prefix, cluster, version: 'counted', nodeId: id },
+    clock: host.clusterClock,
+    map: () => host.maps.current,
+    watches: { ask: () => assert.fail('no workload watches'), stop: silent },
+  });
 }
 
 /** Runs the loop until the promise settles, and returns its result. */

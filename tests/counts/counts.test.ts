@@ -1,7 +1,7 @@
 /**
  * Goal: no change makes an operation cost more messages, syncs, bytes, copies, timers or memory unnoticed. Method:
- * fixed workloads run against the real client, hosts, logs and stores in virtual time, in a separate process. Their
- * costs are compared with `tests/counts/budget.ts`. No time is measured.
+ * fixed workloads run against the real client, API service, hosts, logs and stores in virtual time, in a separate
+ * process. Their costs are compared with `tests/counts/budget.ts`. No time is measured.
  */
 import test from '#ava';
 import { excessOf, usualResult } from './budget.js';

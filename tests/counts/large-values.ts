@@ -2,11 +2,12 @@
  * Counts the copies of 64 KiB values, on three nodes with value files and in their client. The gets miss the memory
  * cache.
  */
-import { seededRandom, silentLogger } from '../../src/base/index.js';
+import { seededRandom } from '../../src/base/index.js';
 import { valueRules } from '../../src/storage/state-machine/index.js';
 import { decompressOnly, defaultValueLimits, SeparatingEngine } from '../../src/storage/value-files/index.js';
 import type { Disk, DiskFile } from '../../src/storage/wal/index.js';
 import { inPieces, numberedKey, randomValue } from '../../src/tools/load-generator/index.js';
+import { silentLogger } from '../support/silent-logger.js';
 import { countCopies, uncounted } from './copies.js';
 import { bucket, CountedCluster, during } from './counted-cluster.js';
 import type { Figures } from './run-child.js';
@@ -53,7 +54,7 @@ export async function largeFigures(): Promise<Record<string, Figures>> {
         // This cluster stays at the first feature level.
         rules: { ...valueRules, hasChecksum: () => true },
         limits: { ...defaultValueLimits, maxFileBytes },
-        ...{ maySeparate: () => true, hasRoomFor: () => true, isShortOfRoom: () => false },
+        ...{ maySeparate: () => true, hasSpaceFor: () => true, isLowOnSpace: () => false },
       }),
   );
   const value = randomValue(valueBytes, seededRandom(1));

@@ -7,26 +7,38 @@ import { noStorageCounts, type StorageCounts } from './counted-storage.js';
 
 export const valueBytes = 256;
 const keyCount = 4096;
-const keys = Array.from({ length: keyCount }, (_, at) => Buffer.from(`key-${String(at).padStart(8, '0')}`));
-const values = keys.map((_, at) => Buffer.alloc(valueBytes, at % 251));
+export const keys = Array.from({ length: keyCount }, (_, at) => Buffer.from(`key-${String(at).padStart(8, '0')}`));
+export const values = keys.map((_, at) => Buffer.alloc(valueBytes, at % 251));
 
 /** The number of keys that a scan returns, that its interval has, and that lie between the starts of two scans. */
 const scanned = 50;
 const scanInterval = 60;
 const betweenScans = 30;
 
-export type WorkloadName = 'put' | 'get' | 'scan' | 'put alone' | 'get alone';
-type Workload = { readonly op: 'put' | 'get' | 'scan'; readonly operations: number; readonly inFlight: number };
+export type Workload = { readonly op: 'put' | 'get' | 'scan'; readonly operations: number; readonly inFlight: number };
 
-/** Each operation has a key of its own, which was written before; a scan begins there. */
-export const workloads: Readonly<Record<WorkloadName, Workload>> = {
+/** The direct client's workloads. Each operation has a key of its own, which was written before; a scan begins there. */
+export const directWorkloads = {
   put: { op: 'put', operations: keyCount, inFlight: 256 },
   get: { op: 'get', operations: keyCount, inFlight: 256 },
   scan: { op: 'scan', operations: 128, inFlight: 16 },
   'put alone': { op: 'put', operations: 128, inFlight: 1 },
   'get alone': { op: 'get', operations: 128, inFlight: 1 },
+} as const satisfies Readonly<Record<string, Workload>>;
+
+/** Plain requests take longer to count, so their workloads have fewer operations. */
+export const plainWorkloads = {
+  'plain put': { op: 'put', operations: 1024, inFlight: 256 },
+  'plain get': { op: 'get', operations: 1024, inFlight: 256 },
+  'plain put alone': { op: 'put', operations: 128, inFlight: 1 },
+  'plain get alone': { op: 'get', operations: 128, inFlight: 1 },
+} as const satisfies Readonly<Record<string, Workload>>;
+
+export type Runner = {
+  readonly cluster: CountedCluster;
+  /** Rejects when an operation fails, or does not find what it should. */
+  run(workload: Workload): Promise<void>;
 };
-export const workloadNames = Object.keys(workloads) as readonly WorkloadName[];
 
 /** Counts since the start, summed over all nodes unless stated otherwise. */
 export type Counts = {
@@ -54,12 +66,10 @@ export function countsOf({ network, nodes, clientClock, loop }: CountedCluster):
   return { legs: copied, storage, raftMessages, clientTimers, nodeTimers, nodeTurns, virtualMs: loop.nowMs };
 }
 
-export class WorkloadRunner {
-  constructor(private readonly cluster: CountedCluster) {}
+export class DirectRunner implements Runner {
+  constructor(readonly cluster: CountedCluster) {}
 
-  /** Rejects when an operation fails, or does not find what it should. */
-  async run(name: WorkloadName): Promise<void> {
-    const { op, operations, inFlight } = workloads[name];
+  async run({ op, operations, inFlight }: Workload): Promise<void> {
     const { client, loop } = this.cluster;
     let [begun, done] = [0, 0];
     let failure: unknown;
@@ -97,10 +107,5 @@ export class WorkloadRunner {
     for (let slot = 0; slot < inFlight; slot++) begin();
     await loop.run(() => done === operations || failure !== undefined);
     if (failure !== undefined) throw failure;
-  }
-
-  /** Lets outstanding responses, and the engine's batch of earlier writes, finish outside the counted period. */
-  settle(): Promise<void> {
-    return this.cluster.loop.runFor(300);
   }
 }

@@ -16,7 +16,7 @@ import { restartOne } from './restart-timing.js';
 
 const specs = {
   keys: { default: 20_000_000, least: 1000, describe: 'number of keys to load' },
-  value: { default: 256, least: 24, describe: 'bytes of a value, which does not compress' },
+  value: { default: 256, least: 24, describe: 'size of each value, which is incompressible' },
   shards: { default: 16, least: 1, describe: 'number of shards' },
   seconds: { default: 15, least: 1, describe: 'duration of the gets, and of the scans' },
 };
@@ -102,7 +102,7 @@ async function measure(stage: Stage<Options>): Promise<Measurement> {
 
 const program: Program<typeof specs> = {
   name: 'big-data',
-  summary: 'far more keys than fit into the memory of a node: loading, gets, scans, a start, the join of a node',
+  summary: "far more keys than fit in a node's memory: loading, gets, scans, a restart, a node joining",
   specs,
   clusterOf: ({ shards }) => ({ shards, environment: allocatorSettings }),
   measure,

@@ -20,7 +20,7 @@ const specs = {
   minutes: { default: 10, least: 0.05, describe: 'duration', fraction: true },
   concurrency: { default: 256, least: 1, describe: 'puts in flight' },
   shards: { default: 16, least: 1, describe: 'number of shards' },
-  value: { default: 256, least: 16, describe: 'bytes of a value' },
+  value: { default: 256, least: 16, describe: 'size of each value' },
 };
 type Options = { readonly [Name in keyof typeof specs]: number };
 

@@ -5,9 +5,9 @@ import { inPieces } from '../../src/tools/load-generator/index.js';
 import type { TestCluster } from '../support/cluster.js';
 
 export const usualSizes = {
-  keys: { default: 5000, least: 1000, describe: 'small values in one bucket, and half as many removed ones' },
+  keys: { default: 5000, least: 1000, describe: 'small values in one bucket, and half as many deleted ones' },
   'value-bytes': { default: 20_000, least: 1, describe: 'size of each of 100 large values' },
-  buckets: { default: 30, least: 1, describe: 'further buckets, with a few keys each' },
+  buckets: { default: 30, least: 1, describe: 'additional buckets, with a few keys each' },
   indexes: { default: 1, least: 1, describe: 'indexes of a bucket with 1,000 keys' },
   history: { default: 6, least: 2, describe: 'versions of each of 100 keys' },
   members: { default: 500, least: 100, describe: 'members of a set, and a fifth as many fields of a map' },

@@ -28,9 +28,13 @@ const shortMs = 150;
 
 const specs = {
   ...usualSizes,
-  grow: { defaults: dimensions.map((_, at) => at + 1), least: 1, describe: 'which sizes, by their place in this list' },
+  grow: {
+    defaults: dimensions.map((_, at) => at + 1),
+    least: 1,
+    describe: 'which of the sizes above to grow, numbered from 1',
+  },
   nodes: { default: 3, least: 1, describe: 'number of nodes' },
-  direct: { default: 0, least: 0, describe: "1: an administrator's client; 0: an application's, on the NATS API" },
+  direct: { default: 0, least: 0, describe: '1: the direct client; 0: the NATS API client' },
 };
 type Options = OptionValues<typeof specs>;
 

@@ -18,7 +18,7 @@ const specs = {
   keys: { ...loadSpecs.keys, default: 500_000 },
   seconds: { ...loadSpecs.seconds, default: 20 },
   shards: { default: 64, least: 1, describe: 'number of shards' },
-  'max-moves': { default: 0, least: 0, describe: 'replicas moved at once; 0: the node default' },
+  'max-moves': { default: 0, least: 0, describe: 'concurrent replica moves; 0: the node default' },
   'snapshot-bytes': { default: 0, least: 0, describe: 'snapshot bytes per second per node; 0: the node default' },
 };
 type Options = { readonly [Name in keyof typeof specs]: number };

@@ -15,7 +15,7 @@ import type { Door, LargeOutcome, LargeReads } from './large-reader.js';
 import { bucket, type Measurement, main, operationTimeoutMs, type Program, type Stage } from './program.js';
 
 const specs = {
-  reads: { default: 400, least: 1, describe: 'large reads at once' },
+  reads: { default: 400, least: 1, describe: 'concurrent large reads' },
   bytes: { default: 500_000, least: 1, describe: 'size of each large value' },
   keys: { default: 50, least: 1, describe: 'keys with large values' },
   seconds: { default: 5, least: 1, describe: 'duration of each phase' },

@@ -12,7 +12,7 @@ import { type Measurement, main, operationTimeoutMs, type Program, type Stage } 
 const specs = {
   rounds: { default: 5, least: 1, describe: 'measurements of each case' },
   seconds: { default: 3, least: 1, describe: 'duration of each measurement' },
-  'in-flight': { defaults: [1, 256], least: 1, describe: 'operations at a time' },
+  'in-flight': { defaults: [1, 256], least: 1, describe: 'operations in flight' },
   keys: { default: 100_000, least: 1, describe: 'keys per bucket' },
   'value-bytes': { default: 256, least: 1, describe: 'size of each value' },
 };

@@ -27,17 +27,20 @@ export type OptionValues<Specs extends OptionSpecs> = {
 export type OutputOptions = { readonly json: boolean; readonly keep: boolean };
 
 function usageOf(name: string, summary: string, specs: OptionSpecs): string {
-  const lines = Object.entries(specs).map(([option, spec]) => {
-    const name = `--${option} ${'defaults' in spec ? 'N,N' : 'N'}`;
-    return `  ${name.padEnd(18)}${spec.describe} (${defaultOf(spec)})`;
-  });
+  const rows: (readonly [flag: string, text: string])[] = [
+    ...Object.entries(specs).map(
+      ([option, spec]) =>
+        [`--${option} ${'defaults' in spec ? 'N,N' : 'N'}`, `${spec.describe} (${defaultOf(spec)})`] as const,
+    ),
+    ['--keep', "keep the cluster's directory"],
+    ['-o json, --json', 'print the result as one JSON object'],
+  ];
+  const width = Math.max(...rows.map(([flag]) => flag.length));
   return [
     `npm run measure -- ${name} [options]: ${summary}`,
-    ...lines,
-    '  --keep            keep the directory of the cluster',
-    '  -o json, --json   print the result as one JSON object',
+    ...rows.map(([flag, text]) => `  ${flag.padEnd(width)}  ${text}`),
     '',
-    'Exit codes: 0 measured, all checks held; 1 a check failed; 2 usage; 130 interrupted.',
+    'Exit codes: 0 measured, all checks passed; 1 a check failed; 2 usage; 130 interrupted.',
     '',
   ].join('\n');
 }

@@ -16,7 +16,7 @@ const targets = { servingMs: 5_000, allLedMs: 5_000, residentBytes: 250 * 1024 *
 
 const specs = {
   keys: { default: 1_000_000, least: 1, describe: 'number of keys to load' },
-  value: { default: 256, least: 24, describe: 'bytes of a value' },
+  value: { default: 256, least: 24, describe: 'size of each value' },
   shards: { default: 16, least: 1, describe: 'number of shards' },
   behind: { default: 10_000, least: 0, describe: 'keys overwritten while a node is down' },
 };

@@ -16,7 +16,7 @@ const specs = {
   ...loadSpecs,
   nodes: { default: 3, least: 3, describe: 'number of nodes, each of which is restarted' },
   shards: { default: 16, least: 1, describe: 'number of shards' },
-  rounds: { default: 1, least: 1, describe: 'how often each is restarted' },
+  rounds: { default: 1, least: 1, describe: 'restarts per node' },
 };
 type Options = { readonly [Name in keyof typeof specs]: number };
 

@@ -26,7 +26,7 @@ const titles: Readonly<Record<Kind, string>> = {
 
 const specs = {
   faults: { default: 20, least: 1, describe: 'faults of each kind' },
-  'more-writes': { default: 5, least: 0, describe: 'further writes during each fault, one at a time' },
+  'more-writes': { default: 5, least: 0, describe: 'additional writes during each fault, one at a time' },
   shards: { default: 4, least: 1, describe: 'number of shards' },
 };
 type Options = { readonly [Name in keyof typeof specs]: number };

@@ -14,8 +14,8 @@ export const turnSpecs = (concurrency: number) => ({
   keys: { default: 100_000, least: 1, describe: 'keys that are overwritten repeatedly' },
   'value-bytes': { default: 256, least: 1, describe: 'size of each value' },
   concurrency: { default: concurrency, least: 1, describe: 'puts in flight' },
-  seconds: { default: 4, least: 1, describe: 'duration of a turn' },
-  rounds: { default: 7, least: 1, describe: 'rounds of turns after the warm-up' },
+  seconds: { default: 4, least: 1, describe: 'duration of one measurement' },
+  rounds: { default: 7, least: 1, describe: 'measurements of each cluster after the warm-up' },
 });
 type Options = OptionValues<ReturnType<typeof turnSpecs>>;
 

@@ -15,9 +15,9 @@ import { type Measurement, main, operationTimeoutMs, type Program, type Stage } 
 const specs = {
   shards: { default: 16, least: 1, describe: 'number of shards' },
   'at-once': { defaults: [1, 200], least: 1, describe: 'writes in flight' },
-  turns: { default: 3, least: 1, describe: 'turns for each kind of write' },
-  'turn-ms': { default: 700, least: 1, describe: 'how long a turn starts new writes' },
-  'warm-up': { default: 8000, least: 0, describe: 'writes to each bucket before the turns, half through each API' },
+  turns: { default: 3, least: 1, describe: 'measurements of each kind of write' },
+  'turn-ms': { default: 700, least: 1, describe: 'how long one measurement starts new writes' },
+  'warm-up': { default: 8000, least: 0, describe: 'writes to each bucket before measuring, half through each API' },
   'request-ids': { default: 0, least: 0, describe: '1: every write has a request id' },
 };
 type Options = OptionValues<typeof specs>;

@@ -200,8 +200,8 @@ t.test('kvd --join keeps retrying if there is no such cluster, says so, and stop
   const cluster = await TestCluster.create();
   t.teardown(() => cluster.stop());
   const node = cluster.joinNode('n4', ['--cluster', 'nowhere']);
-  await cluster.untilLogged('n4', 'asking on');
-  t.match(node.log.join(''), /"cluster":"nowhere".*nobody manages the cluster.*or there is none of that name/);
+  await cluster.untilLogged('n4', 'not admitted to the cluster yet');
+  t.match(node.log.join(''), /"cluster":"nowhere".*the cluster has no manager.*or no cluster has that name/);
   t.equal(await cluster.signal('n4', 'SIGTERM'), 0);
   t.match(node.log.join(''), '"msg":"stopped"');
 });

@@ -3,7 +3,7 @@
  * Method: nodes on small file systems of their own. Another program takes all free space, the released `reserve` included.
  */
 import { randomBytes } from 'node:crypto';
-import { existsSync, readdirSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, statSync, truncateSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import t, { type Test } from 'tap';
 import type { RingraftClient } from '../../src/client/direct/index.js';
@@ -21,6 +21,14 @@ const valueFor = (key: string): Buffer => Buffer.concat([Buffer.from(key), noise
 const keysOf = (prefix: string, mebibytes: number): string[] =>
   Array.from({ length: 8 * mebibytes }, (_, at) => `${prefix}/${at}`);
 const sizeOf = (path: string): number => statSync(path, { throwIfNoEntry: false })?.size ?? 0;
+
+/** As `SmallDisk.fill`, but it shrinks the filler file if less than `bytes` is free. */
+function leaveFree(disk: SmallDisk, bytes: number): void {
+  const filler = join(disk.path, 'filler');
+  const lackingBytes = bytes - disk.freeBytes;
+  if (!existsSync(filler) || lackingBytes <= 0) disk.fill(bytes);
+  else truncateSync(filler, Math.max(0, sizeOf(filler) - lackingBytes));
+}
 
 /** The free space and the files that decide about it, in MiB. */
 function describe({ path, freeBytes }: SmallDisk): string {
@@ -113,7 +121,7 @@ class SmallCluster {
 
   async checkRecovered(t: Test, kept: readonly string[]): Promise<void> {
     const { client, cluster } = this;
-    await until('writes are taken', () => client.put('default', 'small', 'value'));
+    await until('accepting writes', () => client.put('default', 'small', 'value'));
     const wrong: string[] = [];
     for (const key of kept) if (!(await client.get('default', key))?.value.equals(valueFor(key))) wrong.push(key);
     t.same(wrong, []);
@@ -174,7 +182,7 @@ t.test('a node without a configured reserve frees deleted keys after its engine 
     client.put('default', `text/${texts++}`, randomBytes(2925).toString('base64'));
   await until('the engine has met ENOSPC', async () => {
     // Enough for the node to take writes, however much of its log it has trimmed meanwhile.
-    for (const disk of disks) disk.leaveFree(12 * mebibyte);
+    for (const disk of disks) leaveFree(disk, 12 * mebibyte);
     await Promise.allSettled(Array.from({ length: 128 }, putText));
     return cluster.logOf('n1').includes('the engine found the disk full');
   });

@@ -113,7 +113,7 @@ const test = await FaultyCluster.start(t);
 
 t.test('a full disk affects no other node; with free space again the node catches up and accepts writes', async (t) => {
   const { cluster } = test;
-  t.match(cluster.logOf('n3'), 'this node takes faults from a file');
+  t.match(cluster.logOf('n3'), 'fault injection from a file is enabled');
   t.match(await test.seen('n3'), { pid: cluster.pidOf('n3'), inForce: {}, refusedWrites: 0, delayedWrites: 0 });
   await test.inflict('n3', { disk: { full: true } });
   await test.writeUntil(async () => (await test.seen('n3')).refusedWrites >= 3);

@@ -27,7 +27,7 @@ t.test("a stream that captures the store's subjects is named", async (t) => {
 
   cluster.startNode('n1');
   for (const subject of ['kv.>', '_kv.test.>']) {
-    const warning = `the JetStream stream AUDIT answers requests to ${subject} in the store's place`;
+    const warning = `the JetStream stream AUDIT answers requests to ${subject} instead of the store`;
     await cluster.untilLogged('n1', warning);
   }
   t.equal((await cluster.kvctl(['put', 'k', 'v'])).code, 0);

@@ -8,12 +8,12 @@ import test from '#ava';
 import { systemShardId } from '../../src/base/index.js';
 import { connectClient, type RingraftClient } from '../../src/client/direct/index.js';
 import { initHash } from '../../src/protocol/ring/index.js';
-import type { BucketWish, ManagerRequest } from '../../src/protocol/wire/index.js';
+import type { ManagerRequest, RequestedBucketSettings } from '../../src/protocol/wire/index.js';
 import { ClusterScenario } from './cluster-scenario.js';
 import { usualLimits, usualRaft } from './scenario.js';
 import { SimCluster } from './sim-cluster.js';
 
-const leaderless: BucketWish = { mode: 'leaderless', merge: 'newest' };
+const leaderless: RequestedBucketSettings = { mode: 'leaderless', merge: 'newest' };
 
 async function begun(): Promise<ClusterScenario> {
   await initHash();
@@ -34,7 +34,11 @@ async function order(s: ClusterScenario, ...requests: readonly ManagerRequest[])
   await s.run(500);
 }
 
-const create = (name: string, wish: BucketWish = {}): ManagerRequest => ({ op: 'createBucket', name, ...wish });
+const create = (name: string, wish: RequestedBucketSettings = {}): ManagerRequest => ({
+  op: 'createBucket',
+  name,
+  ...wish,
+});
 const index = (name: string): ManagerRequest => ({ op: 'createIndex', name, index: 'price', on: '$.price' });
 
 async function foundAnew(s: ClusterScenario, shards: number): Promise<void> {

@@ -7,10 +7,10 @@
 import { type Clock, isRingraftError, pause, type Random, randomBetween } from '../../src/base/index.js';
 import type { RingraftClient } from '../../src/client/direct/index.js';
 import type { Ledger } from '../../src/harness/chaos/judges/index.js';
-import type { CopyPart, MapBucket } from '../../src/protocol/wire/index.js';
+import type { CheckpointPart, MapBucket } from '../../src/protocol/wire/index.js';
 import { decidedAt } from '../../src/tools/backup/contents.js';
 import { linesOf, streamOf } from '../../src/tools/backup/copying.js';
-import { type ShardCopy, takeCut } from '../../src/tools/backup/cut.js';
+import { type ShardCheckpoint, takeCut } from '../../src/tools/backup/cut.js';
 import { keyIn, type Line, valueIn } from '../../src/tools/backup/records.js';
 import { type Copied, fullCopy, restoredLines, textOfLines } from '../support/restored-lines.js';
 
@@ -123,11 +123,14 @@ export class BackupLoad {
   }
 
   private async copyShard(
-    copy: ShardCopy,
-    read: (copy: ShardCopy, part: CopyPart) => Promise<readonly Line[]>,
+    copy: ShardCheckpoint,
+    read: (copy: ShardCheckpoint, part: CheckpointPart) => Promise<readonly Line[]>,
   ): Promise<readonly Copied[]> {
     const { since, ...whole } = copy;
-    const keysOf = async (asked: ShardCopy) => [...(await read(asked, 'keys')), ...(await read(asked, 'settled'))];
+    const keysOf = async (asked: ShardCheckpoint) => [
+      ...(await read(asked, 'keys')),
+      ...(await read(asked, 'settled')),
+    ];
     const full = [fullCopy(await keysOf(whole))];
     const older = this.base?.chains.get(copy.shardId);
     if (since === undefined || older === undefined) return full;
@@ -146,7 +149,7 @@ export class BackupLoad {
     const decided = await decidedAt({ client, clock, signal }, cut);
     const found = new Map<string, number>();
     const chains = new Map<number, readonly Copied[]>();
-    const read = (copy: ShardCopy, part: CopyPart) =>
+    const read = (copy: ShardCheckpoint, part: CheckpointPart) =>
       linesOf<Line>(
         streamOf({ client, clock, signal }, cut.name, copy, part, {
           decided: decided.get(copy.shardId),

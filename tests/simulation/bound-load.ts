@@ -10,11 +10,11 @@
 import { isRingraftError, pause, type Random, randomBetween } from '../../src/base/index.js';
 import { ringSize } from '../../src/protocol/ring/index.js';
 import {
-  type BucketWish,
   type EvictionPolicy,
   evictionPolicies,
   type MapBucket,
   type MapShard,
+  type RequestedBucketSettings,
 } from '../../src/protocol/wire/index.js';
 import type { BucketTally } from '../../src/storage/state-machine/index.js';
 import { dataRange, userKeyOfDataKey } from '../../src/storage/state-machine/records/keys.js';
@@ -45,7 +45,11 @@ const momentMs = 50;
 /** The maximum time until a shard's batch reaches the engine. */
 const writtenMs = 4000;
 
-export async function createBucket(s: ClusterScenario, name: string, wish: BucketWish): Promise<MapBucket> {
+export async function createBucket(
+  s: ClusterScenario,
+  name: string,
+  wish: RequestedBucketSettings,
+): Promise<MapBucket> {
   const answer = await s.ask({ op: 'createBucket', name, ...wish });
   if (!('bucket' in answer)) throw new Error(`no bucket: ${JSON.stringify(answer)}`);
   return answer.bucket;

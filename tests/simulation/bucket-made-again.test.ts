@@ -7,12 +7,12 @@ import test from '#ava';
 import { emptyBytes } from '../../src/base/index.js';
 import { Watcher } from '../../src/client/api/index.js';
 import { connectClient, type RingraftClient } from '../../src/client/direct/index.js';
-import type { BucketWish } from '../../src/protocol/wire/index.js';
+import type { RequestedBucketSettings } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 import { serve } from './watch-cuts.js';
 
 const name = 'orders';
-const leaderless: BucketWish = { mode: 'leaderless', merge: 'newest' };
+const leaderless: RequestedBucketSettings = { mode: 'leaderless', merge: 'newest' };
 const small = { shards: 2, seeds: [1] };
 
 type Call = (client: RingraftClient) => Promise<unknown>;
@@ -23,7 +23,7 @@ async function listed<T>(items: AsyncIterable<T>): Promise<T[]> {
   return all;
 }
 
-async function makeAgain(s: ClusterScenario, wish: BucketWish = {}): Promise<void> {
+async function makeAgain(s: ClusterScenario, wish: RequestedBucketSettings = {}): Promise<void> {
   await s.ask({ op: 'removeBucket', name });
   await s.ask({ op: 'createBucket', name, ...wish });
 }

@@ -30,7 +30,7 @@ test(
     await s.fill(10);
     await s.run(1000);
     damage(s.node('n1'));
-    await s.until(() => s.logged('began a new replica') > 0, 30_000, 'another replica takes its place');
+    await s.until(() => s.logged('started a new replica') > 0, 30_000, 'another replica takes its place');
     t.is(s.logged('fatal'), 0);
     await s.expectFilled(t, 10);
   }),
@@ -48,10 +48,10 @@ for (const isFoundAgain of [true, false]) {
       if (isFoundAgain) damage(node);
       else node.life?.run(() => node.store?.damage.note(systemShardId, 'it was found'));
       await s.until(() => s.cluster.nodes.some(hasLearner), 30_000, 'its successor has a place');
-      t.is(s.logged('began a new replica'), 0);
+      t.is(s.logged('started a new replica'), 0);
       node.crash(false);
       node.start();
-      await s.until(() => s.logged('began a new replica') > 0, 30_000, 'another replica takes its place');
+      await s.until(() => s.logged('started a new replica') > 0, 30_000, 'another replica takes its place');
       await s.expectFilled(t, 10);
     }),
   );
@@ -95,6 +95,6 @@ test(
       files.map(({ records }) => records),
       [10],
     );
-    await s.until(() => s.logged('began a new replica') > 0, 30_000, 'another replica takes its place');
+    await s.until(() => s.logged('started a new replica') > 0, 30_000, 'another replica takes its place');
   }),
 );

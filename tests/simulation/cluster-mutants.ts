@@ -1,21 +1,18 @@
 /** Mutants of a self-managed cluster; see `mutants.ts`. */
-import { type NodeId, newestFeatureLevel } from '../../src/base/index.js';
+import { newestFeatureLevel } from '../../src/base/index.js';
 import { FeatureLevels } from '../../src/node/cluster/feature-levels.js';
 import { FoundingStates } from '../../src/node/cluster/founding-states.js';
 import { Manager } from '../../src/node/cluster/manager.js';
 import { isMoving } from '../../src/node/cluster/planning.js';
 import { SystemShard } from '../../src/node/multiraft/administration/system-shard.js';
 import { MapSaver } from '../../src/node/multiraft/map/map-saver.js';
-import type { ClusterMap, NodeLevel } from '../../src/protocol/wire/index.js';
 
 /** The manager treats a move as complete as soon as it starts, without a report that the new replica votes. */
 function moveNotWaitedFor(): void {
-  Object.defineProperty(Manager.prototype, 'movesDone', {
-    value: (map: ClusterMap) => {
-      const done = map.shards.filter(isMoving).map((shard) => ({ ...shard, leaving: [] }));
-      return done.length === 0 ? undefined : { kind: 'moveDone', summary: 'not waited for', shards: done };
-    },
-  });
+  Manager.prototype['movesDone'] = (map) => {
+    const done = map.shards.filter(isMoving).map((shard) => ({ ...shard, leaving: [] }));
+    return done.length === 0 ? undefined : { kind: 'moveDone', summary: 'not waited for', shards: done };
+  };
 }
 
 /** A re-elected manager continues from the map that it read in its previous term. */
@@ -41,27 +38,17 @@ function mapNotKeptFirst(): void {
 
 /** The feature level rises while nodes are down: they return with an old version or an unmarked directory. */
 function levelRaisedUnprepared(): void {
-  type Inner = {
-    readonly asked: readonly NodeId[];
-    readonly answers: Map<NodeId, NodeLevel | undefined>;
-    readonly certain: unknown;
-    readonly round: number;
-    ask(): void;
-    end(): void;
-    giveUp(): void;
-  };
-  const inner = FeatureLevels.prototype as unknown as Inner;
-  const { end } = inner;
-  inner.end = function (this: Inner) {
-    for (const node of this.asked)
-      if (this.answers.get(node) === undefined)
-        this.answers.set(node, { level: newestFeatureLevel, prepared: newestFeatureLevel });
+  const end = FeatureLevels.prototype['end'];
+  FeatureLevels.prototype['end'] = function () {
+    for (const node of this['asked'])
+      if (this['answers'].get(node) === undefined)
+        this['answers'].set(node, { level: newestFeatureLevel, prepared: newestFeatureLevel });
     end.call(this);
   };
-  inner.giveUp = function (this: Inner) {
-    const { round } = this;
-    this.end();
-    if (this.round === round && this.certain === undefined) this.ask();
+  FeatureLevels.prototype['giveUp'] = function () {
+    const round = this['round'];
+    this['end']();
+    if (this['round'] === round && this['certain'] === undefined) this.ask();
   };
 }
 

@@ -37,7 +37,7 @@ export class ClusterOrders {
   }
 
   /** After the last fault, keeps undoing the admin commands that prevent the cluster from settling. */
-  makeRoom(): void {
+  makeSpace(): void {
     const { cluster, order } = this.parts;
     const { map } = cluster;
     if (map.settings.level) order({ op: 'settings', set: { level: 0 } });
@@ -50,7 +50,7 @@ export class ClusterOrders {
         if (condition === 'draining' || condition === 'drained') order({ op: 'recommission', node: id });
       }
     }
-    cluster.world.at(4000, () => this.makeRoom());
+    cluster.world.at(4000, () => this.makeSpace());
   }
 
   /** Whether another machine may lose its data. */

@@ -16,7 +16,7 @@ test(
     if (shard === undefined || from === undefined || to === undefined) throw new Error('no move is possible');
     s.cluster.wasShardMoved = true;
     let happened = false;
-    s.when('a new replica takes its place', () => {
+    s.when('promoting a new replica to voter', () => {
       s.world.at(8, () => {
         for (const node of s.cluster.nodes) node.crash(true);
         happened = true;

@@ -299,7 +299,7 @@ class ClusterSimulation {
     transactions?.stop();
     const isIdle = (): boolean => transactions?.isIdle !== false && this.workloads.every((workload) => workload.isIdle);
     await this.until(isIdle, endMs, 'clients are answered');
-    this.orders.makeRoom();
+    this.orders.makeSpace();
     this.splitLoad?.watches?.stopWriting();
     await this.until(() => cluster.whatIsLeft() === undefined, endMs, 'the cluster comes to rest');
     await this.splitLoad?.judge();

@@ -77,7 +77,7 @@ test(
     await s.run(400);
     const found = await s.wait(Promise.all(reads));
     t.deepEqual([...new Set(found)], ['good']);
-    await s.until(() => s.logged('began a new replica') === 1, 20_000, 'it is replaced');
+    await s.until(() => s.logged('started a new replica') === 1, 20_000, 'it is replaced');
   }),
 );
 
@@ -101,11 +101,11 @@ test(
     t.is(status?.role, 'damaged');
     t.regex(status?.damage ?? '', /checksum/);
     t.true((node.host?.status.counters.damageFound ?? 0) > 0);
-    t.is(s.logged('began a new replica'), 0);
+    t.is(s.logged('started a new replica'), 0);
     const one = await s.wait(s.client.lookUp('a', { consistency: 'one' }));
     t.is(one.item?.value.toString(), 'good');
     third.start();
-    await s.until(() => s.logged('began a new replica') === 1, 20_000, 'it can be spared, and is replaced');
+    await s.until(() => s.logged('started a new replica') === 1, 20_000, 'it can be spared, and is replaced');
   }),
 );
 
@@ -147,7 +147,7 @@ test(
     await leadFrom(s, node);
     const sum = await s.wait(s.client.raw.incr(scenarioBucket, 'count', 1));
     t.is(sum.value, 8);
-    await s.until(() => s.logged('began a new replica') === 1, 20_000, 'it is replaced');
+    await s.until(() => s.logged('started a new replica') === 1, 20_000, 'it is replaced');
     t.is(s.logged('fatal'), 0);
     t.is((await s.wait(s.client.raw.get(scenarioBucket, 'count')))?.value.toString(), '8');
   }),

@@ -17,14 +17,14 @@ test(
   scenario({ shards }, async (t, s) => {
     // `begin` waited for the preferred leaders, so any further election was wasted.
     t.is(s.checks.elections, shards);
-    t.is(s.logged('handing leadership over'), 0);
+    t.is(s.logged('transferring leadership to the preferred node'), 0);
     for (const node of s.nodes) node.crash(true);
     await s.run(500);
     for (const node of s.nodes) node.start();
     await s.until(() => areAllLed(s), 5000, 'all shards are led');
     await s.run(3000);
     t.is(s.checks.elections, 2 * shards);
-    t.is(s.logged('handing leadership over'), 0);
+    t.is(s.logged('transferring leadership to the preferred node'), 0);
   }),
 );
 
@@ -54,6 +54,6 @@ test(
     await s.until(isHome, 10_000, 'every shard is led where it should be');
     const moved = s.map.shards.filter(({ replicas }) => replicas[0]?.nodeId === node.id).length;
     t.is(s.checks.elections - before, moved);
-    t.is(s.logged('handing leadership over'), moved);
+    t.is(s.logged('transferring leadership to the preferred node'), moved);
   }),
 );

@@ -233,7 +233,7 @@ export class Injection {
       case 'full-disk':
         // Another program has filled the disk, including part of the node's reserve.
         Object.assign(first.machine.weather, { isFull: true, leftBytes: reserveLeftBytes });
-        void first.room?.look();
+        void first.diskSpace?.look();
         return () => {
           Object.assign(first.machine.weather, { isFull: false, leftBytes: Number.POSITIVE_INFINITY });
         };

@@ -4,11 +4,11 @@ import type { ClusterTime, Leaderless } from '../../src/node/leaderless/index.js
 import type { StoredReplica } from '../../src/node/leaderless/replicas/stored-replica.js';
 import type { Host } from '../../src/node/multiraft/index.js';
 import {
-  type BucketWish,
   type ClusterMap,
   type MapBucket,
   type MapShard,
   mergeKinds,
+  type RequestedBucketSettings,
   wholeBucket,
 } from '../../src/protocol/wire/index.js';
 import type { SimNode } from './sim-node.js';
@@ -47,7 +47,7 @@ export const sharedSince = (buckets: readonly MapBucket[], epoch: number): reado
 /** The buckets in the form that an admin command or a configuration uses. */
 export const wishesOf = (
   buckets: readonly MapBucket[],
-): readonly ({ readonly name: string; readonly id: number } & BucketWish)[] =>
+): readonly ({ readonly name: string; readonly id: number } & RequestedBucketSettings)[] =>
   buckets.flatMap(({ name, id, merging, ttlMs }) =>
     merging === undefined
       ? []

@@ -3,7 +3,7 @@
  * had seen. From that follows what a key holds for any set of seen dots. The checker compares responses with it.
  */
 
-import type { Asked } from '../../src/node/leaderless/coordinator/asked.js';
+import type { CoordinatedRequest } from '../../src/node/leaderless/coordinator/coordinated-request.js';
 import { LargeObjects } from '../../src/node/leaderless/coordinator/large-objects.js';
 import { ReadCoordinator } from '../../src/node/leaderless/coordinator/reads.js';
 import type { CausalContext } from '../../src/node/leaderless/crdt/causal-context.js';
@@ -149,7 +149,7 @@ ReplicaState.prototype.doubt = function (this: ReplicaState, actor) {
 let onRead: ((requestId: number, seen: VersionVector) => void) | undefined;
 
 type Found = { readonly object: CrdtObject; readonly seen: VersionVector };
-type Answering = (asked: Asked, reading: { readonly found: readonly Found[] }) => OperationResult;
+type Answering = (asked: CoordinatedRequest, reading: { readonly found: readonly Found[] }) => OperationResult;
 const answerTo = Reflect.get(ReadCoordinator.prototype, 'answerTo') as Answering;
 Object.defineProperty(ReadCoordinator.prototype, 'answerTo', {
   value(this: ReadCoordinator, ...[asked, reading]: Parameters<Answering>) {

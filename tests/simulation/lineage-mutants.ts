@@ -5,11 +5,11 @@
 
 import { LostDots } from '../../src/node/leaderless/watching/lost-dots.js';
 import { SpanOpener } from '../../src/node/multiraft/groups/span-opener.js';
-import type { ShardFeed } from '../../src/node/watch/bucket-feed.js';
-import { IdentityJudge } from '../../src/node/watch/identity-judge.js';
+import { IdentityCheck } from '../../src/node/watch/identity-check.js';
 import { type Pages, Watches } from '../../src/node/watch/index.js';
 import { TokenProof } from '../../src/node/watch/token-proof.js';
 import { FailoverLog } from '../../src/protocol/wire/index.js';
+import { undoable } from './patching.js';
 
 /** As in release 0.2: a token has a bucket id and revisions, and a reset for another id has no reason. */
 function tokenOfAnotherHistory(): void {
@@ -21,7 +21,7 @@ function tokenOfAnotherHistory(): void {
     released.set(question.pages, pages);
     ask.call(this, { ...question, pages }, asker);
   };
-  IdentityJudge.prototype.verdictOf = () => 'own';
+  IdentityCheck.prototype.verdictOf = () => 'own';
 }
 
 /** Any revision that the shard has reached counts as its own. */
@@ -45,7 +45,7 @@ function numberKeptOverRestart(): void {
 /** A token has the number of the shard's newest span, not that of its own revision. */
 function newestNumberInToken(): void {
   TokenProof.prototype.numberAt = function (this: TokenProof, at) {
-    const { shards } = Reflect.get(this, 'parts') as { readonly shards: readonly ShardFeed[] };
+    const { shards } = this['parts'];
     return shards[at]?.failoverLog.numberAt(Number.MAX_SAFE_INTEGER);
   };
 }
@@ -66,12 +66,11 @@ export const lineageMutants = {
 
 /** Runs the function with the mutant enabled, and then undoes the mutant. */
 export async function withLineageMutant(name: keyof typeof lineageMutants, run: () => Promise<void>): Promise<void> {
-  const classes = [Watches, IdentityJudge, TokenProof, SpanOpener, FailoverLog, LostDots];
-  const before = classes.map(({ prototype }) => [prototype, Object.getOwnPropertyDescriptors(prototype)] as const);
-  lineageMutants[name]();
+  const classes = [Watches, IdentityCheck, TokenProof, SpanOpener, FailoverLog, LostDots];
+  const undo = undoable(classes, lineageMutants[name]);
   try {
     await run();
   } finally {
-    for (const [prototype, methods] of before) Object.defineProperties(prototype, methods);
+    undo();
   }
 }

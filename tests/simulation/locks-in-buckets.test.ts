@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { elect, type LockParts, lock, semaphore } from '../../src/client/locks/index.js';
-import type { BucketWish } from '../../src/protocol/wire/index.js';
+import type { RequestedBucketSettings } from '../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from './cluster-scenario.js';
 
 const bucket = 'jobs';
@@ -17,7 +17,7 @@ async function* noChanges(_: unknown, signal: AbortSignal): AsyncGenerator<never
   yield* [];
 }
 
-async function partsIn(s: ClusterScenario, wish: BucketWish): Promise<LockParts> {
+async function partsIn(s: ClusterScenario, wish: RequestedBucketSettings): Promise<LockParts> {
   await s.begin();
   await s.ask({ op: 'createBucket', name: bucket, ...wish });
   await s.ask({ op: 'createIndex', name: bucket, index: 'email', on: '$.email', unique: true });

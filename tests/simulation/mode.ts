@@ -1,6 +1,7 @@
 /** The kinds of simulation that a seed can be run in. */
 import { isClusterMutant } from './cluster-mutants.js';
 import { runClusterSeed } from './cluster-simulation.js';
+import { isFollowerMutant } from './follower-mutants.js';
 import { isIndexMutant } from './index-mutants.js';
 import { isLeaderlessMutant } from './leaderless-mutants.js';
 import type { MutantName } from './mutants.js';
@@ -49,4 +50,5 @@ export const modeOfMutant = (name: MutantName): Mode => ({
   isWatched: isWatchMutant(name),
   isIndexed: isIndexMutant(name),
   hasTransactions: isTransactionMutant(name),
+  hasResidents: isFollowerMutant(name),
 });

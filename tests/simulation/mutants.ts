@@ -2,22 +2,23 @@
  * Mutation testing: known bugs of real systems, enabled by name, to show that the simulation finds them. They exist
  * only in the tests: each replaces a method of the product in this process.
  *
+ * A mutant reaches private members by brackets, so that the compiler checks them; see `patching.ts`.
  * A mutant stays enabled until the process ends.
  */
 import { noReplica, type ShardId } from '../../src/base/index.js';
 import { DiskSpaceMonitor } from '../../src/node/multiraft/disks/disk-space-monitor.js';
-import { ReadIndexes, type ReadIndexesParts } from '../../src/node/multiraft/operations/read-indexes.js';
+import { ReadIndexes } from '../../src/node/multiraft/operations/read-indexes.js';
 import { LocalReplicaReads } from '../../src/node/multiraft/operations/replica-reads.js';
 import { ReplicaRepair } from '../../src/node/multiraft/replicas/replica-repair.js';
 import { decodeReadIndexRequest, encodeReadIndexAnswer, type ReadIndexAnswer } from '../../src/protocol/wire/index.js';
 import { encodeConfiguration, enterConfiguration } from '../../src/raft/configuration.js';
 import { ElectionTimer } from '../../src/raft/election-timer.js';
-import { type Proposed, Raft } from '../../src/raft/index.js';
+import { Raft } from '../../src/raft/index.js';
 import { Lease } from '../../src/raft/lease.js';
 import { RaftLog } from '../../src/raft/log.js';
 import { Proposals } from '../../src/raft/proposals.js';
 import { quorumReached } from '../../src/raft/quorum.js';
-import type { RaftReplica } from '../../src/raft/replica.js';
+import type { Replication } from '../../src/raft/replication.js';
 import { type Entry, EntryType, type Message } from '../../src/raft/types.js';
 import type { Engine, EngineBatch } from '../../src/storage/engine/index.js';
 import { Prefetch } from '../../src/storage/state-machine/commands/prefetch.js';
@@ -28,8 +29,10 @@ import { ShardState } from '../../src/storage/state-machine/shards/shard-state.j
 import { SnapshotParser } from '../../src/storage/state-machine/snapshots/snapshot-parser.js';
 import type { RecoveredGroup, Wal } from '../../src/storage/wal/index.js';
 import { clusterMutants } from './cluster-mutants.js';
+import { followerMutants } from './follower-mutants.js';
 import { entriesLater } from './index-mutants.js';
 import { leaderlessMutants } from './leaderless-mutants.js';
+import { setGetter, setReadonly } from './patching.js';
 import { quorumMutants } from './quorum-mutants.js';
 import { splitMutants } from './split-mutants.js';
 import { storeMutants } from './store/mutants.js';
@@ -42,12 +45,6 @@ export const mutation: { wal: (wal: Wal) => Wal; engine: (engine: Engine) => Eng
   engine: (engine) => engine,
 };
 
-/** Gives a replaced method access to the private members of its object. */
-type Private<T> = T & Record<string, unknown>;
-
-/** The replica of a `Raft` or of one of its parts. */
-const replicaOf = (part: object): RaftReplica => Reflect.get(part, 'replica') as RaftReplica;
-
 /**
  * Commits entries of any term by counting replicas, which Raft §5.4.2 allows only for the current term. It also omits
  * the no-op entry at the start of a term, which would nearly always hide the bug. The paper's Figure 8 has none either.
@@ -56,15 +53,15 @@ function commitOldTerms(): void {
   const { begin } = Proposals.prototype;
   Proposals.prototype.begin = function (this: Proposals) {
     begin.call(this);
-    const { log } = replicaOf(this);
+    const { log } = this['replica'];
     log.truncateFrom(log.lastIndex);
     // Treat committed entries as being of this term. Otherwise no read could be served before the next write.
-    Reflect.set(this, 'termStartIndex', log.committed);
+    this['termStartIndex'] = log.committed;
   };
   Proposals.prototype.maybeCommit = function (this: Proposals) {
-    const { configuration, followers, log } = replicaOf(this);
+    const { configuration, followers, log } = this['replica'];
     const index = quorumReached(configuration, followers.matchIndexOf);
-    if (index > log.committed) (Reflect.get(this, 'commitTo') as (index: number) => void).call(this, index);
+    if (index > log.committed) this['commitTo'](index);
   };
 }
 
@@ -78,12 +75,8 @@ const voteNotPersisted = (): void => {
   };
 };
 
-const getter = <T extends object>(prototype: T, name: string, get: (this: T) => unknown): void => {
-  Object.defineProperty(prototype, name, { get, configurable: true });
-};
-
 function voteWhileHearingLeader(): void {
-  getter(ElectionTimer.prototype, 'withholdsVotes', () => false);
+  setGetter(ElectionTimer.prototype, 'withholdsVotes', () => false);
 }
 
 function acknowledgeBeforeSync(): void {
@@ -114,28 +107,25 @@ function leaseKeptOverTransfer(): void {
   Lease.prototype.forbid = () => {};
   Lease.prototype.revoke = () => {};
   Lease.prototype.isValid = function (this: Lease, nowMs: number) {
-    const covers = Reflect.get(this, 'covers') as (nowMs: number) => boolean;
-    return replicaOf(this).proposals.hasCommittedInTerm && covers.call(this, nowMs);
+    return this['replica'].proposals.hasCommittedInTerm && this['covers'](nowMs);
   };
 }
 
 function earlyElectionOutrunsLease(): void {
-  Object.defineProperty(ElectionTimer.prototype, 'earliestMs', {
-    value(this: ElectionTimer, spreadMs: number) {
-      const { clock, random } = replicaOf(this);
-      return clock.nowMs + (random.nextU32() % (spreadMs + 1));
-    },
-  });
-  getter(ElectionTimer.prototype, 'withholdsVotes', function (this: ElectionTimer) {
-    const { clock, standing } = replicaOf(this);
-    const isHeld = clock.nowMs < (Reflect.get(this, 'holdUntilMs') as number);
-    return standing.role === 'leader' || (Reflect.get(this, 'isEarly') !== true && isHeld);
+  ElectionTimer.prototype['earliestMs'] = function (spreadMs) {
+    const { clock, random } = this['replica'];
+    return clock.nowMs + (random.nextU32() % (spreadMs + 1));
+  };
+  setGetter(ElectionTimer.prototype, 'withholdsVotes', function (this: ElectionTimer) {
+    const { clock, standing } = this['replica'];
+    const isHeld = clock.nowMs < this['holdUntilMs'];
+    return standing.role === 'leader' || (!this['isEarly'] && isHeld);
   });
 }
 
 function readIndexBeforeNoOp(): void {
-  getter(Proposals.prototype, 'hasCommittedInTerm', function (this: Proposals) {
-    return replicaOf(this).standing.role === 'leader';
+  setGetter(Proposals.prototype, 'hasCommittedInTerm', function (this: Proposals) {
+    return this['replica'].standing.role === 'leader';
   });
 }
 
@@ -147,29 +137,26 @@ function snapshotOverNewerState(): void {
       step.call(this, message, nowMs);
       return;
     }
-    const { log, replication } = replicaOf(this);
+    const log = this['replica'].log as RaftLog;
+    const replication = this['replica'].replication as Replication;
     const before = message.snapshot.index - 1;
-    const marks = {
-      committed: before,
-      applied: Math.min(log.applied, before),
-      persisted: Math.min(log.persisted, before),
-    };
-    Object.assign(log, marks);
+    log.committed = before;
+    log.applied = Math.min(log.applied, before);
+    log.persisted = Math.min(log.persisted, before);
     log.restore(message.snapshot);
-    Reflect.set(replication, 'restored', message.snapshot);
+    replication.restored = message.snapshot;
   };
 }
 
 /** Skips joint consensus and the wait for the previous change, which allows two disjoint majorities. */
 function twoChangesInFlight(): void {
   Raft.prototype.proposeConfiguration = function (this: Raft, target) {
-    const { configuration, proposals, standing } = replicaOf(this);
+    const { configuration, proposals, standing } = this['replica'];
     if (standing.role !== 'leader') return 'notLeader';
     const next = enterConfiguration({ ...configuration, outgoing: [] }, target);
     if (next === undefined) return 'invalid';
     const direct = { ...next, outgoing: [], learners: [...next.learners, ...next.learnersNext], learnersNext: [] };
-    const append = Reflect.get(proposals, 'append') as (type: EntryType, data: Buffer) => Proposed;
-    return append.call(proposals, EntryType.Configuration, encodeConfiguration(direct));
+    return (proposals as Proposals)['append'](EntryType.Configuration, encodeConfiguration(direct));
   };
 }
 
@@ -177,7 +164,7 @@ function replicaIdReused(): void {
   const add = ReplicaRepair.prototype.add;
   ReplicaRepair.prototype.add = function (this: ReplicaRepair, replica) {
     add.call(this, replica);
-    const repairs = Reflect.get(this, 'repairs') as Map<number, object>;
+    const repairs = this['repairs'];
     const repair = repairs.get(replica.shardId);
     if (repair !== undefined && replica.replicaId !== noReplica) {
       repairs.set(replica.shardId, { ...repair, newId: replica.replicaId });
@@ -193,7 +180,7 @@ function duplicateAppliedTwice(): void {
 function idForgotten(): void {
   const { fetch } = Prefetch.prototype;
   Prefetch.prototype.fetch = function (this: Prefetch, engine, reader, done) {
-    (Reflect.get(this, 'wantedRecords') as Map<string, Buffer>).clear();
+    this['wantedRecords'].clear();
     fetch.call(this, engine, reader, done);
   };
 }
@@ -201,7 +188,7 @@ function idForgotten(): void {
 /** Values that an iterator reads are sent and installed without verification. */
 function iteratorUnverified(): void {
   PairCheck.prototype.check = async () => {};
-  Object.defineProperty(SnapshotParser.prototype, 'checkPair', { value: () => {} });
+  SnapshotParser.prototype['checkPair'] = () => {};
 }
 
 /** Sessions age by the leaders' timestamps, however wrong their clocks are. */
@@ -241,12 +228,11 @@ function appliedIndexNotAtomic(): void {
 
 function damageTakenForTornTail(): void {
   mutation.wal = (wal) => {
-    const recovered = new Map<number, RecoveredGroup>();
+    const recovered = new Map<ShardId, RecoveredGroup>();
     for (const [shardId, group] of wal.recovered) recovered.set(shardId, { ...group, damage: undefined });
-    const changed = wal as Private<Wal>;
-    Object.defineProperty(changed, 'recovered', { value: recovered });
-    Object.defineProperty(changed, 'damage', { value: undefined });
-    return changed;
+    setReadonly(wal, 'recovered' satisfies keyof Wal, recovered);
+    setReadonly(wal, 'damage' satisfies keyof Wal, undefined);
+    return wal;
   };
 }
 
@@ -257,32 +243,29 @@ function touchingEntriesIgnored(): void {
 
 /** A replica serves a scan as soon as it has the read index, without waiting to apply up to it. */
 function scanNotWaitedFor(): void {
-  Object.defineProperty(ReadIndexes.prototype, 'awaitApplied', {
-    value: (question: { answer(confirmed: boolean): void }) => question.answer(true),
-  });
+  ReadIndexes.prototype['awaitApplied'] = (question) => question.answer(true);
 }
 
 /** A leader returns its read index without confirming its leadership with a quorum. */
 function readIndexNotAskedFor(): void {
-  Object.defineProperty(ReadIndexes.prototype, 'onRequest', {
-    value(this: ReadIndexes, { payload, replyTo }: { payload: Buffer; replyTo: string }) {
-      const { bus, groups } = Reflect.get(this, 'parts') as ReadIndexesParts;
-      const answer: ReadIndexAnswer = { shards: [], indexes: [] };
-      for (const shard of decodeReadIndexRequest(payload).shards) {
-        const { raft } = groups.get(shard as ShardId) ?? {};
-        if (raft?.isLeader !== true) continue;
-        answer.shards.push(shard);
-        answer.indexes.push(raft.commitIndex);
-      }
-      bus.publish('client', replyTo, encodeReadIndexAnswer(answer));
-    },
-  });
+  ReadIndexes.prototype['onRequest'] = function ({ payload, replyTo }) {
+    if (replyTo === undefined) return;
+    const { bus, groups } = this['parts'];
+    const answer: ReadIndexAnswer = { shards: [], indexes: [] };
+    for (const shard of decodeReadIndexRequest(payload).shards) {
+      const { raft } = groups.get(shard as ShardId) ?? {};
+      if (raft?.isLeader !== true) continue;
+      answer.shards.push(shard);
+      answer.indexes.push(raft.commitIndex);
+    }
+    bus.publish('client', replyTo, encodeReadIndexAnswer(answer));
+  };
 }
 
 /** The disk reserve is ignored: writes are accepted, and the engine writes, until the disk is full. */
 function reserveIgnored(): void {
-  getter(DiskSpaceMonitor.prototype, 'isFull', () => false);
-  getter(DiskSpaceMonitor.prototype, 'hasEngineRoom', () => true);
+  setGetter(DiskSpaceMonitor.prototype, 'isFull', () => false);
+  setGetter(DiskSpaceMonitor.prototype, 'hasEngineRoom', () => true);
 }
 
 /** Secondary index entries are written in a separate batch, after their data. */
@@ -315,6 +298,7 @@ const mutants = {
   'reserve-ignored': reserveIgnored,
   'index-after-data': indexAfterData,
   ...quorumMutants,
+  ...followerMutants,
   ...clusterMutants,
   ...splitMutants,
   ...leaderlessMutants,
@@ -332,6 +316,9 @@ const scriptedMutants: readonly MutantName[] = [
   'sessions-age-by-stamps',
   'strict-delete-reads-nothing',
   'difference-not-announced',
+  'follower-commits-other-entry',
+  'follower-ignores-locks',
+  'any-term-confirms',
 ];
 export const seededMutantNames = mutantNames.filter((name) => !scriptedMutants.includes(name));
 

@@ -14,33 +14,33 @@ safety properties after every event, that all replicas converge, and that the cl
 
   --seeds N        number of seeds                            [default: 200]
   --from N         the first seed                             [default: 1]
-  --store          the whole store: each seed draws features, bucket settings and the operator's actions
-  --on A,B         with --store: these features in every seed. The flags below are presets of it
-  --off A,B        with --store: these features in no seed
-  --cluster        clusters that manage themselves: nodes join, leave and die, shards are moved
-  --splits         the same, and shards are split: with watchers, transactions or leaderless buckets in turn
+  --store          the whole store: each seed picks features, bucket settings and admin commands
+  --on A,B         with --store: enable these features in every seed. The flags below are presets for it
+  --off A,B        with --store: disable these features in every seed
+  --cluster        self-managing clusters: nodes join, leave and die, shards are moved
+  --splits         as --cluster, and shards are split: with watchers, transactions or leaderless buckets in turn
   --value-files    as --cluster, or with --splits, and nearly all values are stored in value files
   --residents      each node also has an in-process client, like that of the NATS API; not with --cluster
   --leaderless     leaderless buckets of each kind as well as the Raft bucket, on five nodes or with --cluster
-  --shared-since N with --leaderless: another site writes them too, since the map of epoch N; not with --cluster
+  --shared-since N with --leaderless: another site writes them too, from map epoch N; not with --cluster
   --watched        watchers on a separate bucket; not with --cluster
   --indexed        indexes of the bucket are created and dropped; not with --cluster
   --transactions   transactions over several shards; not with --cluster
   --faults A,B     only these kinds of fault                  [default: all]
   --with A,B       these kinds as well
   --without A,B    not these kinds
-  --jobs N         processes at a time                        [default: the number of cores]
+  --jobs N         parallel processes                         [default: the number of cores]
   --seed N         one seed, with its trace on standard output
-  --mutant NAME    with this known bug switched on
-  --mutants        every known bug, each until it is found
+  --mutant NAME    inject this known bug
+  --mutants        inject every known bug in turn, until a seed detects it
   --most N         with --mutants: maximum number of seeds for each bug    [default: 2000]
   -o json          print the result as one JSON object
   --help
 
 Faults: ${faultKinds.join(', ')}
-With --cluster also: ${clusterKinds.join(', ')}; and by --with: ${furtherKinds.join(', ')}
+With --cluster also: ${clusterKinds.join(', ')}; and only with --with: ${furtherKinds.join(', ')}
 Features of --store: ${features.join(', ')}
-A flag that cannot take effect is an error. Exit code 1 when a seed fails, or a mutant escapes.
+A flag that cannot take effect is an error. Exit code 1 when a seed fails, or a mutant survives.
 `;
 
 /** The whole-store feature that each flag enables. */

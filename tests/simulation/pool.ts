@@ -3,6 +3,7 @@ import { fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import type { Mode, SeedResult } from './mode.js';
 import type { MutantName } from './mutants.js';
+import { assertNotStale } from './stale-mutant.js';
 import type { WorkerRequest } from './worker.js';
 
 export type PoolOptions = {
@@ -42,6 +43,14 @@ export function runPool(options: PoolOptions): Promise<void> {
         child.send(request);
       };
       child.on('message', (answer: SeedResult) => {
+        try {
+          if (options.mutant !== undefined) assertNotStale(options.mutant, answer.seed, answer.failure);
+        } catch (error) {
+          goesOn = false;
+          reject(error);
+          feed();
+          return;
+        }
         if (!options.onResult(answer)) goesOn = false;
         feed();
       });

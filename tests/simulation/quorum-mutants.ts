@@ -1,30 +1,30 @@
 /** Mutants in which a leader skips its quorum; see `mutants.ts`. Real processes can run these too (`tests/chaos`). */
+import { noReplica } from '../../src/base/index.js';
 import { Raft } from '../../src/raft/index.js';
 import { Proposals } from '../../src/raft/proposals.js';
+import type { ReadIndexQueue } from '../../src/raft/read-index.js';
 import type { RaftReplica } from '../../src/raft/replica.js';
-import type { AppendRequest, Message, ReadState } from '../../src/raft/types.js';
-
-/** The replica of a `Raft` or of one of its parts. */
-const replicaOf = (part: object): RaftReplica => Reflect.get(part, 'replica') as RaftReplica;
+import type { AppendRequest, Message } from '../../src/raft/types.js';
+import { setGetter, undoable } from './patching.js';
 
 /**
  * A node that believes it leads serves reads at once, until it hears of another leader. CheckQuorum is disabled too,
- * since it would nearly always hide the bug. Returns a function that undoes the mutant.
+ * since it would nearly always hide the bug.
  */
-function readWithoutQuorum(): () => void {
-  const { readIndex, tick } = Raft.prototype;
+function readWithoutQuorum(): void {
+  const { tick } = Raft.prototype;
+  setGetter(Raft.prototype, 'readPartner', () => noReplica);
   Raft.prototype.readIndex = function (this: Raft, context: unknown) {
     if (!this.isLeader) return 'notLeader';
-    const { log, quiet, reads } = replicaOf(this);
+    const { log, quiet, reads } = this['replica'];
     quiet.noteActivity();
-    (Reflect.get(reads, 'answered') as ReadState[]).push({ context, index: log.committed });
+    (reads as ReadIndexQueue)['answered'].push({ context, index: log.committed });
     return 'queued';
   };
   Raft.prototype.tick = function (this: Raft, nowMs: number) {
-    if (this.isLeader) replicaOf(this).quorumCheck.stop();
+    if (this.isLeader) this['replica'].quorumCheck.stop();
     tick.call(this, nowMs);
   };
-  return () => void Object.assign(Raft.prototype, { readIndex, tick });
 }
 
 /**
@@ -43,14 +43,14 @@ function contradicts({ log }: RaftReplica, { prevIndex, prevTerm, entries }: App
  */
 function acknowledgedAfterOne(): void {
   Proposals.prototype.maybeCommit = function (this: Proposals) {
-    const { log, standing } = replicaOf(this);
+    const { log, standing } = this['replica'];
     const index = log.persisted;
     if (index <= log.committed || log.term(index) !== standing.currentTerm) return;
-    (Reflect.get(this, 'commitTo') as (index: number) => void).call(this, index);
+    this['commitTo'](index);
   };
   const { step } = Raft.prototype;
   Raft.prototype.step = function (this: Raft, message: Message, nowMs: number, leaderHeardMs?: number) {
-    const replica = replicaOf(this);
+    const replica = this['replica'];
     const isForUs = message.to === replica.id && message.term >= replica.standing.currentTerm;
     if (message.type === 'AppendRequest' && isForUs && contradicts(replica, message)) {
       // The message still counts as a heartbeat, so that no election starts.
@@ -71,6 +71,6 @@ const heartbeatOf = ({ from, to, term }: AppendRequest): Message => ({
 });
 
 export const quorumMutants = {
-  'read-without-quorum': readWithoutQuorum,
+  'read-without-quorum': () => undoable([Raft], readWithoutQuorum),
   'acknowledge-after-one': acknowledgedAfterOne,
 } as const;

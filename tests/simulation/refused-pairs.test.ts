@@ -5,7 +5,7 @@ import test from '#ava';
 import { packageRoot } from '../../src/base/index.js';
 import { createUniqueIndex, runBucketCommand } from '../../src/client/admin/index.js';
 import { checkResync, createMirror, type MirroredBucket } from '../../src/client/mirror/index.js';
-import type { BucketOrder, BucketWish, MapShard } from '../../src/protocol/wire/index.js';
+import type { BucketCommand, MapShard, RequestedBucketSettings } from '../../src/protocol/wire/index.js';
 import { middleOf } from '../../src/protocol/wire/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 
@@ -36,13 +36,14 @@ test(
     await s.begin();
     const { raw: client, life } = s.client;
     const parts = { client, clock: life.clock, signal: new AbortController().signal, timeoutMs: 5000 };
-    const order = (request: BucketOrder) => runBucketCommand(client, request, parts.timeoutMs);
+    const order = (request: BucketCommand) => runBucketCommand(client, request, parts.timeoutMs);
     const mirror = { from: 'elsewhere', bucket: 'source' };
     const { bucket: merging } = await s.wait(order({ op: 'createBucket', name: 'merging', mode: 'leaderless' }));
     await s.wait(order({ op: 'createBucket', name: 'mirror', mirror }));
     await s.wait(createUniqueIndex(client, { name: 'default', index: 'email', on: '$.email' }, parts));
     await s.wait(client.grant('default', '{a}', 60_000));
-    const configure = (name: string, wish: BucketWish) => () => order({ op: 'configureBucket', name, ...wish });
+    const configure = (name: string, wish: RequestedBucketSettings) => () =>
+      order({ op: 'configureBucket', name, ...wish });
     const shard = s.map.shards[0] as MapShard;
     const leased = { op: 'put', key: '{a}1', value: 'v', lease: '{a}' } as const;
     const attempts: Record<string, () => Promise<unknown>> = {

@@ -4,11 +4,11 @@
  */
 import test from '#ava';
 import { systemShardId } from '../../src/base/index.js';
-import type { BucketOrder } from '../../src/protocol/wire/index.js';
+import type { BucketCommand } from '../../src/protocol/wire/index.js';
 import { clusterScenario } from './cluster-scenario.js';
 import type { SimNode } from './sim-node.js';
 
-const orders: readonly BucketOrder[] = [
+const orders: readonly BucketCommand[] = [
   { op: 'createBucket', name: 'users' },
   { op: 'createIndex', name: 'users', index: 'email', on: '$.email' },
   { op: 'dropIndex', name: 'users', index: 'email' },

@@ -45,7 +45,7 @@ test(
     await s.ask({ op: 'move', shard, from: to, to: from });
     await s.run(500);
     s.mend();
-    await s.until(() => s.logged('from before it was moved away') > 0, 20_000, 'the node gives its old replica up');
+    await s.until(() => s.logged('found a stale replica') > 0, 20_000, 'the node gives its old replica up');
     await s.ask({ op: 'cancelMove', shard });
   }),
 );

@@ -61,7 +61,7 @@ test(
       t.deepEqual([difference, missing], [undefined, undefined]);
     }
     await s.run(1000);
-    t.is(s.logged('began a new replica'), 0);
+    t.is(s.logged('started a new replica'), 0);
     t.truthy(workload);
   }),
 );
@@ -121,7 +121,7 @@ test(
     const status = s.leader().host?.status.shards.find(({ shardId }) => shardId === s.shard);
     t.is(status?.difference?.isDecided, false);
     await s.run(10_000);
-    t.is(s.logged('began a new replica'), 0);
+    t.is(s.logged('started a new replica'), 0);
     // Overwriting the key makes the replicas equal.
     await s.put('a', 'good again');
     t.is((await compared(s)).difference, undefined);
@@ -143,9 +143,9 @@ test(
     t.deepEqual([alone.missing, alone.difference?.isDecided], [[away.id], false]);
     s.mend();
     await s.run(1000);
-    t.is(s.logged('began a new replica'), 0);
+    t.is(s.logged('started a new replica'), 0);
     t.true((await compared(s)).difference?.isDecided);
-    await s.until(() => s.logged('began a new replica') === 1, 20_000, 'it is replaced when all are there');
+    await s.until(() => s.logged('started a new replica') === 1, 20_000, 'it is replaced when all are there');
     await s.until(() => s.nodes.every(isWhole), 20_000, 'all is well');
   }),
 );

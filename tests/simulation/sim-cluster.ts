@@ -22,7 +22,6 @@ import {
 } from '../../src/node/cluster/planning.js';
 import { allShards, isPlacedOn } from '../../src/node/multiraft/index.js';
 import {
-  type BucketWish,
   type ClusterMap,
   type ClusterSettings,
   levelOf,
@@ -30,6 +29,7 @@ import {
   type MapNode,
   type MapShard,
   mirrorWithLeaders,
+  type RequestedBucketSettings,
 } from '../../src/protocol/wire/index.js';
 import { usualSettings, usualTimings } from '../support/maps.js';
 import { Checks, Violation } from './checks.js';
@@ -57,7 +57,7 @@ export type SimClusterOptions = {
   readonly letter?: string;
   readonly onStore?: NodeParts['onStore'];
   /** Buckets in addition to the default one. */
-  readonly buckets?: readonly ({ readonly name: string; readonly id: number } & BucketWish)[];
+  readonly buckets?: readonly ({ readonly name: string; readonly id: number } & RequestedBucketSettings)[];
 };
 
 export const clusterBucket = { name: 'default', id: 1 };

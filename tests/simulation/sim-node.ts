@@ -109,7 +109,7 @@ export class SimNode {
   store: StateMachine | undefined;
   objects: StateMachine | undefined;
   cluster: ClusterNode | undefined;
-  room: DiskSpaceMonitor | undefined;
+  diskSpace: DiskSpaceMonitor | undefined;
   private engine: WaitingEngine | undefined;
   private wal: Wal | undefined;
   private isStopping = false;
@@ -210,12 +210,13 @@ export class SimNode {
     const { clock } = life;
     const onFatal = (error: unknown): void => this.onFatal(life, error);
     const log = { directory: '/log', segmentBytes, clock };
-    const room = await this.lookForRoom(life);
+    const diskSpace = await this.startDiskSpaceMonitor(life);
     const { indexes } = this.parts;
     const tree = indexes?.watchEngine(this, this.machine.store) ?? this.machine.store;
-    const machineEngine = valueLimits === undefined ? tree : await this.withValueFiles(tree, valueLimits, life, room);
-    const engine = new WaitingEngine(mutation.engine(machineEngine), clock, () => room.hasEngineRoom);
-    room.onLook(() => engine.goOn());
+    const machineEngine =
+      valueLimits === undefined ? tree : await this.withValueFiles(tree, valueLimits, life, diskSpace);
+    const engine = new WaitingEngine(mutation.engine(machineEngine), clock, () => diskSpace.hasEngineRoom);
+    diskSpace.onLook(() => engine.goOn());
     const opened = mutation.wal(await openWal(this.machine.disk, log));
     const wal = this.parts.managed?.watchLog(this.id, opened) ?? opened;
     const files = this.machine.files;
@@ -268,7 +269,7 @@ export class SimNode {
       objects,
       notebook,
       snapshotFiles: files,
-      room,
+      diskSpace,
       directoryLevel,
       program,
       onFatal,
@@ -303,7 +304,7 @@ export class SimNode {
     tree: Engine,
     limits: ValueLimits,
     { clock }: Life,
-    room: DiskSpaceMonitor,
+    diskSpace: DiskSpaceMonitor,
   ): Promise<Engine> {
     const { values: disk, directoryLevel } = this.machine;
     const engine = new SeparatingEngine({
@@ -318,8 +319,8 @@ export class SimNode {
         compression,
       },
       maySeparate: () => supports(directoryLevel.current, 'valueFiles'),
-      hasRoomFor: (bytes) => room.hasRoomFor(bytes),
-      isShortOfRoom: () => room.state !== 'roomy',
+      hasSpaceFor: (bytes) => diskSpace.hasSpaceFor(bytes),
+      isLowOnSpace: () => diskSpace.state !== 'roomy',
     });
     await engine.open();
     const [problem] = await engine.apart.check();
@@ -329,13 +330,13 @@ export class SimNode {
   }
 
   /** Starts the disk space monitor without a ballast file: simulated faults set the free space directly. */
-  private async lookForRoom({ clock }: Life): Promise<DiskSpaceMonitor> {
+  private async startDiskSpaceMonitor({ clock }: Life): Promise<DiskSpaceMonitor> {
     const ballast = { heldBytes: 0, take: () => Promise.resolve(), giveBack: () => Promise.resolve() };
     const space = (): Promise<DiskSpace> => Promise.resolve(this.machine.space);
-    const room = new DiskSpaceMonitor({ clock, logger: this.logger(), space, ballast, reserveBytes: undefined });
-    this.room = room;
-    await room.start();
-    return room;
+    const diskSpace = new DiskSpaceMonitor({ clock, logger: this.logger(), space, ballast, reserveBytes: undefined });
+    this.diskSpace = diskSpace;
+    await diskSpace.start();
+    return diskSpace;
   }
 
   /** An incarnation starts with the saved map, which may predate the rise of the level. */
@@ -370,7 +371,7 @@ export class SimNode {
     if (life === undefined || cluster === undefined || this.isStopping) return;
     this.trace('stopping');
     this.isStopping = true;
-    this.engine?.letGo();
+    this.engine?.stopWaiting();
     await cluster.stop();
     try {
       await objects?.close();
@@ -423,7 +424,7 @@ export class SimNode {
     this.host = undefined;
     this.store = undefined;
     this.objects = undefined;
-    this.room = undefined;
+    this.diskSpace = undefined;
     this.engine = undefined;
     this.cluster = undefined;
     this.wal = undefined;

@@ -135,7 +135,8 @@ class Simulation {
     const trace = (node: string, what: string, fields: Readonly<Record<string, unknown>> = {}): void =>
       this.trace(node, what, fields);
     const isWatched = options.isWatched === true;
-    const isNewest = isWatched || hasTransactions;
+    // In-process clients are there to exercise follower reads.
+    const isNewest = isWatched || hasTransactions || options.hasResidents === true;
     const isNew = levelRisesAtMs === 0 || isNewest || options.isIndexed === true;
     const more = [...(isWatched ? [watchedBucket] : []), ...(hasTransactions ? [bankBucket] : [])];
     const newest = withIdentities({ ...map, level: newestFeatureLevel, buckets: [...map.buckets, ...more] });

@@ -8,21 +8,20 @@ import { ringHash } from '../../src/protocol/ring/index.js';
 import { levelOf, middleOf, splittingShards } from '../../src/protocol/wire/index.js';
 import { isOnArc } from '../../src/storage/state-machine/records/keys.js';
 import { lockKey } from '../../src/storage/state-machine/records/transaction-records.js';
-import type { ShardState } from '../../src/storage/state-machine/shards/shard-state.js';
 import { TransactionTable } from '../../src/storage/state-machine/shards/transaction-table.js';
 import { StateReplacer } from '../../src/storage/state-machine/snapshots/state-replacer.js';
 import { Splitter } from '../../src/storage/state-machine/splits/splitter.js';
 
 /** The new half does not inherit the parent's client sessions. */
 function sessionsNotCopied(): void {
-  Object.defineProperty(Splitter.prototype, 'copySessions', { value: () => {} });
+  Splitter.prototype['copySessions'] = () => {};
 }
 
 function revisionFromZero(): void {
-  const positionOfHalf = Reflect.get(Splitter.prototype, 'positionOfHalf') as (shard: ShardState) => object;
-  Object.defineProperty(Splitter.prototype, 'positionOfHalf', {
-    value: (shard: ShardState) => ({ ...positionOfHalf(shard), revision: 0 }),
-  });
+  const positionOfHalf = Splitter.prototype['positionOfHalf'];
+  Splitter.prototype['positionOfHalf'] = function (shard) {
+    return { ...positionOfHalf.call(this, shard), revision: 0 };
+  };
 }
 
 /** Installing a snapshot clears the shard's whole range from before the split. */
@@ -39,20 +38,18 @@ function snapshotClearsTheOtherHalf(): void {
 
 /** A shard is split during a move, and both halves are assumed to have arrived. */
 function splitWhileMoving(): void {
-  const step = Reflect.get(Manager.prototype, 'step') as (this: Manager) => Promise<void>;
-  Object.defineProperty(Manager.prototype, 'step', {
-    value: async function (this: Manager) {
-      await step.call(this);
-      await this.keeper.change((map) => {
-        const shard = map.shards.find((one) => isMoving(one) && !splittingShards(map).has(one.id));
-        if (shard === undefined || !supports(levelOf(map), 'splits') || map.shards.length > 8) return undefined;
-        const still = { ...map, shards: map.shards.map((one) => (one === shard ? { ...one, leaving: [] } : one)) };
-        const draft = split(still, shard.id, middleOf(shard));
-        const [lower, upper] = draft?.shards ?? [];
-        return draft && lower && upper && { ...draft, shards: [{ ...lower, leaving: shard.leaving }, upper] };
-      });
-    },
-  });
+  const step = Manager.prototype['step'];
+  Manager.prototype['step'] = async function () {
+    await step.call(this);
+    await this.keeper.change((map) => {
+      const shard = map.shards.find((one) => isMoving(one) && !splittingShards(map).has(one.id));
+      if (shard === undefined || !supports(levelOf(map), 'splits') || map.shards.length > 8) return undefined;
+      const still = { ...map, shards: map.shards.map((one) => (one === shard ? { ...one, leaving: [] } : one)) };
+      const draft = split(still, shard.id, middleOf(shard));
+      const [lower, upper] = draft?.shards ?? [];
+      return draft && lower && upper && { ...draft, shards: [{ ...lower, leaving: shard.leaving }, upper] };
+    });
+  };
 }
 
 /** The new half does not inherit transaction locks. */
@@ -61,7 +58,7 @@ function lockNotCopied(): void {
   TransactionTable.prototype.giveAway = function (this: TransactionTable, arc) {
     const theirs = [...this.locks].filter(({ key }) => isOnArc(ringHash(key), arc));
     giveAway.call(this, arc);
-    (Reflect.get(this, 'over') as Buffer[]).push(...theirs.map(lockKey));
+    this['over'].push(...theirs.map(lockKey));
   };
 }
 

@@ -29,7 +29,7 @@ export type TransactionLoadParts = {
 };
 
 /** The timeout after the faults end. */
-const patienceMs = 10_000;
+const hangTimeoutMs = 10_000;
 const bank = bankBucket.name;
 const text = (value: Buffer | undefined): string => value?.toString() ?? '';
 
@@ -84,7 +84,7 @@ export class TransactionLoad {
     });
     connecting.then(
       (client) => {
-        host.transactionDoor = client.homeDoor;
+        host.transactionClient = client.homeDoor;
       },
       () => life.clock.after(50, () => this.moveIn({ life, endpoint, host } as SimNode)),
     );
@@ -262,8 +262,8 @@ export class TransactionLoad {
       },
       (error: unknown) => world.fail(error),
     );
-    await world.runUntil(world.nowMs + patienceMs, () => isJudged && this.whatIsLeft === undefined);
-    if (!isJudged) throw new Violation('liveness', `nobody reads the bank ${patienceMs} ms later`);
+    await world.runUntil(world.nowMs + hangTimeoutMs, () => isJudged && this.whatIsLeft === undefined);
+    if (!isJudged) throw new Violation('liveness', `nobody reads the bank ${hangTimeoutMs} ms later`);
     if (this.whatIsLeft !== undefined) throw new Violation('liveness', this.whatIsLeft);
   }
 

@@ -15,10 +15,9 @@ import { Applier } from '../../src/storage/state-machine/commands/apply.js';
 import { EntryDeduplicator } from '../../src/storage/state-machine/commands/entry-deduplicator.js';
 import type { Outcome } from '../../src/storage/state-machine/index.js';
 import { UniqueFields } from '../../src/storage/state-machine/indexes/unique-fields.js';
-import type { ShardState } from '../../src/storage/state-machine/shards/shard-state.js';
 import { TransactionTable } from '../../src/storage/state-machine/shards/transaction-table.js';
 import { TransactionParticipant } from '../../src/storage/state-machine/transactions/transactions.js';
-import { replace } from './watch-mutants.js';
+import { setGetter } from './patching.js';
 
 const isStep = ({ kind, value }: Command, step: StepKind): boolean =>
   kind === CommandKind.Transaction && decodeStep(value).kind === step;
@@ -35,22 +34,17 @@ function readPastALock(): void {
 
 /** Plain writes ignore locks. */
 function writeUnderALock(): void {
-  type Apply = (this: Applier, shard: ShardState, ...rest: unknown[]) => Outcome;
-  replace<Apply>(
-    Applier.prototype,
-    'applyCommand',
-    (apply) =>
-      function (this: Applier, shard, ...rest) {
-        const isPlain = rest[2] === undefined;
-        if (!isPlain) return apply.call(this, shard, ...rest);
-        Object.defineProperty(shard.transactions, 'hasLocks', { value: false, configurable: true });
-        try {
-          return apply.call(this, shard, ...rest);
-        } finally {
-          Reflect.deleteProperty(shard.transactions, 'hasLocks');
-        }
-      },
-  );
+  const apply = Applier.prototype['applyCommand'];
+  Applier.prototype['applyCommand'] = function (shard, command, lookedUp, step, memory) {
+    const run = (): Outcome => apply.call(this, shard, command, lookedUp, step, memory);
+    if (step !== undefined) return run();
+    setGetter(shard.transactions, 'hasLocks', () => false);
+    try {
+      return run();
+    } finally {
+      Reflect.deleteProperty(shard.transactions, 'hasLocks' satisfies keyof TransactionTable);
+    }
+  };
 }
 
 /** A late duplicate of a prepare request locks its keys again. */
@@ -64,24 +58,12 @@ function prepareRepeated(): void {
 
 /** Operations that fail are skipped, and the rest are applied. */
 function partlyApplied(): void {
-  type CarryOut = (
-    this: TransactionParticipant,
-    asked: unknown,
-    branch: unknown,
-    plan: Plan,
-    others: Outcomes,
-  ) => Outcome;
   type Outcomes = readonly OperationOutcome[];
-  type Plan = { readonly outcomes: Outcomes };
   const possible = (outcomes: Outcomes): Outcomes => outcomes.map((outcome) => Object.assign(outcome, { code: 0 }));
-  replace<CarryOut>(
-    TransactionParticipant.prototype,
-    'carryOutAll',
-    (carryOut) =>
-      function (this: TransactionParticipant, asked, branch, plan, others) {
-        return carryOut.call(this, asked, branch, { ...plan, outcomes: possible(plan.outcomes) }, possible(others));
-      },
-  );
+  const carryOut = TransactionParticipant.prototype['carryOutAll'];
+  TransactionParticipant.prototype['carryOutAll'] = function (asked, branch, plan, others) {
+    return carryOut.call(this, asked, branch, { ...plan, outcomes: possible(plan.outcomes) }, possible(others));
+  };
 }
 
 /** A writer of a unique value does not notice that another key took the value meanwhile. */
@@ -99,12 +81,8 @@ function uniqueRuleForgotten(): void {
 
 /** A deposed and re-elected leader trusts its old write barrier, although other leaders have written meanwhile. */
 function barrierOfAnotherTerm(): void {
-  type IsHeldFor = (this: WriteBarrier, group: Group, cut: string, term: number) => boolean;
-  replace<IsHeldFor>(
-    WriteBarrier.prototype,
-    'isHeldFor',
-    () => (group, cut) => group.hold?.cut === cut && group.raft.isLeader && group.leaderTerm === group.raft.currentTerm,
-  );
+  WriteBarrier.prototype['isHeldFor'] = (group, cut) =>
+    group.hold?.cut === cut && group.raft.isLeader && group.leaderTerm === group.raft.currentTerm;
 }
 
 const isFinish = (command: Command): boolean => isStep(command, StepKind.Finish);
@@ -116,8 +94,7 @@ const isFinish = (command: Command): boolean => isStep(command, StepKind.Finish)
 function finishDuringHold(): void {
   const { propose } = ShardWrites.prototype;
   ShardWrites.prototype.propose = function (this: ShardWrites, group: Group) {
-    type Gathered = readonly { readonly batch: { readonly commands: readonly Command[] } }[];
-    const gathered = Reflect.get(group.builder, 'building') as Gathered;
+    const gathered = group.builder['building'];
     const { hold } = group;
     if (gathered.some(({ batch }) => batch.commands.some(isFinish))) group.hold = undefined;
     propose.call(this, group);

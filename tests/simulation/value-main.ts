@@ -8,7 +8,8 @@ import { noValueCounts, runValueSeed } from './value-simulation.js';
 
 const usage = `npm run sim:values -- [--seeds 1000] [--from 1]
 
-One engine with value files under kills, power cuts, flipped bits and a full disk. Exit code 1 when a seed fails.
+Simulates one engine with value files under crashes, power loss, bit flips and a full disk.
+Exit code 1 when a seed fails.
 `;
 
 async function main(): Promise<boolean> {

@@ -7,12 +7,13 @@
  * - `space`: at rest the files take at most 1.5 times the live data, plus the slack.
  */
 import { crc32 } from 'node:zlib';
-import { messageOf, pause, silentLogger } from '../../src/base/index.js';
+import { messageOf, pause } from '../../src/base/index.js';
 import { type Engine, type EnginePair, isDiskFullError } from '../../src/storage/engine/index.js';
 import { decodePointer } from '../../src/storage/value-files/format.js';
 import { type Compression, SeparatingEngine, type ValueLimits } from '../../src/storage/value-files/index.js';
 import { lookUp } from '../../src/storage/value-files/tree-reads.js';
 import { memoryEngine } from '../support/memory-engine.js';
+import { silentLogger } from '../support/silent-logger.js';
 import { Violation } from './checks.js';
 import { Life } from './life.js';
 import { ValueDisk, valueDirectory } from './value-disk.js';
@@ -113,8 +114,8 @@ class ValueSimulation {
       clock: life.clock,
       logger: silentLogger,
       maySeparate: () => true,
-      hasRoomFor: () => true,
-      isShortOfRoom: () => disk.isFull,
+      hasSpaceFor: () => true,
+      isLowOnSpace: () => disk.isFull,
     };
     const engine = new SeparatingEngine({
       ...{ tree, disk, limits, compression, rules, directory: valueDirectory },
@@ -299,7 +300,10 @@ export async function runValueSeed(seed: number, compression: Compression): Prom
   const simulation = new ValueSimulation(new World(seed), compression);
   const failure = await simulation.run().then(
     () => undefined,
-    (error: unknown) => ({ check: error instanceof Violation ? error.check : 'error', message: messageOf(error) }),
+    (error: unknown) => ({
+      check: error instanceof Violation ? error.check : error instanceof Error ? error.name : 'error',
+      message: messageOf(error),
+    }),
   );
   const { torn, removed } = simulation.disk.counts;
   return { failure, counts: { ...simulation.counts, torn, removed } };

@@ -7,24 +7,14 @@ import { KeyWriter } from '../../src/storage/state-machine/commands/key-writer.j
 import { type Change, ChangeRing, StateMachine } from '../../src/storage/state-machine/index.js';
 import type { ShardState } from '../../src/storage/state-machine/shards/shard-state.js';
 
-/** Replaces a method, even a private one. `make` receives the original. */
-export function replace<T>(prototype: object, name: string, make: (before: T) => T): void {
-  const before = Reflect.get(prototype, name) as T;
-  Object.defineProperty(prototype, name, { value: make(before), configurable: true, writable: true });
-}
-
 /** A response has the final token although more events remain (etcd#15220). */
 function progressBeforeEvents(): void {
-  replace<(this: Cursor, isCaughtUp: boolean) => unknown>(
-    Cursor.prototype,
-    'told',
-    (told) =>
-      function (this: Cursor, isCaughtUp) {
-        if (this.reading !== undefined) this.since = [...this.reading.targets];
-        this.reading = undefined;
-        return told.call(this, isCaughtUp);
-      },
-  );
+  const { told } = Cursor.prototype;
+  Cursor.prototype.told = function (isCaughtUp) {
+    if (this.reading !== undefined) this.since = [...this.reading.targets];
+    this.reading = undefined;
+    return told.call(this, isCaughtUp);
+  };
 }
 
 /** The first deletion after the watcher's revision is omitted (etcd#18089). */
@@ -37,18 +27,14 @@ function deletionAtTheEdge(): void {
 
 /** Changes made during a full scan count as delivered. */
 function tokenFromTheScansEnd(): void {
-  replace<(this: { readonly standing: Cursor }) => Promise<boolean>>(
-    Backfill.prototype,
-    'readKeys',
-    (readKeys) =>
-      async function (this: { readonly standing: Cursor }) {
-        const isWhole = await readKeys.call(this);
-        const { standing } = this;
-        const { shards, since } = standing;
-        if (isWhole) standing.since = shards.map(({ revision }, at) => Math.max(revision, since[at] as number));
-        return isWhole;
-      },
-  );
+  const readKeys = Backfill.prototype['readKeys'];
+  Backfill.prototype['readKeys'] = async function () {
+    const isWhole = await readKeys.call(this);
+    const cursor = this['cursor'];
+    const { shards, since } = cursor;
+    if (isWhole) cursor.since = shards.map(({ revision }, at) => Math.max(revision, since[at] as number));
+    return isWhole;
+  };
 }
 
 /** Expired keys are removed without an event. */

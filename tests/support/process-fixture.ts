@@ -3,7 +3,7 @@ import type { RingraftClient } from '../../src/client/direct/index.js';
 import type { ClusterMap } from '../../src/protocol/wire/index.js';
 import { until } from './until.js';
 
-export const patienceMs = 120_000;
+export const hangTimeoutMs = 120_000;
 export const keys = Array.from({ length: 40 }, (_, at) => `key-${at}`);
 
 /** Waits until the map has these nodes, as `id@host`, each with a replica, and no move is in progress. */

@@ -1,7 +1,7 @@
 /** A service with a real client against fake nodes, and requests as any NATS client would make them. */
 import { nodeId, RingraftError } from '../../src/base/index.js';
 import { type Service, type ServiceOptions, startService } from '../../src/node/api/index.js';
-import type { WatchQuestion } from '../../src/node/watch/index.js';
+import type { WatchQuery } from '../../src/node/watch/index.js';
 import type { BusMessage } from '../../src/protocol/transport/index.js';
 import { type Fixture, type FixtureOptions, startFixture } from './client-fixture.js';
 
@@ -13,7 +13,7 @@ export type ServiceFixture = Fixture & {
 export type Asked = { readonly body: string; readonly headers: Record<string, string>; readonly message: BusMessage };
 
 type ServiceFixtureOptions = FixtureOptions &
-  Pick<ServiceOptions, 'limits' | 'tracer'> & { readonly onWatch?: (question: WatchQuestion) => void };
+  Pick<ServiceOptions, 'limits' | 'tracer'> & { readonly onWatch?: (question: WatchQuery) => void };
 
 export async function startServiceFixture(options: ServiceFixtureOptions = {}): Promise<ServiceFixture> {
   const { limits, tracer, onWatch, ...fixtureOptions } = options;

@@ -3,9 +3,9 @@ import { bucketId } from '../../src/base/index.js';
 import { initHash, ringHash } from '../../src/protocol/ring/index.js';
 import type { Engine } from '../../src/storage/engine/index.js';
 import { writeChecksum } from '../../src/storage/state-machine/records/checksums.js';
+import { readAllSoundly } from '../../src/storage/state-machine/records/isolated-reads.js';
 import { dataKey } from '../../src/storage/state-machine/records/keys.js';
 import { writeBatch } from '../../src/storage/state-machine/records/ranges.js';
-import { readAllSoundly } from '../../src/storage/state-machine/records/sound-reads.js';
 import { engineIn } from './engine-calls.js';
 
 /** On a stopped node, changes a value together with its checksum, and removes a key. */

@@ -1,6 +1,6 @@
 /** A real engine with value files in a directory, for tests. Any key may have its value stored separately. */
 import { join } from 'node:path';
-import { silentLogger, systemClock } from '../../src/base/index.js';
+import { systemClock } from '../../src/base/index.js';
 import { openEngine } from '../../src/storage/engine/index.js';
 import {
   defaultValueLimits,
@@ -10,6 +10,7 @@ import {
 } from '../../src/storage/value-files/index.js';
 import { nodeDisk } from '../../src/storage/wal/index.js';
 import { everything } from './engine-calls.js';
+import { silentLogger } from './silent-logger.js';
 
 const compression = await loadCompression();
 const recordTag = 0x76;
@@ -25,7 +26,7 @@ export const valueEngine = (directory: string, parts: Partial<ValueFileParts> = 
     limits: defaultValueLimits,
     compression,
     maySeparate: () => true,
-    hasRoomFor: () => true,
-    isShortOfRoom: () => false,
+    hasSpaceFor: () => true,
+    isLowOnSpace: () => false,
     ...parts,
   });

@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
-import type { Look } from '../../src/tools/console/messages/cluster.js';
+import type { PollResult } from '../../src/tools/console/messages/cluster.js';
 import type { KeyChanges, KeyPage } from '../../src/tools/console/messages/keys.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { startKvctlServer } from '../support/kvctl-server.js';
@@ -71,7 +71,7 @@ t.test('the exporter has the metrics of all nodes and of the cluster', async (t)
 
 t.test('the console serves its page, and shows a healthy cluster', async (t) => {
   t.match(await (await fetch(ui.url)).text(), '<title>Ringraft');
-  const look = await untilEvent<Look>('looks', 'look', (seen) => seen.cluster?.isWell === true);
+  const look = await untilEvent<PollResult>('looks', 'look', (seen) => seen.cluster?.isWell === true);
   t.equal(look.cluster?.sentence, 'All is well: 3 nodes, 2 shards, each with a leader.');
 });
 
@@ -107,7 +107,7 @@ t.test('a finished backup shows in status, the metrics and the console, and leav
     const times = valuesOf(await scrape(), 'ringraft_last_backup_timestamp_seconds');
     return times.filter((seconds) => seconds === lastBackup.takenAtMs / 1000).length === 3;
   });
-  const isShown = (look: Look) => look.cluster?.findings.some(({ text }) => /backup: .* ago/.test(text)) === true;
+  const isShown = (look: PollResult) => look.cluster?.findings.some(({ text }) => /backup: .* ago/.test(text)) === true;
   await t.resolves(untilEvent('looks', 'look', isShown));
 });
 
@@ -115,7 +115,7 @@ t.test('both show a node that died, and end at Ctrl-C', async (t) => {
   await cluster.signal('n3', 'SIGKILL');
   t.match(await scrape(), /^ringraft_up\{.*node="n3".*\} 0$/m);
   // The console shows the node as silent before the cluster judges it dead.
-  const isDegraded = ({ cluster: seen }: Look): boolean =>
+  const isDegraded = ({ cluster: seen }: PollResult): boolean =>
     seen?.isWell === false && seen.nodes.some(({ id, state }) => id === 'n3' && state !== 'up');
   await t.resolves(untilEvent('looks', 'look', isDegraded), 'the console shows the cluster as degraded');
   t.same([await exporter.stop(), await ui.stop()], [130, 130]);

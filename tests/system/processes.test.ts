@@ -6,7 +6,7 @@ import t from 'tap';
 import { allocatorSettings } from '../../src/tools/local-cluster/processes.js';
 import { allNew, TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
-import { keys, patienceMs, untilSpread, valuesIn } from '../support/process-fixture.js';
+import { hangTimeoutMs, keys, untilSpread, valuesIn } from '../support/process-fixture.js';
 import { readyCluster } from '../support/ready-cluster.js';
 import { until } from '../support/until.js';
 
@@ -18,12 +18,12 @@ t.test('one machine bootstraps three replicas, and another joins with two proces
   t.teardown(() => cluster.stop());
   cluster.startNode('n1', ['--processes', '3']);
   await cluster.untilLed(allNew);
-  const client = await cluster.client(patienceMs);
+  const client = await cluster.client(hangTimeoutMs);
   await Promise.all(keys.map((key) => client.put('default', key, key)));
   cluster.joinNode('n2', ['--host', 'b', '--processes', '2']);
   await untilSpread(client, 'n1@a n1-p2@a n1-p3@a n2@b n2-p2@b');
   t.same(await valuesIn(client), keys);
-  process.kill((await client.nodeStatus('n2-p2', patienceMs)).pid, 'SIGTERM');
+  process.kill((await client.nodeStatus('n2-p2', hangTimeoutMs)).pid, 'SIGTERM');
   t.equal(await cluster.signal('n2', 'SIGTERM'), 0, 'a signal for each process, as systemd sends them, counts once');
 });
 
@@ -34,10 +34,10 @@ t.test('a node with a memory limit responds BUSY to excess load, and eventually 
     settings: { memory: '192MiB' },
     environment: allocatorSettings,
   });
-  const client = await cluster.client(patienceMs);
+  const client = await cluster.client(hangTimeoutMs);
   const value = Buffer.alloc(400_000, 'large');
   const refusals = async (): Promise<number> =>
-    (await client.nodeStatus('n1', patienceMs)).counters.memoryRefusals ?? 0;
+    (await client.nodeStatus('n1', hangTimeoutMs)).counters.memoryRefusals ?? 0;
   await until('a write is refused', async () => {
     await Promise.all(keys.map((key) => client.put('default', key, value)));
     return (await refusals()) > 0;

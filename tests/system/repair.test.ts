@@ -63,8 +63,8 @@ t.test('a node with a bit flipped in the middle of its log is rebuilt while writ
   const status = await untilStatus(cluster, client, 'n3', areRebuilt(old));
   const acknowledged = await stopWriting();
   t.ok(acknowledged > 0, `writes went on meanwhile: ${acknowledged}`);
-  t.match(cluster.logOf('n3'), 'a replica cannot go on and will be rebuilt from its leader');
-  t.match(cluster.logOf('n3'), `${segment} does not read`, 'the log names the file');
+  t.match(cluster.logOf('n3'), 'a replica is unusable and will be rebuilt from its leader');
+  t.match(cluster.logOf('n3'), `${segment} is unreadable`, 'the log names the file');
   t.equal(status.counters.replicasRebuilt, shards + 1, 'that of the system shard as well');
   const kept = readdirSync(logOf(cluster, 'n3'));
   t.ok(kept.includes(segment) || kept.includes(`${segment}.damaged`), 'the damaged file is kept for people');

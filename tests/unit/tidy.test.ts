@@ -27,7 +27,7 @@ test('the check finds violations of the rules', (t) => {
   t.regex(breach('src/node/multiraft/a.ts', "import { x } from '../../storage/wal/log.js';\n"), /past its index/);
   t.regex(
     breach('src/node/multiraft/a.ts', "import { connect } from 'nats';\n"),
-    /only src\/protocol\/transport\/nats-client.ts may/,
+    /only src\/protocol\/transport\/nats-signing.ts may/,
   );
   t.regex(breach('src/node/multiraft/CamelCase.ts', ''), /kebab-case/);
   t.regex(breach('src/node/multiraft/a.ts', '\n'.repeat(501)), /more than 500 lines/);
@@ -116,10 +116,8 @@ test('files do not import each other in a cycle, even for types', (t) => {
   t.deepEqual(breachesOf({ ...chain, 'c.ts': "import type { A } from './a.js';" }), [
     'src: a cycle of files: src/raft/a.ts -> src/raft/b.tsx -> src/raft/c.ts -> src/raft/a.ts',
   ]);
-  // The exception covers the types of replica.ts, but not its values.
   const replica = { 'replica.ts': "import { a } from './a.js';" };
-  t.deepEqual(breachesOf({ ...replica, 'a.ts': "import type { R } from './replica.js';" }), []);
-  t.deepEqual(breachesOf({ ...replica, 'a.ts': "import { R } from './replica.js';" }), [
+  t.deepEqual(breachesOf({ ...replica, 'a.ts': "import type { R } from './replica.js';" }), [
     'src: a cycle of files: src/raft/replica.ts -> src/raft/a.ts -> src/raft/replica.ts',
   ]);
 });
@@ -129,6 +127,6 @@ test('the check accepts what the rules allow', (t) => {
   t.is(breach('src/node/main.ts', "import { connectNats } from '../protocol/transport/index.js';\n"), '');
   t.is(breach('src/protocol/transport/index.ts', "export { connectNats } from './nats-bus.js';\n"), '');
   t.is(breach('src/node/multiraft/a.ts', "import { type Bus, lanes } from '../../protocol/transport/index.js';\n"), '');
-  t.is(breach('src/protocol/transport/nats-client.ts', "import { connect } from 'nats';\n"), '');
+  t.is(breach('src/protocol/transport/nats-signing.ts', "import { connect } from 'nats';\n"), '');
   t.is(breach('tests/unit/host/a.test.ts', "import { openEngine } from '../../../src/storage/engine/index.js';\n"), '');
 });

@@ -11,14 +11,14 @@ import type { Build } from './releases.js';
 
 const lookEveryMs = 250;
 /** Only guards against a hang; it is not a performance threshold. */
-const patienceMs = 180_000;
+const stepTimeoutMs = 180_000;
 
 export async function until(
   what: string,
   cluster: TestCluster,
   look: () => Promise<string | undefined>,
 ): Promise<void> {
-  const deadlineMs = performance.now() + patienceMs;
+  const deadlineMs = performance.now() + stepTimeoutMs;
   let missing: string | undefined = 'nothing was seen';
   while (performance.now() < deadlineMs) {
     missing = await look();
@@ -55,7 +55,7 @@ async function shardLedBy(client: RingraftClient, leader: string): Promise<numbe
   const { map } = await client.map();
   const shard = map.shards.find(({ replicas }) => replicas[0]?.nodeId === leader);
   if (shard === undefined) throw new Error(`no shard is at home on ${leader}`);
-  await client.transferLeader(shard.id, leader, patienceMs);
+  await client.transferLeader(shard.id, leader, stepTimeoutMs);
   return shard.id;
 }
 
@@ -68,7 +68,7 @@ export async function copyReplica(
   const shardId = await shardLedBy(client, from);
   const [sender, receiver] = await Promise.all([client.nodeStatus(from), client.nodeStatus(to)]);
   const old = replicaOn(receiver, shardId)?.replicaId;
-  await client.rebuildReplica(shardId, to, patienceMs);
+  await client.rebuildReplica(shardId, to, stepTimeoutMs);
   await until(`${to} has a new replica of shard ${shardId} from ${from}`, cluster, async () => {
     const replica = replicaOn(await client.nodeStatus(to), shardId);
     if (replica === undefined || replica.replicaId === old || replica.role !== 'follower') {
@@ -84,8 +84,8 @@ export async function copyReplica(
 /** Transfers the leadership of a shard to the other node and back. */
 export async function passLeadership(client: RingraftClient, one: string, other: string): Promise<void> {
   const shardId = await shardLedBy(client, one);
-  await client.transferLeader(shardId, other, patienceMs);
-  await client.transferLeader(shardId, one, patienceMs);
+  await client.transferLeader(shardId, other, stepTimeoutMs);
+  await client.transferLeader(shardId, one, stepTimeoutMs);
 }
 
 /** Waits until every node has trimmed its log, so that older data exists only in snapshots. */

@@ -7,69 +7,69 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: No figures come from the cluster or from its exporter
+          summary: No metrics are arriving from the cluster or its exporter
       - alert: RingraftShardsWithoutLeader
         expr: ringraft_cluster_shards_without_leader > 0
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: '{{ $value }} shards of {{ $labels.cluster }} have no leader: their keys can neither be written nor read'
+          summary: '{{ $value }} shards of {{ $labels.cluster }} have no leader: their keys cannot be read or written'
       - alert: RingraftNodeSilent
         expr: ringraft_up == 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.node }} does not answer'
+          summary: '{{ $labels.node }} is not responding'
       - alert: RingraftUnmanaged
         expr: ringraft_cluster_managed == 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: 'Nobody manages {{ $labels.cluster }}: replicas of dead nodes are not replaced'
+          summary: '{{ $labels.cluster }} has no cluster manager: replicas of dead nodes are not replaced'
       - alert: RingraftShardsShort
         expr: sum by (cluster) (ringraft_shards_short) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $value }} shards of {{ $labels.cluster }} have a replica that does not answer'
+          summary: '{{ $value }} shards of {{ $labels.cluster }} have an unresponsive replica'
       - alert: RingraftDiskFull
         expr: ringraft_disk_full == 1
         labels: { severity: critical }
         annotations:
-          summary: 'The disk of {{ $labels.node }} is full: it refuses writes'
+          summary: 'The disk of {{ $labels.node }} is full: the node refuses writes'
       - alert: RingraftDiskNearlyFull
         expr: ringraft_disk_nearly_full == 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'The disk of {{ $labels.node }} has less than twice its reserve'
+          summary: 'The disk of {{ $labels.node }} is nearly full: its free space is less than twice the reserve'
       - alert: RingraftDiskSlow
         expr: ringraft_disk_slow == 1
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "The disk of {{ $labels.node }} is much slower than the others': it leads nothing"
+          summary: 'The disk of {{ $labels.node }} is much slower than those of the other nodes: the node gives up its leaderships'
       - alert: RingraftReplicasDiffer
         expr: ringraft_shards_differing > 0 or ringraft_leaderless_differing > 0
         labels: { severity: critical }
         annotations:
-          summary: 'Replicas of {{ $value }} shards that {{ $labels.node }} compared do not hold the same'
+          summary: '{{ $labels.node }} found that the replicas of {{ $value }} shards have diverged'
       - alert: RingraftMirrorDiverged
         expr: ringraft_mirror_diverged == 1
         labels: { severity: critical }
         annotations:
-          summary: 'The source of mirror {{ $labels.bucket }} has another history: the mirror has stopped, and keeps its data'
+          summary: 'Mirror {{ $labels.bucket }} has diverged from its source: it has stopped replicating, and keeps its data'
       - alert: RingraftMirrorFailing
         expr: ringraft_mirror_failing == 1 unless ringraft_mirror_diverged == 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'Mirror {{ $labels.bucket }} does not follow its source'
+          summary: 'Mirror {{ $labels.bucket }} is failing to replicate from its source'
       - alert: RingraftConnectionsLost
         expr: increase(ringraft_connections_lost_total[10m]) > 5
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.node }} loses its connection to NATS again and again'
+          summary: '{{ $labels.node }} repeatedly loses its connection to NATS'
       - alert: RingraftCertificateExpires
         expr: min by (cluster, kind, source, subject) (ringraft_certificate_expiry_timestamp_seconds) - time() <= 30 * 86400
         labels: { severity: warning }
@@ -98,7 +98,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'The last good backup of {{ $labels.cluster }} is {{ $value | humanizeDuration }} old'
+          summary: 'The last successful backup of {{ $labels.cluster }} is {{ $value | humanizeDuration }} old'
       - alert: RingraftNoBackup
         expr: max by (cluster) (ringraft_last_backup_timestamp_seconds) == 0
         for: 26h

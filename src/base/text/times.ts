@@ -8,15 +8,18 @@ const dayMs = 86_400_000;
 const localOffsetMs = (atMs: number): number => -new Date(atMs).getTimezoneOffset() * minuteMs;
 
 /**
- * The moments at which the local clock shows a time, which is given as if it were UTC. Where daylight saving time begins
- * there is none, and where it ends there are two.
+ * Returns the instants at which the local clock reads `clockMs`, a clock reading that is encoded as if it were UTC. A
+ * reading that daylight saving time skips has no instant, and one that it repeats has two.
  */
 function localMoments(clockMs: number): readonly number[] {
   const offsets = new Set([clockMs - dayMs, clockMs + dayMs].map(localOffsetMs));
   return [...offsets].map((offset) => clockMs - offset).filter((atMs) => atMs + localOffsetMs(atMs) === clockMs);
 }
 
-/** `2026-07-31 14:02:11`, in the local zone. In the hour that the clock shows twice, the offset follows: ` +0200`. */
+/**
+ * Formats as `2026-07-31 14:02:11` in the local zone. In the hour that repeats when daylight saving time ends, the
+ * offset is appended: ` +0200`.
+ */
 export function formatTime(wallMs: number): string {
   const atMs = Math.floor(wallMs);
   const offsetMs = localOffsetMs(atMs);
@@ -26,7 +29,7 @@ export function formatTime(wallMs: number): string {
   return `${clock} ${offsetMs < 0 ? '-' : '+'}${offset}`;
 }
 
-/** A date, `T` or a blank, hours and minutes, and optionally seconds with a fraction, and a zone. */
+/** A date, `T` or a space, hours and minutes, and optionally seconds with a fraction, and a zone. */
 const dateAndTime = /^(\d{4}-\d\d-\d\d)(T| +)(\d\d:\d\d)(?::(\d\d)(?:[.,](\d+))?)? *(.*)$/i;
 /** Go prints the name of the zone after its offset. */
 const numericZone = /^([+-])([01]\d|2[0-3])(?::?([0-5]\d))?(?: [A-Z]{3,5})?$/;
@@ -55,8 +58,9 @@ function offsetMsOf(zone: string): number | undefined {
 }
 
 /**
- * Milliseconds since 1970. Without a zone, a time with a blank is local, because `formatTime` prints it so. One with `T`
- * is refused: many programs write UTC that way, and ISO 8601 says that it is local.
+ * Parses a time to milliseconds since 1970. Without a zone, `2026-07-31 14:02` is local time, as `formatTime` prints
+ * it, and `2026-07-31T14:02` is refused as ambiguous: many programs write UTC that way, but ISO 8601 says that it is
+ * local.
  */
 export function parseTime(text: string, what: string): number {
   const refused = (why: string): RingraftError =>
@@ -82,8 +86,8 @@ export function parseTime(text: string, what: string): number {
 }
 
 /**
- * An inclusive upper bound. kvctl prints times without their milliseconds, so a time in its own form stands for the whole
- * second. Otherwise the time printed for a backup would lie just before that backup.
+ * Parses a time that is an inclusive upper bound. kvctl prints times without milliseconds, so a time in kvctl's format
+ * stands for the end of that second. Otherwise the time printed for a backup would lie just before that backup.
  */
 export function parseLatestTime(text: string, what: string): number {
   const atMs = parseTime(text, what);

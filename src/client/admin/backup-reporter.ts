@@ -23,7 +23,9 @@ export type BackupReporterParts = {
 
 type Moment = { readonly kind: FinishedBackup['kind']; readonly takenAtMs: number };
 
-/** Below the feature level, or with the manager of an older release, there is no record to keep current. */
+/**
+ * Whether the cluster cannot record backups, because its feature level is too low or its manager runs an older release.
+ */
 const isUnsupported = (error: unknown): boolean =>
   isRingraftError(error, 'CONFIG') ||
   (isRingraftError(error, 'BAD_REQUEST') && /unknown operation/.test(error.message));

@@ -1,11 +1,11 @@
 /** Queries and admin commands for buckets. */
 import { RingraftError } from '../../base/index.js';
 import {
+  type BucketCommand,
   type BucketIndex,
-  type BucketOrder,
-  type BucketWish,
   liveBucket,
   type MapBucket,
+  type RequestedBucketSettings,
   wholeBucket,
 } from '../../protocol/wire/index.js';
 import type { RingraftClient } from '../direct/index.js';
@@ -17,7 +17,7 @@ import { fetchMap } from './manager-requests.js';
  */
 export async function runBucketCommand(
   client: RingraftClient,
-  request: BucketOrder,
+  request: BucketCommand,
   timeoutMs: number,
 ): Promise<{ readonly bucket: MapBucket; readonly epoch: number }> {
   const answer = await client.manage(request, timeoutMs);
@@ -48,7 +48,7 @@ const shownIndex = ({ name, on, unique }: BucketIndex): ShownIndex =>
 export type ShownBucket = Omit<MapBucket, 'announce' | 'indexes' | 'isRemoved' | 'merging' | 'replaces'> & {
   readonly announce: boolean;
   readonly indexes?: readonly ShownIndex[];
-} & Pick<BucketWish, 'merge' | 'writeQuorum' | 'readQuorum' | 'strict'>;
+} & Pick<RequestedBucketSettings, 'merge' | 'writeQuorum' | 'readQuorum' | 'strict'>;
 
 /**
  * A bucket with the setting names of admin commands and configuration files. It omits `isRemoved`, since only existing

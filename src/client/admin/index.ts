@@ -16,6 +16,6 @@ export {
   equalValuesWords,
   findEqual,
   isAllUnique,
-  type UniqueIndexOrder,
+  type UniqueIndexCommand,
 } from './unique-index.js';
 export { type Waiter, waitUntil } from './waiting.js';

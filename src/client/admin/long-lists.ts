@@ -8,7 +8,10 @@ import { maxElements, parseSource, uniqueValuesOf } from '../../protocol/indexes
 import type { RingraftClient } from '../direct/index.js';
 
 const counterCount = 2 ** 22;
-/** The count from which a key is read. It is below `maxElements`, because different elements may share one entry. */
+/**
+ * A key is read once this many of its index entries are counted. It is below `maxElements`, because different elements
+ * may share one entry.
+ */
 const suspectPlaces = maxElements / 2;
 
 /** FNV-1a. The ring hash is unsuitable because it is the same for all keys with one tag. */
@@ -30,7 +33,7 @@ export class LongLists {
     if (places >= suspectPlaces) this.suspects.add(mapKey(key));
   }
 
-  /** Returns at most `maxNamed` such keys. */
+  /** Reads the keys with a high count, and returns at most `maxNamed` whose lists are too long for the index. */
   async find(client: RingraftClient, name: string, index: string, maxNamed: number): Promise<readonly string[]> {
     const found: string[] = [];
     if (this.suspects.size === 0) return found;

@@ -8,7 +8,7 @@ import { LongLists } from './long-lists.js';
 import { fetchMap } from './manager-requests.js';
 import { type Waiter, waitUntil } from './waiting.js';
 
-export type UniqueIndexOrder = { readonly name: string; readonly index: string; readonly on: string };
+export type UniqueIndexCommand = { readonly name: string; readonly index: string; readonly on: string };
 
 export type UniqueIndexOptions = Waiter & {
   readonly timeoutMs: number;
@@ -21,7 +21,7 @@ const defaultMaxNamed = 10;
 /** The timeout of a status request. A healthy node responds sooner. */
 const statusTimeoutMs = 2000;
 
-type Ordered = { readonly bucket: MapBucket; readonly epoch: number };
+type AcceptedCommand = { readonly bucket: MapBucket; readonly epoch: number };
 
 type IndexState = NonNullable<NodeStatus['indexes']>[number] | undefined;
 
@@ -42,12 +42,12 @@ async function fetchIndexStates(
 
 /** The duplicates that prevent an index from being unique. */
 export type EqualValues = {
-  /** The number of values that several keys share. `named` lists the keys for the first of them. */
+  /** The number of values that several keys share. `named` lists the keys of the first few such values. */
   readonly count: number;
   readonly named: readonly (readonly string[])[];
   /**
-   * The first keys that have more elements than the index holds, so that not all can be compared. Absent if there are
-   * none.
+   * The first few keys whose lists have more elements than the index holds per key, so that some elements cannot be
+   * checked for duplicates. Absent if there are none.
    */
   readonly longLists?: readonly string[];
 };
@@ -67,7 +67,7 @@ export function equalValuesWords({ count, named, longLists }: EqualValues): stri
 
 export async function findEqual(
   client: RingraftClient,
-  { name, index }: Omit<UniqueIndexOrder, 'on'>,
+  { name, index }: Omit<UniqueIndexCommand, 'on'>,
   { maxNamed = defaultMaxNamed, onLooked }: { readonly maxNamed?: number; readonly onLooked?: () => void },
 ): Promise<EqualValues> {
   const named: string[][] = [];
@@ -101,9 +101,9 @@ export async function findEqual(
  */
 export async function createUniqueIndex(
   client: RingraftClient,
-  order: UniqueIndexOrder,
+  order: UniqueIndexCommand,
   options: UniqueIndexOptions,
-): Promise<Ordered | undefined> {
+): Promise<AcceptedCommand | undefined> {
   const { name, index } = order;
   const created = await runBucketCommand(client, { op: 'createIndex', ...order, unique: true }, options.timeoutMs);
   const { id, unique } = (created.bucket.indexes ?? []).find((each) => each.name === index) as BucketIndex;
@@ -111,7 +111,7 @@ export async function createUniqueIndex(
   try {
     return await makeUnique(client, order, id, options);
   } catch (error) {
-    // This error already describes the state that is left.
+    // A NOT_UNIQUE error already says that the index exists and is not unique.
     if (isRingraftError(error, 'NOT_UNIQUE')) throw error;
     throw afterEffect(error, `index ${index} of bucket ${name} was created, and is not unique yet`);
   }
@@ -119,10 +119,10 @@ export async function createUniqueIndex(
 
 async function makeUnique(
   client: RingraftClient,
-  order: UniqueIndexOrder,
+  order: UniqueIndexCommand,
   id: number,
   { timeoutMs, onProgress = () => {}, ...waiter }: UniqueIndexOptions,
-): Promise<Ordered | undefined> {
+): Promise<AcceptedCommand | undefined> {
   const { name, index } = order;
   const until = (doing: string, partOf: (held: IndexState) => number): Promise<boolean> =>
     waitUntil(waiter, {

@@ -7,6 +7,7 @@ import {
   isRingraftError,
   pauseUnlessAborted,
   RingraftError,
+  resultUnlessAborted,
 } from '../../base/index.js';
 import { isPassing } from './manager-requests.js';
 
@@ -40,7 +41,7 @@ export async function waitUntil({ clock, signal }: Waiter, waiting: Waiting): Pr
   const startedMs = clock.nowMs();
   while (!signal.aborted) {
     try {
-      if ((await unlessAborted(signal, look())) === true) return true;
+      if ((await resultUnlessAborted(look(), signal)) === true) return true;
     } catch (error) {
       if (!isPassing(error)) {
         // A CONFLICT from `look` already says what became of the command.
@@ -57,14 +58,4 @@ export async function waitUntil({ clock, signal }: Waiter, waiting: Waiting): Pr
     await pauseUnlessAborted(clock, everyMs, signal);
   }
   return false;
-}
-
-/** Resolves with undefined as soon as the signal is aborted. The outcome of `work` is then ignored. */
-function unlessAborted<T>(signal: AbortSignal, work: Promise<T>): Promise<T | undefined> {
-  return new Promise((resolve, reject) => {
-    const stop = (): void => resolve(undefined);
-    if (signal.aborted) stop();
-    signal.addEventListener('abort', stop);
-    work.then(resolve, reject).finally(() => signal.removeEventListener('abort', stop));
-  });
 }

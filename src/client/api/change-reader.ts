@@ -8,13 +8,13 @@
  */
 import { mapKey } from '../../base/index.js';
 import type { KeyClient } from '../direct/index.js';
-import type { Forms } from './forms.js';
 import { NodeChoice } from './node-choice.js';
+import type { RequestForms } from './request-forms.js';
 import { Retry, type RetryParts } from './retry.js';
-import { type ChangePage, type Watched, type WatchedChange, WatchQuestion } from './watch-question.js';
+import { type ChangePage, WatchCall, type Watched, type WatchedChange } from './watch-call.js';
 
 export type ChangeReaderParts = RetryParts & {
-  readonly forms: Forms;
+  readonly forms: RequestForms;
   /** Resolves with the subject prefix of the NATS API. */
   readonly prefix: () => Promise<string>;
   readonly keys: Pick<KeyClient, 'get'>;
@@ -64,7 +64,7 @@ export class ChangeReader {
     this.choice = new NodeChoice(parts);
   }
 
-  /** Whether the request is believed to be at a node that is in contact with the leaders. */
+  /** Whether the reader believes that its watch request is at a node that is in contact with the shards' leaders. */
   get isHeard(): boolean {
     return this.asking.failures === 0 && !this.choice.isInDoubt && this.parts.waiting.isConnected;
   }
@@ -124,8 +124,8 @@ export class ChangeReader {
     const { forms, prefix } = parts;
     return this.asking.untilAnswered(signal, async () => {
       const root = await prefix();
-      const question = () => new WatchQuestion(root, forms, { ...watched, since, isFresh });
-      return this.withValues(await this.choice.ask(question, signal, isFresh ? freshTimeoutMs : undefined));
+      const apiCall = () => new WatchCall(root, forms, { ...watched, since, isFresh });
+      return this.withValues(await this.choice.ask(apiCall, signal, isFresh ? freshTimeoutMs : undefined));
     });
   }
 
@@ -149,7 +149,8 @@ export class ChangeReader {
     const options = { consistency: 'linearizable', available: false } as const;
     const found = await this.parts.keys.get(this.watched.bucket, key, options);
     if (found === undefined) return undefined;
-    // A newer value of a key with a {tag} may be attached to a lease. Only its own change says so, so wait for that.
+    // A newer value of a key with a {tag} may be attached to a lease. A read does not show that, so wait until the
+    // watch reports the newer value.
     if (found.revision > revision && key.includes('{')) return undefined;
     if (found.revision > revision) this.ahead.set(mapKey(key), found.revision);
     const { value, expiresAtMs = 0 } = found;

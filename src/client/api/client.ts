@@ -40,28 +40,33 @@ import {
 import { checkBucketName } from './bucket-name.js';
 import type { Exchange } from './exchange.js';
 import { type FindingParts, findNumber, findPages } from './finding.js';
-import type { Forms } from './forms.js';
 import { RequestGroups } from './groups.js';
-import { KeyQuestion, type Place } from './key-question.js';
+import { KeyCall, type Place } from './key-call.js';
 import type { KeyRequest } from './key-request.js';
 import { scanPages } from './pages.js';
-import { TransactionQuestion } from './transaction-question.js';
+import type { RequestForms } from './request-forms.js';
+import { TransactionCall } from './transaction-call.js';
 
 export type RequestsParts = {
   readonly bus: Bus;
   readonly exchange: Exchange;
-  readonly forms: Forms;
+  readonly forms: RequestForms;
   readonly prefix: string;
   readonly timeoutMs: number;
   readonly ownsBus: boolean;
 };
 
-/** Limits the cache, because callers may pass any number of bucket names. */
+/**
+ * The maximum number of buckets in the client's cache of `Place` objects, because callers may pass any number of bucket
+ * names.
+ */
 const maxPlaces = 1000;
 /** A placeholder: the node resolves the bucket name. */
 const noBucketId = 0 as BucketId;
 
-/** Protobuf would turn a fraction into another quorum. The node knows the upper bound. */
+/**
+ * Refuses a fraction, which protobuf would silently turn into another number. The node checks the quorum's upper bound.
+ */
 const isQuorum = (nodes = 1): boolean => Number.isInteger(nodes) && nodes >= 1 && nodes < 2 ** 32;
 
 export class RequestsClient extends ManyMethods implements KeyClient {
@@ -79,7 +84,7 @@ export class RequestsClient extends ManyMethods implements KeyClient {
     const { prefix, forms, exchange, timeoutMs } = this.parts;
     const place: Place = {
       ...{ prefix, bucket, forms },
-      ask: (question, forMs) => exchange.ask(question, forMs ?? timeoutMs),
+      ask: (apiCall, forMs) => exchange.ask(apiCall, forMs ?? timeoutMs),
     };
     if (this.places.size >= maxPlaces) this.places.clear();
     this.places.set(bucket, place);
@@ -97,8 +102,8 @@ export class RequestsClient extends ManyMethods implements KeyClient {
     if (wrong !== undefined) return Promise.reject(wrong);
     const { exchange, timeoutMs } = this.parts;
     try {
-      const question = new KeyQuestion(this.placeOf(bucket), this.asked(method, key, value, options), method.convert);
-      return exchange.ask(question, options.timeoutMs ?? timeoutMs);
+      const apiCall = new KeyCall(this.placeOf(bucket), this.asked(method, key, value, options), method.convert);
+      return exchange.ask(apiCall, options.timeoutMs ?? timeoutMs);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -162,9 +167,9 @@ export class RequestsClient extends ManyMethods implements KeyClient {
   ): Promise<TransactionResult> {
     checkedOptions(options, transactionOptions);
     const { exchange, timeoutMs } = this.parts;
-    const question = new TransactionQuestion(this.placeOf(bucket), request, options);
-    return exchange.ask(question, options.timeoutMs ?? timeoutMs).catch((error: unknown) => {
-      throw question.explained(error);
+    const apiCall = new TransactionCall(this.placeOf(bucket), request, options);
+    return exchange.ask(apiCall, options.timeoutMs ?? timeoutMs).catch((error: unknown) => {
+      throw apiCall.explained(error);
     });
   }
 

@@ -12,7 +12,7 @@ import { type Bus, natsOptionNames } from '../../protocol/transport/index.js';
 import { connectKinds, defaultTimeoutMs, type KeyClient } from '../direct/index.js';
 import { RequestsClient } from './client.js';
 import { Exchange } from './exchange.js';
-import { Forms } from './forms.js';
+import { RequestForms } from './request-forms.js';
 import type { RequestsOptions } from './types.js';
 
 /**
@@ -43,7 +43,7 @@ export function connectRequests(bus: Bus, options: RequestsOptions): KeyClient {
   const wrong = wrongOption(options, requestsOptions);
   if (wrong !== undefined) throw wrong;
   if (options.prefix === undefined) throw new RingraftError('BAD_REQUEST', 'the option prefix is missing');
-  const forms = new Forms();
+  const forms = new RequestForms();
   const exchange = new Exchange({
     bus,
     prefix: options.prefix,

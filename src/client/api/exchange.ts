@@ -5,7 +5,8 @@
  * Invariants:
  * 1. A request is settled exactly once, and holds its number and its share of `maxInFlight` until then.
  * 2. A request that may have been executed is retried only if it is idempotent, such as a read or a write with a
- *    request id. The copies of a named attempt are one attempt: its node executes only the first.
+ *    request id. An attempt that is addressed to one node may be sent several times, but is still one attempt: that
+ *    node executes only the first copy.
  * 3. There is no timer per request. One sweep runs while there are any requests.
  */
 import { assert, type Clock, isRingraftError, type Random, RingraftError } from '../../base/index.js';
@@ -14,7 +15,7 @@ import { onceHeader } from '../../protocol/wire/index.js';
 import {
   attemptTimeout,
   NumberedTable,
-  nodesPerPatience,
+  nodesPerBackoffStep,
   RequestQueue,
   refusalBackoff,
   streamIn,
@@ -22,9 +23,9 @@ import {
   type TraceSource,
   waitingSweepIntervalMs,
 } from '../direct/index.js';
+import type { ApiCall } from './api-call.js';
 import { type NamedAttempt, PendingAnswer, type PendingRequest, RequestState } from './pending-request.js';
-import type { Question } from './question.js';
-import { RollCall } from './roll-call.js';
+import { ReachabilityProbe } from './reachability-probe.js';
 import { isPassing, marginMs, nodeTimeMs } from './times.js';
 
 export type ExchangeParts = {
@@ -40,14 +41,20 @@ export type ExchangeParts = {
   readonly traceparent: TraceSource | undefined;
 };
 
-/** The last token of a reply subject is the number of a request, or begins with one of these. */
+/**
+ * The last token of a reply subject is the number of a request, or begins with one of these letters: for a response to
+ * a roll call, or for a node's receipt (see `ReachabilityProbe`).
+ */
 const rollCallMark = 'c';
 const receiptMark = 't';
-/** The interval between the copies of a named attempt grows by its initial value over this many copies. */
+/**
+ * An attempt that is addressed to one node is resent at a growing interval, which gains its initial value over this
+ * many copies.
+ */
 const copiesPerStep = 16;
 
 export class Exchange {
-  private readonly rollCall: RollCall;
+  private readonly reachability: ReachabilityProbe;
   private readonly root: string;
   private readonly subscription: BusSubscription;
   private readonly numbers = new NumberedTable<PendingRequest>();
@@ -61,13 +68,13 @@ export class Exchange {
     this.queue = new RequestQueue(clock, (nowMs) => this.sweep(nowMs));
     this.root = bus.newInbox();
     const replyRoot = `${this.root}.${rollCallMark}`;
-    this.rollCall = new RollCall({ bus, clock, prefix, replyRoot, onResult: () => this.sendWaiting() });
+    this.reachability = new ReachabilityProbe({ bus, clock, prefix, replyRoot, onResult: () => this.sendWaiting() });
     const subject = `${this.root}.*`;
     bus.onError((lane, error) => {
       if (lane !== 'client' || error.code !== 'DENIED' || this.queue.isClosed) return;
       if (error.fields.subject === subject) this.onDeaf(error);
       else this.onDenied(error);
-      this.rollCall.onDenied(error.fields.subject);
+      this.reachability.onDenied(error.fields.subject);
     });
     bus.onConnectionChange((lane, isConnected) => {
       if (lane === 'client' && isConnected && !this.queue.isClosed) this.onConnected();
@@ -80,7 +87,7 @@ export class Exchange {
   }
 
   /** Rejects with the error in the response, or with the reason why no response came. */
-  ask<T>(question: Question<T>, timeoutMs: number): Promise<T> {
+  ask<T>(apiCall: ApiCall<T>, timeoutMs: number): Promise<T> {
     return new Promise((resolve, reject) => {
       this.checkOpen();
       if (!(timeoutMs > 0)) {
@@ -90,7 +97,7 @@ export class Exchange {
       const { refusal } = this.subscription;
       if (refusal !== undefined) throw refusal;
       const deadlineMs = this.parts.clock.nowMs() + timeoutMs;
-      const pending = new PendingAnswer(question, timeoutMs, deadlineMs, resolve, reject);
+      const pending = new PendingAnswer(apiCall, timeoutMs, deadlineMs, resolve, reject);
       pending.traceparent = this.parts.traceparent?.();
       this.queue.waiting.push(pending);
       this.admit();
@@ -111,7 +118,7 @@ export class Exchange {
       this.queue.waiting.shift();
       pending.number = this.numbers.add(pending);
       this.queue.live.add(pending);
-      this.weight += pending.question.weight;
+      this.weight += pending.apiCall.weight;
       this.send(pending);
     }
     this.isAdmitting = false;
@@ -121,21 +128,21 @@ export class Exchange {
     const { bus, clock } = this.parts;
     pending.dueMs = Number.POSITIVE_INFINITY;
     pending.named = undefined;
-    const { question, deadlineMs, silences } = pending;
+    const { apiCall, deadlineMs, silences } = pending;
     const nowMs = clock.nowMs();
     const isConnected = bus.isConnected('client');
-    if (!isConnected || this.rollCall.delays(pending, nowMs)) {
+    if (!isConnected || this.reachability.delays(pending, nowMs)) {
       pending.state = RequestState.Waiting;
       if (isConnected) pending.dueMs = nowMs + waitingSweepIntervalMs;
       return;
     }
     pending.order = ++this.sent;
     try {
-      const { subject, payload, headers } = question.message(nodeTimeMs(deadlineMs - nowMs));
+      const { subject, payload, headers } = apiCall.message(nodeTimeMs(deadlineMs - nowMs));
       pending.subject = subject;
       const { traceparent } = pending;
       const all = traceparent === undefined ? headers : { ...headers, traceparent };
-      const { pass, copyIntervalMs } = this.rollCall;
+      const { pass, copyIntervalMs } = this.reachability;
       if (pass !== undefined && payload.length + maxHeaderBytes <= bus.maxPayloadBytes) {
         const once = `${pass} ${this.root}.${receiptMark}${pending.number}-${pending.order}`;
         const message = { subject, payload, headers: { ...all, [onceHeader]: once } };
@@ -148,8 +155,8 @@ export class Exchange {
       return;
     }
     pending.state = RequestState.Sent;
-    const steps = this.rollCall.isWithoutPass ? Math.floor(silences / nodesPerPatience) : silences;
-    pending.dueMs = nowMs + question.patience * attemptTimeout.delayMs(steps);
+    const steps = this.reachability.isWithoutPass ? Math.floor(silences / nodesPerBackoffStep) : silences;
+    pending.dueMs = nowMs + apiCall.timeoutFactor * attemptTimeout.delayMs(steps);
   }
 
   private sendWaiting(): void {
@@ -159,7 +166,7 @@ export class Exchange {
 
   private sendCopy(pending: PendingRequest, named: NamedAttempt, nowMs: number): void {
     const { subject, payload, headers } = named.message;
-    named.copyDueMs = nowMs + this.rollCall.copyIntervalMs * (1 + named.copies++ / copiesPerStep);
+    named.copyDueMs = nowMs + this.reachability.copyIntervalMs * (1 + named.copies++ / copiesPerStep);
     pending.hasCopies = true;
     try {
       this.parts.bus.publish('client', subject, payload, { replyTo: `${this.root}.${pending.number}`, headers });
@@ -169,13 +176,16 @@ export class Exchange {
     }
   }
 
-  /** Handles a response to a roll call, or a node's receipt for a named attempt. */
+  /**
+   * Handles a response to a roll call (a ping of all nodes), or a node's confirmation that it has received an attempt
+   * addressed to it.
+   */
   private receiveNotice(token: string, payload: Buffer): void {
     const [number = Number.NaN, order] = token.slice(1).split('-').map(Number);
-    if (token.startsWith(rollCallMark)) this.rollCall.receive(number, payload);
+    if (token.startsWith(rollCallMark)) this.reachability.receive(number, payload);
     const pending = token.startsWith(receiptMark) ? this.numbers.get(number) : undefined;
     if (pending?.named === undefined || pending.order !== order) return;
-    this.rollCall.renew(pending.named.pass, payload.toString());
+    this.reachability.renew(pending.named.pass, payload.toString());
     pending.named = undefined;
   }
 
@@ -190,17 +200,17 @@ export class Exchange {
     if (pending === undefined) return;
     if (message.noResponders) {
       pending.isUncertain ||= pending.hasCopies;
-      if (pending.hasCopies && !pending.question.isRepeatable) return;
+      if (pending.hasCopies && !pending.apiCall.isRepeatable) return;
       this.onRefusal(pending, new RingraftError('UNREACHABLE', `no node listens on ${pending.subject}`));
       return;
     }
     const stream = message.headers === undefined ? streamIn(message.payload) : undefined;
     if (stream !== undefined) {
-      // Keep waiting for the node's response.
+      // A JetStream stream captured the request and acknowledged it. Keep waiting for the node's response.
       pending.stream = stream;
       return;
     }
-    this.rollCall.noteResponse(this.parts.clock.nowMs());
+    this.reachability.noteResponse(this.parts.clock.nowMs());
     try {
       pending.succeed(message);
     } catch (error) {
@@ -213,10 +223,10 @@ export class Exchange {
 
   private onRefusal(pending: PendingRequest, error: RingraftError): void {
     const { clock, random } = this.parts;
-    const { question, deadlineMs, timeoutMs } = pending;
+    const { apiCall, deadlineMs, timeoutMs } = pending;
     if (error.happened === 'unknown') pending.isUncertain = true;
     pending.refusal = error;
-    const mayRepeat = isPassing(error) && (error.happened === 'no' || question.isRepeatable);
+    const mayRepeat = isPassing(error) && (error.happened === 'no' || apiCall.isRepeatable);
     const dueMs = clock.nowMs() + refusalBackoff.equalJitterMs(random, pending.backOffs++);
     if (!mayRepeat || dueMs >= deadlineMs - marginMs(timeoutMs)) {
       this.fail(pending, pending.asOutcome(error));
@@ -243,7 +253,7 @@ export class Exchange {
     }
     if (refused === undefined) return;
     refused.state = RequestState.BackingOff;
-    if (refused.question.tryOtherForm()) this.send(refused);
+    if (refused.apiCall.tryOtherForm()) this.send(refused);
     else this.fail(refused, refused.asOutcome(error));
   }
 
@@ -258,10 +268,10 @@ export class Exchange {
   /** Retries after a reconnect, because responses may have been lost with the old connection. */
   private onConnected(): void {
     this.parts.onConnected();
-    this.rollCall.forget();
+    this.reachability.forget();
     this.queue.live.forEach((pending) => {
-      const { state, question } = pending;
-      if (state !== RequestState.Waiting && !question.isRepeatable) return;
+      const { state, apiCall } = pending;
+      if (state !== RequestState.Waiting && !apiCall.isRepeatable) return;
       if (state === RequestState.Sent) pending.isUncertain = true;
       this.send(pending);
     });
@@ -280,8 +290,8 @@ export class Exchange {
 
   private onDue(pending: PendingRequest, nowMs: number): void {
     if (pending.state === RequestState.Sent) {
-      this.rollCall.call(nowMs);
-      if (!pending.question.isRepeatable) {
+      this.reachability.call(nowMs);
+      if (!pending.apiCall.isRepeatable) {
         pending.dueMs = Number.POSITIVE_INFINITY;
         return;
       }
@@ -315,7 +325,7 @@ export class Exchange {
   private settle(pending: PendingRequest): void {
     this.numbers.delete(pending.number);
     this.queue.live.remove(pending);
-    this.weight -= pending.question.weight;
+    this.weight -= pending.apiCall.weight;
     this.admit();
   }
 

@@ -10,36 +10,36 @@ import {
   scanWeight,
 } from '../../protocol/wire/index.js';
 import { type FindOptions, type FoundItem, findOptions, type Key, scanLimit, toScanItem } from '../direct/index.js';
-import { decodeAnswer, errorIn, errorOf } from './answers.js';
+import type { ApiCall, Outgoing } from './api-call.js';
 import type { Exchange } from './exchange.js';
-import { FormChoice } from './forms.js';
-import { isProtobuf, type Place, protobufHeaders } from './key-question.js';
-import type { Outgoing, Question } from './question.js';
-import { deniedList, type Page, readPage } from './scan-question.js';
-import { behindBucket } from './watch-question.js';
+import { isProtobuf, type Place, protobufHeaders } from './key-call.js';
+import { FormChoice } from './request-forms.js';
+import { decodeAnswer, errorIn, errorOf } from './responses.js';
+import { deniedList, type Page, readPage } from './scan-call.js';
+import { behindBucket } from './watch-call.js';
 
 /** The maximum number of items in a page, with values and with keys only. */
 const pageItems = 1000;
 const pageKeys = 5000;
 
-type Asked = Pick<FindOptions, 'prefix' | 'reverse' | 'keysOnly' | 'after' | 'consistency' | 'available'> & {
+type FindParameters = Pick<FindOptions, 'prefix' | 'reverse' | 'keysOnly' | 'after' | 'consistency' | 'available'> & {
   readonly where: Where;
   readonly limit?: number;
   readonly count?: true;
   readonly rank?: Buffer;
 };
 
-class FindQuestion<T> implements Question<T> {
+class FindCall<T> implements ApiCall<T> {
   readonly isWrite = false;
   readonly isRepeatable = true;
   readonly weight: number;
-  readonly patience = 4;
+  readonly timeoutFactor = 4;
   private readonly subject: string;
   private readonly form: FormChoice;
 
   constructor(
     private readonly place: Place,
-    private readonly asked: Asked,
+    private readonly asked: FindParameters,
     private readonly readAnswer: (message: BusMessage, subject: string, bucket: string) => T,
   ) {
     const { prefix, bucket, forms } = place;
@@ -114,13 +114,13 @@ const denied = (error: unknown): never => {
   throw isRingraftError(error, 'DENIED') ? deniedList(error) : error;
 };
 
-function askedBy(where: Where, options: FindOptions): Asked {
+function askedBy(where: Where, options: FindOptions): FindParameters {
   const { prefix, reverse, keysOnly, after, consistency, available, everyPlace } = checkedOptions(options, findOptions);
   if (everyPlace === true)
     throw new RingraftError('BAD_REQUEST', 'everyPlace cannot be asked for on the public subjects');
   scanLimit(options);
   const { index, conditions } = parseWhere(where);
-  // Levels between the two are served as linearizable.
+  // Any level other than `one` is served as linearizable.
   const level = consistency && (consistency === 'one' ? 'one' : 'linearizable');
   const given = Object.entries({ prefix, reverse, keysOnly, after, consistency: level, available });
   return { where: { [index]: conditions }, ...Object.fromEntries(given.filter(([, value]) => value != null)) };
@@ -135,12 +135,8 @@ export async function* findPages(parts: FindingParts, where: Where, options: Fin
   let { after } = options;
   for (let forMs = options.timeoutMs ?? timeoutMs; left > 0; forMs = options.stallTimeoutMs ?? forMs) {
     const limit = Math.min(left, options.keysOnly === true ? pageKeys : pageItems);
-    const question = new FindQuestion<Page>(
-      place,
-      { ...asked, ...(after === undefined ? {} : { after }), limit },
-      readPage,
-    );
-    const { pairs, resumeAfter, level } = await exchange.ask(question, forMs).catch(denied);
+    const apiCall = new FindCall<Page>(place, { ...asked, ...(after === undefined ? {} : { after }), limit }, readPage);
+    const { pairs, resumeAfter, level } = await exchange.ask(apiCall, forMs).catch(denied);
     options.onLevel?.(level);
     for (const pair of pairs) yield toScanItem(pair);
     left -= pairs.length;
@@ -154,9 +150,9 @@ export async function findNumber(
   { exchange, timeoutMs, placeOf }: FindingParts,
   where: Where,
   options: FindOptions,
-  more: Pick<Asked, 'count' | 'rank'>,
+  more: Pick<FindParameters, 'count' | 'rank'>,
 ): Promise<number | undefined> {
   const asked = { ...askedBy(where, options), ...more };
   exchange.checkOpen();
-  return exchange.ask(new FindQuestion(placeOf(), asked, readNumber), options.timeoutMs ?? timeoutMs).catch(denied);
+  return exchange.ask(new FindCall(placeOf(), asked, readNumber), options.timeoutMs ?? timeoutMs).catch(denied);
 }

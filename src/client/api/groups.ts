@@ -11,11 +11,11 @@ import { isRingraftError, RingraftError } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import { isReadKind, maxPublicBatch, type OperationResult, type PublicError } from '../../protocol/wire/index.js';
 import { isGone, type Settled } from '../direct/index.js';
-import { resultOf } from './answers.js';
-import { BatchQuestion } from './batch-question.js';
+import { BatchCall } from './batch-call.js';
 import type { Exchange } from './exchange.js';
-import { KeyQuestion, type Place } from './key-question.js';
+import { KeyCall, type Place } from './key-call.js';
 import { bytesOf, type KeyRequest, mayRepeat } from './key-request.js';
+import { resultOf } from './responses.js';
 
 /** The maximum number of groups of one call in flight. */
 const maxGroups = 3;
@@ -91,15 +91,15 @@ export class RequestGroups<T> {
 
   private take(): readonly Member[] {
     const { maxPayloadBytes } = this.parts.bus;
-    const room = maxPayloadBytes - surroundingBytes;
-    const maxSize = Math.max(1, Math.min(this.maxSize, Math.floor(room / outcomeBytes)));
+    const capacityBytes = maxPayloadBytes - surroundingBytes;
+    const maxSize = Math.max(1, Math.min(this.maxSize, Math.floor(capacityBytes / outcomeBytes)));
     const group: Member[] = [];
     let bytes = 0;
     while (group.length < maxSize) {
       const member = this.again.pop() ?? this.makeNext();
       if (member === undefined) break;
       bytes += bytesOf(member.asked);
-      if (bytes > room && group.length > 0) {
+      if (bytes > capacityBytes && group.length > 0) {
         this.again.push(member);
         break;
       }
@@ -128,8 +128,8 @@ export class RequestGroups<T> {
     const { exchange, place } = this.parts;
     const ask = async ({ at, asked }: Member): Promise<void> => {
       try {
-        const question = new KeyQuestion(place, asked, (result) => this.convert(result, at));
-        this.outcomes[at] = { ok: true, result: await exchange.ask(question, this.timeOf(asked)) };
+        const apiCall = new KeyCall(place, asked, (result) => this.convert(result, at));
+        this.outcomes[at] = { ok: true, result: await exchange.ask(apiCall, this.timeOf(asked)) };
       } catch (error) {
         this.outcomes[at] = { ok: false, error: asError(error) };
       }
@@ -144,15 +144,15 @@ export class RequestGroups<T> {
 
   private async askTogether(group: readonly Member[]): Promise<void> {
     const { exchange, place } = this.parts;
-    const question = new BatchQuestion(
+    const apiCall = new BatchCall(
       place,
       group.map(({ asked }) => asked),
     );
     let timeoutMs = 0;
     for (const { asked } of group) timeoutMs = Math.max(timeoutMs, this.timeOf(asked));
-    let results: Awaited<ReturnType<typeof exchange.ask<ReturnType<typeof question.read>>>>;
+    let results: Awaited<ReturnType<typeof exchange.ask<ReturnType<typeof apiCall.read>>>>;
     try {
-      results = await exchange.ask(question, timeoutMs);
+      results = await exchange.ask(apiCall, timeoutMs);
     } catch (error) {
       if (isRingraftError(error, 'DENIED') && place.forms.isLimited(place.bucket)) await this.askAlone(group);
       else

@@ -4,5 +4,5 @@ export { connectRequests } from './connect.js';
 export { findCluster } from './discovery.js';
 export type { SitePage, SiteReader } from './site-reader.js';
 export type { RequestsOptions } from './types.js';
-export type { ChangePage, Watched, WatchedChange } from './watch-question.js';
+export type { ChangePage, Watched, WatchedChange } from './watch-call.js';
 export { Watcher } from './watcher.js';

@@ -15,7 +15,7 @@ export const doubtMs = 400_000;
 const askAgainMs = 5000;
 /** A list younger than this is reused, so requests that fail together share one discovery. */
 const freshMs = 500;
-const patienceMs = 250;
+const responseTimeoutMs = 250;
 /** How long to wait for the other nodes after the first response. */
 const othersMs = 20;
 
@@ -90,7 +90,7 @@ export class LiveNodes {
         subscription.unsubscribe();
         resolve();
       };
-      let timer = clock.after(patienceMs, end);
+      let timer = clock.after(responseTimeoutMs, end);
       const inbox = bus.newInbox();
       const subscription = bus.subscribe('client', inbox, (message) => {
         if (message.noResponders) {

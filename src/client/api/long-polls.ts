@@ -11,12 +11,12 @@
 import { append, type Clock, RingraftError, type Timer } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import { streamIn } from '../direct/index.js';
+import type { Outgoing } from './api-call.js';
 import { Cohort } from './cohort.js';
 import { LiveNodes, type LiveNodesParts } from './live-nodes.js';
-import type { Outgoing } from './question.js';
 
 /** A long poll, independent of its request form. */
-export type WaitingQuestion<T> = {
+export type LongPollCall<T> = {
   /**
    * Builds an attempt. `beat` is the subject for the node's heartbeats. `node` is the node to address, or undefined for
    * any.
@@ -28,7 +28,7 @@ export type WaitingQuestion<T> = {
   tryOtherForm(): boolean;
 };
 
-export type AskOptions = {
+export type LongPollOptions = {
   /** How long the node may hold the request. Default: one to two minutes. */
   readonly timeoutMs?: number | undefined;
   /** The node to address with the first attempt. Default: any. */
@@ -38,8 +38,8 @@ export type AskOptions = {
 };
 
 type Request = {
-  readonly question: WaitingQuestion<unknown>;
-  readonly options: AskOptions;
+  readonly apiCall: LongPollCall<unknown>;
+  readonly options: LongPollOptions;
   /**
    * Whether an attempt was lost. Later attempts have a short timeout, so that a response soon shows whether anything
    * was missed.
@@ -85,8 +85,8 @@ const maxUnheardLosses = 2;
 /** A node sends at least two heartbeats before a response that takes this long. */
 const minSpokenMs = 1200;
 /**
- * The timeout of a request that tests whether a node is in contact with the leaders. A node that is not responds
- * sooner.
+ * The timeout of a request that tests whether a node is in contact with the shards' leaders. A node without contact
+ * says so before this timeout.
  */
 export const probeTimeoutMs = 1000;
 const beatToken = 'b';
@@ -105,8 +105,8 @@ export class LongPolls {
   private hasHeard = false;
   private unheardLosses = 0;
   /**
-   * Whether only responses get through, as between NATS accounts: a slow response arrived without any heartbeat before
-   * it.
+   * Whether heartbeats cannot reach this client although responses do, as between NATS accounts. It is set when a slow
+   * response arrives and no heartbeat ever has.
    */
   private isDeaf = false;
   isClosed = false;
@@ -145,7 +145,7 @@ export class LongPolls {
    * Rejects with the error in the response, with UNREACHABLE if there are no responders, with CLOSED after `close`, and
    * with the signal's reason if it is aborted.
    */
-  ask<T>(question: WaitingQuestion<T>, signal: AbortSignal, options: AskOptions = {}): Promise<T> {
+  ask<T>(apiCall: LongPollCall<T>, signal: AbortSignal, options: LongPollOptions = {}): Promise<T> {
     return new Promise((resolve, reject) => {
       signal.throwIfAborted();
       if (this.isClosed) throw closed();
@@ -154,7 +154,7 @@ export class LongPolls {
       if (refusal !== undefined) throw refusal;
       const giveUp = (): void => request.settle({ error: signal.reason });
       const request: Request = {
-        ...{ question, options, isLost: false, isSettled: false, attempt: undefined },
+        ...{ apiCall, options, isLost: false, isSettled: false, attempt: undefined },
         settle: (outcome) => {
           request.isSettled = true;
           this.requests.delete(request);
@@ -162,7 +162,7 @@ export class LongPolls {
           if ('error' in outcome) reject(outcome.error);
           else {
             try {
-              resolve(question.read(outcome.answer));
+              resolve(apiCall.read(outcome.answer));
             } catch (error) {
               reject(error);
             }
@@ -195,7 +195,7 @@ export class LongPolls {
     const timeoutMs = this.timeoutOf(request, nowMs);
     const node = (request.attempt === undefined ? request.options.node : undefined) ?? this.nodes.one();
     try {
-      const { subject, payload, headers } = request.question.message(timeoutMs, cohort.subject, node);
+      const { subject, payload, headers } = request.apiCall.message(timeoutMs, cohort.subject, node);
       const number = ++this.lastNumber;
       const endsMs = nowMs + timeoutMs + graceMs;
       const attempt: Attempt = { request, number, subject, node, cohort, sentMs: nowMs, endsMs };
@@ -235,7 +235,7 @@ export class LongPolls {
     // "No responders" for a superseded attempt says nothing about the latest one.
     else if (request.attempt !== attempt) return;
     else if (node !== undefined) {
-      // No node that can be addressed is left.
+      // No node listens for addressed requests any more, so resend this one to any node.
       this.nodes.forget();
       this.send(request);
     } else {
@@ -255,7 +255,7 @@ export class LongPolls {
       this.isDeaf = false;
       this.cohorts.get(token)?.hear(node, waiting);
     } catch {
-      // Any client can publish here, so a malformed heartbeat is ignored.
+      // Any NATS client can publish to the heartbeat subject, so a malformed heartbeat is ignored.
     }
   }
 
@@ -279,7 +279,7 @@ export class LongPolls {
       const isShort = cohort.look();
       if (cohort.members.size === 0 && !cohort.isOpen) this.cohorts.delete(token);
       if (!isShort || this.isDeaf) continue;
-      // The count does not show which request is lost, so all of the cohort are sent again.
+      // The heartbeats' counts do not show which request is lost, so all requests of the cohort are sent again.
       this.cohorts.delete(token);
       this.unheardLosses++;
       append(lost, cohort.members);
@@ -306,13 +306,13 @@ export class LongPolls {
     // The server escapes special characters in the subject, so compare only the part before the first escape.
     const escaped = subject.indexOf('\\');
     for (const request of [...this.requests]) {
-      const { attempt, question } = request;
+      const { attempt, apiCall } = request;
       if (attempt === undefined) continue;
       const isSame = escaped < 0 ? attempt.subject === subject : attempt.subject.startsWith(subject.slice(0, escaped));
       if (!isSame) continue;
       this.forget(attempt);
       if (attempt.node !== undefined) this.nodes.refuse();
-      if (attempt.node !== undefined || question.tryOtherForm()) this.send(request);
+      if (attempt.node !== undefined || apiCall.tryOtherForm()) this.send(request);
       else request.settle({ error });
     }
   }

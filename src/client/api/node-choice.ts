@@ -7,20 +7,26 @@
  */
 import { isRingraftError, pauseUnlessAborted, RingraftError, randomBetween, type Timer } from '../../base/index.js';
 import { doubtMs } from './live-nodes.js';
-import { probeTimeoutMs, type WaitingQuestion } from './long-polls.js';
+import { type LongPollCall, probeTimeoutMs } from './long-polls.js';
 import type { RetryParts } from './retry.js';
-import type { ChangePage } from './watch-question.js';
+import type { ChangePage } from './watch-call.js';
 
 const maxProbedNodes = 5;
 /** How long a response with the changes of only some shards is held back, in case another node reaches all leaders. */
-const partialPatienceMs = 100;
-/** The maximum pause between two failed searches. Many watchers must not flood a cluster that has lost a shard. */
+const partialTimeoutMs = 100;
+/**
+ * The maximum pause between two failed searches for a node that reaches the leaders. Many watchers must not flood a
+ * cluster that has lost a shard.
+ */
 const maxRestMs = 800;
-/** The number of failed searches in a row at which `onFailing` is called. An election is over sooner. */
+/**
+ * The number of failed searches for a node in a row at which `onFailing` is called. A Raft election takes less time
+ * than these.
+ */
 const worthTelling = 4;
 
 /** A factory, because a request object remembers the form in which it was sent and cannot be shared between nodes. */
-type NewQuestion = () => WaitingQuestion<ChangePage>;
+type CallFactory = () => LongPollCall<ChangePage>;
 type Response = { readonly node: string | undefined; readonly page: ChangePage };
 
 export class NodeChoice {
@@ -35,9 +41,9 @@ export class NodeChoice {
   constructor(private readonly parts: RetryParts) {}
 
   /** Rejects like `LongPolls.ask`. */
-  async ask(question: NewQuestion, signal: AbortSignal, timeoutMs: number | undefined): Promise<ChangePage> {
+  async ask(apiCall: CallFactory, signal: AbortSignal, timeoutMs: number | undefined): Promise<ChangePage> {
     try {
-      const page = await (this.givenUp > 0 ? this.search(question, signal) : this.askOne(question, signal, timeoutMs));
+      const page = await (this.givenUp > 0 ? this.search(apiCall, signal) : this.askOne(apiCall, signal, timeoutMs));
       this.hadChanges = page.changes.length > 0;
       this.isCaughtUp = page.isCaughtUp;
       this.isInDoubt = page.lacksLeader === true;
@@ -66,16 +72,16 @@ export class NodeChoice {
     this.chosen = undefined;
   };
 
-  private askOne(question: NewQuestion, signal: AbortSignal, timeoutMs: number | undefined): Promise<ChangePage> {
+  private askOne(apiCall: CallFactory, signal: AbortSignal, timeoutMs: number | undefined): Promise<ChangePage> {
     const { clock, waiting } = this.parts;
     const node = this.chosen !== undefined && clock.nowMs() < this.chosen.untilMs ? this.chosen.node : undefined;
     // Use a short timeout. Otherwise a caught-up watcher would get no response, and stay in doubt, until something
     // changes.
     const usualMs = this.isInDoubt && this.isCaughtUp ? probeTimeoutMs : undefined;
-    return waiting.ask(question(), signal, { timeoutMs: timeoutMs ?? usualMs, node, onLost: this.onLost });
+    return waiting.ask(apiCall(), signal, { timeoutMs: timeoutMs ?? usualMs, node, onLost: this.onLost });
   }
 
-  private async search(question: NewQuestion, signal: AbortSignal): Promise<ChangePage> {
+  private async search(apiCall: CallFactory, signal: AbortSignal): Promise<ChangePage> {
     const { clock, random, waiting } = this.parts;
     if (this.givenUp > 1 && !this.hadChanges) {
       await pauseUnlessAborted(clock, randomBetween(random, maxRestMs / 2, maxRestMs), signal);
@@ -90,7 +96,7 @@ export class NodeChoice {
       const onLost = (): void => {
         answering = undefined;
       };
-      const page = await waiting.ask(question(), control.signal, { timeoutMs: probeTimeoutMs, node, onLost });
+      const page = await waiting.ask(apiCall(), control.signal, { timeoutMs: probeTimeoutMs, node, onLost });
       return { node: answering, page };
     };
     try {
@@ -124,7 +130,7 @@ export class NodeChoice {
         const isGood = !lacksLeader && (isCaughtUp || changes.length > 0);
         if (isGood || best === undefined || changes.length > best.page.changes.length) best = response;
         if (isGood) end();
-        else if (changes.length > 0) timer ??= this.parts.clock.after(partialPatienceMs, end);
+        else if (changes.length > 0) timer ??= this.parts.clock.after(partialTimeoutMs, end);
       };
       const fail = (error: unknown): void => {
         failure = error;

@@ -15,8 +15,8 @@ import {
   toScanItem,
 } from '../direct/index.js';
 import type { Exchange } from './exchange.js';
-import type { Place } from './key-question.js';
-import { besideOf, deniedList, type Page, type PageRequest, ScanQuestion } from './scan-question.js';
+import type { Place } from './key-call.js';
+import { besideOf, deniedList, type Page, type PageRequest, ScanCall } from './scan-call.js';
 
 /** The maximum number of items in a page, with values and with keys only. */
 const pageItems = 1000;
@@ -77,7 +77,7 @@ class Pages {
     this.reverse = options.reverse ?? false;
     this.keysOnly = options.keysOnly ?? false;
     const { consistency } = options;
-    // Levels between the two are served as linearizable.
+    // Any level other than `one` is served as linearizable.
     if (consistency) this.consistency = consistency === 'one' ? 'one' : 'linearizable';
   }
 
@@ -126,7 +126,7 @@ class Pages {
       available: available ?? undefined,
     };
     const forMs = this.hasBegun ? (options.stallTimeoutMs ?? timeoutMs) : timeoutMs;
-    return parts.exchange.ask(new ScanQuestion(this.place, asked), forMs ?? parts.timeoutMs).catch((error: unknown) => {
+    return parts.exchange.ask(new ScanCall(this.place, asked), forMs ?? parts.timeoutMs).catch((error: unknown) => {
       throw isRingraftError(error, 'DENIED') ? deniedList(error) : error;
     });
   }

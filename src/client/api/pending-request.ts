@@ -1,10 +1,10 @@
 /** The state of one NATS API request from call to outcome. */
 import { RingraftError } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
-import type { Outgoing, Question } from './question.js';
+import type { ApiCall, Outgoing } from './api-call.js';
 
 export const RequestState = {
-  /** Waits in the client for admission, a connection or the result of a roll call. */
+  /** Waits in the client for admission, a connection, or the result of a ping of all nodes (`ReachabilityProbe`). */
   Waiting: 0,
   /** An attempt is outstanding. */
   Sent: 1,
@@ -27,7 +27,7 @@ export abstract class PendingRequest {
   /** The subject of the last attempt. `order` is that attempt's position among all messages sent. */
   subject = '';
   order = 0;
-  /** undefined: the last attempt is not named, or its node has confirmed it. */
+  /** Set while the last attempt is addressed to one node and that node has not confirmed its receipt. */
   named: NamedAttempt | undefined = undefined;
   /** Several copies of an attempt were sent, so "no responders" for one of them proves nothing. */
   hasCopies = false;
@@ -43,7 +43,7 @@ export abstract class PendingRequest {
   traceparent: string | undefined = undefined;
 
   constructor(
-    readonly question: Question<unknown>,
+    readonly apiCall: ApiCall<unknown>,
     readonly timeoutMs: number,
     readonly deadlineMs: number,
   ) {}
@@ -53,7 +53,7 @@ export abstract class PendingRequest {
   abstract fail(error: Error): void;
 
   get mayHaveHappened(): boolean {
-    return this.question.isWrite && (this.isUncertain || this.state === RequestState.Sent);
+    return this.apiCall.isWrite && (this.isUncertain || this.state === RequestState.Sent);
   }
 
   /**
@@ -61,7 +61,7 @@ export abstract class PendingRequest {
    * effect.
    */
   asOutcome(error: RingraftError): RingraftError {
-    const isSettled = !this.isUncertain || !this.question.isWrite || error.code === 'CONFLICT';
+    const isSettled = !this.isUncertain || !this.apiCall.isWrite || error.code === 'CONFLICT';
     if (isSettled || error.happened === 'unknown') return error;
     const { code, message, fields } = error;
     return new RingraftError(code, message, { happened: 'unknown', fields, cause: error });
@@ -70,7 +70,7 @@ export abstract class PendingRequest {
 
 export class PendingAnswer<T> extends PendingRequest {
   constructor(
-    private readonly asked: Question<T>,
+    private readonly asked: ApiCall<T>,
     timeoutMs: number,
     deadlineMs: number,
     private readonly resolve: (answer: T | Promise<T>) => void,

@@ -8,7 +8,7 @@ import { emptyBytes } from '../../base/index.js';
 import type { ChangeReaderParts } from './change-reader.js';
 import { NodeChoice } from './node-choice.js';
 import { Retry } from './retry.js';
-import { type ChangePage, WatchQuestion } from './watch-question.js';
+import { type ChangePage, WatchCall } from './watch-call.js';
 
 export type SitePage = ChangePage & {
   /**
@@ -45,9 +45,9 @@ export class SiteReader {
     const page = await this.asking.untilAnswered(signal, async () => {
       const asked = { ...keys, since: this.since, isFresh: false, isForSite: true, settled: this.settled() };
       const root = await prefix();
-      const question = () => new WatchQuestion(root, forms, asked);
+      const apiCall = () => new WatchCall(root, forms, asked);
       const askedMs = clock.wallMs();
-      return { ...(await this.choice.ask(question, signal, waitMs)), askedMs };
+      return { ...(await this.choice.ask(apiCall, signal, waitMs)), askedMs };
     });
     this.since = page.since;
     return page;

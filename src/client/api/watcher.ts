@@ -5,11 +5,11 @@ import type { SourceDescription } from '../../protocol/wire/index.js';
 import type { KeyClient } from '../direct/index.js';
 import { checkBucketName } from './bucket-name.js';
 import { ChangeReader } from './change-reader.js';
-import { DescribeQuestion } from './describe-question.js';
-import { Forms } from './forms.js';
+import { DescribeCall } from './describe-call.js';
 import { LongPolls } from './long-polls.js';
+import { RequestForms } from './request-forms.js';
 import { SiteReader } from './site-reader.js';
-import type { Watched } from './watch-question.js';
+import type { Watched } from './watch-call.js';
 
 export type WatcherParts = {
   readonly bus: Bus;
@@ -26,7 +26,7 @@ export type WatcherParts = {
 const describeTimeoutMs = 4000;
 
 export class Watcher {
-  private readonly forms = new Forms();
+  private readonly forms = new RequestForms();
   private waiting: LongPolls | undefined;
   private found: Promise<string> | undefined;
   private isClosed = false;
@@ -65,7 +65,7 @@ export class Watcher {
    */
   async describe(bucket: string, signal: AbortSignal): Promise<SourceDescription | undefined> {
     checkBucketName(bucket);
-    const question = new DescribeQuestion(await this.prefix(), bucket);
+    const apiCall = new DescribeCall(await this.prefix(), bucket);
     const control = new AbortController();
     const giveUp = (): void => control.abort(signal.reason);
     const late = (): void => control.abort(new RingraftError('TIMEOUT', `no node has described bucket ${bucket}`));
@@ -73,7 +73,7 @@ export class Watcher {
     signal.addEventListener('abort', giveUp);
     try {
       signal.throwIfAborted();
-      return await this.requests().ask(question, control.signal, { timeoutMs: describeTimeoutMs });
+      return await this.requests().ask(apiCall, control.signal, { timeoutMs: describeTimeoutMs });
     } finally {
       timer.cancel();
       signal.removeEventListener('abort', giveUp);

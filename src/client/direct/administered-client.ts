@@ -14,9 +14,9 @@ import type {
   RecoveryAnswer,
   RecoveryRequest,
 } from '../../protocol/wire/index.js';
+import { checkedTimeoutMs } from './accepted-options.js';
 import type { Administration } from './administration.js';
 import { ManyMethods } from './many-methods.js';
-import { checkedTimeoutMs } from './options-taken.js';
 
 export abstract class AdministeredClient extends ManyMethods {
   protected abstract readonly timeoutMs: number;

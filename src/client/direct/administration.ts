@@ -243,7 +243,10 @@ export class Administration {
     }
   }
 
-  /** null: the responding node knows of no leader. The map response does not include the system shard's leader. */
+  /**
+   * The leader of a data shard; null if the responding node knows of none. The system shard is not supported, because
+   * the map response omits its leader.
+   */
   private async leaderOf(shard: number, timeoutMs: number): Promise<NodeId | null | undefined> {
     const { map, leaders } = await this.maps.fetch(timeoutMs);
     const at = map.shards.findIndex(({ id }) => id === shard);

@@ -21,8 +21,8 @@ const bytesOf = ({ key, value, expectedValue, merging }: Operation): number =>
   key.length + value.length + expectedValue.length + merging.length + operationOverheadBytes;
 
 /**
- * Includes lease and trace. The size limit of a single operation excludes them, so that it depends only on key and
- * value.
+ * The size of an operation in a batch, including its lease and trace. The size limit of a single operation excludes
+ * those two, so that it depends only on key and value.
  */
 const bytesInBatch = (operation: Operation): number =>
   bytesOf(operation) + (operation.lease?.length ?? 0) + (operation.trace?.length ?? 0);
@@ -54,9 +54,6 @@ export const maxOperationBytes = (maxPayloadBytes: number): number =>
   maxPayloadBytes - operationOverheadBytes - batchOverheadBytes;
 
 export class BatchSender {
-  /** The total number of batches sent. */
-  batches = 0;
-
   constructor(
     private readonly bus: Pick<Bus, 'maxPayloadBytes'>,
     private readonly post: BatchRouter,
@@ -109,10 +106,7 @@ export class BatchSender {
 
   private publish(link: NodeLink, operations: Operation[], ackedBelow: number, givenUpMs: number): void {
     const refusal = this.post.send(link, operations, ackedBelow, link.replyTo, givenUpMs);
-    if (refusal === undefined) {
-      this.batches++;
-      return;
-    }
+    if (refusal === undefined) return;
     link.cancelBatch();
     // The size of a batch is an estimate, so its operations may still fit one by one.
     for (const operation of operations) {

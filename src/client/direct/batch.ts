@@ -44,6 +44,7 @@ export function operationIn(
 
 export function batchResult(op: BatchOperation['op'], result: OperationResult): BatchResult {
   const { isRead, convert } = methods[op];
-  const shown = { op, result: convert(result) };
-  return (isRead ? { ...shown, served: toServed(result) } : shown) as BatchResult;
+  return (
+    isRead ? { op, result: convert(result), served: toServed(result) } : { op, result: convert(result) }
+  ) as BatchResult;
 }

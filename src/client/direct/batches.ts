@@ -117,7 +117,8 @@ export class Batches {
       );
       for (const [at, place] of places.entries()) settled[place] = again[at] as Settled<T>;
     } catch (error) {
-      // The other operations keep their outcomes, since some may have taken effect.
+      // Fail only the operations that were to be retried. The others keep their outcomes, since some may have taken
+      // effect.
       for (const place of places) settled[place] = { ok: false, error: error as Error };
     }
     return settled;
@@ -129,7 +130,8 @@ export class Batches {
     { build, optionsAt }: BatchOf,
     convert: (result: OperationResult, at: number) => T,
   ): Promise<Settled<T>[]> {
-    // Operations are built long after the bucket was looked up, so the cluster's history may have changed.
+    // Operations are built long after the bucket was looked up, so the cluster may have been rolled back or
+    // bootstrapped again in between.
     const buildIfPresent = (at: number): Operation => {
       this.parts.buckets.checkHistory(bucket);
       return build(at);

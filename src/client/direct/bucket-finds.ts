@@ -1,8 +1,8 @@
 /** Secondary index queries (`find`, `findCount`, `findRank`): scans over all shards in index order. */
 import { asBuffer, checkedOptions, emptyBytes, isRingraftError, keyAfter, RingraftError } from '../../base/index.js';
 import {
-  type Asked,
   entriesOf,
+  type IndexSelection,
   keyOfPlace,
   type Places,
   parseSource,
@@ -12,11 +12,11 @@ import {
   type Where,
 } from '../../protocol/indexes/index.js';
 import type { BucketIndex, IndexQuery, MapBucket, ScanPair } from '../../protocol/wire/index.js';
+import { findOptions } from './accepted-options.js';
 import { type BucketNames, isGone } from './bucket-names.js';
 import type { BucketScans } from './bucket-scans.js';
 import type { RingraftClient } from './client-interface.js';
 import { toBytes } from './operation-builder.js';
-import { findOptions } from './options-taken.js';
 import { toScanItem } from './scan.js';
 import { scanLimit } from './scan-bounds.js';
 import type { FindOptions, FoundItem, Key, ReadOptions } from './types.js';
@@ -154,13 +154,16 @@ export class BucketFinds {
     yield* this.parts.scans.read(bucket, bounds, limit, others, show, query);
   }
 
-  /** Also checks the bucket's history, because another history of the cluster reuses index ids. */
+  /**
+   * Whether `found` is this index. Equal ids are not enough, because a rollback or a new bootstrap of the cluster
+   * reuses index ids.
+   */
   private isIndexOf(found: Found | undefined, { id }: BucketIndex): boolean {
     return found?.index.id === id && !this.parts.buckets.isLost(found.bucket);
   }
 
   /** Rejects with NOT_FOUND if a fresh map has no such index either. `gone` is an index known to be dropped. */
-  private async indexOf(name: string, asked: Asked, gone?: Found): Promise<Found> {
+  private async indexOf(name: string, asked: IndexSelection, gone?: Found): Promise<Found> {
     // A query that is invalid or can match nothing reaches no node, so no node would report a stale map. Refresh it
     // here.
     const found = await this.knownIndex(name, asked, gone).catch((error: unknown) => {
@@ -171,7 +174,7 @@ export class BucketFinds {
     return this.knownIndex(name, asked, gone);
   }
 
-  private async knownIndex(name: string, { index: wanted, conditions }: Asked, gone?: Found): Promise<Found> {
+  private async knownIndex(name: string, { index: wanted, conditions }: IndexSelection, gone?: Found): Promise<Found> {
     const indexIn = ({ indexes = [] }: MapBucket): BucketIndex | undefined =>
       indexes.find((index) => index.name === wanted && !this.isIndexOf(gone, index));
     const isMeant = (each: MapBucket): boolean => each.merging !== undefined || indexIn(each) !== undefined;

@@ -43,7 +43,10 @@ export class BucketNames {
     return this.parts.routes.isLost(bucket);
   }
 
-  /** Whether the entries of two maps are the same bucket. Another history of the cluster reuses bucket ids. */
+  /**
+   * Whether the entries of two maps are the same bucket. Equal ids are not enough, because a rollback or a new
+   * bootstrap of the cluster reuses bucket ids.
+   */
   isSame(earlier: MapBucket, later: MapBucket | undefined): boolean {
     return later?.id === earlier.id && !this.isLost(earlier);
   }
@@ -74,7 +77,10 @@ export class BucketNames {
     throw new RingraftError('NOT_FOUND', `cluster ${cluster} has no bucket ${JSON.stringify(bucket)}`, { fields });
   }
 
-  /** Refreshes the map before a result that no node would validate. Keeps the cached map if no node responds soon. */
+  /**
+   * Refreshes the map before the client returns a result without asking a node, which would have detected a stale map.
+   * Keeps the cached map if no node responds soon.
+   */
   async renew(): Promise<void> {
     const { maps, timeoutMs } = this.parts;
     await maps.fetch(Math.min(timeoutMs, confirmMs)).catch((error: unknown) => {
@@ -90,8 +96,8 @@ export class BucketNames {
   }
 
   /**
-   * Throws a client-side refusal that is due to the bucket's kind, or retries if the name now belongs to another
-   * bucket.
+   * Handles an operation that the client refused because of the bucket's kind. Retries it if a fresh map gives the name
+   * to another bucket, and otherwise throws `refusal`.
    */
   async refuse<T>(bucket: MapBucket, refusal: unknown, attempt: (next: MapBucket) => Promise<T>): Promise<T> {
     const next = await this.successorOf(bucket);

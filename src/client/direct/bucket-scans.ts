@@ -2,11 +2,11 @@
 import { type Clock, checkedOptions, isNodeId, type NodeId, type Random, RingraftError } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import { ConsistencyLevel, type IndexQuery, type MapBucket, type ScanPair } from '../../protocol/wire/index.js';
+import { replicaScanOptions, scanOptions } from './accepted-options.js';
 import { type BucketNames, isGone } from './bucket-names.js';
 import type { RingraftClient } from './client-interface.js';
 import type { Inbox } from './inbox.js';
 import { notOrdered } from './merging.js';
-import { replicaScanOptions, scanOptions } from './options-taken.js';
 import { addExpiries } from './page-expiries.js';
 import type { Presence } from './presence.js';
 import type { RoutingTable } from './routing-table.js';
@@ -54,7 +54,7 @@ export class BucketScans {
     const limit = scanLimit(options);
     const isEmpty = bounds === undefined || limit === 0;
     const known = buckets.known(bucket);
-    // These scans reach no node, so no node would report that the bucket is gone.
+    // A scan that is empty or refused by the client reaches no node, so no node would report that the bucket is gone.
     if (known !== undefined && (isEmpty || lacksLevel(known, options))) await buckets.renew();
     const found = await buckets.find(bucket);
     if (isEmpty) return;

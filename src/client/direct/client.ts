@@ -18,6 +18,7 @@ import {
   type RestoredKey,
   type TakenKey,
 } from '../../protocol/wire/index.js';
+import { checkedTimeoutMs, noOptions, wrongBatchOperation } from './accepted-options.js';
 import { AdministeredClient } from './administered-client.js';
 import { Administration } from './administration.js';
 import { batchResult, operationIn } from './batch.js';
@@ -36,7 +37,6 @@ import { type Method, methods } from './methods.js';
 import { OldValues } from './old-values.js';
 import { checkSize, readOperation, restoreOperation, takeOverOperation, writeOperation } from './operation-builder.js';
 import { OperationPipeline } from './operation-pipeline.js';
-import { checkedTimeoutMs, noOptions, wrongBatchOperation } from './options-taken.js';
 import { toPutResult } from './outcome.js';
 import { type OutcomeSink, PendingOperation } from './pending-operation.js';
 import { Presence } from './presence.js';

@@ -3,14 +3,6 @@
  * policy.
  */
 export { maxEditItems } from '../../protocol/wire/index.js';
-export { batchResult, valueIn } from './batch.js';
-export { isGone } from './bucket-names.js';
-export { defaultTimeoutMs } from './client.js';
-export { streamIn, streamWords } from './inbox.js';
-export { type ManyKeys, ManyMethods } from './many-methods.js';
-export { type Method, methods } from './methods.js';
-export { NumberedTable } from './numbered-table.js';
-export { checkSize, readOperation, toBytes, writeOperation } from './operation-builder.js';
 export {
   checkedPair,
   checkList,
@@ -21,7 +13,15 @@ export {
   scanOptions,
   transactionOptions,
   wrongBatchOperation,
-} from './options-taken.js';
+} from './accepted-options.js';
+export { batchResult, valueIn } from './batch.js';
+export { isGone } from './bucket-names.js';
+export { defaultTimeoutMs } from './client.js';
+export { streamIn, streamWords } from './inbox.js';
+export { type ManyKeys, ManyMethods } from './many-methods.js';
+export { type Method, methods } from './methods.js';
+export { NumberedTable } from './numbered-table.js';
+export { checkSize, readOperation, toBytes, writeOperation } from './operation-builder.js';
 export { levelOf } from './outcome.js';
 export { addExpiries } from './page-expiries.js';
 export { checkReadNumbers } from './reads.js';
@@ -29,7 +29,7 @@ export { RequestQueue } from './request-queue.js';
 export {
   attemptTimeout,
   contentionBackoff,
-  nodesPerPatience,
+  nodesPerBackoffStep,
   provenMs,
   refusalBackoff,
   waitingSweepIntervalMs,

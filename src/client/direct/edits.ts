@@ -11,8 +11,8 @@ import {
   wrongOption,
 } from '../../base/index.js';
 import { checkEditItems, type EditPart, encodeEdit, OperationKind } from '../../protocol/wire/index.js';
+import { checkList } from './accepted-options.js';
 import { amountOf, checkedTtlMs, toBytes } from './operation-builder.js';
-import { checkList } from './options-taken.js';
 import type { Change, Key } from './types.js';
 
 const { anything, number } = optionKinds;

@@ -5,9 +5,9 @@
  */
 import { type Clock, type Feature, levelFor, pause, RingraftError, supports } from '../../base/index.js';
 import { type ClusterMap, levelOf, type Operation, OperationKind } from '../../protocol/wire/index.js';
+import { noOptions } from './accepted-options.js';
 import type { MapSource } from './map-source.js';
 import type { Method } from './methods.js';
-import { noOptions } from './options-taken.js';
 import type { RoutingTable } from './routing-table.js';
 import type { Submit } from './transactions/steps.js';
 import type { ReadOptions, WriteOptions } from './types.js';
@@ -21,23 +21,23 @@ const lookEveryMs = 100;
 
 export type LevelParts = { readonly clock: Clock; readonly maps: MapSource; readonly routes: RoutingTable };
 
-type Asked = (ReadOptions & WriteOptions) | null;
+type GivenOptions = (ReadOptions & WriteOptions) | null;
 
-const isAboutVersions = (kind: OperationKind, options: Asked): boolean =>
+const isAboutVersions = (kind: OperationKind, options: GivenOptions): boolean =>
   kind === OperationKind.History || options?.revision !== undefined || options?.purge === true;
 
-const isAboutLeases = (kind: OperationKind, options: Asked): boolean =>
+const isAboutLeases = (kind: OperationKind, options: GivenOptions): boolean =>
   kind >= OperationKind.GrantLease || options?.lease !== undefined;
 
 /** The feature that the operation needs, if any. The options are not validated yet. */
-function neededFeature(kind: OperationKind, options: Asked): Feature | undefined {
+function neededFeature(kind: OperationKind, options: GivenOptions): Feature | undefined {
   if (kind === OperationKind.Edit) return 'edits';
   if (isAboutLeases(kind, options)) return 'leases';
   return isAboutVersions(kind, options) ? 'history' : undefined;
 }
 
 /** Whether the operation needs a higher feature level than this map has. A newer map may have it. */
-export function wantsNewerMap(map: ClusterMap, kind: OperationKind, options: Asked): boolean {
+export function wantsNewerMap(map: ClusterMap, kind: OperationKind, options: GivenOptions): boolean {
   const level = levelOf(map);
   if (supports(level, 'edits')) return false;
   const needed = neededFeature(kind, options);
@@ -68,7 +68,7 @@ export class LevelWait {
 
   /** Waits for the feature level that the operations need, since the cached map may predate it. */
   async untilAllKnow(
-    asked: Iterable<{ readonly method: Pick<Method<unknown>, 'kind'>; readonly options?: Asked | undefined }>,
+    asked: Iterable<{ readonly method: Pick<Method<unknown>, 'kind'>; readonly options?: GivenOptions | undefined }>,
     timeoutMs: number,
   ): Promise<void> {
     if (supports(levelOf(this.parts.routes.map), 'edits')) return;

@@ -72,7 +72,7 @@ export class Inbox {
     if (waiting === undefined) return;
     const stream = streamIn(message.payload);
     if (stream !== undefined) {
-      // Keep waiting for the node's response.
+      // A JetStream stream captured the request and acknowledged it. Keep waiting for the node's response.
       waiting.stream = stream;
       return;
     }

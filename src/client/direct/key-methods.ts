@@ -2,11 +2,11 @@
  * The single-key methods, one for each operation in src/protocol/operations. A subclass implements `ask` to run them.
  */
 import { checkedOptions, RingraftError } from '../../base/index.js';
+import { noOptions, wrongField } from './accepted-options.js';
 import { batchResult, valueIn } from './batch.js';
 import { encodeChanges } from './edits.js';
 import { type Method, methods } from './methods.js';
 import { amountOf } from './operation-builder.js';
-import { noOptions, wrongField } from './options-taken.js';
 import { toLookUpResult } from './outcome.js';
 import type {
   AppendResult,

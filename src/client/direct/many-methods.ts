@@ -1,8 +1,5 @@
 /** The multi-key methods. Each key is a separate operation with its own outcome, and outcomes are in request order. */
 import { mapKey, optionKinds, RingraftError, refuseOptions } from '../../base/index.js';
-import { KeyMethods } from './key-methods.js';
-import { type Method, methods } from './methods.js';
-import { toBytes } from './operation-builder.js';
 import {
   checkedMany,
   checkedPair,
@@ -11,7 +8,10 @@ import {
   noOptions,
   readOptions,
   togetherOptions,
-} from './options-taken.js';
+} from './accepted-options.js';
+import { KeyMethods } from './key-methods.js';
+import { type Method, methods } from './methods.js';
+import { toBytes } from './operation-builder.js';
 import type { TransactionOptions, TransactionRequest, TransactionResult } from './transactions/types.js';
 import type {
   BatchOperation,

@@ -68,7 +68,8 @@ export class MapSource {
   private async ask(timeoutMs: number): Promise<ClusterMapAnswer> {
     const deadlineMs = this.clock.nowMs() + timeoutMs;
     const subject = mapSubject(this.cluster);
-    // Kept over all attempts, since the last one can be too short for the stream's acknowledgement.
+    // The JetStream stream that captured the request, if any. It is kept over all attempts, since the last one can time
+    // out before the stream acknowledges it.
     let stream: unknown;
     for (let retries = 0, noResponders = 0; ; retries++) {
       const leftMs = deadlineMs - this.clock.nowMs();

@@ -7,10 +7,10 @@ import {
   type OperationName,
   operationNames,
   operations,
-  type Told,
+  type ResultKind,
 } from '../../protocol/operations/index.js';
 import type { OperationKind, OperationResult } from '../../protocol/wire/index.js';
-import { optionsOf, type TakenOptions } from './options-taken.js';
+import { optionsOf, type TakenOptions } from './accepted-options.js';
 import {
   toAppendResult,
   toContainsResult,
@@ -55,7 +55,7 @@ const conversions = {
   versions: toHistoryResult,
   done: toDoneResult,
   lease: toLeaseResult,
-} as const satisfies Record<Told, unknown>;
+} as const satisfies Record<ResultKind, unknown>;
 
 function methodOf(name: OperationName): Method<unknown> {
   const description: OperationDescription = operations[name];

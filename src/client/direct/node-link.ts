@@ -6,7 +6,7 @@
  * was executed. Otherwise any of them may have been.
  */
 import type { NodeId } from '../../base/index.js';
-import { UsualTime } from './usual-time.js';
+import { LatencyEstimate } from './latency-estimate.js';
 
 const probeEpoch = 'probe';
 /** How long a node is avoided after it left a request unanswered, if there are other nodes. */
@@ -29,7 +29,7 @@ export class NodeLink<Queued = unknown> {
   owesSinceMs = Number.NEGATIVE_INFINITY;
   lastProbedMs = Number.NEGATIVE_INFINITY;
   /** The latency of reads at level `one`, which the node answers on its own. */
-  readonly readTime = new UsualTime();
+  readonly readTime = new LatencyEstimate();
   /**
    * The offset of the node's wall clock from this client's monotonic clock; undefined until the node reports its time.
    */

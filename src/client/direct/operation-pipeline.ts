@@ -7,7 +7,8 @@
  * 3. There is no timer per operation. One sweep runs while any operation is live or waiting.
  * 4. A shard's leader executes a write once, however often it is sent. Leaderless buckets do not deduplicate, so an
  *    increment that may have been executed there is not resent.
- * 5. An operation is sent only under maps of the cluster history in which it was submitted.
+ * 5. Once the client learns that the cluster was rolled back or bootstrapped again, it sends no operation that was
+ *    submitted before.
  */
 import { type Clock, type NodeId, type Random, RingraftError } from '../../base/index.js';
 import type { Bus, BusMessage, LocalChannel } from '../../protocol/transport/index.js';
@@ -34,7 +35,7 @@ import {
   downMs,
   maxHops,
   maxResendSpanMs,
-  nodesPerPatience,
+  nodesPerBackoffStep,
   probeAfterMs,
   refusalBackoff,
 } from './retry-policy.js';
@@ -73,7 +74,10 @@ export class OperationPipeline {
   private readonly pacing: SendPacing;
   private readonly anyNode: AnyNode;
   private outgoing: PendingOperation[] = [];
-  /** The operations that were live when the cluster's history changed; undefined if it never has. */
+  /**
+   * The operations that were live when the client learned of a rollback or a new bootstrap of the cluster; undefined if
+   * it never has.
+   */
   private stranded: WeakSet<PendingOperation> | undefined;
   private readonly noteSent = (pending: PendingOperation): void => this.attempts.begin(pending);
 
@@ -100,12 +104,8 @@ export class OperationPipeline {
     return this.queue.size;
   }
 
-  get batchesSent(): number {
-    return this.sender.batches;
-  }
-
   submit(pending: PendingOperation): void {
-    if (this.queue.waiting.length === 0 && this.hasRoomFor(pending)) this.admit(pending);
+    if (this.queue.waiting.length === 0 && this.hasCapacityFor(pending)) this.admit(pending);
     else this.queue.waiting.push(pending);
     this.queue.scheduleSweep();
   }
@@ -117,15 +117,15 @@ export class OperationPipeline {
     this.queue.scheduleSweep();
   }
 
-  private hasRoomFor(pending: PendingOperation): boolean {
+  private hasCapacityFor(pending: PendingOperation): boolean {
     if (this.queue.live.size >= this.parts.maxInFlight) return false;
-    return !pending.takesSequence || this.sequences.hasRoom(this.parts.routes.routeAt(pending.ringPosition).id);
+    return !pending.takesSequence || this.sequences.hasCapacity(this.parts.routes.routeAt(pending.ringPosition).id);
   }
 
   private admitWaiting(): void {
     for (;;) {
       const next = this.queue.waiting.peek();
-      if (next === undefined || !this.hasRoomFor(next)) return;
+      if (next === undefined || !this.hasCapacityFor(next)) return;
       this.queue.waiting.shift();
       this.admit(next);
     }
@@ -185,8 +185,13 @@ export class OperationPipeline {
   }
 
   private choose(pending: PendingOperation, nowMs: number): NodeLink | undefined {
-    const { routes } = this.parts;
-    if (!pending.isMerging) return routes.choose(routes.routeAt(pending.ringPosition), pending.link, nowMs);
+    const { routes, door } = this.parts;
+    if (!pending.isMerging) {
+      const shard = routes.routeAt(pending.ringPosition);
+      // Only the first attempt goes to a local follower. It redirects what it cannot serve.
+      const isLocal = pending.attempts === 0 && door?.isOpen && door.servesAsFollower?.(pending.operation, shard.id);
+      return isLocal ? routes.link(door.nodeId) : routes.choose(shard, pending.link, nowMs);
+    }
     const route = routes.mergingRouteAt(pending.ringPosition);
     const isByDistance =
       routes.hasRegions && this.parts.node === undefined && !pending.isWrite && pending.link === undefined;
@@ -401,7 +406,7 @@ export class OperationPipeline {
     }
     this.attempts.lose(pending);
     // The timeout grows to suit a slow leader. A leaderless operation tries several nodes before its timeout grows.
-    if (!pending.isMerging || pending.attempts % nodesPerPatience === 0) pending.silences++;
+    if (!pending.isMerging || pending.attempts % nodesPerBackoffStep === 0) pending.silences++;
     pending.refusal = 'none';
     this.sendSoon(pending);
   }
@@ -415,8 +420,9 @@ export class OperationPipeline {
   }
 
   /**
-   * Fails the operations of the lost history. A live operation fails only when it is next due to be sent, because its
-   * outstanding attempt may still be refused, which proves that it has not happened.
+   * Fails the operations from before a rollback or a new bootstrap of the cluster. A live operation fails only when it
+   * is next due to be sent, because its outstanding attempt may still be refused, which proves that it has not
+   * happened.
    */
   onNewHistory(): void {
     this.stranded = new WeakSet(this.queue.live.all);
@@ -453,8 +459,8 @@ export class OperationPipeline {
 }
 
 /**
- * Whether the result is the empty one of a leaderless read that reached no replica. It is returned if no other node
- * does better.
+ * Whether a refusal carries the empty result of a leaderless read that reached no replica. The caller gets that result
+ * if there is no other node to try.
  */
 const isNothing = ({ isMerging, isWrite }: PendingOperation, { merged }: OperationResult): boolean =>
   isMerging && !isWrite && merged.length > 0;

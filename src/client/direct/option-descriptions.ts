@@ -1,6 +1,6 @@
 /**
  * The options of the direct client and of the SDK. Both their types (`types.ts`) and their validation
- * (`options-taken.ts`) are derived from these descriptions.
+ * (`accepted-options.ts`) are derived from these descriptions.
  */
 import {
   anObject,

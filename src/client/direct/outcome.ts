@@ -122,10 +122,13 @@ export const toKeyFacts = (result: OperationResult): KeyFacts | undefined =>
       }
     : undefined;
 
-export const toLookUpResult = (result: OperationResult): LookUpResult => ({
-  ...toServed(result),
-  item: toGetResult(result),
-});
+/** Whether the result has none of the optional fields of `Served`. Such results are converted without object spreads. */
+const isBare = ({ merged, maybeStale }: OperationResult): boolean => merged.length === 0 && !maybeStale;
+
+export const toLookUpResult = (result: OperationResult): LookUpResult =>
+  isBare(result)
+    ? { consistency: consistencyOf(result.servedLevel), maybeStale: false, item: toGetResult(result) }
+    : { ...toServed(result), item: toGetResult(result) };
 
 /**
  * The members of a set also arrive as several values, but they are not siblings. A set's value is the list of its
@@ -138,6 +141,10 @@ function siblingsIn(result: OperationResult): readonly Buffer[] | undefined {
 
 /** Throws NOT_FOUND if the requested revision is not retained. */
 export const toGetResult = (result: OperationResult): GetResult | undefined => {
+  if (result.found && isBare(result) && result.expiresAtMs === 0) {
+    const { value, revision, servedLevel } = result;
+    return { value, revision, consistency: consistencyOf(servedLevel), maybeStale: false };
+  }
   const facts = toKeyFacts(result);
   if (facts === undefined) {
     if (result.message === '') return undefined;
@@ -280,8 +287,8 @@ export const errorOfAge = (pending: PendingOperation): RingraftError =>
   });
 
 /**
- * The error for a request on a bucket of a lost history. If the request has not happened, callers look the name up
- * again.
+ * The error for a request on a bucket from before a rollback or a new bootstrap of the cluster. If the request has not
+ * happened, callers look the bucket's name up again.
  */
 export function errorOfLostHistory(happened: Happened): RingraftError {
   const what = 'the cluster was founded anew or rolled back';

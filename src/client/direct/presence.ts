@@ -40,14 +40,14 @@ export class Presence {
     });
   }
 
-  /** Whether routes between servers may lie between this client and a node, and NATS permits pings. */
+  /** Whether messages to a node may cross a route between NATS servers, and NATS permits this client to ping nodes. */
   get hasRoutes(): boolean {
     return !this.isDenied && this.parts.bus.hasSingleServer === false;
   }
 
   /**
-   * Returns `wanted` if it has responded recently, or another such node once `wanted` is overdue. undefined: pings are
-   * in flight.
+   * Returns `wanted` if it has responded recently, and otherwise pings it. Once that ping is overdue, returns another
+   * node that has responded recently. undefined: the caller must wait for the pings.
    */
   proven(wanted: NodeLink, route: ShardRoute, nowMs: number): NodeLink | undefined {
     if (this.isProven(wanted, nowMs)) return wanted;

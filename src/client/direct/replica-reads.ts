@@ -36,12 +36,15 @@ import { SendPacing } from './send-pacing.js';
 
 /** The sweep interval while a hedged request is about to be due. */
 const secondSweepMs = 2;
-/** Delay of the next quorum round when the replicas only have to apply entries. */
+/**
+ * Delay of the next round of a quorum read when a majority has responded, but has yet to apply log entries that touch
+ * the key.
+ */
 const askAgainMs = 10;
 /** Delay of the next round when the replicas were unreachable or refused. */
 const retryMs = 40;
 /** Timeout of a round. At level `one` the next replica is tried after it. */
-const patienceMs = 250;
+const responseTimeoutMs = 250;
 /** How long a replica is avoided after a timeout, if other replicas respond. */
 const silentMs = 2000;
 /** The maximum of tracked requests per read, since a read may retry for days. Older requests count as lost. */
@@ -99,16 +102,16 @@ type Live = Listed & {
 };
 
 /** One request to one replica for a read. */
-type Question = { readonly live: Live; readonly link: NodeLink; sentMs: number };
+type ReadAttempt = { readonly live: Live; readonly link: NodeLink; sentMs: number };
 
 export class ReplicaReads {
   private readonly queue: RequestQueue<Live>;
   /**
    * Requests by request id. Only those of live reads are kept, because a request retains its read and its responses.
    */
-  private readonly asked = new NumberedTable<Question>();
+  private readonly asked = new NumberedTable<ReadAttempt>();
   private outgoing = new Map<NodeLink, Operation[]>();
-  private toSend: Question[] = [];
+  private toSend: ReadAttempt[] = [];
   private readonly post: BatchRouter;
   private readonly pacing: SendPacing;
   private readonly nearness = new NodeLatency();
@@ -162,7 +165,7 @@ export class ReplicaReads {
       live.round.clear();
       for (const link of replicas) this.ask(live, link);
       // If the read is undecided by then, all replicas are asked again.
-      live.dueMs = nowMs + patienceMs;
+      live.dueMs = nowMs + responseTimeoutMs;
       return;
     }
     for (const [link, answer] of live.round) if (answer === null) link.silentUntilMs = nowMs + silentMs;
@@ -178,7 +181,7 @@ export class ReplicaReads {
         answering.filter((other) => other !== link),
         nowMs,
       );
-    live.dueMs = nowMs + patienceMs;
+    live.dueMs = nowMs + responseTimeoutMs;
     // Hedge after the usual latency of the fastest replica, so that a replica that is always slow does not set the
     // standard.
     live.secondDueMs =
@@ -224,12 +227,12 @@ export class ReplicaReads {
     );
     if (others.length === 0) return;
     this.ask(live, this.next(live, others));
-    live.dueMs = nowMs + patienceMs;
+    live.dueMs = nowMs + responseTimeoutMs;
   }
 
   private ask(live: Live, link: NodeLink): void {
     live.round.set(link, null);
-    const question: Question = { live, link, sentMs: 0 };
+    const question: ReadAttempt = { live, link, sentMs: 0 };
     const requestId = this.asked.add(question);
     live.asked.push(requestId);
     if (live.asked.length > maxQuestions) this.asked.delete(live.asked.shift() as number);
@@ -294,7 +297,7 @@ export class ReplicaReads {
     const link = this.parts.routes.linkOfToken(token.slice(replicaToken.length));
     if (link === undefined) return;
     const nowMs = this.parts.clock.nowMs();
-    this.parts.routes.onUnreachable(link, nowMs + patienceMs);
+    this.parts.routes.onUnreachable(link, nowMs + responseTimeoutMs);
     this.parts.onMapDoubted();
     this.queue.live.forEach((live) => {
       if (live.round.get(link) !== null) return;

@@ -3,13 +3,13 @@
  * request. One sweep runs while there are any, in which the pipeline checks deadlines and retries.
  */
 import type { Clock } from '../../base/index.js';
+import { AdmissionQueue, type Expiring } from './admission-queue.js';
 import { type Listed, LiveList } from './live-list.js';
 import { sweepIntervalMs, waitingSweepIntervalMs } from './retry-policy.js';
-import { type Expiring, WaitingLine } from './waiting-line.js';
 
 export class RequestQueue<Request extends Listed & Expiring> {
   readonly live = new LiveList<Request>();
-  readonly waiting = new WaitingLine<Request>();
+  readonly waiting = new AdmissionQueue<Request>();
   private isSweepScheduled = false;
   private nextExpiryMs = 0;
   isClosed = false;

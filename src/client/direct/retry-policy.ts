@@ -11,13 +11,13 @@ export const waitingSweepIntervalMs = 50;
 export const downMs = 500;
 /** A node with outstanding attempts is probed after this much silence, and again at this interval. */
 export const probeAfterMs = 40;
-/** A response proves the path to its node for this long. */
+/** A node counts as reachable for this long after a response from it. */
 export const provenMs = 2000;
 /** The maximum of immediate retries in a row, so that nodes that redirect to each other cause a backoff. */
 export const maxHops = 3;
 
 /** Leaderless buckets: the number of attempts after which the attempt timeout doubles. */
-export const nodesPerPatience = 4;
+export const nodesPerBackoffStep = 4;
 
 /**
  * A write is not resent later than this after its first attempt. A shard deduplicates for an hour and would execute an

@@ -49,14 +49,17 @@ export class RoutingTable {
   private founding: readonly ShardRoute[] = [];
   private foundingStarts: readonly number[] = [];
   private buckets: ReadonlyMap<string, MapBucket> = new Map();
-  /** The buckets of all maps since the history last changed; undefined if it never has. */
+  /**
+   * The buckets of all maps since the cluster's last rollback or new bootstrap; undefined if the client has seen
+   * neither.
+   */
   private ofGeneration: WeakSet<MapBucket> | undefined;
   private nextCover = 0;
-  /** Incremented whenever a map of another history is installed. */
+  /** Incremented whenever a map shows that the cluster was rolled back or bootstrapped again. */
   generation = 0;
   /** The encoded history branches of the map, which requests carry. */
   branches = emptyBytes;
-  /** Called after a map of another history was installed. */
+  /** Called after a new map has shown that the cluster was rolled back or bootstrapped again. */
   onNewHistory: () => void = () => {};
   /** Called when a node has returned an older map, which is ignored. */
   onOlderMap: () => void = () => {};
@@ -96,7 +99,10 @@ export class RoutingTable {
     this.learnLeaders(answer, nowMs);
   }
 
-  /** Installs a map of another history. The history of the cached map is lost. */
+  /**
+   * Installs the map of a cluster that was rolled back or bootstrapped again. The ids in the cached map become
+   * meaningless.
+   */
   replace(map: ClusterMap): void {
     checkShards(map);
     this.generation++;
@@ -106,7 +112,10 @@ export class RoutingTable {
     this.onNewHistory();
   }
 
-  /** Whether the bucket belongs to a lost history, so that its id may now identify another bucket. */
+  /**
+   * Whether the bucket is from before a rollback or a new bootstrap of the cluster, so that its id may now identify
+   * another bucket.
+   */
   isLost(bucket: MapBucket): boolean {
     return this.ofGeneration !== undefined && !this.ofGeneration.has(bucket);
   }

@@ -6,9 +6,12 @@ import type { Clock } from '../../base/index.js';
 import { attemptTimeout } from './retry-policy.js';
 
 /** The timeout of a page request. A page is more work than an operation, so it gets more time. */
-const patienceMs = (silences: number): number => 4 * attemptTimeout.delayMs(silences);
-/** A node never queues a page request this long, so a request omits a timeout that is at least as long. */
-export const usualPatienceMs = patienceMs(0);
+const pageTimeoutMs = (silences: number): number => 4 * attemptTimeout.delayMs(silences);
+/**
+ * The timeout of the first request for a page. A node never queues a request this long, so the client tells the node
+ * its timeout only if that is shorter.
+ */
+export const firstPageTimeoutMs = pageTimeoutMs(0);
 /** The share of a page's time limit that caps its first request, which leaves time to retry a lost message. */
 const firstShare = 1 / 3;
 
@@ -95,8 +98,8 @@ export class PageWait {
   /** The timeout of the next request. */
   get requestMs(): number {
     const { silences, limitMs, leftMs } = this;
-    const maxMs = silences === 0 ? Math.max(patienceMs(0), limitMs * firstShare) : leftMs;
-    return Math.max(1, Math.min(leftMs, maxMs, patienceMs(silences + this.expected)));
+    const maxMs = silences === 0 ? Math.max(pageTimeoutMs(0), limitMs * firstShare) : leftMs;
+    return Math.max(1, Math.min(leftMs, maxMs, pageTimeoutMs(silences + this.expected)));
   }
 
   /**

@@ -34,7 +34,7 @@ import { downMs, maxHops, refusalBackoff } from './retry-policy.js';
 import type { NodeShards, RoutingTable, ShardRoute } from './routing-table.js';
 import { boundsAfter, type ScanBounds } from './scan-bounds.js';
 import { outOfTime } from './scan-hooks.js';
-import { PageWait, type ScanProgress, usualPatienceMs } from './scan-progress.js';
+import { firstPageTimeoutMs, PageWait, type ScanProgress } from './scan-progress.js';
 
 export type ScanContext = {
   readonly cluster: string;
@@ -62,7 +62,7 @@ export type ScanContext = {
   readonly random: Random;
   readonly onMapDoubted: () => void;
   readonly onPassed: ((place: Buffer) => void) | undefined;
-  /** Throws once the bucket belongs to a lost history. */
+  /** Throws if the cluster was rolled back or bootstrapped again since the bucket was looked up. */
   readonly checkHistory: () => void;
   /** Adds expiry times to a page that lacks them; undefined if the caller does not need them. */
   readonly addExpiries: ((pairs: readonly ScanPair[]) => Promise<void>) | undefined;
@@ -100,7 +100,10 @@ function itemsOf({ pairs, more, resumeAfter: key }: ScanPage): readonly SourceIt
 /** The items of a page, and the part that remains after it. */
 type PageOutcome = { readonly items: readonly SourceItem[]; readonly next: ScanPart | undefined };
 
-/** Whether any replica can serve the scan, and a silent route may hide some of them. */
+/**
+ * Whether the scan should choose among the nodes that respond to pings: any replica can serve it, and a silent route
+ * between NATS servers may cut some of them off.
+ */
 const seeksReachable = ({ isMerging, level, presence }: ScanContext): boolean =>
   presence.hasRoutes && (isMerging || level === ConsistencyLevel.One);
 
@@ -333,7 +336,7 @@ class PageAttempt {
       shardCount: this.context.routes.shards.length,
       withOver,
       ...(this.context.withMemberExpiries === true && { withMemberExpiries: true }),
-      timeoutMs: requestMs < usualPatienceMs ? Math.ceil(requestMs) : 0,
+      timeoutMs: requestMs < firstPageTimeoutMs ? Math.ceil(requestMs) : 0,
       ...(query === undefined ? {} : { query }),
     };
   }

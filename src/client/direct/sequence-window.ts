@@ -64,7 +64,7 @@ export class SequenceWindow {
   /** The unsettled sequences of all shards from before `newFrom`, when the shards had other ring ranges. */
   private old = new ShardWindow();
   private newFrom = 1;
-  /** An upper bound of the responses from before `newFrom` that nodes keep in one session. */
+  /** An upper bound of the number of responses that a node keeps in one session for sequences below `newFrom`. */
   private oldSpan = 0;
 
   /** The sequence that the next write gets. */
@@ -72,7 +72,7 @@ export class SequenceWindow {
     return this.next;
   }
 
-  hasRoom(shard: ShardId): boolean {
+  hasCapacity(shard: ShardId): boolean {
     const oldSpan = this.old.span > 0 ? this.oldSpan : 0;
     return (this.shards.get(shard)?.span ?? 0) + oldSpan < maxSpan;
   }

@@ -59,14 +59,18 @@ export class Elected<Value = Key> extends Held {
   async proclaim(value: Value, ...surplus: []): Promise<void> {
     refuseOptions('proclaim', surplus);
     const { keys, bucket } = this.parts;
-    // The lease may outlive a place that was removed, and the key may belong to the next leader by now.
+    // This client's key in the election queue may have been removed while its lease lives on, and the value's key may
+    // belong to the next leader by now.
     this.signal.throwIfAborted();
     const { name: lease, revision: leaseRevision } = this.lease;
     await keys.put(bucket, leaderKey(this.name), this.encode(value), { lease, leaseRevision });
   }
 }
 
-/** JavaScript programs also lock by numeric ids. Any other value would become text such as `undefined`, and share one lock. */
+/**
+ * Accepts text and numbers, because JavaScript programs also lock by numeric ids. Other values would become text such
+ * as `undefined`, so unrelated callers would share one lock.
+ */
 const lockName = optionKind<string>(
   'text',
   (value) => typeof value === 'string' || typeof value === 'bigint' || Number.isFinite(value),
@@ -83,10 +87,16 @@ export function taggedName(name: string): string {
 export const leaderKey = (name: string): string => `${taggedName(name)}/leader`;
 
 type Holding = { readonly lease: KeptLease; readonly fencing: number };
-/** The last step of an acquisition. Like the others, it is repeated with a new place if the lease is lost meanwhile. */
+/**
+ * The last step of an acquisition. If the lease is lost meanwhile, the client joins the queue again and repeats all
+ * steps.
+ */
 type Finish = (place: Place) => Promise<void>;
 
-/** Takes one place in the queue. Returns undefined if the place was lost and has been cleaned up. */
+/**
+ * Joins the lock's queue once, and waits to become a holder. Returns undefined if the client lost its place in the
+ * queue, after cleaning up its keys.
+ */
 async function attempt(
   parts: LockParts,
   line: Line,
@@ -104,7 +114,8 @@ async function attempt(
     throw lease.signal.reason;
   } catch (error) {
     if (isRingraftError(error, 'LEASE_OVER') && !wait.signal.aborted) {
-      // A new leader gives the old lease its full TTL again, and the client would wait behind its own old place.
+      // Revoke the lost lease. A new shard leader would restart its TTL, and the client would wait behind its own old
+      // place in the queue.
       await wait.retry(() => lease.release());
       wait.noteObstacle(error);
       return undefined;

@@ -103,7 +103,7 @@ export class KeptLease {
         await checkKeys(this.parts, this.required).catch((error: unknown) => this.onFailure(error));
       }
     };
-    // Without the watch, the next renewal notices.
+    // If the watch fails, the next renewal still detects a removed key.
     watch().catch(() => {});
   }
 

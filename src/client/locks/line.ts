@@ -39,11 +39,13 @@ export const lineOf = (taggedName: string, kind: LineKind, limit: number): Line 
   limit,
 });
 
-/** Sorts after the hexadecimal IDs of release 0.2. */
+/**
+ * The first character of the ID of a client that has an index entry. It sorts after the hexadecimal IDs of release 0.2.
+ */
 const indexedMark = 'q';
 const numberDigits = 16;
 const waitingValue = '{}';
-/** A semaphore's holder writes this, which wakes its successor. */
+/** The value that a client writes to its keys once it holds a semaphore. The write wakes the next waiter. */
 const holdingValue = (ticket: number): string => JSON.stringify({ holding: ticket });
 
 export const newPlaceId = ({ random }: LockParts): string => indexedMark + randomId(random).toString('hex');
@@ -94,7 +96,9 @@ export class Place {
     this.entry = this.entryAt(lease.revision);
   }
 
-  /** Resolves with the ticket once this client holds. LEASE_OVER: the place was lost. */
+  /**
+   * Resolves with the ticket once this client holds the lock. Rejects with LEASE_OVER if it lost its place in the line.
+   */
   async acquire(): Promise<number> {
     this.entryRevision = await this.put(this.entry, waitingValue);
     this.ticket = await this.put(this.lease.name, waitingValue);
@@ -112,9 +116,9 @@ export class Place {
   }
 
   /**
-   * Removing a place by force frees the lock, but waiters read the index, so its entry must go too. After any other
-   * loss the keys stay until the holder releases them or the lease expires, which gives the holder time to stop its
-   * work.
+   * Deletes this client's other keys if its place key was removed by force. That removal frees the lock, but waiters
+   * read the index, so the index entry must go too. If the lock is lost in any other way, the keys stay until the
+   * holder releases them or the lease expires, which gives the holder time to stop its work.
    */
   private async leaveIfRemoved(revision: number): Promise<void> {
     const { keys, bucket } = this.parts;
@@ -124,7 +128,10 @@ export class Place {
     if (this.line.limit > 1) await keys.delete(bucket, this.line.holders + this.id, { purge: true });
   }
 
-  /** Writes a key that the holder needs besides its place. */
+  /**
+   * Writes a further key on the holder's lease, such as an elected leader's value. The lock counts as lost if that key
+   * is removed.
+   */
   async publish(key: string, value: Key): Promise<void> {
     await this.put(key, value);
     await this.require([{ key }]);
@@ -168,8 +175,9 @@ export class Place {
   }
 
   /**
-   * Whether the places alone show that this client holds. A client with time to wait reads one short page. A try-lock
-   * needs an exact result, or two of them could refuse each other, so it reads on until it has one.
+   * Whether a scan of the place keys, without the index, shows that this client holds the lock. A client with time to
+   * wait reads one short page. A try-lock needs an exact result, or two try-locks could refuse each other, so it reads
+   * more until it has one.
    */
   private async isFree(): Promise<boolean> {
     const { line, ticket } = this;
@@ -203,7 +211,10 @@ export class Place {
     }
   }
 
-  /** A restore may have replaced the bucket during the wait. It brings this client's keys back with their revisions, but on another lease. */
+  /**
+   * Renews the lease to check that it still exists. A restore may have replaced the bucket during the wait, which
+   * brings this client's keys back with their revisions, but on another lease.
+   */
   private async confirmLease(): Promise<void> {
     const { keys, bucket } = this.parts;
     const { name, revision: ifRevision } = this.lease;
@@ -211,8 +222,8 @@ export class Place {
   }
 
   /**
-   * A scan is not a snapshot and can miss an entry that is being moved. An entry moves only once, so one of two scans
-   * finds it.
+   * Counts the clients ahead of this one, from `ahead` and a second scan. A scan is not a snapshot and can miss an
+   * index entry that is being moved. An entry moves only once, so one of two scans finds it.
    */
   private async recount(ahead: readonly Contender[]): Promise<number> {
     return new Set([...ahead, ...(await this.indexedAhead())].map(({ id }) => id)).size;
@@ -245,7 +256,7 @@ export class Place {
     return revisions.size === 0 ? others : [{ prefix, isExact: false, revisions }, ...others];
   }
 
-  /** Resolves with the new revision of the place. */
+  /** Marks this client as a holder of the semaphore. Resolves with the new revision of its place key. */
   private async announceHolding(): Promise<number> {
     const { lease, line, id, entry, ticket } = this;
     const value = holdingValue(ticket);

@@ -35,7 +35,7 @@ export class Wait {
   private readonly control = new AbortController();
   private readonly deadlineMs: number;
   private timer: Timer | undefined;
-  /** The error of the latest obstacle; undefined if that obstacle was another client. */
+  /** The error of the failed request that last delayed the caller; undefined if another client last delayed it. */
   private failure: unknown;
 
   constructor(
@@ -63,7 +63,10 @@ export class Wait {
     return this.clock.nowMs() >= this.deadlineMs;
   }
 
-  /** Notes an obstacle: `failure`, or else another client. Throws if the wait is over. */
+  /**
+   * Records that the caller has to wait, because a request failed with `failure` or else because of another client.
+   * Throws if the wait is over.
+   */
   noteObstacle(failure?: unknown): void {
     this.failure = failure;
     if (this.isPastDeadline) this.timeOut();

@@ -73,8 +73,9 @@ async function inspect(
 }
 
 /**
- * Refuses a third site. A site that replaces a lost one also finds the source linked to another cluster. So this
- * refuses only after the source has reached its other site again and found the bucket there.
+ * Refuses to link a third site to a leaderless bucket, which can have only two. A site that replaces a lost one also
+ * finds the source linked to another cluster. So this refuses only after the source has reached its other site again
+ * and found the bucket there.
  */
 async function checkNoThirdSite(
   parts: MirrorCommandParts,
@@ -102,8 +103,8 @@ async function checkNoThirdSite(
 }
 
 /**
- * A joined bucket may get a new address for its other site, or a site that replaces a lost one. Anything else is
- * refused.
+ * Checks a change of source for a leaderless bucket that already has a partner site. The new source may be another
+ * address of that partner, or a site that replaces a lost one. Anything else is refused.
  */
 async function checkOtherSiteIsGone(
   { client }: MirrorCommandParts,
@@ -169,7 +170,8 @@ export async function createMirror(
     : ({ op: 'createBucket', name, mirror, ...merging } as const);
   const made = await runBucketCommand(client, order, timeoutMs);
   try {
-    // Record the link now: a `mirror create` that forms a cycle or a third site may run before the keeper has started.
+    // Record which source the mirror follows now: a `mirror create` that would form a cycle or add a third site may run
+    // before `MirrorKeeper` has recorded it.
     const link = source && linkTo(mirror, source, 0);
     if (link) await client.put(mirrorsBucket, linkKeyOf(made.bucket), JSON.stringify(link));
     if (made.bucket.merging !== undefined) await noteJoined(client, made.bucket, mirror);

@@ -37,7 +37,7 @@ export type MirroredPage = {
   readonly resetReason?: ResetReason | undefined;
   /** Whether every node of the source sets `isLeased`. */
   readonly flagsLeases?: boolean;
-  /** The source's rules, as it reported them before this page was requested. */
+  /** The source's settings and indexes, as it reported them before this page was requested. */
   readonly rules?: BucketRules | undefined;
   /**
    * A wall-clock time up to which all the source's changes are in this page or an earlier one; undefined if none is
@@ -93,7 +93,10 @@ export type FollowerParts = {
   readonly readable?: (token: string) => string;
   /** Pauses before a failed write is retried. */
   readonly rest: () => Promise<void>;
-  /** Called with the source's rules, once a page has shown that the source has the mirror's history. */
+  /**
+   * Called with the source's settings and indexes, once a page has shown that the source has not diverged from the
+   * mirror.
+   */
   readonly onRules?: (rules: BucketRules) => Promise<void>;
   /** Called after each page is written. */
   readonly onPage: (state: FollowerState) => void;
@@ -200,8 +203,9 @@ export class Follower {
   private async follow(source: MirrorSource, isFromScratch: boolean, signal: AbortSignal): Promise<void> {
     for (let isFirst = isFromScratch; !signal.aborted; isFirst = false) {
       const page = await source.next();
-      // A request without a token proves nothing about the history. The anchor is checked after it, so that the source
-      // cannot be replaced between the check and the copy.
+      // A request without a token cannot detect that the source has diverged, so also send `anchor`, a token for the
+      // data that the mirror holds. It is sent after the first page, so that the source cannot be replaced between the
+      // check and the copy.
       const anchor = this.anchor;
       if (isFirst && anchor !== undefined) await this.checkHistory(await this.reading(anchor, signal, verdictPage));
       await this.checkHistory(page);
@@ -265,8 +269,8 @@ export class Follower {
   }
 
   /**
-   * Starts a full copy. The next follower restarts it unless its first page is complete, because a key that a copy
-   * misses would be deleted.
+   * Starts a full copy. Unless its first page is completely written, the next follower starts the copy again, because
+   * any key that a copy misses is deleted at its end.
    */
   private async beginCopy(first: MirroredPage): Promise<void> {
     this.isCopying = true;

@@ -1,10 +1,10 @@
 /**
- * Records which local buckets have been joined with a leaderless bucket of another site. From then on that bucket has
- * writes from this cluster's nodes. The nodes' clocks are shared by all buckets, so they claim forever to have seen
- * those writes.
+ * Records which local buckets have been joined with a leaderless bucket of another site. From then on the remote bucket
+ * has writes from this cluster's nodes. The nodes' logical clocks are shared by all local buckets, so every local
+ * bucket claims forever to have seen those writes.
  *
- * Invariant: no other local bucket with writes of its own is joined with that bucket. It would treat those writes as
- * deleted, and replicate the deletions to the other site.
+ * Invariant: no other local bucket with writes of its own is joined with that remote bucket. It would treat those
+ * writes as deleted, and replicate the deletions to the other site.
  */
 import { RingraftError } from '../../base/index.js';
 import { type MapBucket, type Mirroring, mirrorsBucket } from '../../protocol/wire/index.js';
@@ -17,8 +17,9 @@ export async function noteJoined(client: RingraftClient, { id }: MapBucket, mirr
 }
 
 /**
- * Throws CONFLICT if the join would break the invariant. `live` is all local buckets. A site can have several
- * addresses, so a removed bucket counts whichever site it named.
+ * Throws CONFLICT if this bucket has writes of its own and another local bucket was joined with the same remote bucket
+ * before. `live` is all local buckets. A site can have several addresses, so the record of a removed bucket counts
+ * whichever address it names.
  */
 export async function checkJoin(
   client: RingraftClient,

@@ -48,7 +48,10 @@ import { StatusReporter } from './status-reporter.js';
 
 export type MirrorKeeperParts = {
   readonly clock: Clock;
-  /** For expiry times, and for times that other nodes read. A wrong local clock would delete keys from the mirror, or hide its lag. */
+  /**
+   * The cluster's clock, for expiry times and for times that other nodes read. A wrong local clock would delete keys
+   * from the mirror, or hide its lag.
+   */
   readonly clusterClock: Clock;
   readonly random: Random;
   readonly logger: Logger;
@@ -65,8 +68,8 @@ export type MirrorKeeperParts = {
   };
   /** Tombstone collection for leaderless buckets that two sites write. See `SiteTombstoneCollectorParts`. */
   readonly sites: {
-    settled(signal: AbortSignal): Promise<SiteEvents | undefined>;
-    hasSeen(token: string, bucket: MapBucket, events: SiteEvents): boolean;
+    settled(signal: AbortSignal): Promise<DotsOfSite | undefined>;
+    hasSeen(token: string, bucket: MapBucket, events: DotsOfSite): boolean;
     forget(bucketId: BucketId, beforeMs: number): void;
   };
 };
@@ -78,7 +81,7 @@ const takeOverTimeoutMs = 10_000;
 const retryPauseMs = 1000;
 
 /** The dots that the replicas of leaderless buckets have, by shard. They are opaque to this module. */
-type SiteEvents = ReadonlyMap<ShardId, object>;
+type DotsOfSite = ReadonlyMap<ShardId, object>;
 
 /** Returns the token up to which every local node has received the other site's changes. */
 type Settled = () => string | undefined;
@@ -159,7 +162,7 @@ export class MirrorKeeper {
     ]);
   }
 
-  private tombstoneCollectorOf(bucket: MapBucket): SiteTombstoneCollector<SiteEvents> {
+  private tombstoneCollectorOf(bucket: MapBucket): SiteTombstoneCollector<DotsOfSite> {
     const { clock, client, sites } = this.parts;
     const other = async (): Promise<OtherSite | undefined> => {
       const found = await client.get(mirrorsBucket, otherKeyOf(bucket));

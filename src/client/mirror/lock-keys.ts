@@ -22,7 +22,8 @@ export async function findLockKeys(target: Pick<MirrorTarget, 'keys'>): Promise<
       if (kind === 'election') found.add(`${name}/leader`);
     }
   }
-  // Leaders' value keys come first, so that after an interrupted removal the candidates still lead to them.
+  // Elected leaders' value keys come first. They are found through the candidates' keys, so those must still exist if
+  // the removal is interrupted.
   const isLeader = (text: string): number => Number(text.endsWith('/leader'));
   return [...found].sort((one, other) => isLeader(other) - isLeader(one)).map((text) => Buffer.from(text, 'latin1'));
 }

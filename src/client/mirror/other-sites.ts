@@ -1,7 +1,7 @@
 /**
- * Tracks how much of the local buckets other sites have, from their watch requests. A site's token is from the response
- * to its last request, and it has written that page before it asks again. Any node may get a request, and each records
- * what it learns.
+ * Tracks how far other sites have replicated the local buckets, from their watch requests. The resume token in a
+ * request comes from the previous response, and a site writes that page before it sends the next request. Any node may
+ * get a request, and each records what it learns.
  */
 import type { Clock } from '../../base/index.js';
 import { isObject, type MapBucket, mirrorsBucket } from '../../protocol/wire/index.js';
@@ -19,7 +19,10 @@ type Answered = { readonly since: string; readonly isCaughtUp: boolean };
 
 const maxTokens = 32;
 const noteEveryMs = 2000;
-/** If the clocks of two sites differ by more, the settled token is ignored, so no tombstones are collected. */
+/**
+ * If the clocks of two sites differ by more than this, the other site's `settled` token is ignored, so no tombstones
+ * are collected.
+ */
 const maxSkewMs = 30_000;
 
 /** Prefixes a settled token with the time, so that the other site can compare clocks. */

@@ -13,11 +13,14 @@ export type Progress = {
   /** Some of the changes up to this token have been written. */
   readonly told: string | undefined;
   /**
-   * The original tokens. Below feature level 15, `since` and `told` have the form of release 0.2, whose nodes may take
-   * over.
+   * The tokens as the source issued them. Below feature level 15, the fields `since` and `told` are converted to the
+   * form of release 0.2, because a node of that release may take over as follower.
    */
   readonly withLineage?: { readonly since: string | undefined; readonly told: string | undefined } | undefined;
-  /** While there is no `since`: a token of the history that the mirror's data belong to. */
+  /**
+   * While there is no `since`: a resume token for the data that the mirror holds, used to detect that the source has
+   * diverged.
+   */
   readonly anchor?: string | undefined;
   /**
    * Whether a full copy is in progress. Keys with a revision of at most `floor` predate it and are deleted at its end.

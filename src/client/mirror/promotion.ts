@@ -8,7 +8,12 @@
  *    repeat.
  */
 import { afterEffect, highest, isRingraftError, levelFor, RingraftError, supports } from '../../base/index.js';
-import { type BucketIndex, type BucketRules, type BucketWish, levelOf } from '../../protocol/wire/index.js';
+import {
+  type BucketIndex,
+  type BucketRules,
+  levelOf,
+  type RequestedBucketSettings,
+} from '../../protocol/wire/index.js';
 import { equalValuesWords, fetchMap, runBucketCommand, waitUntil } from '../admin/index.js';
 import { ClusterTarget } from './cluster-target.js';
 import type { MirrorCommandParts } from './creation.js';
@@ -26,7 +31,10 @@ export type Promoted = {
   readonly isWhole: boolean;
   /** The wall-clock time up to which the mirror has all the source's changes; 0 if it never caught up. */
   readonly wholeMs: number;
-  /** The rules that the bucket adopted. Absent if the source never reported them, or the bucket is leaderless. */
+  /**
+   * The settings and indexes that the bucket adopted from its source. Absent if the source never reported them, or the
+   * bucket is leaderless.
+   */
   readonly rules?: BucketRules;
   /** Keys that have the same value in a unique index. */
   readonly duplicates: readonly Duplicates[];
@@ -44,7 +52,10 @@ export type PromotionOptions = {
   readonly formatTime?: (wallMs: number) => string;
 };
 
-/** A request that was in flight when the promotion began proves nothing, so the second confirmation counts. */
+/**
+ * How often the source must confirm that the mirror is caught up. The first confirmation may answer a request from
+ * before the promotion, so it proves nothing.
+ */
 const requiredConfirmations = 2;
 const minSilenceMs = 10_000;
 /**
@@ -183,15 +194,15 @@ const undescribedWords =
 
 type Takeover = {
   readonly rules: BucketRules | undefined;
-  /** The settings that the last step applies. */
-  readonly settings: BucketWish;
+  /** The bucket settings that the last step of the promotion applies. */
+  readonly settings: RequestedBucketSettings;
   readonly uniqueIndexes: readonly BucketIndex[];
   readonly warnings: readonly string[];
 };
 
 /**
- * Runs every check of the rules that can refuse the promotion. The mirror keeps following, and continues if this
- * rejects.
+ * Runs every check of the source's settings and indexes that can refuse the promotion. The mirror keeps following
+ * meanwhile, and also if this rejects.
  */
 async function prepareRules(
   parts: MirrorCommandParts,
@@ -228,7 +239,7 @@ export async function promoteMirror(
   options: PromotionOptions,
 ): Promise<Promoted> {
   const { client, clock, timeoutMs } = parts;
-  const open = (settings: BucketWish) =>
+  const open = (settings: RequestedBucketSettings) =>
     runBucketCommand(client, { op: 'configureBucket', name: bucket.name, ...settings, mirror: null }, timeoutMs);
   if (bucket.merging !== undefined) {
     // The follower need not be stopped first: nodes refuse its merges once they have the new map.

@@ -43,17 +43,20 @@ type Confirmation = {
   /** The wall-clock time of the request. */
   readonly askedMs: number;
   /**
-   * Received before the request was sent, so a response without a divergence shows that it describes the mirror's own
-   * source.
+   * The source's description, received before the confirmation was requested. If the response reports no divergence,
+   * the description is therefore that of the mirror's own source.
    */
   readonly description: SourceDescription | undefined;
 };
 
 export class RemoteBucket implements MirrorSource {
   private confirmation: Confirmation | undefined;
-  /** When the confirmation in flight began, which is with the request for a description. */
+  /**
+   * When the check in flight began. A check first requests the source's description, and then a confirmation that the
+   * mirror is caught up.
+   */
   private beganMs: number | undefined;
-  /** Attached to the first page, so that the rules are known during the first copy too. */
+  /** Attached to the first page, so that the source's settings and indexes are known during the first copy too. */
   private firstDescription: SourceDescription | undefined;
   private failure: unknown;
   private timer: { cancel(): void };

@@ -11,7 +11,10 @@ import { fetchMirrorStatus, type MirroredBucket } from './metadata-keys.js';
 import { noProgress } from './progress.js';
 import { readProgress } from './promotion.js';
 
-/** Safe to repeat. The running follower's next write to the first shard fails, and the next follower finds the request. */
+/**
+ * Records a resync request in the first shard's progress, and is safe to repeat. The running follower's next write to
+ * that shard fails, and the next follower finds the request.
+ */
 export async function askForResync(target: MirrorTarget): Promise<void> {
   for (;;) {
     const { progress = noProgress, revision } = await target.progressOf(0);

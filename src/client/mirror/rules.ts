@@ -8,7 +8,7 @@
  */
 import { isRingraftError, type Logger, messageOf, type RingraftError } from '../../base/index.js';
 import {
-  type BucketOrder,
+  type BucketCommand,
   type BucketRules,
   decodeNotedRules,
   type IndexRule,
@@ -27,7 +27,11 @@ export async function askRules(client: RingraftClient, bucket: MapBucket): Promi
   return decodeNotedRules(jsonOfNote(await client.get(mirrorsBucket, rulesKeyOf(bucket))));
 }
 
-function indexOrders({ name, indexes = [] }: MapBucket, rule: IndexRule, before: IndexRule | undefined): BucketOrder[] {
+function indexOrders(
+  { name, indexes = [] }: MapBucket,
+  rule: IndexRule,
+  before: IndexRule | undefined,
+): BucketCommand[] {
   const { name: index, on, isUnique } = rule;
   const own = indexes.find((each) => each.name === index);
   const create = { op: 'createIndex', name, index, on, ...(isUnique && { unique: true }) } as const;
@@ -45,7 +49,7 @@ export function adoptionOrders(
   bucket: MapBucket,
   source: BucketRules,
   adopted: BucketRules | undefined,
-): BucketOrder[] {
+): BucketCommand[] {
   const { name, indexes = [] } = bucket;
   const before = adopted?.indexes ?? [];
   const dropped = before
@@ -97,7 +101,10 @@ export async function adoptRules(
 
 const isEqual = <Rules>(one: Rules, other: Rules): boolean => JSON.stringify(one) === JSON.stringify(other);
 
-/** The recorded rules may have been adopted, fully or partly, by a follower that stopped before it recorded that. */
+/**
+ * The rules that the mirror may have adopted. They include the source's recorded rules, because a follower may have
+ * adopted those, fully or partly, and stopped before it recorded that.
+ */
 function mayHaveAdopted({ source, adopted }: NotedRules): BucketRules | undefined {
   if (source === undefined || adopted === undefined) return source ?? adopted;
   const others = adopted.indexes.filter((old) => !source.indexes.some((rule) => isEqual(rule, old)));

@@ -6,7 +6,7 @@
  * 1. A token is stored only after all changes before it are merged. A follower that resumes from it receives some
  *    changes again, and merging is idempotent. So the token need not be written atomically with the data, and two
  *    concurrent followers do no harm.
- * 2. Nothing is merged that was read more than `pagePatienceMs` ago. Both sites drop a tombstone once every node has
+ * 2. Nothing is merged that was read more than `sitePageTimeoutMs` ago. Both sites drop a tombstone once every node has
  *    had it, and an old value that arrived after that would be resurrected.
  */
 import { type Clock, isRingraftError, RingraftError } from '../../base/index.js';
@@ -41,7 +41,7 @@ export type SiteFollowerParts = {
   readonly onTooLarge: (key: Buffer) => void;
 };
 
-export const pagePatienceMs = 60_000;
+export const sitePageTimeoutMs = 60_000;
 /** The minimum interval at which the token is stored while the follower is not caught up. */
 const checkpointIntervalMs = 1000;
 
@@ -101,7 +101,7 @@ export class SiteFollower {
   private async takeAll({ changes }: SitePage, signal: AbortSignal): Promise<void> {
     const { clock, takeOver, rest, onTooLarge } = this.parts;
     // Use both clocks, because one of them may stop while the machine is suspended.
-    const [latestMs, latestWallMs] = [clock.nowMs() + pagePatienceMs, clock.wallMs() + pagePatienceMs];
+    const [latestMs, latestWallMs] = [clock.nowMs() + sitePageTimeoutMs, clock.wallMs() + sitePageTimeoutMs];
     let left = changes.flatMap(({ key, value }) => {
       if (value === undefined) onTooLarge(key);
       return value === undefined ? [] : [{ key, value }];

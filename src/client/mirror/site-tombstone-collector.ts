@@ -1,19 +1,19 @@
 /**
  * Garbage collection of tombstones in a bucket that two sites write. A tombstone is dropped once every node of both
- * sites has had it. The following node does this for its whole site.
+ * sites has received it. The node that follows the other site does this for its whole site.
  *
  * Invariants:
- * 1. Every local node has had the changes up to the `settled` token: they were recorded as written before the replicas
- *    were checked.
- * 2. No tombstone is dropped until the other site has reported it as settled too, and no older value can still be in
- *    flight from there.
+ * 1. Every local node has received the other site's changes up to the `settled` token, because that token is read from
+ *    the follower's progress before the replicas are checked.
+ * 2. No tombstone is dropped until the other site has reported that all its nodes have received it, and no older value
+ *    can still be in flight from there.
  */
 import { type Clock, pauseUnlessAborted } from '../../base/index.js';
 import type { OtherSite } from './other-sites.js';
-import { pagePatienceMs } from './site-follower.js';
+import { sitePageTimeoutMs } from './site-follower.js';
 
 /** The dots that existed at `atMs`. `sinceMs` is when the other site was found to have them all. */
-type Events<T> = { readonly events: T; readonly atMs: number; sinceMs: number | undefined };
+type DotsAtTime<T> = { readonly events: T; readonly atMs: number; sinceMs: number | undefined };
 
 export type SiteTombstoneCollectorParts<T> = {
   readonly clock: Clock;
@@ -32,7 +32,7 @@ const everyMs = 30_000;
 export class SiteTombstoneCollector<T> {
   /** The token up to which every local node has received the other site's changes. */
   settled: string | undefined;
-  private waiting: Events<T> | undefined;
+  private waiting: DotsAtTime<T> | undefined;
 
   constructor(private readonly parts: SiteTombstoneCollectorParts<T>) {}
 
@@ -56,7 +56,7 @@ export class SiteTombstoneCollector<T> {
       if (token === undefined || !hasSeen(token, waiting.events)) return;
     }
     waiting.sinceMs ??= clock.nowMs();
-    if (other !== undefined && clock.nowMs() - waiting.sinceMs < 2 * pagePatienceMs) return;
+    if (other !== undefined && clock.nowMs() - waiting.sinceMs < 2 * sitePageTimeoutMs) return;
     forget(waiting.atMs);
     this.waiting = undefined;
   }

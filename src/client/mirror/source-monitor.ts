@@ -1,6 +1,6 @@
 /**
- * Polls a mirror's source for its description, records what the mirror is linked to, and stops it if the source must
- * not be followed.
+ * Polls a mirror's source for its description, records the mirror's link (the chain of buckets that it follows), and
+ * stops the mirror if the source must not be followed.
  *
  * Invariant: the link is recorded before it is checked. Otherwise the other mirrors of a cycle would not learn of it.
  */
@@ -54,9 +54,9 @@ export class SourceMonitor {
   }
 
   /**
-   * Rejects if a reset must not be followed. A source that was recreated as a mirror of this bucket is empty, and would
-   * empty this bucket too. A source that is itself a mirror gets a moment to find out what it follows. It never does if
-   * its own source runs release 0.2.
+   * Rejects if the mirror must not follow a reset of its source. A source that was recreated as a mirror of this bucket
+   * is empty, and would empty this bucket too. So if the source is itself a mirror, this waits briefly for it to
+   * identify its own source, which it never does if that one runs release 0.2.
    */
   async checkReset(): Promise<void> {
     const { clock, signal } = this.parts;

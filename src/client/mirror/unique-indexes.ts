@@ -92,7 +92,7 @@ export async function enforceUnique(
   const duplicates = await findDuplicates(parts, bucket, index);
   const { indexes = [] } = (await set('checking')).bucket;
   if (duplicates !== undefined && indexes.some(({ id, unique }) => id === index.id && unique === 'kept')) {
-    // A manager of release 0.2 cannot go from `kept` directly back to `checking`.
+    // A manager of release 0.2 cannot change an index's uniqueness from `kept` (verified) directly back to `checking`.
     await set('none');
     await runBucketCommand(client, { op: 'createIndex', ...names, on: index.on, unique: true }, timeoutMs);
     await set('checking');

@@ -1,7 +1,6 @@
 /** One bucket with the `KV` interface of `@nats-io/kv`. */
 import { described } from '../../base/index.js';
 import { answerHeaders, missingKeyMessage, missingVersionMessage, requestHeaders } from '../../protocol/wire/index.js';
-import { type Answer, type Ask, type Asker, oneKeyOf, type Question } from './asking.js';
 import { nothing } from './changes.js';
 import type { Cluster } from './cluster.js';
 import { encodeKey, encodeValue, type KvCodecs, type Payload, undecodable } from './codecs.js';
@@ -12,15 +11,16 @@ import { Iteration } from './iteration.js';
 import { hasWildcards, type KeyFilter, keyFilter, validateKey } from './keys.js';
 import { checked, KvWatchInclude, knownKvOptions, type OptionsOfCall, ttlMsOf } from './options.js';
 import { removeAll } from './removal.js';
+import { type Answer, type ApiRequest, oneKeyOf, type Requester, type SendRequest } from './requester.js';
 import { keysOf } from './scanning.js';
 import type { KV, KvEntry, KvStatus, KvWatchEntry, QueuedIterator } from './types.js';
 import { WatchRequests } from './watch-requests.js';
-import { beginWatch, type Told, watched } from './watching.js';
+import { beginWatch, type ReceivedChange, watched } from './watching.js';
 
 const missing = new RegExp(`^(${missingKeyMessage}|${missingVersionMessage})`);
 
 export type BucketParts = {
-  readonly asker: Asker;
+  readonly asker: Requester;
   readonly cluster: Cluster;
   readonly name: string;
   readonly codec: KvCodecs;
@@ -56,7 +56,7 @@ export class Bucket implements KV {
     return stored;
   }
 
-  private async ask(question: Omit<Question, 'bucket'>): Promise<Answer> {
+  private async ask(question: Omit<ApiRequest, 'bucket'>): Promise<Answer> {
     const { asker, timeoutMs, name: bucket } = this.parts;
     if (!this.isChecked) await this.check(question);
     this.isChecked = true;
@@ -67,7 +67,7 @@ export class Bucket implements KV {
    * Checks that the bucket exists and has revisions, which an unconditional write would not detect. Calls that use the
    * bucket's timeout share one request.
    */
-  private check({ key, timeoutMs }: Omit<Question, 'bucket'>): Promise<void> {
+  private check({ key, timeoutMs }: Omit<ApiRequest, 'bucket'>): Promise<void> {
     const { asker, name } = this.parts;
     if (timeoutMs !== undefined) return asker.checkBucket(name, oneKeyOf(key), timeoutMs);
     this.checking ??= asker.checkBucket(name, oneKeyOf(key), this.parts.timeoutMs).finally(() => {
@@ -76,7 +76,7 @@ export class Bucket implements KV {
     return this.checking;
   }
 
-  private async write(key: string, value: Payload, options: Question['options'], timeout?: number): Promise<number> {
+  private async write(key: string, value: Payload, options: ApiRequest['options'], timeout?: number): Promise<number> {
     const payload = encodeValue(this.parts.codec, value);
     const timeoutMs = unlessZero(timeout);
     return revisionOf(await this.ask({ operation: 'put', key: this.stored(key), payload, options, timeoutMs }));
@@ -208,10 +208,10 @@ export class Bucket implements KV {
       );
     }
     const filter = this.filter(options.key);
-    const ask: Ask = (question) => this.ask(question);
+    const ask: SendRequest = (question) => this.ask(question);
     const requests = new WatchRequests(ask, filter, () => this.parts.asker.liveNode());
     const beginning = await beginWatch(requests, include === KvWatchInclude.UpdatesOnly);
-    const storedOf = (told: Told): Promise<readonly Stored[]> =>
+    const storedOf = (told: ReceivedChange): Promise<readonly Stored[]> =>
       this.whole(told, include === KvWatchInclude.AllHistory);
     const entry = this.entriesFor(options.headers_only);
     return new Iteration(async function* (signal) {
@@ -226,7 +226,7 @@ export class Bucket implements KV {
    * Completes a change: reads a value that was too large for the response, and the earlier versions if wanted. Empty if
    * the key has been removed since.
    */
-  private async whole({ bytes, ...told }: Told, isWithHistory: boolean): Promise<readonly Stored[]> {
+  private async whole({ bytes, ...told }: ReceivedChange, isWithHistory: boolean): Promise<readonly Stored[]> {
     const { rawKey, revision, isUpdate, delta } = told;
     if (isWithHistory && !isUpdate) {
       const versions = await this.versions(rawKey, revision);

@@ -1,4 +1,5 @@
 /** The changes of a key as nodes report them in watches and histories. */
+import { bytesOfField } from '../../base/index.js';
 
 export type Change = {
   readonly op: 'put' | 'del' | 'expire';
@@ -11,11 +12,11 @@ export type Change = {
 export const operations = { put: 'PUT', del: 'DEL', expire: 'PURGE' } as const;
 
 export const nothing = new Uint8Array();
-const encoder = new TextEncoder();
 
 /** Returns undefined if the value was too large for the response. */
-export function bytesOf({ op, value, valueB64 }: Change): Uint8Array | undefined {
-  if (value !== undefined) return encoder.encode(value);
-  if (valueB64 !== undefined) return Uint8Array.from(atob(valueB64), (character) => character.charCodeAt(0));
-  return op === 'put' ? undefined : nothing;
+export function bytesOf(change: Change): Uint8Array | undefined {
+  const bytes = bytesOfField(change, 'value');
+  if (bytes === undefined) return change.op === 'put' ? undefined : nothing;
+  // The program gets a plain array with its own memory, not a Buffer that shares a pool.
+  return new Uint8Array(bytes);
 }

@@ -10,18 +10,18 @@ import {
   managerSubject,
   mapSubject,
 } from '../../protocol/wire/index.js';
-import { type Asker, type Information, textOf, usualTimeoutMs } from './asking.js';
 import { errorOf, isDenied, refused } from './errors.js';
+import { type Information, type Requester, textOf, usualTimeoutMs } from './requester.js';
 import type { KvStatus } from './types.js';
 
-type BucketOrder = Extract<ManagerRequest, { readonly op: 'createBucket' | 'removeBucket' }>;
+type BucketCommand = Extract<ManagerRequest, { readonly op: 'createBucket' | 'removeBucket' }>;
 
 export class Cluster {
   private name: string | undefined;
 
   /** `name` is needed if several clusters share the NATS servers. */
   constructor(
-    private readonly asker: Asker,
+    private readonly asker: Requester,
     name: string | undefined,
     private readonly timeoutMs?: number,
   ) {
@@ -101,7 +101,7 @@ export class Cluster {
     };
   }
 
-  async order(request: BucketOrder, instead: string): Promise<void> {
+  async order(request: BucketCommand, instead: string): Promise<void> {
     await this.ask<ManagerAnswer>(managerSubject(await this.found()), request, instead);
   }
 }

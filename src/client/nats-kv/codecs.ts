@@ -18,7 +18,10 @@ export function isCodecs(codecs: unknown): boolean {
   return isCodec(key) && isCodec(value);
 }
 
-/** A key or a bucket name. JavaScript programs also pass numeric ids; anything else would become text such as `undefined`. */
+/**
+ * Converts a key or a bucket name to text. Numbers are accepted, because JavaScript programs also pass numeric ids.
+ * Other values are refused, because they would become text such as `undefined`.
+ */
 export function textOfName(what: string, name: unknown): string {
   if (typeof name === 'string' || typeof name === 'bigint' || Number.isFinite(name)) return String(name);
   throw refused(`${what} is text, not ${described(name)}`);

@@ -1,13 +1,13 @@
 /** Reads the history of a key, in buckets that keep older versions. */
 import { answerHeaders, requestHeaders } from '../../protocol/wire/index.js';
-import { type Ask, textOf } from './asking.js';
 import { bytesOf, type Change, nothing, operations } from './changes.js';
 import type { Stored } from './entries.js';
+import { type SendRequest, textOf } from './requester.js';
 
 type Version = Change & { readonly writtenAtMs?: number };
 
 /** The versions up to revision `until`, oldest first. Rejects with NOT_FOUND if the key has none. */
-export async function versionsOf(ask: Ask, rawKey: string, until?: number): Promise<readonly Stored[]> {
+export async function versionsOf(ask: SendRequest, rawKey: string, until?: number): Promise<readonly Stored[]> {
   let versions: readonly Version[] = [];
   for (let newest = until, hasMore = true; hasMore; ) {
     const options = { [requestHeaders.atRevision]: newest };

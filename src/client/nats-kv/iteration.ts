@@ -43,19 +43,3 @@ export class Iteration<T> implements QueuedIterator<T> {
     return this.processed;
   }
 }
-
-/**
- * Resolves with the result of `work`, or with undefined as soon as the signal is aborted. The outcome of `work` is then
- * ignored.
- */
-export function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T | undefined> {
-  if (signal.aborted) {
-    work.catch(() => {});
-    return Promise.resolve(undefined);
-  }
-  return new Promise((resolve, reject) => {
-    const stop = (): void => resolve(undefined);
-    signal.addEventListener('abort', stop, { once: true });
-    work.then(resolve, reject).finally(() => signal.removeEventListener('abort', stop));
-  });
-}

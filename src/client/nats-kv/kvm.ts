@@ -1,12 +1,12 @@
 /** `Kvm`, the bucket manager, as a drop-in replacement for that of `@nats-io/kv`. */
 import { described } from '../../base/index.js';
-import { Asker } from './asking.js';
 import { Bucket } from './bucket.js';
 import { Cluster } from './cluster.js';
 import { textOfName } from './codecs.js';
 import { isDenied, isStoreError, refused } from './errors.js';
 import { NoopKvCodecs, validateBucket } from './keys.js';
 import { checked, knownKvOptions, type OptionsOfCall } from './options.js';
+import { Requester } from './requester.js';
 import type { KV, KvStatus, Lister, NatsConnection } from './types.js';
 
 type BucketOptions = OptionsOfCall['bucket'];
@@ -35,7 +35,7 @@ function checkedBucket(givenName: string, given: BucketOptions): { name: string;
 const timeoutMsOf = ({ timeout }: BucketOptions): number | undefined => (timeout ? Number(timeout) : undefined);
 
 export class Kvm {
-  private readonly asker: Asker;
+  private readonly asker: Requester;
   private readonly cluster: Cluster;
 
   /** The caller keeps ownership of the connection. */
@@ -44,7 +44,7 @@ export class Kvm {
       throw refused(`Kvm takes a NATS connection, not ${described(connection)}`);
     }
     const { prefix = 'kv', cluster } = checked(options, knownKvOptions.Kvm);
-    this.asker = new Asker(connection, prefix);
+    this.asker = new Requester(connection, prefix);
     this.cluster = new Cluster(this.asker, cluster);
   }
 

@@ -13,7 +13,10 @@ const silenceMs = 400;
 const copyIntervalMs = 200;
 /** The maximum number of copies of one request, including the first, so that they do not overload a slow node. */
 const maxCopies = 20;
-/** For this long after a silence, writes get a request id. nats-server drops a silent route after six minutes by default. */
+/**
+ * For this long after a request went unanswered, writes get a request id. nats-server drops a silent route after six
+ * minutes by default.
+ */
 const doubtMs = 400_000;
 
 export class Resender {
@@ -32,22 +35,27 @@ export class Resender {
 
   /**
    * Resolves with the first response to any copy, and rejects if the first copy does. `send` gets the remaining time.
-   * `patience` is how many times longer than a single-key request this one may take.
+   * `timeoutFactor` is how many times longer than a single-key request this one may take.
    */
-  send<T>(send: (timeoutMs: number) => Promise<T>, timeoutMs: number, isRepeatable: boolean, patience = 1): Promise<T> {
+  send<T>(
+    send: (timeoutMs: number) => Promise<T>,
+    timeoutMs: number,
+    isRepeatable: boolean,
+    timeoutFactor = 1,
+  ): Promise<T> {
     const { clock } = this;
     const deadlineMs = clock.nowMs() + timeoutMs;
     let timer: Timer | undefined;
     const response = new Promise<T>((resolve, reject) => {
       const onSilence = (copies: number): void => {
         const leftMs = Math.floor(deadlineMs - clock.nowMs());
-        if (patience === 1) this.doubtUntilMs = clock.nowMs() + doubtMs;
+        if (timeoutFactor === 1) this.doubtUntilMs = clock.nowMs() + doubtMs;
         if (!isRepeatable || copies >= maxCopies || leftMs < 1) return;
         send(leftMs).then(resolve, () => {});
-        timer = clock.after(patience * copyIntervalMs, () => onSilence(copies + 1));
+        timer = clock.after(timeoutFactor * copyIntervalMs, () => onSilence(copies + 1));
       };
       send(timeoutMs).then(resolve, reject);
-      timer = clock.after(patience * silenceMs, () => onSilence(1));
+      timer = clock.after(timeoutFactor * silenceMs, () => onSilence(1));
     });
     return response.finally(() => timer?.cancel());
   }

@@ -1,7 +1,9 @@
 /** Lists the keys of a bucket page by page. */
-import { type Ask, textOf } from './asking.js';
-import { unlessAborted } from './iteration.js';
+
+import { resultUnlessAborted } from '../../base/index.js';
+import { requestHeaders } from '../../protocol/wire/index.js';
 import type { KeyFilter } from './keys.js';
+import { type SendRequest, textOf } from './requester.js';
 
 /** A larger page would count as many requests in a node's admission control. */
 const pageKeys = 2000;
@@ -15,7 +17,7 @@ type Page = {
 
 /** Yields the keys in byte order. Binary keys are not valid in JetStream and are skipped. */
 export async function* keysOf(
-  ask: Ask,
+  ask: SendRequest,
   { prefix, isOneKey, matches }: KeyFilter,
   signal: AbortSignal,
 ): AsyncGenerator<string> {
@@ -23,12 +25,12 @@ export async function* keysOf(
   let page: Page | undefined;
   do {
     const options = {
-      'Kv-Keys-Only': true,
-      'Kv-Limit': pageKeys,
-      'Kv-After': page?.resumeAfter,
+      [requestHeaders.keysOnly]: true,
+      [requestHeaders.limit]: pageKeys,
+      [requestHeaders.after]: page?.resumeAfter,
       'Kv-After-B64': page?.resumeAfterB64,
     };
-    const answer = await unlessAborted(ask({ operation: 'scan', key, options }), signal);
+    const answer = await resultUnlessAborted(ask({ operation: 'scan', key, options }), signal);
     if (answer === undefined) return;
     page = JSON.parse(textOf(answer.data)) as Page;
     for (const item of page.items) if (item.key !== undefined && matches(item.key)) yield item.key;

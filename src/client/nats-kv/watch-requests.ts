@@ -4,17 +4,20 @@
  * silent.
  */
 import { lineageHeader, maxTokenInHeader, requestHeaders, updatesOnlyHeader } from '../../protocol/wire/index.js';
-import { type Ask, textOf } from './asking.js';
 import type { Change } from './changes.js';
 import { isDenied } from './errors.js';
 import type { KeyFilter } from './keys.js';
+import { type SendRequest, textOf } from './requester.js';
 
 /** The timeout of a request that may have to read keys. */
 const readMs = 5000;
 /** The timeout of a long poll, and how much later its response may arrive. */
 const waitMs = 2000;
 const lateMs = 200;
-/** Every node receives a request that is addressed to one node, so at most this many in a row are addressed. */
+/**
+ * The maximum number of requests in a row that are addressed to one node. Addressing is costly, because NATS delivers
+ * such a request to every node.
+ */
 const maxNamedRequests = 200;
 
 export type Page = {
@@ -39,7 +42,7 @@ export class WatchRequests {
 
   /** `liveNode` resolves with the name of a node that responds now, if there is one. */
   constructor(
-    private readonly ask: Ask,
+    private readonly ask: SendRequest,
     private readonly filter: KeyFilter,
     private readonly liveNode: () => Promise<string | undefined>,
   ) {}

@@ -8,10 +8,10 @@
  *    that tells it to watch again.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { resultUnlessAborted } from '../../base/index.js';
 import { bytesOf, type Change, operations } from './changes.js';
 import type { Stored } from './entries.js';
 import { isDenied, isStoreError, JetStreamApiError, refused } from './errors.js';
-import { unlessAborted } from './iteration.js';
 import type { KeyFilter } from './keys.js';
 import type { Page, WatchRequests } from './watch-requests.js';
 
@@ -72,24 +72,24 @@ class KnownKeys {
 async function nextPage(requests: WatchRequests, since: string, signal: AbortSignal): Promise<Page | undefined> {
   for (let failures = 0; !signal.aborted; failures++) {
     try {
-      return await unlessAborted(requests.pageAfter(since), signal);
+      return await resultUnlessAborted(requests.pageAfter(since), signal);
     } catch (error) {
       if (isClosed(error)) return undefined;
       if (isFinal(error)) throw error;
-      if (failures > 0) await unlessAborted(sleep(retryMs), signal);
+      if (failures > 0) await resultUnlessAborted(sleep(retryMs), signal);
     }
   }
   return undefined;
 }
 
-export type Told = Omit<Stored, 'bytes'> & {
+export type ReceivedChange = Omit<Stored, 'bytes'> & {
   /** undefined if the value was too large for the response and must be read separately. */
   readonly bytes: Uint8Array | undefined;
   readonly isUpdate: boolean;
   readonly delta: number;
 };
 
-export type Beginning = {
+export type WatchStart = {
   readonly since: string;
   /** The first page of existing entries; undefined if only updates are wanted. */
   readonly first: Page | undefined;
@@ -111,7 +111,7 @@ async function openingPage(requests: WatchRequests, since: string | undefined, i
 }
 
 /** Starts a watch. Once it resolves, no change is missed, however late the program starts reading. */
-export async function beginWatch(requests: WatchRequests, isUpdatesOnly: boolean): Promise<Beginning> {
+export async function beginWatch(requests: WatchRequests, isUpdatesOnly: boolean): Promise<WatchStart> {
   let page = await openingPage(requests, undefined, isUpdatesOnly);
   if (!isUpdatesOnly) return { since: page.since, first: page };
   while (!page.caughtUp) page = await openingPage(requests, page.since);
@@ -122,10 +122,10 @@ export async function beginWatch(requests: WatchRequests, isUpdatesOnly: boolean
 export async function* watched(
   requests: WatchRequests,
   filter: KeyFilter,
-  { since: begunAt, first }: Beginning,
+  { since: begunAt, first }: WatchStart,
   signal: AbortSignal,
   onCaughtUp: () => void,
-): AsyncGenerator<Told> {
+): AsyncGenerator<ReceivedChange> {
   const known = new KnownKeys();
   let isCaughtUp = first === undefined;
   if (isCaughtUp) onCaughtUp();

@@ -54,7 +54,7 @@ const bucketSettings = {
   readQuorum: number,
   /** Leaderless buckets: use a strict quorum, so an operation fails if too few of the key's own replicas take part. */
   strict: flag,
-};
+} satisfies Record<Exclude<keyof ShownBucket, 'id' | 'name' | 'indexes' | 'mirror' | 'ttlMs'> | 'ttl', unknown>;
 
 export type BucketSettings = ExactOptionsOf<typeof bucketSettings>;
 
@@ -76,7 +76,10 @@ export type IndexInfo = {
 const indexOptions = {
   /** No two keys may have the same value. Resolves once that holds; NOT_UNIQUE names keys that share a value. */
   unique: flag,
-  /** Aborts the wait, and the call rejects with the signal's reason. The index stays, and a second call continues. */
+  /**
+   * Aborts the wait, and the call rejects with the signal's reason. The index is not dropped, and a second call resumes
+   * its creation.
+   */
   signal,
 };
 

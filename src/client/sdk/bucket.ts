@@ -24,6 +24,7 @@ import { encodedChanges } from './changes.js';
 import { type Codec, Codecs } from './codecs.js';
 import type { Changed, Entry, History, ListedEntry, Members } from './entries.js';
 import { holdOptionsOf, lockPartsOf, ttlOf } from './locks.js';
+import { allOf, listOf } from './multi-key-writes.js';
 import {
   type CallOptions,
   type ChangeOptions,
@@ -53,7 +54,6 @@ import {
   writeOptionsOf,
 } from './options.js';
 import { Replica, type ReplicaOptions } from './replica.js';
-import { allOf, listOf } from './several.js';
 import { type Coding, Transaction } from './transaction.js';
 import { type UpdateParts, update } from './update.js';
 import { Watch, watchedOf } from './watch.js';

@@ -4,6 +4,7 @@ export type { Bucket } from './bucket.js';
 export { bytes, type Codec, json, text } from './codecs.js';
 export { connect, type StoreOptions } from './connect.js';
 export type { Changed, Entry, History, ListedEntry, Members, Version } from './entries.js';
+export { PartlyFailedError } from './multi-key-writes.js';
 export type {
   CallOptions,
   ChangeOptions,
@@ -25,7 +26,6 @@ export type {
   WatchOptions,
 } from './options.js';
 export type { CopiedEntry, Replica, ReplicaOptions } from './replica.js';
-export { PartlyFailedError } from './several.js';
 export type { Store } from './store.js';
 export type { TransactedBucket, Transacting } from './transacting.js';
 export type {

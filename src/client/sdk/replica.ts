@@ -59,7 +59,10 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
   private pendingCopy: Copies<Value, Key> | undefined = new Map();
   private readonly waiters = new Set<Waiter>();
   private isCaughtUp = false;
-  /** Whether the new copy is from another history, in which the same revision of a key may have another value. */
+  /**
+   * Whether the bucket has diverged or was replaced since the old copy, so that the same revision of a key may have
+   * another value in the new copy.
+   */
   private hasOtherRevisions = false;
   /** Whether any key has had a TTL. */
   private hasExpiringKeys = false;
@@ -133,7 +136,10 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
     this.onChange?.(event);
   }
 
-  /** A program that keeps what `onChange` gave it now holds a stale value, so it gets at least a warning. */
+  /**
+   * Reports a change that a codec cannot decode. A program that stores what `onChange` gave it now has a stale value,
+   * so it gets at least a warning.
+   */
   private reportUndecodable(error: RingraftError): void {
     if (this.onDecodeError !== undefined) {
       this.onDecodeError(error);

@@ -45,7 +45,7 @@ export async function transact<T>(parts: TransactParts, work: Work<T>, options: 
 
 class Call<T> {
   private readonly deadlineMs: number;
-  /** The first key of the first run that used a key. */
+  /** The first key that the function used in any of its runs. A request id is recorded in that key's shard. */
   private firstKey: BucketAndKey | undefined;
 
   constructor(
@@ -80,7 +80,8 @@ class Call<T> {
       const result = await unlessAborted(this.options.signal, 'no', async () => this.work(new Transacting(footprint)));
       return footprint.conflict === undefined ? { result } : { error: footprint.conflict };
     } catch (error) {
-      // The signal was aborted, or the cluster did not serve a read: more requests would only hide that.
+      // The signal was aborted, or the cluster did not serve a read. Throw at once: the requests that settle a failed
+      // run would only hide this error.
       if (isRingraftError(error) && (error.mayRetry || error.code === 'CLOSED')) throw error;
       return { error };
     } finally {
@@ -121,7 +122,10 @@ class Call<T> {
     return this.earlierOutcome(firstKey);
   }
 
-  /** The outcome of a call that has committed under the same request id. No revision is below 0, so this request itself never commits. */
+  /**
+   * Returns the outcome of an earlier call that committed under the same request id, if any. The request's comparison
+   * (revision < 0) always fails, so it commits nothing itself.
+   */
   private async earlierOutcome(firstKey: BucketAndKey): Promise<Outcome<T> | undefined> {
     if (this.options.requestId === undefined) return undefined;
     const { receipt } = await this.send({

@@ -38,7 +38,8 @@ export async function update<Read, Write, Key>(
     const { signal, field, strict } = options;
     const read = { timeout: leftMs(), signal, field, strict, available: false };
     let found = await parts.lookUp(read);
-    // Only the response shows whether the bucket is leaderless: then it has a causal context and no stronger level.
+    // Repeat a possibly stale read as linearizable. A leaderless bucket has no such level, and only the causal context
+    // in its response identifies it.
     if (found.context === undefined && found.maybeStale) {
       found = await parts.lookUp({ ...read, consistency: 'linearizable' });
     }

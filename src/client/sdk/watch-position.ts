@@ -40,8 +40,8 @@ export class WatchPosition {
   /** Whether all keys are being listed again. */
   private isListing: boolean;
   /**
-   * Whether the earlier watch stopped in its first page. The nodes know nothing of it, and will not report which of its
-   * keys were deleted since.
+   * Whether the earlier watch stopped in its first page, before it had a node's token. The nodes therefore cannot
+   * report which of the keys that it yielded were deleted since.
    */
   readonly isRestart: boolean;
 

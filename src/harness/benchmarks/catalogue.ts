@@ -43,7 +43,7 @@ const datasetOf = (valueBytes: number, { records }: CatalogueOptions): Dataset =
 type Single = { readonly kind: OperationKind; readonly level: Workload['level']; readonly words: string };
 const singles: Readonly<Record<string, Single>> = {
   put: { kind: 'update', level: 'linearizable', words: 'one key overwritten' },
-  get: { kind: 'read', level: 'linearizable', words: 'one key read at the strongest level' },
+  get: { kind: 'read', level: 'linearizable', words: 'one key read at the strongest consistency level' },
   'stale-get': { kind: 'read', level: 'stale', words: 'one key read from any replica' },
 };
 const batches: Readonly<Record<string, OperationKind>> = { 'batch-put': 'batch-put', 'batch-get': 'batch-get' };
@@ -66,7 +66,7 @@ const ycsb: Readonly<Record<string, Mix>> = {
     keys: 'zipfian',
     words: '95 % reads, 5 % updates',
   },
-  'ycsb-c': { mix: [['read', 1]], keys: 'zipfian', words: 'reads' },
+  'ycsb-c': { mix: [['read', 1]], keys: 'zipfian', words: '100 % reads' },
   'ycsb-f': {
     mix: [
       ['read', 0.5],
@@ -81,7 +81,7 @@ const ycsb: Readonly<Record<string, Mix>> = {
       ['insert', 0.05],
     ],
     keys: 'latest',
-    words: '95 % reads of the latest, 5 % inserts',
+    words: '95 % reads of recent keys, 5 % inserts',
   },
   'ycsb-e': {
     mix: [
@@ -89,7 +89,7 @@ const ycsb: Readonly<Record<string, Mix>> = {
       ['insert', 0.05],
     ],
     keys: 'zipfian',
-    words: `95 % scans of 1 to ${longestScan}, 5 % inserts`,
+    words: `95 % scans of 1 to ${longestScan} keys, 5 % inserts`,
   },
 };
 
@@ -111,7 +111,7 @@ function singleOf(operation: string, inFlight: number, valueBytes: number, optio
 
 function batchOf(operation: string, inFlight: number, options: CatalogueOptions): Workload {
   const kind = batches[operation] as OperationKind;
-  const describe = `${batchKeys} keys at once, ${inFlight} batches in flight; figures are keys a second`;
+  const describe = `${batchKeys} keys per batch, ${inFlight} batches in flight; results are keys per second`;
   const rest = { level: 'linearizable', keys: 'uniform', inFlight, dataset: datasetOf(usualBytes, options) } as const;
   return { name: `${operation}@${inFlight}`, family: 'batch', describe, mix: [[kind, 1]], ...rest };
 }
@@ -133,9 +133,12 @@ function ycsbOf(letter: string, inFlight: number, { records }: CatalogueOptions)
 }
 
 const transactions = {
-  txn: { kind: 'transact', words: 'a key compared, it and one beside it put, all or nothing' },
-  'txn-apart': { kind: 'transact-apart', words: 'two keys of any shards compared and put, all or nothing' },
-  'txn-floor': { kind: 'puts-apart', words: 'a put, then another one, then a third that nobody waits for' },
+  txn: { kind: 'transact', words: 'single-shard transaction: compares one key, writes two' },
+  'txn-apart': { kind: 'transact-apart', words: 'cross-shard transaction: compares and writes two random keys' },
+  'txn-floor': {
+    kind: 'puts-apart',
+    words: 'lower bound of two-phase commit: two sequential puts, then one in the background',
+  },
 } as const satisfies Readonly<Record<string, { readonly kind: OperationKind; readonly words: string }>>;
 
 function transactionOf(name: keyof typeof transactions, inFlight: number, options: CatalogueOptions): Workload {
@@ -153,7 +156,7 @@ function watchOf(inFlight: number, watchers: number): Workload {
   return {
     name: `${watchers === 1 ? '' : `watchers-${watchers}/`}watch@${inFlight}`,
     family: 'watch',
-    describe: `one key put, until ${watchers === 1 ? 'a watcher has' : `${many} watchers have`} heard of it; ${inFlight} in flight`,
+    describe: `one key put, until ${watchers === 1 ? 'a watcher has' : `${many} watchers have`} received the change; ${inFlight} in flight`,
     mix: [['change', 1]],
     level: 'linearizable',
     keys: 'uniform',
@@ -180,7 +183,7 @@ function keysOf({ manyKeys }: CatalogueOptions): readonly Workload[] {
       ...read,
       name: 'keys/load',
       family: 'keys',
-      describe: `${count} new keys loaded in batches of ${batchKeys}; figures are keys a second`,
+      describe: `${count} new keys loaded in batches of ${batchKeys}; results are keys per second`,
       mix: [],
       inFlight: batchesInFlight,
       dataset,
@@ -204,11 +207,11 @@ export function catalogue(options: CatalogueOptions = usualOptions): readonly Wo
     ...(['txn', 'txn-apart'] as const).flatMap((name) =>
       [1, usualInFlight].map((count) => transactionOf(name, count, options)),
     ),
-    ...[watchOf(1, 1), watchOf(64, 1), watchOf(1, 1000)],
     ...shardCounts.flatMap((shards) =>
       ['put', 'get'].map((name) => shardedOf(shards, singleOf(name, usualInFlight, usualBytes, options))),
     ),
     ...keysOf(options),
+    ...[watchOf(1, 1), watchOf(64, 1), watchOf(1, 1000)],
   ];
 }
 
@@ -222,16 +225,21 @@ const matrix = (options: CatalogueOptions): readonly Workload[] =>
 
 const quickNames = ['put@1', 'put@256', 'get@256', 'batch-put@16', 'ycsb-a@256', 'ycsb-b@256'] as const;
 
-/** The workloads that docs/benchmarks.md shows. */
+/** The workloads that the README shows. */
+const headlineNames = ['put@1', 'put@256', 'get@1', 'get@256', 'ycsb-a@256', 'ycsb-b@256'];
+
+/** The workloads that docs/performance.md shows. */
 const pageNames = [
   ...['put@1', 'put@16', 'put@256', 'put@1024', 'put@256/4KiB', 'put@64/64KiB'],
   ...['get@1', 'get@256', 'stale-get@256', 'batch-put@16', 'batch-get@16'],
-  ...['ycsb-a@256', 'ycsb-b@256', 'ycsb-e@64', 'shards-16/put@256', 'shards-512/put@256'],
+  ...['ycsb-a@256', 'ycsb-b@256', 'ycsb-e@64', 'shards-512/put@256'],
+  ...['txn', 'watch'],
 ];
 
 /**
  * The workloads that `--only` selects by name or family, without duplicates. Those in the catalogue come first, in its
- * order.
+ * order. Watches come last, because a node keeps following a bucket for a while after its last watcher has left, which
+ * would slow the next workloads.
  */
 export function chosenWorkloads(
   only: readonly string[] | undefined,
@@ -240,10 +248,11 @@ export function chosenWorkloads(
 ): readonly Workload[] {
   const known = catalogue(options);
   const names = only ?? (isQuick ? quickNames : ['all']);
-  const all = names.flatMap((name) => (name === 'page' ? pageNames : [name]));
+  const all = names.flatMap((name) => (name === 'page' ? pageNames : name === 'headlines' ? headlineNames : [name]));
   const chosen = new Map(all.flatMap((name) => meantBy(name, known, options)).map((one) => [one.name, one]));
   const rank = new Map(known.map(({ name }, at) => [name, at]));
-  const rankOf = ({ name }: Workload): number => rank.get(name) ?? known.length;
+  const rankOf = ({ name, family }: Workload): number =>
+    (rank.get(name) ?? known.length) + (family === 'watch' ? known.length + 1 : 0);
   return [...chosen.values()].sort((a, b) => rankOf(a) - rankOf(b));
 }
 

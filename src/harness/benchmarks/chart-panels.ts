@@ -1,6 +1,6 @@
 /**
- * The layout of a chart: which workloads share a panel, and where the panels go (two per row, under the title of their
- * part).
+ * The layout of a chart: which workloads share a panel, and where the panels go (two per row, under a title for equal
+ * or for weaker guarantees).
  */
 import { partsOf } from './promises.js';
 import type { WorkloadResult } from './results.js';
@@ -57,7 +57,7 @@ export function layoutOf(workloads: readonly WorkloadResult[]): Layout {
   const heads: PartHead[] = [];
   const panels: PlacedPanel[] = [];
   let height = top;
-  for (const part of partsOf(workloads, ['ringraft'])) {
+  for (const part of partsOf(workloads, ['plain', 'ringraft'])) {
     heads.push({ title: part.title, top: height });
     const own = panelsOf(part.workloads);
     const firstTop = height + partHeadHeight;

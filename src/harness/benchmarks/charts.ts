@@ -7,7 +7,10 @@ import type { Comparison, Meta, SystemResult } from './results.js';
 const barWidth = 36;
 
 const colors: Readonly<Record<PeerName, string>> = {
+  plain: '#123f73',
+  application: '#2aa5c9',
   ringraft: '#2f6fb2',
+  'before-plain': '#6b87a8',
   before: '#8fb4d9',
   bare: '#8a8a8a',
   etcd: '#d9822b',

@@ -1,10 +1,11 @@
 /**
- * Generates the benchmark results in docs/benchmarks.md and the README. Only the text between two markers is generated.
+ * Generates the benchmark results in docs/performance.md and the README. Only the text between two markers is generated.
  */
 import { highest, RingraftError } from '../../base/index.js';
 import { formatCount } from '../../base/text/index.js';
 import type { Figure } from './charts.js';
 import { busyWords } from './machine.js';
+import type { PeerName } from './peer.js';
 import { isWeaker, partsOf, readsAnywhere } from './promises.js';
 import { notesOf, shownMs } from './report.js';
 import type { Comparison, Meta, SystemResult, WorkloadResult } from './results.js';
@@ -32,9 +33,9 @@ export function figuresOf({ meta, workloads }: Comparison, pictures: readonly Fi
     partsOf(workloads)
       .map(({ title, words }) => `- ${title}: ${words}`)
       .join('\n'),
-    'Operations a second: the median, and the least and the most of all repeats. In bold the fastest of those that promise the same.',
+    'Operations per second: the median, with the lowest and the highest repeat. Bold marks the fastest of the systems with equal guarantees.',
     tableOf(systems, shown, throughputIn),
-    'Milliseconds at p50 / p99 / p99.9, then microseconds of processor time that all servers took for an operation:',
+    'Latency in ms at p50 / p99 / p99.9, then the CPU time of all servers per operation, in µs:',
     tableOf(systems, shown, costIn),
     ...(loaded === undefined ? [] : [memoryOf(loaded, systems)]),
     ...pictures.map((figure) => `![${figure} of each workload and system](benchmarks-${figure}.svg)`),
@@ -59,7 +60,7 @@ function measuredOn({ machine, command, systems, repeats, seconds, shards, other
   return `\`${command}\` on ${processor}, ${cores} cores, ${memoryGb} GB, ${system}, ${disk}, Node ${node}.
 ${repeats === 1 ? 'One run' : `${repeats} interleaved repeats`} of ${seconds} s; Ringraft with ${shards} shards.${busy === undefined ? '' : ` **Not to be quoted:** ${busy}.`}
 
-| system | version | how it runs, and what a write that was answered has survived | its client here |
+| system | version | deployment and durability | client |
 |---|---|---|---|
 ${rows.join('\n')}`;
 }
@@ -116,7 +117,7 @@ function memoryOf({ results }: WorkloadResult, systems: Meta['systems']): string
   return `Resident memory after loading: ${lines.join('; ')}.`;
 }
 
-/** The representative workloads for the README, with labels that make sense without docs/benchmarks.md. */
+/** The representative workloads for the README, with labels that make sense without docs/performance.md. */
 const headlines: Readonly<Record<string, string>> = {
   'put@1': 'put, one at a time',
   'put@256': 'put, 256 in flight',
@@ -128,11 +129,14 @@ const headlines: Readonly<Record<string, string>> = {
   'put@64/64KiB': 'put of 64 KiB',
 };
 
-/** The README's table: operations per second of the systems with equal guarantees. */
+/** The README's columns. Plain requests lead, because they are what a service in any language gets. */
+const headlineSystems: readonly PeerName[] = ['plain', 'ringraft', 'etcd', 'jetstream-sync', 'jetstream'];
+
+/** The README's table of operations per second. */
 export function headlinesOf({ meta, workloads }: Comparison): string {
-  const systems = meta.systems.filter(
-    ({ name }) => !isWeaker(name) && workloads.some(({ results }) => results[name] !== undefined),
-  );
+  const systems = headlineSystems
+    .flatMap((wanted) => meta.systems.filter(({ name }) => name === wanted))
+    .filter(({ name }) => workloads.some(({ results }) => results[name] !== undefined));
   const rows = Object.entries(headlines).flatMap(([name, words]) => {
     const one = workloads.find(({ workload }) => workload === name);
     if (one === undefined) return [];
@@ -142,7 +146,7 @@ export function headlinesOf({ meta, workloads }: Comparison): string {
     });
     return [[words, ...cells]];
   });
-  const heads = systems.map(({ title, version }) => `${title} ${version}`);
+  const heads = systems.map(({ name, title }) => (isWeaker(name) ? `${title} (weaker promise)` : title));
   const busy = busyWords(meta.machine, meta.otherLoad);
   return [
     markdownTable([`operations a second on ${meta.machine.cores} cores`, ...heads], rows),

@@ -1,5 +1,5 @@
 /** The jobs of a load process: running a workload and loading a dataset. They are the same for every system. */
-import { isRingraftError, pause, seededRandom, systemClock } from '../../base/index.js';
+import { Backoff, isRingraftError, pause, seededRandom, systemClock } from '../../base/index.js';
 import {
   ClientMeter,
   type FailureOf,
@@ -21,7 +21,7 @@ const loadBatchesInFlight = 16;
 const loadBatchBytes = 512 * 1024;
 const largestLoadBatch = 100;
 const loadAttempts = 10;
-const firstPauseMs = 10;
+const loadBackoff = new Backoff(10, 2560);
 
 const failureOf: FailureOf = (error) => (error instanceof PeerError ? error : operatingFailure(error));
 
@@ -96,7 +96,7 @@ async function putStubbornly(client: PeerClient, keys: readonly string[], value:
     } catch (error) {
       const isOperating = isRingraftError(error) || error instanceof PeerError;
       if (!isOperating || attempt === loadAttempts) throw error;
-      await pause(systemClock, firstPauseMs * 2 ** (attempt - 1));
+      await pause(systemClock, loadBackoff.delayMs(attempt - 1));
     }
   }
 }

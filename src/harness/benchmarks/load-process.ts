@@ -11,12 +11,21 @@ import { connectJetStream } from './jetstream/client.js';
 import { loadDataset, runWorkload } from './jobs.js';
 import type { Order, Report } from './load-protocol.js';
 import type { PeerClient, Target } from './peer.js';
+import { connectApplication } from './ringraft/application-client.js';
 import { connectRingraft } from './ringraft/client.js';
+import { connectPlain } from './ringraft/plain-client.js';
 
 const progressEveryKeys = 10_000;
 
-function connectTo({ peer, servers }: Target): Promise<PeerClient> {
+const connectBus = (url: string) => connectNats({ servers: [url], name: 'compare' }, ['client']);
+
+function connectTo({ peer, servers, configFile }: Target): Promise<PeerClient> {
   switch (peer) {
+    case 'plain':
+    case 'before-plain':
+      return connectPlain(servers, connectBus);
+    case 'application':
+      return connectApplication(servers, configFile as string);
     case 'bare':
       return connectNats({ servers, name: 'compare' }, ['client']).then(bareClient);
     case 'ringraft':
@@ -26,7 +35,7 @@ function connectTo({ peer, servers }: Target): Promise<PeerClient> {
       return connectEtcd(servers);
     case 'jetstream':
     case 'jetstream-sync':
-      return connectJetStream(servers, (url) => connectNats({ servers: [url], name: 'compare' }, ['client']), {
+      return connectJetStream(servers, connectBus, {
         readsFromLeader: peer === 'jetstream-sync',
       });
   }

@@ -48,10 +48,13 @@ function otherBuildOf({ before, isSelection, workloads }: CompareFlags): OtherBu
 function newPeer(name: PeerName, { brokers }: CompareFlags, programs: ServerPrograms, before?: OtherBuild): Peer {
   const connectBus: ConnectBus = (url) => connectNats({ servers: [url], name: 'compare' }, ['client']);
   switch (name) {
+    case 'plain':
+    case 'application':
     case 'ringraft':
-      return new RingraftPeer(brokers, programs['nats-server']);
+      return new RingraftPeer(name, brokers, programs['nats-server']);
+    case 'before-plain':
     case 'before':
-      return new RingraftPeer(brokers, programs['nats-server'], before);
+      return new RingraftPeer(name, brokers, programs['nats-server'], before);
     case 'bare':
       return new BarePeer(connectBus, programs['nats-server']);
     case 'etcd':
@@ -143,7 +146,7 @@ async function writeDocs(comparison: Comparison): Promise<void> {
     drawn.push(figure);
   }
   const texts = new Map([
-    [join(docsDirectory, 'benchmarks.md'), figuresOf(comparison, drawn)],
+    [join(docsDirectory, 'performance.md'), figuresOf(comparison, drawn)],
     [readmePath, headlinesOf(comparison)],
   ]);
   for (const [path, text] of texts) {

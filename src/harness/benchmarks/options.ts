@@ -4,14 +4,14 @@ import { parseArgs } from 'node:util';
 import { messageOf, RingraftError } from '../../base/index.js';
 import { parseCount, parseDuration } from '../../base/text/index.js';
 import { chosenWorkloads, usualOptions } from './catalogue.js';
-import { type PeerName, peerNames, yardstickNames } from './peer.js';
+import { type PeerName, peerNames } from './peer.js';
 import type { SessionOptions } from './session.js';
 
 /** The options that are passed to the session unchanged. */
 type SessionFlags = Omit<SessionOptions, 'peers' | 'directory' | 'say'>;
 
 export type CompareFlags = SessionFlags & {
-  /** Ringraft is always first. */
+  /** Ringraft's direct client is always among them. */
   readonly peers: readonly PeerName[];
   /** The path of another build's kvd. */
   readonly before: string | undefined;
@@ -37,10 +37,12 @@ export const compareUsage = `npm run bench:compare -- [options]: compares Ringra
 
   --quick                six workloads, once each; takes a few minutes
   --only a,b             workloads or families of them: put, get@256, put@64/4KiB, sizes, ycsb, ycsb-a, batch, shards,
-                         keys, matrix (every size with every number in flight), page (what docs/benchmarks.md shows), all
-  --peers a,b            systems to compare: etcd, jetstream, jetstream-sync [default: all of them]
-  --before KVD           also compare another build: the path of its dist/bin/kvd.js; a workload of --only
-                         that the other build cannot run is refused
+                         keys, matrix (every size with every number in flight), page (what docs/performance.md shows),
+                         headlines (what the README shows), all
+  --peers a,b            what to compare Ringraft's direct client with: plain (Ringraft by plain NATS requests), application
+                         (its TypeScript client on a secured cluster), etcd, jetstream, jetstream-sync [default: all]
+  --before KVD           also compare another build: the path of its dist/bin/kvd.js; with the peer plain also
+                         by plain requests; a workload of --only that the other build cannot run is refused
   --bare                 also compare minimal programs that only forward puts and sync them
   --repeats N            interleaved; medians are shown                      [default: 3; quick: 1]
   --seconds S            duration of each measurement                        [default: 5; quick: 2]
@@ -57,7 +59,7 @@ export const compareUsage = `npm run bench:compare -- [options]: compares Ringra
                          Debian 13 once, where older ones are installed, and unpacked into .build
   --install              install with apt what is missing even then
   --list                 list all workloads and exit
-  --docs                 write tables and charts into docs/benchmarks.md and the README
+  --docs                 write tables and charts into docs/performance.md and the README
   --from FILE            show what an earlier run printed with -o json, measure nothing
   -o json, --json        the result as one object on standard output
 
@@ -85,12 +87,14 @@ export function parseCompareFlags(args: readonly string[]): CompareFlags | undef
     manyKeys: count('many-keys', usualOptions.manyKeys),
   };
   const only = listOf(values.only, '--only');
+  const peers = peersOf(listOf(values.peers, '--peers'));
   return {
     workloads: chosenWorkloads(only, quick, sizes),
     isSelection: only !== undefined && !only.includes('all'),
     peers: [
-      ...peersOf(listOf(values.peers, '--peers')),
-      ...yardstickNames.filter((name) => values[name] !== undefined),
+      ...peers,
+      ...(values.before !== undefined && peers.includes('plain') ? (['before-plain'] as const) : []),
+      ...(['before', 'bare'] as const).filter((name) => values[name] !== undefined),
     ],
     before: values.before === undefined ? undefined : resolve(values.before),
     quick,
@@ -125,7 +129,7 @@ function listOf(text: string | undefined, option: string): readonly string[] | u
 function peersOf(names: readonly string[] | undefined): readonly PeerName[] {
   for (const name of names ?? []) {
     if (!(peerNames as readonly string[]).includes(name)) {
-      throw wrong(`--peers: there is no ${name}; there are ${peerNames.slice(1).join(', ')}`);
+      throw wrong(`--peers: there is no ${name}; there are ${peerNames.join(', ')}`);
     }
   }
   return peerNames.filter((name) => name === 'ringraft' || names === undefined || names.includes(name));

@@ -6,17 +6,25 @@
 import type { ServerProcess } from './server-processes.js';
 import type { Dataset, ReadLevel, Workload } from './workload.js';
 
-/** The systems with equal guarantees come first. */
-export const peerNames = ['ringraft', 'etcd', 'jetstream-sync', 'jetstream'] as const;
-/** Measured only on request: another build of Ringraft, and the bare baseline. */
-export const yardstickNames = ['before', 'bare'] as const;
-export type PeerName = (typeof peerNames | typeof yardstickNames)[number];
+/**
+ * The systems with equal guarantees come first. `plain` is Ringraft by plain NATS requests, `application` by the
+ * TypeScript client with an application's login, and `ringraft` by the direct client.
+ */
+export const peerNames = ['plain', 'application', 'ringraft', 'etcd', 'jetstream-sync', 'jetstream'] as const;
+/** Measured only on request: another build of Ringraft, by plain requests and directly, and the bare baseline. */
+export type YardstickName = 'before-plain' | 'before' | 'bare';
+export type PeerName = (typeof peerNames)[number] | YardstickName;
+
+export const isRingraft = (name: PeerName): boolean =>
+  ['plain', 'application', 'ringraft', 'before-plain', 'before'].includes(name);
 
 /** What a load process needs to reach a cluster. */
 export type Target = {
   readonly peer: PeerName;
   /** The `host:port` or URL of each server. */
   readonly servers: readonly string[];
+  /** The configuration file with the client's login, if the cluster is secured. */
+  readonly configFile?: string;
 };
 
 export type StartRequest = {

@@ -18,8 +18,8 @@ const withOnly = (workload: WorkloadResult, isKept: (name: string) => boolean): 
 });
 
 /**
- * Omits parts without results. The systems in `again` also appear in the weaker part, so that a chart can show them
- * side by side.
+ * Splits the results into a part with equal guarantees and one with weaker guarantees, and omits an empty part. The
+ * systems in `again` also appear in the weaker part, so that a chart can show them side by side.
  */
 export function partsOf(workloads: readonly WorkloadResult[], again: readonly PeerName[] = []): readonly Part[] {
   const equal = workloads.filter((one) => !readsAnywhere(one)).map((one) => withOnly(one, (name) => !isWeaker(name)));
@@ -31,13 +31,13 @@ export function partsOf(workloads: readonly WorkloadResult[], again: readonly Pe
     {
       title: 'Equal promises',
       words:
-        'Three replicas, every write synced to disk on a majority before its answer, and the strongest read each system has.',
+        'Three replicas, every write synced to disk on a majority before it is acknowledged, and the strongest reads that each system has.',
       workloads: equal,
     },
     {
       title: 'Weaker promises',
       words:
-        'JetStream as shipped answers a write before it is on disk, and reads from any replica, which may be stale; so do the reads called `stale-get` in all systems.',
+        'JetStream as shipped acknowledges a write before it is on disk, and reads from any replica, which may be stale. In all systems, `stale-get` may be stale too.',
       workloads: weaker,
     },
   ];

@@ -15,7 +15,7 @@ const columns = [
   'P50 ms',
   'P99 ms',
   'P99.9 ms',
-  'RINGRAFT IS',
+  'DIRECT CLIENT IS',
   'CLIENT',
   'SERVERS',
   'us/OP',
@@ -89,7 +89,7 @@ const withoutRepeatedNames = (rows: readonly (readonly string[])[]): readonly (r
   rows.map((row, at) => (rows[at - 1]?.[0] === row[0] ? ['', ...row.slice(1)] : row));
 
 const clientBoundWords =
-  'its load processes always had something to do, and used much of the CPU: they may be part of what was measured';
+  'its load processes were saturated and used much of the CPU, so they may have limited the result';
 
 /**
  * High utilization alone proves nothing: when the servers take nearly all the CPU, clients look busy because they wait

@@ -57,7 +57,7 @@ export type SystemResult = {
   readonly repeats: readonly Repeat[];
 };
 
-/** Ringraft's result divided by the other system's. */
+/** The result of Ringraft's direct client, divided by the other system's. */
 export type Ratio = { readonly throughput?: number; readonly p50?: number; readonly p99?: number };
 
 export type WorkloadResult = {

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { messageOf, pause, RingraftError, systemClock } from '../../base/index.js';
 import { Loaders, type Measured, type Setting } from './loaders.js';
 import { writeBack } from './machine.js';
-import type { Peer, Target } from './peer.js';
+import { isRingraft, type Peer, type Target } from './peer.js';
 import type { ResultBook } from './results.js';
 import { isRunning, residentMegabytes } from './server-processes.js';
 import { bestSetting } from './setting.js';
@@ -83,7 +83,7 @@ export class Session {
   /** The workloads that this system supports. */
   private possible(peer: Peer, { workloads }: Stage): readonly Workload[] {
     return workloads.filter((workload) => {
-      const isOnlyOurs = workload.shards !== undefined && peer.name !== 'ringraft' && peer.name !== 'before';
+      const isOnlyOurs = workload.shards !== undefined && !isRingraft(peer.name);
       const why = isOnlyOurs ? 'has no shards' : peer.lacks(workload);
       if (why !== undefined && !isOnlyOurs) this.book.note(workload.name, `${peer.title} ${why}`);
       return why === undefined;

@@ -16,7 +16,7 @@ export const operationKinds = [
 ] as const;
 export type OperationKind = (typeof operationKinds)[number];
 
-/** `stale` reads from the nearest replica. */
+/** A `stale` read may be served by any replica from its local state. */
 export type ReadLevel = 'linearizable' | 'stale';
 
 /** Keys `prefix/0` to `prefix/<records - 1>`, each with a value of the same length. */

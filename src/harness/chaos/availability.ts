@@ -4,8 +4,8 @@
  *
  * - A *window* is the time from the start to the end of one fault. Windows may overlap, and each counts the operations
  *   within it.
- * - Shares count the probes that were called while the fault was observed to be active, by the side of the client's
- *   host.
+ * - *Shares* are the success rates of the probe operations that were called while the fault was observed to be active.
+ *   They are grouped by the side (majority or minority) that the client's host is on.
  * - A shard counts as available when it acknowledges a write from any client. The write rate therefore limits the
  *   resolution of all times.
  */
@@ -13,7 +13,10 @@ import { highest } from '../../base/index.js';
 import { isAcknowledged, type Operation } from './operation.js';
 
 export const sides = ['majority', 'minority', 'none'] as const;
-/** `none` means that the fault has no sides, or that the host is on neither (its node is down). */
+/**
+ * The side of a fault, such as a partition, that a host is on. `none` means that the fault has no sides, or that the
+ * host is on neither (its node is down).
+ */
 export type Side = (typeof sides)[number];
 
 export type FaultFacts = {
@@ -35,7 +38,7 @@ export type ProbeKind = (typeof probeKinds)[number];
 /** Success counts by probe kind and side. Combinations without a probe are omitted. */
 export type Shares = Partial<Record<ProbeKind, Partial<Record<Side, Share>>>>;
 
-export type WindowFigures = {
+export type WindowStatistics = {
   readonly fault: Fault;
   /** The number of operations called within the window that got a definite response. */
   readonly okOperations: number;
@@ -63,7 +66,7 @@ export type WindowFigures = {
 /** How long after the end of a window a response to one of its calls may still arrive. */
 const lateMs = 10_000;
 
-class Stretch {
+class AckSequence {
   firstMs: number | undefined;
   /** The time of the first acknowledged write after the end of the window. */
   resumedMs: number | undefined;
@@ -94,9 +97,9 @@ class Window {
   okOperations = 0;
   private shares: Partial<Record<ProbeKind, Partial<Record<Side, { ok: number; all: number }>>>> = {};
   private seenMs: number;
-  private readonly shards: Map<number, Stretch>;
-  private readonly hosts: Map<string, Stretch>;
-  private readonly all: Stretch;
+  private readonly shards: Map<number, AckSequence>;
+  private readonly hosts: Map<string, AckSequence>;
+  private readonly all: AckSequence;
 
   constructor(
     private readonly facts: FaultFacts,
@@ -104,13 +107,16 @@ class Window {
     shards: readonly number[],
     hosts: readonly string[],
   ) {
-    this.shards = new Map(shards.map((shard) => [shard, new Stretch(fromMs)]));
-    this.hosts = new Map(hosts.map((host) => [host, new Stretch(fromMs)]));
-    this.all = new Stretch(fromMs);
+    this.shards = new Map(shards.map((shard) => [shard, new AckSequence(fromMs)]));
+    this.hosts = new Map(hosts.map((host) => [host, new AckSequence(fromMs)]));
+    this.all = new AckSequence(fromMs);
     this.seenMs = fromMs;
   }
 
-  /** Resets the shares, because earlier probes do not show the effect of the fault. */
+  /**
+   * Records when the fault was observed to be active, and resets the probe counts, because earlier probes do not show
+   * its effect.
+   */
   seen(atMs: number): void {
     this.seenMs = atMs;
     this.shares = {};
@@ -152,7 +158,7 @@ class Window {
     return [...this.shards.values(), ...this.hosts.values()].every(({ resumedMs }) => resumedMs !== undefined);
   }
 
-  figures(nowMs: number): WindowFigures {
+  figures(nowMs: number): WindowStatistics {
     const shards = [...this.shards.values()];
     const firsts = shards.map(({ firstMs }) => firstMs ?? Number.POSITIVE_INFINITY);
     const failedOverMs = highest(firsts);
@@ -171,7 +177,7 @@ class Window {
     };
   }
 
-  private sinceEnd(stretches: readonly Stretch[]): number | null {
+  private sinceEnd(stretches: readonly AckSequence[]): number | null {
     const resumed = stretches.map(({ resumedMs }) => resumedMs ?? Number.POSITIVE_INFINITY);
     const lastMs = highest(resumed);
     return Number.isFinite(lastMs) ? lastMs - this.toMs : null;
@@ -231,7 +237,7 @@ export class Availability {
     return this.windows.map(({ fault }) => fault);
   }
 
-  figures(): readonly WindowFigures[] {
+  figures(): readonly WindowStatistics[] {
     return this.windows.map((window) => window.figures(this.latestMs));
   }
 }
@@ -242,7 +248,7 @@ export function availabilityOf(
   operations: readonly Operation[],
   shards: readonly number[],
   hosts: readonly string[],
-): readonly WindowFigures[] {
+): readonly WindowStatistics[] {
   const availability = new Availability(shards, hosts);
   for (const { fromMs, toMs, ...facts } of faults) availability.begin(facts, fromMs).end(toMs);
   for (const operation of [...operations].sort((a, b) => a.endMs - b.endMs)) availability.add(operation);

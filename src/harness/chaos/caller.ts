@@ -3,7 +3,7 @@ import { type Clock, isRingraftError, messageOf } from '../../base/index.js';
 import type { LookUpResult, RingraftClient, WriteOptions } from '../../client/direct/index.js';
 import { judgeAnswer } from './judges/index.js';
 import type { Answer, Call, Joint, Operation, Outcome, Violation, WorkloadName } from './operation.js';
-import { callInWords, keyName } from './words.js';
+import { callInWords, keyName } from './operation-text.js';
 
 export type CallerParts = {
   readonly clock: Clock;

@@ -42,7 +42,7 @@ const segmentBytes = 262_144;
 /** Long enough that a node's absence never makes replicas move. Moves are measured elsewhere. */
 const downAfterMs = 600_000;
 
-/** The size of a node's in-memory file system. A quarter of it is the reserve. */
+/** The size of a node's in-memory file system. The node keeps a quarter of it free (`disk.reserveBytes`). */
 const diskBytes = 128 * 1024 * 1024;
 
 function mountDisks(stateDirectory: string, nodes: readonly { readonly id: string }[]): Map<string, SmallDisk> {

@@ -3,7 +3,14 @@ import { createReadStream } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { messageOf, RingraftError } from '../../base/index.js';
 import type { Fault, FaultFacts } from './availability.js';
-import { type Hearing, isCallOfLock, isHearing, isLocking, type LockOperation, type Operation } from './operation.js';
+import {
+  isCallOfLock,
+  isHearing,
+  isLocking,
+  type LockOperation,
+  type Operation,
+  type ReceivedWatchEvent,
+} from './operation.js';
 
 export type RecordedHistory = {
   readonly seed: number;
@@ -11,7 +18,7 @@ export type RecordedHistory = {
   readonly shards: readonly number[];
   readonly operations: readonly Operation[];
   /** The events that watchers received. */
-  readonly heard: readonly Hearing[];
+  readonly heard: readonly ReceivedWatchEvent[];
   /** The lock holds and the accesses to the guarded resources. */
   readonly held: readonly LockOperation[];
   readonly faults: readonly Fault[];
@@ -26,7 +33,7 @@ type FaultLine = Omit<FaultFacts, 'kind'> & {
 /** Rejects with BAD_REQUEST if a line is not a JSON object (naming the line), or if the header line is missing. */
 export async function readHistoryFile(path: string): Promise<RecordedHistory> {
   const operations: Operation[] = [];
-  const heard: Hearing[] = [];
+  const heard: ReceivedWatchEvent[] = [];
   const held: LockOperation[] = [];
   const faults: Fault[] = [];
   let head: Pick<RecordedHistory, 'seed' | 'hosts' | 'shards'> | undefined;

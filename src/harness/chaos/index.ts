@@ -17,4 +17,4 @@ export * from './timeline/index.js';
 export * from './unavailability.js';
 export { failureLine, lastLineOf } from './verdict.js';
 export type { WorkloadReport } from './workload.js';
-export type { Contend, LockFigures } from './workloads/index.js';
+export type { Contend, LockStatistics } from './workloads/index.js';

@@ -1,6 +1,7 @@
 /**
- * How long a run waits for each condition that must come true. By default it waits for the speed target and then fails. With
- * `--speed report` it waits under a hang guard, so that its verdict does not depend on the machine, and only prints a missed target.
+ * How long a chaos run waits for each condition that must come true. By default it fails once a condition misses its
+ * speed target. With `--speed report` it only prints a missed target, and fails only after a much longer timeout, so
+ * that its verdict does not depend on the machine.
  */
 
 export const speedModes = ['enforce', 'report'] as const;

@@ -284,7 +284,7 @@ class Session {
     if (unserved !== undefined) this.problem(`${description}: ${unserved}`);
   }
 
-  /** Waits for the condition, up to the hang guard. After a timeout, the run's result shows what is missing. */
+  /** Waits for the condition, at most `hangGuardMs`. After a timeout, the run's result shows what is missing. */
   private async until(isSo: () => boolean): Promise<void> {
     const deadlineMs = systemClock.nowMs() + hangGuardMs;
     while (!isSo() && !this.signal.aborted && systemClock.nowMs() < deadlineMs) await pause(systemClock, pollMs);

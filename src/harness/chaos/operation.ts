@@ -46,7 +46,7 @@ export type Call =
  * keys from scratch, and `goOn` resumes it with the earlier events kept. `last` marks the point at which the watcher's
  * copy is compared with a scan.
  */
-export type Heard = {
+export type RecordedWatchEvent = {
   readonly op: 'hear';
   readonly what: 'begin' | 'goOn' | 'put' | 'del' | 'expire' | 'reset' | 'caughtUp' | 'last';
   readonly value?: string;
@@ -110,7 +110,7 @@ export type Operation = {
   readonly host: string;
   readonly shard: number;
   readonly key: string;
-  readonly call: Call | Heard | Joint | Locking;
+  readonly call: Call | RecordedWatchEvent | Joint | Locking;
   readonly startMs: number;
   readonly endMs: number;
   readonly outcome: Outcome;
@@ -120,7 +120,7 @@ export type Operation = {
 export type LockOperation = Operation & { readonly call: Locking };
 
 /** A watcher's event. `client` is the watcher's name. The key is empty for events that concern no key. */
-export type Hearing = Operation & { readonly call: Heard };
+export type ReceivedWatchEvent = Operation & { readonly call: RecordedWatchEvent };
 
 export type Violation = {
   readonly workload: WorkloadName;
@@ -136,7 +136,7 @@ export type Violation = {
 export const isAnswered = ({ outcome }: Operation): boolean => outcome.kind === 'ok' || outcome.kind === 'refused';
 const writes: readonly Operation['call']['op'][] = ['put', 'delete', 'incr', 'append', 'transact'];
 export const isWrite = ({ call }: Operation): boolean => writes.includes(call.op);
-export const isHearing = (operation: Operation): operation is Hearing => operation.call.op === 'hear';
+export const isHearing = (operation: Operation): operation is ReceivedWatchEvent => operation.call.op === 'hear';
 export const isLocking = (operation: Operation): operation is LockOperation => operation.workload === 'lock';
 /** `lock` is the only locking operation that is a request to the store. */
 export const isCallOfLock = ({ call }: LockOperation): boolean => call.op === 'lock';

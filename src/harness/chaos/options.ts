@@ -39,9 +39,9 @@ export const chaosUsage = `npm run chaos -- [options]: injects faults into a rea
   --seed N          seed of faults and workloads                 [default: a random one, printed]
   --faults a,b      only these: ${wrapped(faultKinds)}
   --workloads a,b   only these: ${wrapped(allWorkloads)}
-  --nodes N         nodes, each with a nats-server of its own    [default: 5]
-  --replication N   replicas of a shard: 1, 3 or 5               [default: 3]
-  --shards N        shards                                       [default: 16]
+  --nodes N         nodes, each with its own nats-server         [default: 5]
+  --replication N   replicas per shard: 1, 3 or 5                [default: 3]
+  --shards N        number of shards                             [default: 16]
   --backend B       proxy, or netns (root)                       [default: proxy]
   --probe-rate N    probe writes per second, client and shard    [default: 3]
   --bucket-limits   locks and watches use buckets with a TTL, history and a quota
@@ -50,12 +50,12 @@ export const chaosUsage = `npm run chaos -- [options]: injects faults into a rea
                     until every kind of fault has been injected. For CI and busy machines
   --directory DIR   directory for history and charts             [default: a temporary one]
   --keep            keep the directory, data and logs
-  --broken NAME     run builds of kvd that are broken on purpose: read-without-quorum, acknowledge-after-one, no-dedupe,
+  --broken NAME     run a deliberately broken build of kvd: read-without-quorum, acknowledge-after-one, no-dedupe,
                     expiry-without-revision, lease-by-local-clock, renewal-forgotten
-  -o json, --json   the result as one object on standard output
+  -o json, --json   print the result as one JSON object
 
-Exit codes: 0 all checks held; 1 a violation, a missed speed target, a fault that could not be shown, or one that proved
-nothing (the last line on standard error says which); 2 usage; 130 interrupted.
+Exit codes: 0 all checks passed; 1 a violation, a missed speed target, a fault whose effect could not be verified, or
+an inconclusive fault (the last line on standard error says which); 2 usage; 130 interrupted.
 `;
 
 function wrapped(words: readonly string[]): string {

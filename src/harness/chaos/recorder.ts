@@ -20,9 +20,9 @@ export class Recorder {
     this.stream = createWriteStream(path, { highWaterMark: bufferBytes });
     this.stream.on('error', (error) => {
       this.failure = error;
-      this.onRoom();
+      this.onDrain();
     });
-    this.stream.on('drain', () => this.onRoom());
+    this.stream.on('drain', () => this.onDrain());
   }
 
   /** A refused compare-and-swap is a definite response, so it counts as ok. */
@@ -57,7 +57,7 @@ export class Recorder {
     if (this.failure !== undefined) throw this.failure;
   }
 
-  private onRoom(): void {
+  private onDrain(): void {
     this.isFull = false;
     for (const resolve of this.waiting.splice(0)) resolve();
   }

@@ -1,17 +1,17 @@
 /** The result of a run, as a JSON object and as a text summary. */
 import { type Column, colorsFor, table } from '../../tools/terminal/index.js';
-import { probeKinds, type Share, type Side, sides, type WindowFigures } from './availability.js';
+import { probeKinds, type Share, type Side, sides, type WindowStatistics } from './availability.js';
 import { type SpeedMode, speedTargets, type Wait, type Waited, waitNames } from './limits.js';
 import { lockBucketTtlMs } from './locking/index.js';
 import type { MergingResult } from './merging/index.js';
 import type { Violation } from './operation.js';
+import { count } from './operation-text.js';
 import type { ChaosResult } from './result.js';
-import { type KindFigures, type Spread, unavailabilityByKind, vacuousWindows } from './unavailability.js';
+import { type KindStatistics, type Spread, unavailabilityByKind, vacuousWindows } from './unavailability.js';
 import { missedTargets, reasonsOf, shareOf } from './verdict.js';
-import type { WatchFigures } from './watching/index.js';
-import { count } from './words.js';
+import type { WatchStatistics } from './watching/index.js';
 import type { WorkloadReport } from './workload.js';
-import type { LockFigures } from './workloads/index.js';
+import type { LockStatistics } from './workloads/index.js';
 
 export type ResultParts = {
   readonly seed: number;
@@ -19,13 +19,13 @@ export type ResultParts = {
   readonly operations: ChaosResult['operations'];
   readonly violationCount: number;
   readonly found: readonly { readonly violation: Violation; readonly page?: string }[];
-  readonly windows: readonly WindowFigures[];
+  readonly windows: readonly WindowStatistics[];
   readonly workloads: readonly WorkloadReport[];
   /** The minimum number of operations that must complete during a fault of this kind. */
   readonly minOk: (kind: string) => number;
   readonly leaderless?: MergingResult | undefined;
-  readonly watches?: WatchFigures | undefined;
-  readonly locks?: LockFigures | undefined;
+  readonly watches?: WatchStatistics | undefined;
+  readonly locks?: LockStatistics | undefined;
   readonly speed: SpeedMode;
   readonly waitedMs: Waited;
 };
@@ -142,12 +142,12 @@ const watchesPart = ({
   expiries,
   overQuota,
   behindMs,
-}: WatchFigures): string =>
+}: WatchStatistics): string =>
   `${count(watchers, 'watcher')} heard ${count(events, 'event')} and ${count(resets, 'reset')}, and had all that there was ` +
   `${caughtUp} times, ${fresh} of them asked for.\nThey heard of writes after ${spreadText(behindMs)} ms. ` +
   `Expiries among the events: ${expiries}. Writes refused by a quota: ${overQuota}.\n`;
 
-const locksPart = ({ held, outlasted, longHolds, uses, refusedUses }: LockFigures): string =>
+const locksPart = ({ held, outlasted, longHolds, uses, refusedUses }: LockStatistics): string =>
   `Locks were held ${held} times, ${outlasted} of them until the lease was over, ${longHolds} for more than ${lockBucketTtlMs} ms. ` +
   `${refusedUses} of ${count(uses, 'use')} were refused, since the next one had come.\n`;
 
@@ -176,7 +176,7 @@ function timesTable({ unavailability: kinds, watches }: ChaosResult, colors: typ
 const shareText = (share: Share | undefined): string =>
   share === undefined ? '-' : `${((100 * share.ok) / share.all).toFixed(1)} %`;
 
-function sharesTable(kinds: Readonly<Record<string, KindFigures>>, colors: typeof plain): string {
+function sharesTable(kinds: Readonly<Record<string, KindStatistics>>, colors: typeof plain): string {
   const columns = [{ name: 'fault' }, { name: 'side' }, ...probeKinds.map(right)];
   const rows = Object.entries(kinds).flatMap(([kind, { shares }]) =>
     sides

@@ -2,17 +2,17 @@
 import type { SpeedMode, Waited } from './limits.js';
 import type { MergingResult } from './merging/index.js';
 import type { WorkloadName } from './operation.js';
-import type { KindFigures, Vacuous } from './unavailability.js';
-import type { WatchFigures } from './watching/index.js';
+import type { KindStatistics, Vacuous } from './unavailability.js';
+import type { WatchStatistics } from './watching/index.js';
 import type { WorkloadReport } from './workload.js';
-import type { LockFigures } from './workloads/index.js';
+import type { LockStatistics } from './workloads/index.js';
 
 export type ChaosResult = {
   readonly violations: number;
   /** The number of faults of each kind. */
   readonly faults: Readonly<Record<string, number>>;
   readonly operations: { readonly ok: number; readonly failed: number; readonly unknown: number };
-  readonly unavailability: Readonly<Record<string, KindFigures>>;
+  readonly unavailability: Readonly<Record<string, KindStatistics>>;
   readonly seed: number;
   readonly durationMs: number;
   readonly vacuous: readonly Vacuous[];
@@ -26,9 +26,9 @@ export type ChaosResult = {
   /** Present if the run had leaderless buckets. */
   readonly leaderless?: MergingResult;
   /** The metrics of the `watch` workload. */
-  readonly watches?: WatchFigures;
+  readonly watches?: WatchStatistics;
   /** The metrics of the `lock` workload. */
-  readonly locks?: LockFigures;
+  readonly locks?: LockStatistics;
   /** Whether a missed speed target fails the run. */
   readonly speed: SpeedMode;
   readonly waitedMs: Waited;

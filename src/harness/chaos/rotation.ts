@@ -23,7 +23,7 @@ import {
   type Violation,
   type WorkloadName,
 } from './operation.js';
-import { type Ground, insist, Pacer, type Workload, type WorkloadReport } from './workload.js';
+import { insist, Pacer, type Workload, type WorkloadContext, type WorkloadReport } from './workload.js';
 
 export type Generation = { readonly number: number; readonly operations: Operation[]; underWay: number };
 
@@ -74,11 +74,11 @@ export class RotatingWorkload implements Workload {
   private judging: Promise<void> = Promise.resolve();
   private readonly startedMs: number;
   private running = true;
-  private patientUntilMs = Number.POSITIVE_INFINITY;
+  private waitUntilMs = Number.POSITIVE_INFINITY;
 
   constructor(
     private readonly plan: Plan,
-    private readonly ground: Ground,
+    private readonly ground: WorkloadContext,
   ) {
     this.name = plan.name;
     this.startedMs = ground.clock.nowMs();
@@ -92,7 +92,7 @@ export class RotatingWorkload implements Workload {
 
   async stop(): Promise<void> {
     this.running = false;
-    this.patientUntilMs = this.ground.clock.nowMs() + this.ground.limits.readBackMs;
+    this.waitUntilMs = this.ground.clock.nowMs() + this.ground.limits.readBackMs;
     await Promise.all(this.workers);
   }
 
@@ -152,7 +152,7 @@ export class RotatingWorkload implements Workload {
           clock,
           turns,
           (by) => through(by, key, call),
-          () => this.isOutOfPatience(),
+          () => this.hasTimedOut(),
         );
         if (!isAnswered(operation)) this.unanswered.push(`${this.name}: ${call.op} on ${key}`);
         return operation;
@@ -160,8 +160,8 @@ export class RotatingWorkload implements Workload {
     };
   }
 
-  private isOutOfPatience(): boolean {
-    return this.ground.clock.nowMs() >= this.patientUntilMs;
+  private hasTimedOut(): boolean {
+    return this.ground.clock.nowMs() >= this.waitUntilMs;
   }
 
   private count({ outcome: { kind } }: Operation): void {
@@ -214,7 +214,7 @@ export class RotatingWorkload implements Workload {
       clock,
       callers,
       (caller) => caller.call(this.name, key, call, timeoutMs),
-      () => this.isOutOfPatience(),
+      () => this.hasTimedOut(),
     );
     this.count(read);
     if (!isAnswered(read)) this.unanswered.push(`${this.name}: read of ${key}`);

@@ -23,7 +23,7 @@ import { RotatingWorkload } from './rotation.js';
 import { Shards } from './shards.js';
 import { Violations } from './violation-files.js';
 import { type WatchedBucket, Watches } from './watching/index.js';
-import type { Ground, Workload } from './workload.js';
+import type { Workload, WorkloadContext } from './workload.js';
 import {
   Banks,
   type Contend,
@@ -186,7 +186,7 @@ export class ChaosRun {
     shards: Shards,
     runName: string,
     report: (violation: Violation) => void,
-  ): Ground {
+  ): WorkloadContext {
     const { clock, random, timeoutMs } = this.options;
     const newRandom = (): Random => seededRandom(random.nextU32());
     const ready = (): Promise<void> => this.recorder.ready();
@@ -197,7 +197,7 @@ export class ChaosRun {
     return this.options.workloads ?? workloadNames;
   }
 
-  private async watchesOn(ground: Ground, startedMs: number): Promise<Watches | undefined> {
+  private async watchesOn(ground: WorkloadContext, startedMs: number): Promise<Watches | undefined> {
     if (!this.workloadNames.includes('watch')) return undefined;
     const { watched, hosts, clock, rates } = this.options;
     assert(watched !== undefined, 'the workload watch has a bucket of its own');
@@ -217,7 +217,11 @@ export class ChaosRun {
     });
   }
 
-  private locksOn(ground: Ground, startedMs: number, record: (operation: Operation) => void): Locks | undefined {
+  private locksOn(
+    ground: WorkloadContext,
+    startedMs: number,
+    record: (operation: Operation) => void,
+  ): Locks | undefined {
     if (!this.workloadNames.includes('lock')) return undefined;
     const { contend, clock, rates } = this.options;
     assert(contend !== undefined, 'the workload lock has clients of its own');
@@ -228,7 +232,11 @@ export class ChaosRun {
     });
   }
 
-  private workloadsOn(ground: Ground, watches: Watches | undefined, locks: Locks | undefined): readonly Workload[] {
+  private workloadsOn(
+    ground: WorkloadContext,
+    watches: Watches | undefined,
+    locks: Locks | undefined,
+  ): readonly Workload[] {
     const { probeTimeoutMs } = this.options;
     const rates = { ...defaultRates, ...this.options.rates };
     const { shards, runName, callers } = ground;

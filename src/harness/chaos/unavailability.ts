@@ -1,9 +1,9 @@
 /** Aggregates the availability metrics of many fault windows by fault kind. */
-import type { ProbeKind, Share, Shares, Side, WindowFigures } from './availability.js';
+import type { ProbeKind, Share, Shares, Side, WindowStatistics } from './availability.js';
 
 export type Spread = { readonly median: number; readonly p99: number; readonly max: number; readonly count: number };
 
-export type KindFigures = {
+export type KindStatistics = {
   readonly windows: number;
   readonly okOperations: number;
   readonly shares: Shares;
@@ -19,8 +19,8 @@ export type KindFigures = {
   readonly longestMs: Spread | null;
 };
 
-export function unavailabilityByKind(windows: readonly WindowFigures[]): Record<string, KindFigures> {
-  const kinds = new Map<string, WindowFigures[]>();
+export function unavailabilityByKind(windows: readonly WindowStatistics[]): Record<string, KindStatistics> {
+  const kinds = new Map<string, WindowStatistics[]>();
   for (const window of windows) {
     const same = kinds.get(window.fault.kind) ?? [];
     kinds.set(window.fault.kind, same);
@@ -29,8 +29,8 @@ export function unavailabilityByKind(windows: readonly WindowFigures[]): Record<
   return Object.fromEntries([...kinds].map(([kind, same]) => [kind, figuresOf(same)]));
 }
 
-function figuresOf(windows: readonly WindowFigures[]): KindFigures {
-  const spreadOf = (figure: (window: WindowFigures) => number | null): Spread | null => spread(windows.map(figure));
+function figuresOf(windows: readonly WindowStatistics[]): KindStatistics {
+  const spreadOf = (figure: (window: WindowStatistics) => number | null): Spread | null => spread(windows.map(figure));
   return {
     windows: windows.length,
     okOperations: windows.reduce((sum, { okOperations }) => sum + okOperations, 0),
@@ -77,7 +77,7 @@ export type Vacuous = {
 };
 
 export const vacuousWindows = (
-  windows: readonly WindowFigures[],
+  windows: readonly WindowStatistics[],
   minOk: (kind: string) => number,
 ): readonly Vacuous[] =>
   windows

@@ -4,8 +4,8 @@
  */
 import { speedTargets, type Wait, waitNames } from './limits.js';
 import { inTimeMs, leastShare, type MergingResult } from './merging/index.js';
+import { seconds } from './operation-text.js';
 import type { ChaosResult } from './result.js';
-import { seconds } from './words.js';
 
 type Findings = Omit<ChaosResult, 'passed'>;
 

@@ -5,7 +5,7 @@ import type { Limits } from './limits.js';
 import type { Call, Operation, Violation, WorkloadName } from './operation.js';
 import type { Shards } from './shards.js';
 
-export type Ground = {
+export type WorkloadContext = {
   readonly clock: Clock;
   readonly callers: readonly Caller[];
   readonly shards: Shards;
@@ -45,7 +45,7 @@ export interface Workload {
   finish(verify: readonly Caller[]): Promise<WorkloadReport>;
 }
 
-/** Paces a loop at `perSecond` turns on average. A late turn does not make the next one come sooner. */
+/** Paces a loop at `perSecond` iterations on average. A late iteration does not make the next one come sooner. */
 export class Pacer {
   private dueMs: number;
 

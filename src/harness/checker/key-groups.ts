@@ -14,7 +14,7 @@ export type KeyGroup<Operation> = {
 export function keyGroups<Operation extends HistoryRecord>(
   history: History<Operation>,
 ): readonly KeyGroup<Operation>[] {
-  const ties = new Ties();
+  const ties = new UnionFind();
   const tied = new Set<string>();
   for (const record of history) {
     if (!isTransaction(record)) continue;
@@ -48,7 +48,7 @@ function saysSomething({ input, output }: HistoryRecord): boolean {
 }
 
 /** A union-find structure over keys. Each set is identified by its root key. */
-class Ties {
+class UnionFind {
   /** Each key's parent. Roots, including keys that were never joined, have no entry. */
   private readonly parents = new Map<string, string>();
   private readonly members = new Map<string, string[]>();

@@ -9,7 +9,7 @@ import { type Model, type Recorded, registerModel } from './model.js';
 import { withoutUnseen } from './removal.js';
 import { search } from './search.js';
 import { failingSection, stuckAt } from './sections.js';
-import { severalKeysModel, type Together, together } from './several-keys.js';
+import { type MultiKeyRecord, severalKeysModel, together } from './several-keys.js';
 import { earliestFailure, shrink } from './shrink.js';
 import { failingWindow } from './windows.js';
 
@@ -37,7 +37,10 @@ export type CheckResult<Operation = OperationRecord> =
   | { readonly ok: 'unknown'; readonly key: string };
 
 const defaultMaxSteps = 1_000_000;
-/** A linearizable history takes about one step per operation. One that takes many more probably has a local failure. */
+/**
+ * A linearizable history takes about one step per operation. If a search takes many more, a few operations close in
+ * time probably contradict each other.
+ */
 const fewSteps = 50_000;
 
 /**
@@ -92,7 +95,7 @@ function judgeTogether<Operation extends HistoryRecord>(
     section === undefined ? judge(numbered, model, maxSteps) : failure(section.operations, section.model, maxSteps);
   if (typeof verdict === 'string') return verdict;
   const start = section === undefined ? [] : [section.start];
-  const originals = (list: readonly Together<Operation>[]) => [...start, ...list].map(({ original }) => original);
+  const originals = (list: readonly MultiKeyRecord<Operation>[]) => [...start, ...list].map(({ original }) => original);
   return { operations: originals(verdict.operations), longestPrefix: originals(verdict.longestPrefix) };
 }
 
@@ -118,7 +121,8 @@ function failure<State, Operation extends Recorded>(
   maxSteps: number,
 ): Failure<Operation> {
   const few = [...shrink(operations, model, maxSteps)].sort((a, b) => a.invoked - b.invoked);
-  // Searches without the footprint, because pruning abandons a hopeless order early and would show less of it.
+  // The footprint is omitted to disable pruning, which abandons a hopeless order early and would shorten the reported
+  // prefix.
   const { footprint: _, ...plain } = model;
   const { longest } = search(few, plain, Math.min(maxSteps, 100_000));
   return { operations: few, longestPrefix: longest };

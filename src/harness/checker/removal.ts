@@ -11,7 +11,7 @@
  */
 import { type Fact, type Footprint, factText, type Model, type Recorded } from './model.js';
 
-/** An index of the operations that are not blind, by their read sets. */
+/** An index of operations by their read sets. Blind writes read nothing, so they are not in it. */
 export class Observers<State, Operation extends Recorded> {
   private readonly byNeed = new Map<string, number[]>();
   /** For each key, all operations that read it. */

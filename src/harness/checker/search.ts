@@ -82,7 +82,7 @@ class Search<State, Operation extends Recorded> {
   private readonly usedBits: Uint16Array;
 
   private readonly isRead: Uint8Array;
-  /** The fact ids of each operation's write set and read set. */
+  /** Each operation's write set and read set, as ids of facts. A `Fact` states that one key holds one value. */
   private readonly leaves: (readonly number[])[] = [];
   private readonly needs: (readonly number[])[] = [];
   /** For each fact id, the number of remaining operations that store it, and that need it. */

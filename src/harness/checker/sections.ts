@@ -8,24 +8,24 @@ import { lowest } from '../../base/index.js';
 import type { Model, Value } from './model.js';
 import { withoutUnseen } from './removal.js';
 import { search } from './search.js';
-import type { Together } from './several-keys.js';
+import type { MultiKeyRecord } from './several-keys.js';
 
 type State = readonly Value[];
 
 export type Section<Original> = {
   /** The read with which the section begins. */
-  readonly start: Together<Original>;
+  readonly start: MultiKeyRecord<Original>;
   /** The model, with that read's values as its initial state. */
-  readonly model: Model<State, Together<Original>>;
-  readonly operations: readonly Together<Original>[];
+  readonly model: Model<State, MultiKeyRecord<Original>>;
+  readonly operations: readonly MultiKeyRecord<Original>[];
 };
 
 const maxReads = 12;
 
 /** Returns a failing section that ends at the timestamp `end`, or undefined if none is found. */
 export function failingSection<Original>(
-  operations: readonly Together<Original>[],
-  model: Model<State, Together<Original>>,
+  operations: readonly MultiKeyRecord<Original>[],
+  model: Model<State, MultiKeyRecord<Original>>,
   end: number,
   maxSteps = 10_000,
 ): Section<Original> | undefined {
@@ -45,15 +45,15 @@ export function failingSection<Original>(
 
 /** The earliest return time among the operations that are missing from the longest order found. */
 export function stuckAt<Original>(
-  operations: readonly Together<Original>[],
-  longest: readonly Together<Original>[],
+  operations: readonly MultiKeyRecord<Original>[],
+  longest: readonly MultiKeyRecord<Original>[],
 ): number {
   const placed = new Set(longest);
   return lowest(operations.filter((operation) => !placed.has(operation)).map(({ completed }) => completed));
 }
 
 /** The state that a read of all keys saw, or undefined if the operation is not such a read. */
-function stateIn<Original>({ input, output }: Together<Original>, keyCount: number): State | undefined {
+function stateIn<Original>({ input, output }: MultiKeyRecord<Original>, keyCount: number): State | undefined {
   if (output.kind !== 'ok' || output.branch !== 'then') return undefined;
   const values = new Map<number, Value>();
   for (const [place, { op, at }] of input.thenDo.entries()) {
@@ -67,10 +67,10 @@ function stateIn<Original>({ input, output }: Together<Original>, keyCount: numb
 
 /** The operations that may have happened after this read, as known at the timestamp `end`. */
 function between<Original>(
-  operations: readonly Together<Original>[],
-  read: Together<Original>,
+  operations: readonly MultiKeyRecord<Original>[],
+  read: MultiKeyRecord<Original>,
   end: number,
-): readonly Together<Original>[] {
+): readonly MultiKeyRecord<Original>[] {
   return operations.flatMap((operation) => {
     const { invoked, completed, input } = operation;
     if (operation === read || completed < read.invoked || invoked > end) return [];

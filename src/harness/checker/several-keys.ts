@@ -22,7 +22,7 @@ type Input = {
 };
 
 /** A record with indexes in place of keys. A single-key operation is represented as a transaction too. */
-export type Together<Original> = Recorded & {
+export type MultiKeyRecord<Original> = Recorded & {
   readonly input: Input;
   readonly output: TransactionOutput;
   readonly original: Original;
@@ -31,7 +31,7 @@ export type Together<Original> = Recorded & {
 export function together<Original extends HistoryRecord>(
   record: Original,
   numbers: ReadonlyMap<string, number>,
-): Together<Original> {
+): MultiKeyRecord<Original> {
   const { input, output } = isTransaction(record) ? record : asTransaction(record);
   const numbered = <Named extends { readonly key: string }>({ key, ...rest }: Named): Numbered<Named> =>
     ({ ...rest, at: numbers.get(key) }) as unknown as Numbered<Named>;
@@ -198,7 +198,7 @@ function mayMeet(value: Value, at: number, input: Input, output: TransactionOutp
 }
 
 /** The model of `keyCount` keys, all initially absent. */
-export const severalKeysModel = <Original>(keyCount: number): Model<State, Together<Original>> => ({
+export const severalKeysModel = <Original>(keyCount: number): Model<State, MultiKeyRecord<Original>> => ({
   init: () => new Array<Value>(keyCount).fill(null),
   step,
   key: (state) => state.map((value) => (value === null ? '-' : `${value.length}:${value}`)).join(),

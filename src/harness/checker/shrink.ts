@@ -23,7 +23,8 @@ export function shrink<State, Operation extends Recorded>(
   };
   const { part, originals } = shortestPrefix(operations, footprint, fails);
   const few = removeInChunks(withoutUnseen(part, model), footprint, fails);
-  // Restores the recorded outcomes that the cut made unknown, which can only rule out more orders.
+  // Cutting the history to a prefix made some outcomes unknown. Restoring the recorded ones can only rule out more
+  // orders.
   return few.map((operation) => originals.get(operation) ?? operation);
 }
 

@@ -52,14 +52,22 @@ export class Admission {
 
   /** Admits the request or throws BUSY. A request of any size is admitted if no other is in flight. */
   enter(bytes: number): Ticket {
-    const { maxRequests, maxBytes } = this.limits;
-    if (this.requests + 1 > maxRequests && this.requests > 0) throw this.busy();
-    if (this.bytes + bytes > maxBytes && this.bytes > 0) {
-      throw new RingraftError('BUSY', `requests of ${this.bytes} bytes are under way on this node`);
-    }
+    const ticket = this.tryEnter(bytes);
+    if (ticket !== undefined) return ticket;
+    if (this.hasTooManyRequests) throw this.busy();
+    throw new RingraftError('BUSY', `requests of ${this.bytes} bytes are under way on this node`);
+  }
+
+  /** Like `enter`, but returns undefined instead of throwing. */
+  tryEnter(bytes: number): Ticket | undefined {
+    if (this.hasTooManyRequests || (this.bytes + bytes > this.limits.maxBytes && this.bytes > 0)) return undefined;
     this.requests++;
     this.bytes += bytes;
     return new Ticket(this, bytes);
+  }
+
+  private get hasTooManyRequests(): boolean {
+    return this.requests + 1 > this.limits.maxRequests && this.requests > 0;
   }
 
   /** Called only by `Ticket`. */

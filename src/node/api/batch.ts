@@ -13,11 +13,11 @@ import { isRingraftError, RingraftError } from '../../base/index.js';
 import type { BatchOperation, BatchResult, Settled } from '../../client/direct/index.js';
 import { type OperationName, operationNames } from '../../protocol/operations/index.js';
 import { encodePublicAnswer, maxPublicBatch } from '../../protocol/wire/index.js';
-import { type Answer, type AnswerFields, errorFields, type Form, headersOf, jsonFields } from './answer.js';
 import type { Serving, Work } from './endpoint.js';
 import { badRequest, type Fields, quoted } from './fields.js';
 import { type KeyOperation, keyOperations } from './operations.js';
 import { defined, timeoutOf } from './options.js';
+import { type Answer, type AnswerFields, errorFields, type Form, headersOf, jsonFields } from './response.js';
 import { surroundingBytes, tellingWithin } from './response-budget.js';
 
 /** The maximum size of an outcome's short form, which has no key, value or error message. */
@@ -41,8 +41,8 @@ const valueBytesOf = ({ value, versions = [] }: AnswerFields): number =>
 
 const noSpace = new RingraftError('TOO_LARGE', 'no room is left in the answer; ask for it alone');
 /**
- * For a write with a long context, or for a retried write whose stored old value was limited for a request with more
- * space.
+ * The error for a write that was done but whose result does not fit. The result may have a long causal context, or, for
+ * a retry, an old value that was sized for an earlier attempt with more space.
  */
 const doneWithoutSpace = new RingraftError(
   'TOO_LARGE',

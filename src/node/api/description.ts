@@ -18,12 +18,15 @@ import {
   type SourceDescription,
   wholeBucket,
 } from '../../protocol/wire/index.js';
-import { type Form, headersOf } from './answer.js';
 import type { Work } from './endpoint.js';
+import { type Form, headersOf } from './response.js';
 
 type Client = Pick<RingraftClient, 'map' | 'get'>;
 
-/** A mirror is described as it would be after its promotion, so that the rules pass down a chain of mirrors. */
+/**
+ * A mirror is described as it would be after its promotion, so that the source's settings and indexes pass down a chain
+ * of mirrors.
+ */
 function rulesOf(bucket: MapBucket, source: BucketRules | undefined): BucketRules {
   const own = rulesOfBucket(bucket);
   if (source === undefined) return own;

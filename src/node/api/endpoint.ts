@@ -3,15 +3,15 @@ import type { Clock } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import type { PublicRequestName } from '../../protocol/wire/index.js';
-import type { Asker, Watches } from '../watch/index.js';
-import type { Answer, Form } from './answer.js';
+import type { ResponseSink, Watches } from '../watch/index.js';
 import type { Fields } from './fields.js';
 import type { HeldKeepalive, Keepalives } from './keepalives.js';
 import type { RangeReads } from './range-reads.js';
 import type { RawShape } from './raw-request.js';
+import type { Answer, Form } from './response.js';
 
 /** A long poll, as an endpoint sees it. `LongRequest` implements it. */
-export type WaitingRequest = Asker<Answer> & { hold(beat: HeldKeepalive): void };
+export type WaitingRequest = ResponseSink<Answer> & { hold(beat: HeldKeepalive): void };
 
 /** The dependencies for executing a request. */
 export type Serving = {
@@ -40,7 +40,9 @@ export type Endpoint = {
   readonly name: string;
   /** A read without a reply subject is not executed. */
   readonly isRead: boolean;
-  /** Undefined if there is no raw form: the subject has only the bucket, and the body has the rest. */
+  /**
+   * Undefined if the endpoint has no raw form. Its subject then has only the bucket, and its body has the other fields.
+   */
   readonly raw: RawShape | undefined;
   readonly message: PublicRequestName;
   /**

@@ -3,12 +3,12 @@
  * multi-key ones.
  */
 
-import { type Form, keyAnswer } from './answer.js';
 import { prepareBatch } from './batch.js';
 import type { Endpoint, Work } from './endpoint.js';
 import type { Fields } from './fields.js';
 import { prepareFind } from './find.js';
 import { type KeyOperation, keyOperations } from './operations.js';
+import { type Form, keyAnswer } from './response.js';
 import { maxEscapedBytes, surroundingBytes, tellingWithin } from './response-budget.js';
 import { prepareCount, prepareScan } from './scan.js';
 import { prepareTransaction } from './transaction.js';

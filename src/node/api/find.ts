@@ -1,11 +1,11 @@
 /** The `find` endpoint: queries secondary indexes for a page of matches, their count, or the rank of a key. */
 import { type FindOptions, onPassed, timeLeft } from '../../client/direct/index.js';
 import { parseWhere, type Where } from '../../protocol/indexes/index.js';
-import { type Answer, type Form, keyAnswer } from './answer.js';
 import type { Serving, Work } from './endpoint.js';
 import { badRequest, type Fields } from './fields.js';
 import { defined } from './options.js';
 import type { RangeTurn } from './range-reads.js';
+import { type Answer, type Form, keyAnswer } from './response.js';
 import { surroundingBytes } from './response-budget.js';
 import { rangeOptions, ScanLevel, ScanPage, scanLimitOf } from './scan.js';
 
@@ -35,9 +35,9 @@ export function prepareFind(fields: Fields, bucket: string, form: Form): Work {
   return { weight: 1, run };
 }
 
-type AskedFor = { readonly bucket: string; readonly form: Form; readonly where: Where };
+type FindTarget = { readonly bucket: string; readonly form: Form; readonly where: Where };
 
-async function count({ client }: Serving, { bucket, form, where }: AskedFor, options: FindOptions): Promise<Answer> {
+async function count({ client }: Serving, { bucket, form, where }: FindTarget, options: FindOptions): Promise<Answer> {
   const level = new ScanLevel();
   const found = await client.findCount(bucket, where, { ...options, onLevel: level.note });
   return keyAnswer(form, { count: found, ...level.facts }, 'count');
@@ -45,7 +45,7 @@ async function count({ client }: Serving, { bucket, form, where }: AskedFor, opt
 
 async function rank(
   { client }: Serving,
-  { bucket, form, where }: AskedFor,
+  { bucket, form, where }: FindTarget,
   key: Buffer,
   options: FindOptions,
 ): Promise<Answer> {
@@ -60,7 +60,7 @@ const tokenOf = (place: Buffer): Buffer => Buffer.from(place.toString('base64url
 async function find(
   { client, maxPayloadBytes }: Serving,
   turn: RangeTurn,
-  { bucket, form, where }: AskedFor,
+  { bucket, form, where }: FindTarget,
   options: FindOptions,
 ): Promise<Answer> {
   const page = new ScanPage(form, maxPayloadBytes - surroundingBytes, options.keysOnly === true, turn, tokenOf);

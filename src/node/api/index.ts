@@ -1,4 +1,4 @@
-export { usualLimits, waitingLimits } from './admission.js';
+export { type Ticket, usualLimits, waitingLimits } from './admission.js';
 export { Responder } from './responder.js';
 export { type Service, type ServiceOptions, startService } from './service.js';
 export type { EndpointStatistics } from './statistics.js';

@@ -1,13 +1,13 @@
 /**
- * The state of a long poll. There may be thousands, so a waiting request retains only this object and its selection,
- * and no promise or closure.
+ * The state of a long poll. There may be thousands, so a waiting request retains only this object and the selection of
+ * keys that it watches, and no promise or closure.
  */
 
 import type { TraceParent } from '../../protocol/wire/index.js';
 import type { Ticket } from './admission.js';
-import type { Answer, Form } from './answer.js';
 import type { Endpoint, WaitingRequest } from './endpoint.js';
 import type { HeldKeepalive } from './keepalives.js';
+import type { Answer, Form } from './response.js';
 import type { EndpointCounter } from './statistics.js';
 
 export type Served = { readonly endpoint: Endpoint; readonly counter: EndpointCounter; readonly subjectRoot: string };

@@ -1,7 +1,8 @@
 /**
- * At-most-once execution of requests with the header `Kv-Once`, which a client may send several times. NATS delivers
- * each copy to any member of the queue group. That node relays it to the node that the pass names, which executes the
- * first copy and drops the duplicates.
+ * At-most-once execution of requests with the header `Kv-Once`, which a client may send several times. The header
+ * carries a *pass*: a token that a node has issued, and that names this node. NATS delivers each copy of the request to
+ * any member of the queue group. That member relays it to the pass's node, which executes the first copy and drops the
+ * duplicates.
  *
  * Invariants:
  * 1. Only the process that issued a pass accepts it, so a restart cannot make a node execute a request again.
@@ -15,7 +16,7 @@ import { onceHeader, relaySubject } from '../../protocol/wire/index.js';
 const subjectHeader = 'Kv-Subject';
 /** Requests are remembered in two generations of this size. */
 export const maxGenerationRequests = 50_000;
-/** `<node>/<process>/<generation> <receipt subject>`. */
+/** The value of `Kv-Once`: the pass `<node>/<process>/<generation>`, then the subject on which receipt is confirmed. */
 const headerPattern = /^([^/\s]+)\/([^/\s]+)\/(\d{1,15}) ([!-~]{1,200})$/;
 
 export type NamedRequestsParts = {

@@ -19,11 +19,11 @@ import {
   operations,
 } from '../../protocol/operations/index.js';
 import { missingKeyMessage, missingLeaseMessage } from '../../protocol/wire/index.js';
-import type { AnswerFields } from './answer.js';
 import { changesIn } from './changes.js';
 import { badRequest, type Fields, requiredBytes } from './fields.js';
 import { conditions, defined, isConditional, leaseOptions, readOptions, writeOptions } from './options.js';
 import type { RawShape } from './raw-request.js';
+import type { AnswerFields } from './response.js';
 
 export type KeyOperation = {
   readonly isRead: boolean;

@@ -10,7 +10,9 @@ export const maxTimeoutMs = 600_000;
 
 /** Drops the options that are undefined. */
 export function defined<T extends object>(options: { readonly [K in keyof T]: T[K] | undefined }): T {
-  return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as T;
+  const given: Partial<T> = {};
+  for (const name in options) if (options[name] !== undefined) given[name] = options[name];
+  return given as T;
 }
 
 export function timeoutOf(fields: Fields): number | undefined {

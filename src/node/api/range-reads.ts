@@ -9,7 +9,10 @@ import { maxTimeoutMs } from './options.js';
 
 export const maxRunningCounts = 4;
 export const maxRunningPages = 64;
-/** More than a node reads concurrently, so that it sees the backlog and paces it. */
+/**
+ * The lowest limit on running scans and finds. It is more than a node reads concurrently, so that the reading node sees
+ * the backlog and can pace it.
+ */
 const minRunningPages = 24;
 /** The default timeout of a scan or find. */
 const usualTimeoutMs = 5000;

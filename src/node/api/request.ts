@@ -5,12 +5,12 @@
 import { emptyBytes, repeatedField } from '../../base/index.js';
 import { type BusMessage, maxHeaderBytes } from '../../protocol/transport/index.js';
 import { contentTypeHeader } from '../../protocol/wire/index.js';
-import type { Form } from './answer.js';
 import type { Endpoint } from './endpoint.js';
 import { badRequest, type Fields, quoted } from './fields.js';
 import { JsonBody } from './json-body.js';
 import { ProtobufBody } from './protobuf-body.js';
 import { RawRequest } from './raw-request.js';
+import type { Form } from './response.js';
 import { prefixInSubject } from './subject-key.js';
 
 /** The part of the subject after `<prefix>.<op>.`: the bucket, and the key if there is one. */

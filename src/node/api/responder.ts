@@ -9,11 +9,12 @@ import {
   LargeResponses,
   type MessageStatus,
   minLargeBytes,
+  type PublishOptions,
 } from '../../protocol/transport/index.js';
 import { announcementRoot } from '../../protocol/wire/index.js';
 import { Admission, type AdmissionLimits, usualLimits } from './admission.js';
-import { type Answer, headerBytes } from './answer.js';
 import { RefusalCounts } from './refusal-counts.js';
+import { type Answer, headerBytes } from './response.js';
 
 export type ResponderOptions = {
   /** The first token or tokens of the API's subjects. */
@@ -44,7 +45,18 @@ export class Responder {
    * so.
    */
   mayAnswer(replyTo: string): boolean {
-    return !this.ownSubjects.some((own) => replyTo.startsWith(own));
+    for (const own of this.ownSubjects) if (replyTo.startsWith(own)) return false;
+    return true;
+  }
+
+  /** Whether a response of this size, headers included, may be passed to `sendSmall`. */
+  sendsAtOnce(bytes: number): boolean {
+    return bytes < minLargeBytes && bytes <= this.bus.maxPayloadBytes;
+  }
+
+  sendSmall(replyTo: string, payload: Buffer, options: PublishOptions): void {
+    this.largeAnswers.noteSmallAnswer();
+    this.bus.publish('client', replyTo, payload, options);
   }
 
   /**
@@ -66,21 +78,20 @@ export class Responder {
       );
       throw isRead ? error : afterEffect(error, 'the request was carried out');
     }
-    const publish = (): void =>
-      this.bus.publish('client', replyTo, payload, { headers, ...(status === undefined ? {} : { status }) });
-    if (payload.length >= minLargeBytes) return this.sendInTurn(replyTo, payload.length, isRead, publish);
-    this.largeAnswers.noteSmallAnswer();
-    publish();
+    const options = status === undefined ? { headers } : { headers, status };
+    if (payload.length >= minLargeBytes) return this.sendInTurn(replyTo, payload, options, isRead);
+    this.sendSmall(replyTo, payload, options);
     return undefined;
   }
 
-  private sendInTurn(replyTo: string, bytes: number, isRead: boolean, publish: () => void): Promise<undefined> {
+  private sendInTurn(replyTo: string, payload: Buffer, options: PublishOptions, isRead: boolean): Promise<undefined> {
+    const bytes = payload.length;
     return new Promise((resolve, reject) => {
       this.largeAnswers.add(replyTo, {
         bytes,
         heldBytes: bytes,
         send: () => {
-          publish();
+          this.bus.publish('client', replyTo, payload, options);
           resolve(undefined);
         },
         ...(isRead ? { refuse: () => reject(tooMuchWaits) } : {}),

@@ -1,8 +1,8 @@
 /** Size budgets for responses, each of which must fit into one NATS message. */
 import type { BatchOperation } from '../../client/direct/index.js';
-import type { Form } from './answer.js';
+import type { Form } from './response.js';
 
-/** The space reserved for the headers, and for the envelope around a list of items. */
+/** The space reserved for the headers, and for the body's fields around a list of items. */
 export const surroundingBytes = 1024;
 /** The worst-case size of one byte of text in JSON, as in `\u0001`. */
 export const maxEscapedBytes = 6;

@@ -2,11 +2,11 @@
 import { isRingraftError, keyAfter, RingraftError } from '../../base/index.js';
 import { onPassed, type ScanItem, type ScanOptions, timeLeft } from '../../client/direct/index.js';
 import { encodePublicAnswer, fitsHeader } from '../../protocol/wire/index.js';
-import { type Answer, bytesField, type Form, headersOf, keyAnswer, shownList } from './answer.js';
 import type { Serving, Work } from './endpoint.js';
 import { badRequest, type Fields, quoted } from './fields.js';
 import { defined, timeoutOf } from './options.js';
 import type { RangeTurn } from './range-reads.js';
+import { type Answer, bytesField, type Form, headersOf, keyAnswer, shownList } from './response.js';
 import { maxEscapedBytes, surroundingBytes } from './response-budget.js';
 
 const defaultScanLimit = 100;

@@ -32,16 +32,17 @@ import {
 } from '../../protocol/wire/index.js';
 import type { Watches } from '../watch/index.js';
 import { Admission, type AdmissionLimits, type Ticket, usualLimits, waitingLimits } from './admission.js';
-import { type Answer, errorAnswer, type Form } from './answer.js';
 import { serveDiscovery } from './discovery.js';
 import type { Endpoint, Serving } from './endpoint.js';
 import { endpoints } from './endpoints.js';
 import { Keepalives } from './keepalives.js';
 import { LongRequest, type Received, type Served } from './long-request.js';
 import { NamedRequests } from './named-requests.js';
+import { PlainRequests } from './plain-requests.js';
 import { RangeReads } from './range-reads.js';
 import { fieldsOf, formOf, prefixOf, type Target, targetOf } from './request.js';
 import { Responder } from './responder.js';
+import { type Answer, errorAnswer, type Form } from './response.js';
 import { EndpointCounter, type EndpointStatistics } from './statistics.js';
 import type { Tracer } from './traces.js';
 
@@ -52,7 +53,9 @@ export type ServiceOptions = {
   readonly version: string;
   readonly nodeId: NodeId;
   readonly clock?: Clock;
-  /** The node's cluster map. Without it, the service offers no pass for named requests. */
+  /**
+   * The node's cluster map. Without it, the service issues no tokens for at-most-once requests (`named-requests.ts`).
+   */
   readonly map?: () => ClusterMap;
   readonly limits?: AdmissionLimits;
   /** The admission limits for long polls. */
@@ -68,7 +71,7 @@ export type Service = {
   /** The statistics of each endpoint since the start. */
   readonly statistics: readonly EndpointStatistics[];
   /** Shared with the node's JetStream API. */
-  readonly desk: Responder;
+  readonly responder: Responder;
   readonly ranges: Pick<RangeReads, 'counters'>;
 };
 
@@ -84,13 +87,14 @@ class KvService implements Service {
   private readonly nodeId: NodeId;
   private readonly tracer: Tracer | undefined;
   private readonly served: readonly Served[];
-  readonly desk: Responder;
+  readonly responder: Responder;
   readonly ranges: RangeReads;
   /** Admission control for long polls. */
   private readonly longPolls: Admission;
   private readonly watches: ServiceOptions['watches'];
   private readonly beats: Keepalives;
   private readonly named: NamedRequests;
+  private readonly plain: PlainRequests;
   private readonly subscriptions: BusSubscription[] = [];
   private inFlight = 0;
   private stopping: Promise<void> | undefined;
@@ -105,11 +109,15 @@ class KvService implements Service {
     this.nodeId = nodeId;
     this.tracer = options.tracer;
     this.clock = options.clock ?? systemClock;
-    this.desk = new Responder(bus, { prefix, clock: this.clock, limits: options.limits });
+    this.responder = new Responder(bus, { prefix, clock: this.clock, limits: options.limits });
+    this.plain = new PlainRequests({
+      ...{ client, clock: this.clock, responder: this.responder, settle: this.onSettled },
+      finish: (received, error) => this.finish(received, error),
+    });
     this.ranges = new RangeReads(this.clock, options.limits ?? usualLimits);
     this.longPolls = new Admission(options.waitingLimits ?? waitingLimits);
     this.watches = options.watches;
-    this.beats = new Keepalives(bus, this.clock, nodeId, (subject) => this.desk.mayAnswer(subject));
+    this.beats = new Keepalives(bus, this.clock, nodeId, (subject) => this.responder.mayAnswer(subject));
     this.served = endpoints.map((endpoint) => {
       const subjectRoot = `${prefix}.${endpoint.name}.`;
       const queue = endpoint.isForOne ? '' : queueGroup;
@@ -117,7 +125,7 @@ class KvService implements Service {
     });
     this.named = new NamedRequests({
       ...{ bus, cluster, nodeId },
-      mayAnswer: (subject) => this.desk.mayAnswer(subject),
+      mayAnswer: (subject) => this.responder.mayAnswer(subject),
       execute: (message) => {
         const served = this.servedAt(message);
         if (served !== undefined) this.receive(served, message);
@@ -144,7 +152,7 @@ class KvService implements Service {
       bus,
       identity,
       () => this.statistics,
-      (replyTo) => this.desk.mayAnswer(replyTo),
+      (replyTo) => this.responder.mayAnswer(replyTo),
       () => this.offer(prefix, options.map?.()),
     );
     append(this.subscriptions, discovery);
@@ -162,7 +170,7 @@ class KvService implements Service {
   private refuse(message: BusMessage, reason: string): void {
     const { replyTo, subject } = message;
     const served = this.servedAt(message);
-    if (served === undefined || replyTo === undefined || !this.desk.mayAnswer(replyTo)) return;
+    if (served === undefined || replyTo === undefined || !this.responder.mayAnswer(replyTo)) return;
     const form = formOf(served.endpoint, targetOf(subject, served.subjectRoot), message);
     this.replyError(replyTo, form, new RingraftError('BAD_REQUEST', reason));
   }
@@ -192,11 +200,12 @@ class KvService implements Service {
     if (served.endpoint.isForOne && message.headers?.[nodeHeader] !== undefined) return;
     const { replyTo } = message;
     if (replyTo === undefined && served.endpoint.isRead) return;
-    if (replyTo !== undefined && !this.desk.mayAnswer(replyTo)) return;
+    if (replyTo !== undefined && !this.responder.mayAnswer(replyTo)) return;
+    this.inFlight++;
+    if (this.plain.begin(served, message)) return;
     const beganMs = this.clock.nowMs();
     const target = targetOf(message.subject, served.subjectRoot);
     const form = formOf(served.endpoint, target, message);
-    this.inFlight++;
     const parent = this.tracer && traceParentIn(message.headers?.traceparent);
     const traced = parent && { parent, bucket: target.bucket };
     this.begin({ served, replyTo, form, beganMs, ...(traced && { traced }) }, target, message);
@@ -227,7 +236,7 @@ class KvService implements Service {
 
   private admissionOf({ waits, readsRange }: Endpoint): Admission {
     if (waits === true) return this.longPolls;
-    return readsRange === true ? this.ranges.admission : this.desk.admission;
+    return readsRange === true ? this.ranges.admission : this.responder.admission;
   }
 
   /** Only operating errors become responses. Any other error is a bug, and stops the node. */
@@ -237,11 +246,8 @@ class KvService implements Service {
     answer: Promise<Answer>,
   ): Promise<void> => this.end(received, ticket, answer);
 
-  private async end(
-    { served, replyTo, form, beganMs, traced }: Received,
-    ticket: Ticket | undefined,
-    answer: Promise<Answer>,
-  ): Promise<void> {
+  private async end(received: Received, ticket: Ticket | undefined, answer: Promise<Answer>): Promise<void> {
+    const { served, replyTo, form } = received;
     let error: string | undefined;
     try {
       let message: Answer;
@@ -254,6 +260,11 @@ class KvService implements Service {
     } catch (cause) {
       error = this.replyError(replyTo, form, cause);
     }
+    this.finish(received, error);
+  }
+
+  /** `error` is the text of the request's error, if it failed. */
+  private finish({ served, beganMs, traced }: Received, error: string | undefined): void {
     const tookMs = this.clock.nowMs() - beganMs;
     served.counter.count(tookMs, error);
     if (traced !== undefined) {
@@ -265,13 +276,13 @@ class KvService implements Service {
   }
 
   private reply(endpoint: Endpoint, replyTo: string | undefined, answer: Answer): Promise<undefined> | undefined {
-    return replyTo === undefined ? undefined : this.desk.send(replyTo, answer, endpoint.isRead, narrowestForm);
+    return replyTo === undefined ? undefined : this.responder.send(replyTo, answer, endpoint.isRead, narrowestForm);
   }
 
   /** Sends an error response, and returns its text for the statistics. */
   private replyError(replyTo: string | undefined, form: Form, cause: unknown): string {
     if (!isRingraftError(cause)) throw cause;
-    this.desk.refusals.note(cause.code);
+    this.responder.refusals.note(cause.code);
     const { payload, headers, text } = errorAnswer(form, cause);
     if (replyTo !== undefined) this.bus.publish('client', replyTo, payload, { headers });
     return text;

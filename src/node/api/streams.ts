@@ -26,8 +26,8 @@ export function warnOfStreams(
     const subscription = bus.subscribe('client', inbox, ({ payload, noResponders }) => {
       try {
         for (const stream of noResponders ? [] : namesIn(payload)) {
-          const what = `the JetStream stream ${stream} answers requests to ${subject} in the store's place`;
-          logger.warn({ stream, subject }, `${what}: take these subjects out of it`);
+          const what = `the JetStream stream ${stream} answers requests to ${subject} instead of the store`;
+          logger.warn({ stream, subject }, `${what}: remove these subjects from the stream`);
         }
       } catch (error) {
         logger.debug({ error: messageOf(error) }, 'cannot read the list of JetStream streams');

@@ -12,11 +12,11 @@ import {
   type TransactionWork,
   transactionWords,
 } from '../../client/direct/index.js';
-import type { Form } from './answer.js';
 import type { Work } from './endpoint.js';
 import { badRequest, type Fields, quoted, requiredBytes } from './fields.js';
 import { conditions, defined, timeoutOf } from './options.js';
-import { maxJsonBytesOf, transactionAnswer } from './transaction-answer.js';
+import type { Form } from './response.js';
+import { maxJsonBytesOf, transactionAnswer } from './transaction-response.js';
 
 /** The bucket and key prefix in the subject. Each is empty if the subject has none. */
 export type Allowed = { readonly bucket: string; readonly prefix: Buffer };
@@ -72,7 +72,10 @@ function workOf(fields: Fields, allowed: Allowed): TransactionWork {
   return work as TransactionWork;
 }
 
-/** Only protobuf requests have a receipt. In JSON it could make the response too large, after the commit. */
+/**
+ * Reads the receipt, a value that is stored with the commit and returned to every retry. Only protobuf requests have
+ * one, because in JSON it could make the response too large after the commit.
+ */
 function receiptOf(fields: Fields, allowed: Allowed): TransactionReceipt | undefined {
   const part = fields.part?.('receipt');
   if (part === undefined) return undefined;

@@ -3,7 +3,7 @@
  * dropped.
  */
 import type { KeptVersion } from '../../client/direct/index.js';
-import { type AnswerFields, type Form, shownVersion } from './answer.js';
+import { type AnswerFields, type Form, shownVersion } from './response.js';
 
 /** The protobuf size of a version apart from its value. */
 const versionOverheadBytes = 48;

@@ -9,18 +9,22 @@ import {
   updatesOnlyHeader,
 } from '../../protocol/wire/index.js';
 import { type EventSink, hasIdentity, type Pages, type WatchAnswer, type WatchEvent } from '../watch/index.js';
-import { type Answer, bytesField, type Form, headersOf, shownList } from './answer.js';
 import { descriptionWork } from './description.js';
 import type { Serving, WaitingRequest, Work } from './endpoint.js';
 import { badRequest, type Fields, quoted } from './fields.js';
 import { timeoutOf } from './options.js';
+import { type Answer, bytesField, type Form, headersOf, shownList } from './response.js';
 import { surroundingBytes } from './response-budget.js';
 
 const usualTimeoutMs = 30_000;
 /** The share of a message that is reserved for the resume token, which takes a few bytes per shard. */
 const tokenShare = 0.1;
 const maxBeatLength = 200;
-/** `ringraft/kv` of release 0.2 sends a longer token in a body, which NATS denies to an application that is limited to some keys. */
+/**
+ * The maximum length of a resume token in a header, unless the request asks for lineage. The `ringraft/kv` client of
+ * release 0.2 would send a longer token in a request body, a form that NATS denies to an application that is limited to
+ * some keys.
+ */
 const maxUnaskedTokenInHeader = 4096;
 
 function beatOf(fields: Fields): string | undefined {
@@ -29,7 +33,10 @@ function beatOf(fields: Fields): string | undefined {
   throw badRequest(`${fields.nameOf('beat')} ${quoted(beat)} is no subject of at most ${maxBeatLength} characters`);
 }
 
-/** Whether the request asks for tokens with lineage; undefined if it does not say. */
+/**
+ * Whether the request asks for resume tokens with lineage, which identify the history of the cluster and bucket that
+ * they belong to. Undefined if the request does not say.
+ */
 function lineageOf(fields: Fields, headers: BusMessage['headers']): boolean | undefined {
   const field = fields.boolean('lineage');
   const header = headers?.[lineageHeader];
@@ -57,7 +64,7 @@ export function prepareWatch(
   headers: BusMessage['headers'],
 ): Work {
   if (fields.boolean('describe') === true) {
-    // `describe` responds at once, so the timeout and the beat are accepted but unused.
+    // `describe` responds at once, so the timeout and the keepalive subject (`beat`) are accepted but unused.
     timeoutOf(fields);
     beatOf(fields);
     fields.finish();
@@ -74,7 +81,7 @@ export function prepareWatch(
   const beat = beatOf(fields);
   const askedLineage = lineageOf(fields, headers);
   const isStrict = headers?.[lineageHeader] === strictLineage;
-  // A mirror of release 0.2 parses its tokens and would fail on the new form. It always sends a beat.
+  // A mirror of release 0.2 parses its resume tokens and would fail on one with lineage. It always sends `beat`.
   const hasLineage = askedLineage ?? (beat === undefined || hasIdentity(since ?? ''));
   const maxTokenLength = askedLineage === true ? maxTokenInHeader : maxUnaskedTokenInHeader;
   fields.finish();

@@ -54,17 +54,17 @@ const checkName = (kind: 'zone' | 'host' | 'region', name: unknown): void => {
   if (!isToken(name)) throw bad(`a ${kind} is lower-case letters, digits, - and _, beginning with a letter or digit`);
 };
 
-type Whereabouts = Pick<MapNode, 'host' | 'region'>;
+type NodeLocation = Pick<MapNode, 'host' | 'region'>;
 
 /** Validates and returns the host and region. An empty name counts as absent. */
-function whereaboutsOf(map: ClusterMap, host = '', region = ''): Whereabouts {
+function whereaboutsOf(map: ClusterMap, host = '', region = ''): NodeLocation {
   if (host !== '') checkName('host', host);
   if (region !== '') checkName('region', region);
   if (host !== '' || region !== '') checkFeature(map, 'hostsAndRegions', 'a node that names its host or region needs');
   return { ...(host === '' ? {} : { host }), ...(region === '' ? {} : { region }) };
 }
 
-const wordsOf = (whereabouts: Whereabouts): string =>
+const wordsOf = (whereabouts: NodeLocation): string =>
   Object.entries(whereabouts)
     .map(([kind, name]) => `, ${kind} ${name}`)
     .join('');
@@ -79,7 +79,7 @@ export const featureOfCommand = ({
   leaderRegions,
   host,
   region,
-}: Partial<ClusterSettings> & Whereabouts): Feature | undefined => {
+}: Partial<ClusterSettings> & NodeLocation): Feature | undefined => {
   if (replication !== undefined) return 'replicationChanges';
   return (leaderRegions ?? host ?? region) === undefined ? undefined : 'hostsAndRegions';
 };
@@ -92,8 +92,8 @@ function checkFeature(map: ClusterMap, feature: Feature, need: string): void {
 }
 
 /**
- * Returns undefined if the node is already in the map. `minLevel` is the level that data directories are marked for,
- * which may exceed the map's.
+ * Returns undefined if the node is already in the map. `minLevel` is the feature level that the nodes' data directories
+ * are marked for, which may exceed the map's level during an upgrade.
  */
 export function join(
   map: ClusterMap,
@@ -126,7 +126,9 @@ export function join(
   };
 }
 
-/** Ends the hold on locks after a forced recovery. Returns undefined if there is none. */
+/**
+ * Allows locks to be granted again, which a forced recovery suspends. Returns undefined if there is no such suspension.
+ */
 export function releaseLocks({ recovery }: ClusterMap): ChangeDraft | undefined {
   if (recovery === undefined || recovery.locksHeldUntilMs === 0) return undefined;
   return {

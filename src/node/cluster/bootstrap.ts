@@ -35,7 +35,7 @@ const askEveryMs = 100;
 const firstLogMs = 3000;
 const logEveryMs = 10_000;
 
-export type Beginning = { readonly map: ClusterMap; readonly mayFound: boolean };
+export type BootstrapResult = { readonly map: ClusterMap; readonly mayFound: boolean };
 
 export type BootstrapParts = {
   readonly bus: Bus;
@@ -55,10 +55,10 @@ export type BootstrapParts = {
  * Resolves with the map to start from, waiting as long as it takes to be certain. Rejects with CLOSED if `stopping` is
  * aborted.
  */
-export async function decideBeginning(parts: BootstrapParts): Promise<Beginning> {
+export async function decideBeginning(parts: BootstrapParts): Promise<BootstrapResult> {
   const { reached, founding } = parts;
   if (reached !== 'none') return { map: founding, mayFound: reached === 'begun' };
-  const inquiry = new Inquiry(parts);
+  const inquiry = new ClusterDiscovery(parts);
   try {
     return await inquiry.run();
   } finally {
@@ -66,7 +66,7 @@ export async function decideBeginning(parts: BootstrapParts): Promise<Beginning>
   }
 }
 
-class Inquiry {
+class ClusterDiscovery {
   private readonly states: FoundingStates;
   private readonly inbox: string;
   private readonly subscriptions;
@@ -89,13 +89,13 @@ class Inquiry {
     for (const subscription of this.subscriptions) subscription.unsubscribe();
   }
 
-  async run(): Promise<Beginning> {
+  async run(): Promise<BootstrapResult> {
     const { bus, clock, founding, stopping } = this.parts;
     const word = new WaitLogger(this.parts, () => this.states.heard);
     for (;;) {
       const decided = this.decide();
       if (decided !== undefined) return decided;
-      word.say('waiting for the other founding nodes, to be sure that there is no cluster yet');
+      word.say('waiting for the other founding nodes to confirm that no cluster exists yet');
       this.states.ask();
       bus.publish('client', mapSubject(founding.cluster), emptyBytes, { replyTo: this.inbox });
       await pause(clock, askEveryMs);
@@ -104,7 +104,7 @@ class Inquiry {
     }
   }
 
-  private decide(): Beginning | undefined {
+  private decide(): BootstrapResult | undefined {
     const { founding, nodeId, logger, hasData = false } = this.parts;
     if (this.map !== undefined) {
       logger.warn(
@@ -160,7 +160,7 @@ export async function allHaveBegun({ bus, clock, logger, nodeId, founding, goesO
       // `established` counts too: a node reports it as soon as it has any record, and an earlier bootstrap may have
       // been interrupted between records.
       if (states.isEach((state) => state !== 'new')) return true;
-      word.say('waiting for every founding node to begin, before the cluster is founded');
+      word.say('waiting for every founding node to start before bootstrapping the cluster');
       states.ask();
       await pause(clock, askEveryMs);
     }

@@ -4,7 +4,7 @@
  */
 import { bucketId, type Feature, type IdRange, IdRanges, levelFor, RingraftError, supports } from '../../base/index.js';
 import {
-  type BucketWish,
+  bucketSettingList,
   type ClusterMap,
   checkNewBucketName,
   levelOf,
@@ -13,15 +13,16 @@ import {
   type MapBucket,
   maxBuckets,
   maxBucketsEver,
+  type RequestedBucketSettings,
   removedBucketsOf,
-  settingsOfBucket,
+  usesSetting,
   wholeBucket,
 } from '../../protocol/wire/index.js';
 import { bad } from './admin-commands.js';
 import { requestedSettings } from './bucket-settings.js';
 import type { ChangeDraft } from './map-keeper.js';
 
-type BucketOrder<Op extends string> = Extract<ManagerRequest, { readonly op: Op }>;
+type BucketCommand<Op extends string> = Extract<ManagerRequest, { readonly op: Op }>;
 
 export function bucketOf(map: ClusterMap, name: string): MapBucket {
   const bucket = liveBucket(map.buckets, name);
@@ -35,7 +36,7 @@ const wordsOf = (set: object): string =>
     .map(([name, value]) => `${name}=${JSON.stringify(value)}`)
     .join(', ');
 
-export function createBucket(map: ClusterMap, order: BucketOrder<'createBucket'>): ChangeDraft {
+export function createBucket(map: ClusterMap, order: BucketCommand<'createBucket'>): ChangeDraft {
   const { op: _op, name, ...set } = order;
   checkNewBucketName(name);
   const known = liveBucket(map.buckets, name);
@@ -65,32 +66,27 @@ function checkBucketCount(map: ClusterMap): void {
 }
 
 /** The newest feature that a bucket needs, if any. */
-export const featureOfBucket = ({
-  mode,
-  history = 1,
-  announce,
-  mirror,
-  maxBytes,
-  cacheEvict,
-}: BucketWish): Feature | undefined => {
-  if (maxBytes || (cacheEvict ?? 'none') !== 'none') return 'caches';
-  if (mirror) return mode === 'leaderless' ? 'sharedBuckets' : 'mirrors';
-  if (mode === 'leaderless') return 'leaderlessBuckets';
-  if (history > 1) return 'history';
-  return announce === true ? 'announcements' : undefined;
-};
-
-function needOf({ mode, history, mirror, maxBytes, cacheEvict }: MapBucket): string {
-  if (maxBytes !== undefined || cacheEvict !== undefined) return 'maxBytes, evict and cacheEvict need';
-  if (mirror !== undefined) return mode === 'leaderless' ? 'buckets that two sites write need' : 'mirrors need';
-  if (mode === 'leaderless') return 'leaderless buckets need';
-  return history === undefined ? 'buckets that announce their changes need' : 'a history needs';
+export function featureOfBucket(bucket: RequestedBucketSettings): Feature | undefined {
+  const features = bucketSettingList.flatMap((setting) => (usesSetting(bucket, setting) && setting.feature) || []);
+  if (bucket.mode === 'leaderless') features.push(bucket.mirror ? 'sharedBuckets' : 'leaderlessBuckets');
+  else if (bucket.mirror) features.push('mirrors');
+  return features.sort((a, b) => levelFor(b) - levelFor(a))[0];
 }
+
+const needWords: Partial<Record<Feature, string>> = {
+  caches: 'maxBytes, evict and cacheEvict need',
+  sharedBuckets: 'buckets that two sites write need',
+  mirrors: 'mirrors need',
+  leaderlessBuckets: 'leaderless buckets need',
+  history: 'a history needs',
+  announcements: 'buckets that announce their changes need',
+};
 
 function checkLevel(map: ClusterMap, bucket: MapBucket): void {
   const needed = featureOfBucket(bucket);
   if (needed === undefined || supports(levelOf(map), needed)) return;
-  const message = `${needOf(bucket)} feature level ${levelFor(needed)}, and the cluster has ${levelOf(map)}`;
+  const need = needWords[needed] ?? 'these settings need';
+  const message = `${need} feature level ${levelFor(needed)}, and the cluster has ${levelOf(map)}`;
   throw bad(`${message}; kvctl cluster status says what it waits for`);
 }
 
@@ -107,19 +103,17 @@ function unusedId(map: ClusterMap): MapBucket['id'] {
   throw bad(`a cluster has at most ${maxBucketsEver} buckets in its life, and this one has had them`);
 }
 
-export function configureBucket(map: ClusterMap, order: BucketOrder<'configureBucket'>): ChangeDraft | undefined {
+export function configureBucket(map: ClusterMap, order: BucketCommand<'configureBucket'>): ChangeDraft | undefined {
   const { op: _op, name, ...set } = order;
   const known = bucketOf(map, name);
-  const { maxBytes: _maxBytes, evict: _evict, cacheEvict: _cacheEvict, ...unbounded } = known;
-  const { mirror: _, ...independent } = unbounded;
-  const before = set.mirror === null ? independent : unbounded;
-  const bucket = wholeBucket({ ...before, ...requestedSettings(set, map.replication, known, map.epoch + 1) });
-  if (JSON.stringify(settingsOfBucket(bucket)) === JSON.stringify(settingsOfBucket(known))) return undefined;
+  const settings = requestedSettings(set, map.replication, known, map.epoch + 1);
+  const bucket = wholeBucket({ ...settings, id: known.id, name });
+  if (JSON.stringify(bucket) === JSON.stringify(wholeBucket(known))) return undefined;
   checkLevel(map, bucket);
   return { kind: 'bucketChanged', summary: `bucket ${name} (${known.id}): ${wordsOf(set)}`, buckets: [bucket] };
 }
 
-/** The maximum number of replaced buckets that one bucket remembers. */
+/** A rename can replace the bucket that had the name. The renamed bucket lists at most this many such predecessors. */
 const maxReplaced = 16;
 
 function replacing(map: ClusterMap, other: MapBucket | undefined): Pick<MapBucket, 'replaces'> {
@@ -127,7 +121,7 @@ function replacing(map: ClusterMap, other: MapBucket | undefined): Pick<MapBucke
   return { replaces: [other.id, ...(other.replaces ?? [])].slice(0, maxReplaced) };
 }
 
-export function renameBucket(map: ClusterMap, order: BucketOrder<'renameBucket'>): ChangeDraft | undefined {
+export function renameBucket(map: ClusterMap, order: BucketCommand<'renameBucket'>): ChangeDraft | undefined {
   const { name, to, replace = false } = order;
   checkNewBucketName(to);
   const known = bucketOf(map, name);
@@ -148,7 +142,7 @@ export function renameBucket(map: ClusterMap, order: BucketOrder<'renameBucket'>
   };
 }
 
-export function removeBucket(map: ClusterMap, { name }: BucketOrder<'removeBucket'>): ChangeDraft {
+export function removeBucket(map: ClusterMap, { name }: BucketCommand<'removeBucket'>): ChangeDraft {
   const known = bucketOf(map, name);
   return {
     kind: 'bucketRemoved',

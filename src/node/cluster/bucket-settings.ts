@@ -1,26 +1,30 @@
 /** Derives a bucket's settings from an admin command or a configuration, and refuses invalid combinations. Pure. */
-import type { BucketSettings, BucketWish, MapBucket, Merging } from '../../protocol/wire/index.js';
+import {
+  bucketSettingList,
+  type MapBucket,
+  type Merging,
+  type PartialBucket,
+  policyOf,
+  type RequestedBucketSettings,
+} from '../../protocol/wire/index.js';
 import { bad } from './admin-commands.js';
-import { requestedQuota } from './bucket-quota.js';
-
-/** The settings that only leaderless buckets have. */
-const leaderlessSettings = ['merge', 'writeQuorum', 'readQuorum', 'strict'] as const;
 
 /**
- * Returns the requested settings, plus the derived ones of a leaderless bucket. `known` is the existing bucket, if any.
- * `epoch` is that of the first map with these settings.
+ * Returns the bucket after the change, for `wholeBucket`. `known` is the existing bucket, if any. `epoch` is that of the
+ * first map with these settings.
  */
 export function requestedSettings(
-  wish: BucketWish,
+  wish: RequestedBucketSettings,
   replication: number,
   known?: MapBucket,
   epoch = 1,
-): Partial<BucketSettings> {
+): PartialBucket {
   if (known !== undefined) checkImmutable(wish, known);
-  const { merge: _merge, writeQuorum: _write, readQuorum: _read, strict: _strict, mirror, ...rest } = wish;
-  const { evict: _evict, cacheEvict: _cacheEvict, maxBytes: _maxBytes, ...others } = rest;
-  const settings = { ...others, ...requestedQuota(wish, known), ...(mirror && { mirror }) };
-  if ((wish.mode ?? known?.mode) === 'leaderless') {
+  checkQuota(wish, known);
+  const wanted = { ...known, ...wish };
+  const policies = { evict: policyOf(wanted.evict), cacheEvict: policyOf(wanted.cacheEvict) };
+  const settings = { ...wanted, ...policies, mirror: wanted.mirror ?? undefined };
+  if (settings.mode === 'leaderless') {
     if (wish.announce === true) {
       throw bad(
         'a leaderless bucket announces no changes: no node knows all of them, and a merge may undo what was said',
@@ -32,7 +36,7 @@ export function requestedSettings(
     if (wish.history !== undefined) {
       throw bad('a leaderless bucket takes no history: its writes have no order, so no version is the one before');
     }
-    const sharedSince = known?.merging?.sharedSince ?? (mirror ? epoch : undefined);
+    const sharedSince = known?.merging?.sharedSince ?? (wish.mirror ? epoch : undefined);
     return {
       ...settings,
       merging: {
@@ -42,17 +46,18 @@ export function requestedSettings(
       },
     };
   }
-  if (mirror && known !== undefined) throw bad(`bucket ${known.name} has leaders: a mirror is a bucket of its own`);
-  const stray = leaderlessSettings.find((name) => wish[name] !== undefined);
+  if (wish.mirror && known !== undefined)
+    throw bad(`bucket ${known.name} has leaders: a mirror is a bucket of its own`);
+  const stray = bucketSettingList.find(({ name, isLeaderless }) => isLeaderless && wish[name] !== undefined);
   if (stray === undefined) return settings;
-  throw bad(`${stray} is for leaderless buckets, which are created with mode leaderless`);
+  throw bad(`${stray.name} is for leaderless buckets, which are created with mode leaderless`);
 }
 
 /**
  * A bucket cannot become or stop being leaderless, or change its merge kind, because its stored values could not be
  * read as another kind.
  */
-function checkImmutable({ mode, merge }: BucketWish, { name, mode: former, merging }: MapBucket): void {
+function checkImmutable({ mode, merge }: RequestedBucketSettings, { name, mode: former, merging }: MapBucket): void {
   if (mode !== undefined && mode !== former && (mode === 'leaderless' || former === 'leaderless')) {
     throw bad(`bucket ${name} has mode ${former} for good: create another one with mode ${mode}`);
   }
@@ -61,7 +66,22 @@ function checkImmutable({ mode, merge }: BucketWish, { name, mode: former, mergi
   }
 }
 
-function mergingAsked(wish: BucketWish, replication: number, known: Merging | undefined): Merging {
+function checkQuota(wish: RequestedBucketSettings, known: MapBucket | undefined): void {
+  const { maxBytes = known?.maxBytes, cacheShare = known?.cacheShare } = wish;
+  const evictAsked = policyOf(wish.evict);
+  if ((maxBytes || evictAsked) && (wish.mode ?? known?.mode) === 'leaderless') {
+    throw bad(`a leaderless bucket takes no ${maxBytes ? 'maxBytes' : 'evict'}: it has no leader to choose what goes`);
+  }
+  if (maxBytes && (wish.mirror === undefined ? known?.mirror : wish.mirror)) {
+    throw bad('a mirror takes no maxBytes: it holds what the bucket holds that it follows');
+  }
+  if (evictAsked && !maxBytes) throw bad('evict needs maxBytes: a bucket without a bound is never full');
+  if (policyOf(wish.cacheEvict) && !cacheShare) {
+    throw bad('cacheEvict needs cacheShare: it is for a part of the cache that the bucket has to itself');
+  }
+}
+
+function mergingAsked(wish: RequestedBucketSettings, replication: number, known: Merging | undefined): Merging {
   const majority = Math.floor(replication / 2) + 1;
   const quorum = (name: 'writeQuorum' | 'readQuorum'): number => {
     const nodes = wish[name] ?? known?.[name] ?? majority;

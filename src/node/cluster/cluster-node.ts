@@ -21,7 +21,7 @@ import {
 } from '../../protocol/wire/index.js';
 import type { NodeMetadata } from '../../storage/state-machine/index.js';
 import { arcOf, type DirectoryLevel, Host, type HostOptions, type HostParts, LocalMap } from '../multiraft/index.js';
-import { type Beginning, decideBeginning } from './bootstrap.js';
+import { type BootstrapResult, decideBeginning } from './bootstrap.js';
 import { checkConfiguration } from './founding-map.js';
 import { enterOrRefuse, exclusionOf, GenerationCheck, type GenerationParts, mayBeRecovered } from './generations.js';
 import { joinCluster, type NodeAttributes } from './joining.js';
@@ -72,14 +72,14 @@ export async function beginningOf(
     readonly stopping?: AbortSignal;
   },
   options: Pick<ClusterNodeOptions, 'cluster' | 'nodeId' | 'origin' | 'highestLevel'>,
-): Promise<Beginning> {
+): Promise<BootstrapResult> {
   const { notebook, directoryLevel, ...asking } = parts;
   const { cluster, nodeId, origin } = options;
   const reached = await notebook.firstStart();
   const bytes = await notebook.savedMap();
   const saved = bytes === undefined ? undefined : await ofLatestGeneration(parts, nodeId, decodeSavedMap(bytes));
   if (saved !== undefined) await admitLevel(saved, directoryLevel, options);
-  const join = async (standing: NodeAttributes): Promise<Beginning> => {
+  const join = async (standing: NodeAttributes): Promise<BootstrapResult> => {
     const map = await joinCluster({ ...asking, cluster, node: joinerOf(options, standing) });
     await admitLevel(map, directoryLevel, options);
     await notebook.saveMap(encodeSavedMap(map));
@@ -194,7 +194,11 @@ export class ClusterNode {
   }
 
   /** Starts the node from the result of `beginningOf`. Rejects if its stored data is inconsistent. */
-  static async start(parts: ClusterNodeParts, options: ClusterNodeOptions, beginning: Beginning): Promise<ClusterNode> {
+  static async start(
+    parts: ClusterNodeParts,
+    options: ClusterNodeOptions,
+    beginning: BootstrapResult,
+  ): Promise<ClusterNode> {
     const { bus, clock, random, logger, notebook, directoryLevel } = parts;
     const { nodeId, cluster, gossip } = options;
     const { map, mayFound } = beginning;
@@ -252,7 +256,7 @@ export class ClusterNode {
   private onRemoved({ epoch }: ClusterMap): void {
     const { bus, clock, logger } = this.parts;
     const { cluster, origin } = this.options;
-    logger.warn({ epoch }, 'this node is not in the cluster any more');
+    logger.warn({ epoch }, 'this node has been removed from the cluster');
     if (origin.type === 'found' || this.wasMember) return;
     this.wasMember = true;
     joinCluster({ bus, clock, logger, cluster, node: joinerOf(this.options, origin) }).then(
@@ -282,7 +286,7 @@ export class ClusterNode {
     const map = host.maps.current;
     const own = map.nodes.find(({ id }) => id === options.nodeId);
     const groups = [...host.replicas()];
-    const diskRoom = this.parts.room?.state;
+    const diskRoom = this.parts.diskSpace?.state;
     const differingShards = groups.filter(({ difference }) => difference !== undefined).length;
     this.detector.setFacts({
       version: options.version,
@@ -302,10 +306,10 @@ export class ClusterNode {
 
   /** Gossips a change of the free space state promptly, before other nodes try to move leadership back to this node. */
   private gossipFreeSpaceChanges(): void {
-    let told = this.parts.room?.state;
-    this.parts.room?.onLook(() => {
-      if (this.stopped || told === this.parts.room?.state) return;
-      told = this.parts.room?.state;
+    let told = this.parts.diskSpace?.state;
+    this.parts.diskSpace?.onLook(() => {
+      if (this.stopped || told === this.parts.diskSpace?.state) return;
+      told = this.parts.diskSpace?.state;
       this.gossipFacts();
     });
   }

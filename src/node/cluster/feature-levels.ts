@@ -39,7 +39,7 @@ export type FeatureLevelsParts = {
   readonly onCertain: () => void;
 };
 
-/** The level at which the settings hold the cluster, or undefined if there is no hold. */
+/** The cap on the feature level that the cluster setting `level` imposes, or undefined if there is none. */
 export const holdOf = ({ settings }: ClusterMap): number | undefined => settings.level || undefined;
 
 export class FeatureLevels {
@@ -127,7 +127,7 @@ export class FeatureLevels {
     } else if (isNew || isPrepared) this.ask();
   }
 
-  /** The highest level that all nodes support and that the hold allows. */
+  /** The highest level that all nodes support and that the cluster setting `level` allows. */
   private nextGoal(map: ClusterMap): number {
     const levels = this.asked.map((node) => this.answers.get(node)?.level ?? firstFeatureLevel);
     return lowest(levels, Math.min(this.parts.highestLevel, holdOf(map) ?? Number.POSITIVE_INFINITY));

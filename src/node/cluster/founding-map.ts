@@ -13,13 +13,13 @@ import {
 } from '../../base/index.js';
 import { equalArcs, place, ringSize } from '../../protocol/ring/index.js';
 import {
-  type BucketWish,
   type ClusterMap,
   type ClusterSettings,
   foundingShards,
   type MapNode,
   type MapReplica,
   type RaftTimings,
+  type RequestedBucketSettings,
   wholeBucket,
 } from '../../protocol/wire/index.js';
 import { featureOfBucket } from './bucket-commands.js';
@@ -30,7 +30,7 @@ export type FoundingInput = {
   readonly shards: number;
   readonly replication: number;
   readonly nodes: readonly Omit<MapNode, 'condition'>[];
-  readonly buckets: readonly ({ readonly name: string; readonly id: number } & BucketWish)[];
+  readonly buckets: readonly ({ readonly name: string; readonly id: number } & RequestedBucketSettings)[];
   readonly management: ClusterSettings;
   readonly raft: RaftTimings;
 };
@@ -46,8 +46,8 @@ export function foundingMap(input: FoundingInput): ClusterMap {
   const buckets = input.buckets
     .map(({ id, name, ...wish }) => wholeBucket({ ...requestedSettings(wish, replication), id: bucketId(id), name }))
     .sort((a, b) => a.id - b.id);
-  // The map can start at the level that these features need: every founding node has read this configuration, which a
-  // version without them cannot.
+  // The map can start at the feature level that the configured buckets, hosts and regions need. Every founding node
+  // supports that level, because an older version could not have read this configuration.
   const isLocated = input.nodes.some(({ host, region }) => (host ?? region) !== undefined);
   const features = buckets.flatMap((bucket) => featureOfBucket(bucket) ?? []);
   if (isLocated) features.push('hostsAndRegions');

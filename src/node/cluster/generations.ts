@@ -1,8 +1,8 @@
 /**
- * Fences off nodes of an ended generation. The nodes that a forced recovery removed may come back and form a majority
- * of the old configurations. So a starting node asks for a later generation before it votes or serves, and the nodes of
- * a recovered cluster announce theirs. In a cluster that was never recovered, no node listens for the request or
- * announces anything.
+ * Fences off nodes of an ended generation. Each forced recovery begins a new generation of the cluster. The nodes that
+ * it removed may come back and form a majority of the old Raft configurations. So a starting node asks for a later
+ * generation before it votes or serves, and the nodes of a recovered cluster announce theirs. In a cluster that was
+ * never recovered, no node listens for the request or announces anything.
  */
 import { type Clock, emptyBytes, type NodeId, pause, RingraftError, supports, type Timer } from '../../base/index.js';
 import type { Bus, BusSubscription } from '../../protocol/transport/index.js';
@@ -43,7 +43,10 @@ export function exclusionOf(nodeId: NodeId, { cluster }: ClusterMap, generation:
   return new RingraftError('CONFIG', message);
 }
 
-/** Whether the node may enter the later generation with its data. A split since the survey has left it with a shard that the later map lacks. */
+/**
+ * Whether the node may enter the later generation with its data. It may not if it has seen a split since the recovery
+ * surveyed the replicas, because it then has a shard that the later map lacks.
+ */
 export function mayEnter(nodeId: NodeId, own: ClusterMap, { recovery }: ClusterMap): boolean {
   if (recovery?.generation !== generationOf(own) + 1) return false;
   return recovery.survivors.includes(nodeId) && own.shards.length <= recovery.shardCount;
@@ -105,8 +108,8 @@ export class GenerationCheck {
 }
 
 /**
- * Whether to ask for a later generation at startup. A node that has been down since before the level rose does not ask,
- * and learns of a recovery from the announcements shortly after it starts.
+ * Whether to ask for a later generation at startup. A node whose saved map predates the feature level of forced
+ * recovery does not ask, and learns of a recovery from the announcements shortly after it starts.
  */
 export const mayBeRecovered = (map: ClusterMap): boolean => supports(levelOf(map), 'forcedRecovery');
 

@@ -33,9 +33,9 @@ export type JoiningParts = {
 export async function joinCluster({ bus, clock, logger, cluster, node, stopping }: JoiningParts): Promise<ClusterMap> {
   const inbox = bus.newInbox();
   let outcome: ClusterMap | RingraftError | undefined;
-  let obstacle = nobody;
+  let obstacle = noManager;
   const subscription = bus.subscribe('client', inbox, ({ payload, noResponders }) => {
-    const answer = noResponders ? nobody : answerOf(payload);
+    const answer = noResponders ? noManager : answerOf(payload);
     if (typeof answer === 'string') obstacle = answer;
     else outcome ??= answer;
   });
@@ -47,7 +47,7 @@ export async function joinCluster({ bus, clock, logger, cluster, node, stopping 
       if (stopping?.aborted === true) throw new RingraftError('CLOSED', 'stopped before the cluster took it in');
       if (outcome === undefined && clock.nowMs() >= nextLogMs) {
         nextLogMs += logEveryMs;
-        logger.warn({ cluster, obstacle }, 'not taken into the cluster yet: asking on');
+        logger.warn({ cluster, obstacle }, 'not admitted to the cluster yet: retrying');
       }
     }
   } finally {
@@ -64,7 +64,7 @@ export async function joinCluster({ bus, clock, logger, cluster, node, stopping 
   return outcome;
 }
 
-const nobody = 'nobody manages the cluster at the moment, or there is none of that name';
+const noManager = 'the cluster has no manager at the moment, or no cluster has that name';
 
 /** Parses the manager's response. A string describes a transient obstacle, so the request should be repeated. */
 function answerOf(payload: Buffer): ClusterMap | RingraftError | string {

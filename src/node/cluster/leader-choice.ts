@@ -26,8 +26,8 @@ const evenLeaderOf = (shard: MapShard): NodeId =>
 export const ledByLoad = (shard: MapShard, leader: NodeId): MapShard => ledBy(shard, leader, evenLeaderOf(shard));
 
 /**
- * The replicas that the settings allow to lead: those that the even spreading would keep as leader if this were the
- * only shard.
+ * The replicas that the settings allow to lead: those that `leadersToSpread` would keep as leader if this were the only
+ * shard.
  */
 export function possibleLeaders(map: ClusterMap, shard: MapShard): readonly NodeId[] {
   const homes = replicaNodesOf(shard);

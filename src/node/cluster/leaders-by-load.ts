@@ -19,7 +19,10 @@ import { type Loads, loadWindowMs } from './shard-loads.js';
 
 const observationMs = 300_000;
 const samplesWanted = observationMs / loadWindowMs;
-/** These three thresholds are multiples of a node's fair load. */
+/**
+ * These three thresholds are multiples of a node's fair share of the load: the load above which it is overloaded, how
+ * much less loaded the receiver must end up, and the least load worth moving.
+ */
 const maxLoad = 1.2;
 const minGain = 0.1;
 const minMoved = 0.02;
@@ -62,7 +65,7 @@ function circlesOf(choices: Choices): readonly (readonly NodeId[])[] {
   return [...new Set(circleOf.values())];
 }
 
-/** Returns each node's fair load: its weighted share of the load of its circle. */
+/** Returns each node's fair load: its weighted share of the load of its connected component (see `circlesOf`). */
 function fairLoads(map: ClusterMap, circles: readonly (readonly NodeId[])[], loads: ByNode): ByNode {
   const weights = new Map(map.nodes.map(({ id, weight }) => [id, weight]));
   const weightOf = (node: NodeId): number => weights.get(node) ?? 0;
@@ -130,7 +133,7 @@ export class LeadersByLoad {
           const moved = mean.get(shard.id) as number;
           if (moved < minMoved * (fair.get(from) as number)) return [];
           return (choices.get(shard.id) ?? [])
-            .filter((to) => this.hasRoom(to) && partOf(to, moved) <= partOf(from) - minGain)
+            .filter((to) => this.hasCapacity(to) && partOf(to, moved) <= partOf(from) - minGain)
             .map((to) => ({ shard, to, peak: Math.max(partOf(from, -moved), partOf(to, moved)) }));
         });
       const [best] = moves.sort((a, b) => a.peak - b.peak || partOf(a.to) - partOf(b.to));
@@ -153,7 +156,7 @@ export class LeadersByLoad {
     return nodes;
   }
 
-  private hasRoom(node: NodeId): boolean {
+  private hasCapacity(node: NodeId): boolean {
     return this.parts.watch.sightOf(node).facts?.diskRoom === undefined;
   }
 }

@@ -3,10 +3,12 @@
  * exist.
  */
 import {
+  type BucketSetting,
   backupKinds,
-  bucketLevels,
-  bucketModes,
+  bucketSettingList,
   type Check,
+  type FieldCheck,
+  hasSettingType,
   isCount,
   isFlag,
   isNumber,
@@ -17,14 +19,9 @@ import {
   listOf,
   type ManagerRequest,
   maxBackupLocationLength,
-  maxBucketValueBytes,
-  maxKeptVersions,
-  maxTtlMs,
-  mergeKinds,
   type OperationChecks,
   optional,
   parseRequest,
-  policyWords,
   required,
   type ShardReport,
   takesOrderId,
@@ -66,31 +63,12 @@ const shard = required('the number of a shard', isShardId);
 const bucketName = required('the name of a bucket', isText);
 const indexName = required('the name of an index', isText);
 const oneOf = (words: readonly unknown[]) => optional(`one of ${words.join(', ')}`, (value) => words.includes(value));
-const bucketSettings = {
-  mode: oneOf(bucketModes),
-  defaultLevel: oneOf(bucketLevels),
-  ttlMs: optional(`milliseconds, at most ${maxTtlMs}`, (value) => isCount(value) && (value as number) <= maxTtlMs),
-  maxValueBytes: optional(
-    `bytes, at most ${maxBucketValueBytes}`,
-    (value) => isCount(value) && (value as number) <= maxBucketValueBytes,
-  ),
-  cacheShare: optional(
-    'a number from 0 to 1',
-    (value) => isNumber(value) && (value as number) >= 0 && (value as number) <= 1,
-  ),
-  cacheEvict: oneOf(policyWords),
-  maxBytes: optional('bytes, or 0 for no bound', isCount),
-  evict: oneOf(policyWords),
-  history: optional(
-    `versions, 1 to ${maxKeptVersions}`,
-    (value) => isPositive(value) && (value as number) <= maxKeptVersions,
-  ),
-  announce: optional('true or false', isFlag),
-  merge: oneOf(mergeKinds),
-  writeQuorum: optional('a whole number above 0', isPositive),
-  readQuorum: optional('a whole number above 0', isPositive),
-  strict: optional('true or false', isFlag),
-};
+
+function checkOf(setting: BucketSetting): FieldCheck {
+  const { words, expected = 'true or false', max = Number.POSITIVE_INFINITY } = setting;
+  return words ? oneOf(words) : optional(expected, (value) => hasSettingType(setting, value) && Number(value) <= max);
+}
+const bucketSettings = Object.fromEntries(bucketSettingList.map((setting) => [setting.name, checkOf(setting)]));
 
 const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknown>> = {
   report: { node, shards: required('a list of reports', listOf(isReport)) },

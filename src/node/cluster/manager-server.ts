@@ -137,7 +137,7 @@ export class ManagerServer {
       }
       this.manager = manager;
       this.subscription = bus.subscribe('client', managerSubject(cluster), (message) => this.receive(message));
-      logger.info({ term, epoch: manager.map.epoch }, 'manages the cluster');
+      logger.info({ term, epoch: manager.map.epoch }, 'became cluster manager');
       this.adopt(manager.map);
       this.levels = new FeatureLevels({
         bus,
@@ -289,7 +289,7 @@ export class ManagerServer {
       const epoch = first?.epoch ?? newest;
       return bucket === undefined ? { done: true, epoch } : { done: true, epoch, bucket };
     };
-    // A command that is refused or changes nothing leaves the plan as it is.
+    // A command that is refused or changes nothing does not remove the shard from the manager's rebalancing plan.
     const ofShard = (shard: number, draft: ChangeDraft | undefined): ChangeDraft | undefined => {
       if (draft !== undefined) manager.forgetPlanOf(shard as ShardId);
       return draft;
@@ -354,7 +354,7 @@ export class ManagerServer {
           if ((request.set.minShards ?? 0) > map.shards.length) checkNoMirror(map);
           return orders.settings(map, request.set);
         });
-        // The hold on the level may have been lifted.
+        // The setting `level` caps the feature level, and that cap may just have been lifted.
         if (request.set.level !== undefined) this.levels?.ask();
         return answer;
       }

@@ -339,8 +339,8 @@ export class Manager {
 }
 
 /**
- * An empty change suffices, because the keeper adds missing identities to every change. Usually the change that raises
- * the level has already added them.
+ * An empty change suffices, because `MapKeeper` adds missing cluster and bucket identities to every change. Usually the
+ * change that raises the feature level has already added them.
  */
 const identitiesDrawn = (map: ClusterMap): ChangeDraft | undefined =>
   lacksIdentities(map)

@@ -40,7 +40,7 @@ export type MapKeeperParts = {
 export class MapKeeper {
   private work: Promise<unknown> = Promise.resolve();
   private failure: unknown;
-  /** Whether this keeper has begun its branch of the map's history. */
+  /** Whether this keeper has added its `MapBranch` to the map: a random mark that identifies the maps of this term. */
   private hasBranch = false;
 
   private constructor(

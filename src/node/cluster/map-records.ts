@@ -56,8 +56,8 @@ export function foundingRecords(
 }
 
 /**
- * Like `foundingRecords`, for the map of a forced recovery. Of the earlier changes only `before` are kept, because the
- * epoch jumps past those at which the rest would expire.
+ * Like `foundingRecords`, for the map of a forced recovery. Stored changes that are not in `before` are deleted now,
+ * because the recovery skips the epochs at which they would normally be deleted.
  */
 export function recoveryRecords(
   map: ClusterMap,

@@ -17,7 +17,7 @@ const reserveBytes = 2048;
  * still be replaceable.
  */
 const nodeReserveBytes = 1024;
-/** The size of the branch record that each manager term adds, with a six-digit epoch. */
+/** The size of the `MapBranch` that each new manager adds to the map, with a six-digit epoch. */
 const branchBytes = '[999999,4294967295],'.length;
 const smallChangeBytes = 32;
 /** How much larger the record of a split-off shard is than its parent's: it names its origin and has longer numbers. */
@@ -54,7 +54,10 @@ function eventualBytes(map: ClusterMap): number {
   );
 }
 
-/** The space that a change must leave free. Every new manager adds a branch, and nothing can refuse that. */
+/**
+ * The space that a change must leave free. It includes the `MapBranch` records of future managers, which cannot be
+ * refused.
+ */
 function bytesToLeave({ branches = [] }: ClusterMap, kind: ChangeKind, addedBytes: number): number {
   const isSmall = addedBytes <= smallChangeBytes;
   if (kind === 'nodeJoined' || (isSmall && kind === 'settingsChanged')) return 0;

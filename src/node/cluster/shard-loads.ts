@@ -20,11 +20,9 @@ const maxViewedShards = 32;
 export type Loads = {
   /** Undefined if the shard does not exist or has not been observed for a whole window. */
   ofShard(shardId: ShardId): ShardLoad | undefined;
-  /** Undefined until the manager has collected reports for a whole window. */
-  ofNode(node: NodeId): NodeLoad | undefined;
 };
 
-type HeardReport = LoadReport & { readonly atMs: number };
+type ReceivedReport = LoadReport & { readonly atMs: number };
 type WatchedArc = Pick<MapShard, 'arcStart' | 'arcEnd'> & { readonly sinceMs: number; bytes: number | null };
 /** All values are per second. */
 type ShardRates = { reads: number; writes: number; readonly byPosition: Map<number, number> };
@@ -41,7 +39,7 @@ const isSameArc = (one: Pick<MapShard, 'arcStart' | 'arcEnd'>, other: typeof one
  * The factor that converts a count in this report to its contribution to the per-second average of the window ending at
  * `endMs`.
  */
-function weightOf({ atMs, periodMs }: HeardReport, endMs: number): number {
+function weightOf({ atMs, periodMs }: ReceivedReport, endMs: number): number {
   const insideMs = Math.min(periodMs, atMs - (endMs - loadWindowMs));
   return (Math.max(0, insideMs) / periodMs) * (1000 / loadWindowMs);
 }
@@ -59,7 +57,7 @@ function addShards(shards: Map<ShardId, ShardRates>, report: LoadReport, weight:
 export class ShardLoads implements Loads {
   private readonly beganMs: number;
   /** Each node's reports, oldest first. */
-  private readonly reports = new Map<NodeId, readonly HeardReport[]>();
+  private readonly reports = new Map<NodeId, readonly ReceivedReport[]>();
   private arcs = new Map<ShardId, WatchedArc>();
   private followed: ClusterMap | undefined;
   private means: Means | undefined;
@@ -87,10 +85,6 @@ export class ShardLoads implements Loads {
     this.follow();
     const arc = this.arcs.get(shardId);
     return arc !== undefined && this.isWholeSince(arc.sinceMs) ? this.shardLoad(shardId) : undefined;
-  }
-
-  ofNode(node: NodeId): NodeLoad | undefined {
-    return this.isWholeSince(this.beganMs) ? this.nodeLoad(node) : undefined;
   }
 
   get view(): LoadView {

@@ -106,13 +106,13 @@ export function splitsDone(map: ClusterMap, reports: ReadonlyMap<ShardId, ShardR
 function takeCuts(map: ClusterMap, wanted: readonly Omit<Cut, 'at'>[], maxShards: number): readonly Cut[] {
   if (mirrorWithLeaders(map) !== undefined) return [];
   const splitting = splittingShards(map);
-  const room = Math.min(maxSplitsAtOnce - splitting.size / 2, maxShards - map.shards.length);
+  const maxNewSplits = Math.min(maxSplitsAtOnce - splitting.size / 2, maxShards - map.shards.length);
   return wanted
     .filter(
       ({ shard }) =>
         !isMoving(shard) && shard.isLost !== true && !splitting.has(shard.id) && widthOf(shard) >= 2 * minWidth,
     )
-    .slice(0, Math.max(0, room))
+    .slice(0, Math.max(0, maxNewSplits))
     .map((cut) => ({ ...cut, at: middleOf(cut.shard) }));
 }
 

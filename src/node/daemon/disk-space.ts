@@ -89,24 +89,28 @@ export async function openDiskSpaceMonitor(
   return new DiskSpaceMonitor({ ...parts, space, ballast, deleteReserve });
 }
 
-/** The attempts are limited because each failure may cost the delete reserve the space that it lent. */
+/**
+ * The attempts to create a log segment are limited, because each failure may lose the space that the delete reserve
+ * released for it.
+ */
 const maxSegmentAttempts = 4;
 
 /**
- * Retries if another writer takes the lent space first. RocksDB takes all free space every second while it retries
- * writing a table. The log would otherwise refuse deletes until its own retry, although the delete reserve has space.
+ * Creates a log segment with space from the delete reserve, and retries if another writer takes that space first.
+ * RocksDB takes all free space every second while it retries writing a table. Without these attempts the log would
+ * refuse deletes until its own retry, although the delete reserve has space.
  */
-async function lendForSegment<T>(room: DiskSpaceMonitor, bytes: number, create: () => Promise<T>): Promise<T> {
+async function lendForSegment<T>(diskSpace: DiskSpaceMonitor, bytes: number, create: () => Promise<T>): Promise<T> {
   for (let attempt = 1; ; attempt++) {
     try {
-      return await room.lend(bytes, create);
+      return await diskSpace.lend(bytes, create);
     } catch (error) {
       if (attempt === maxSegmentAttempts || !isDiskFullError(error)) throw error;
     }
   }
 }
 
-export const segmentSpace = (directory: string, room: DiskSpaceMonitor): SegmentSpace => ({
-  hasSpare: async (bytes) => room.hasSpare(bytes, (await spaceOf(directory).catch(() => room)).freeBytes),
-  lend: (bytes, create) => lendForSegment(room, bytes, create),
+export const segmentSpace = (directory: string, diskSpace: DiskSpaceMonitor): SegmentSpace => ({
+  hasSpare: async (bytes) => diskSpace.hasSpare(bytes, (await spaceOf(directory).catch(() => diskSpace)).freeBytes),
+  lend: (bytes, create) => lendForSegment(diskSpace, bytes, create),
 });

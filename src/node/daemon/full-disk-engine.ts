@@ -1,26 +1,25 @@
 /** Runs the storage engine on a disk that may be full, and reopens it after it has run out of space. */
-import type { Clock, Logger } from '../../base/index.js';
+import { Backoff, type Clock, type Logger } from '../../base/index.js';
 import { type Engine, WaitingEngine } from '../../storage/engine/index.js';
 import type { DiskSpaceMonitor } from '../multiraft/index.js';
 import { engineLogBytes, hasSpaceToStart } from './start-space.js';
 
 /**
- * The wait before reopening once space is available. RocksDB tries to recover by itself during this time and should not
- * be closed. The log keeps accepting writes.
+ * The wait before the engine is reopened once space is available. RocksDB tries to recover by itself during this time
+ * and should not be closed. The log keeps accepting writes. Reopening interrupts reads, so the wait grows with each
+ * reopening that frees no space.
  */
-const settledAfterMs = 7000;
-/** Reopening interrupts reads, so the wait doubles, up to this many times, while reopening frees nothing. */
-const maxDoublings = 5;
+const reopenBackoff = new Backoff(7000, 224_000);
 const maxRecoveryMs = 5000;
 
-export type EngineRoomParts = {
+export type FullDiskEngineParts = {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly room: DiskSpaceMonitor;
+  readonly diskSpace: DiskSpaceMonitor;
   readonly directory: string;
   /**
-   * If the engine is damaged, value files are not garbage collected, because a damaged tree may mistake live values for
-   * dead ones.
+   * If the engine is damaged, value files are not garbage collected, because a damaged LSM tree can make live values
+   * look dead.
    */
   readonly isDamaged?: boolean;
   /** Restarts the node to reopen the engine, after it has run out of space and space is available again. */
@@ -31,39 +30,39 @@ export type EngineRoomParts = {
  * Returns whether the engine can be closed. It may first need space for a table that it failed to write. An engine that
  * has this space and still refuses writes has stopped retrying, and only reopening helps.
  */
-async function letRecover({ recover }: Engine, { room, directory }: EngineRoomParts): Promise<boolean> {
-  if (recover === undefined || (await room.lend(0, () => recover(0)))) return true;
+async function letRecover({ recover }: Engine, { diskSpace, directory }: FullDiskEngineParts): Promise<boolean> {
+  if (recover === undefined || (await diskSpace.lend(0, () => recover(0)))) return true;
   const logBytes = await engineLogBytes(directory);
-  const hadSpace = !room.isFull && room.hasSpare(logBytes);
-  return (await room.lend(logBytes, () => recover(maxRecoveryMs), logBytes)) || hadSpace;
+  const hadSpace = !diskSpace.isFull && diskSpace.hasSpare(logBytes);
+  return (await diskSpace.lend(logBytes, () => recover(maxRecoveryMs), logBytes)) || hadSpace;
 }
 
 /**
- * Wraps the engine so that writes use free space or the delete reserve, and wait if there is neither. `letGo` ends the
+ * Wraps the engine so that writes use free space or the delete reserve, and wait if there is neither. `stopWaiting` ends the
  * waiting.
  */
-export function withFullDiskHandling(engine: Engine, parts: EngineRoomParts): WaitingEngine {
-  const { clock, logger, room, directory, isDamaged, beginAnew } = parts;
-  const waiting = new WaitingEngine(engine, clock, () => room.hasEngineRoom, room);
+export function withFullDiskHandling(engine: Engine, parts: FullDiskEngineParts): WaitingEngine {
+  const { clock, logger, diskSpace, directory, isDamaged, beginAnew } = parts;
+  const waiting = new WaitingEngine(engine, clock, () => diskSpace.hasEngineRoom, diskSpace);
   const { apart } = engine;
-  // The backlog of an earlier incarnation is in the log, and is applied again.
-  room.backlogBytes = () => 0;
-  room.valueFiles = () => ({ bytes: apart?.figures().bytes ?? 0, largestBytes: apart?.largestFileBytes() ?? 0 });
+  // Writes that an earlier incarnation had not stored in the engine are in the log, and are applied again.
+  diskSpace.backlogBytes = () => 0;
+  diskSpace.valueFiles = () => ({ bytes: apart?.figures().bytes ?? 0, largestBytes: apart?.largestFileBytes() ?? 0 });
   let wasBroken = false;
-  let lastState = room.state;
+  let lastState = diskSpace.state;
   const reclaim = (): void => {
     if (!isDamaged) apart?.startReclaiming();
   };
   reclaim();
-  let roomSinceMs: number | undefined;
+  let spaceSinceMs: number | undefined;
   let isReopening = false;
   const look = (): void => {
     waiting.goOn();
-    if (room.state !== lastState && room.state !== 'roomy') reclaim();
-    lastState = room.state;
+    if (diskSpace.state !== lastState && diskSpace.state !== 'roomy') reclaim();
+    lastState = diskSpace.state;
     if (apart?.hasRunOutOfSpace() === true) waiting.isBroken = true;
-    if (waiting.isLetGo) stopLooking();
-    if (!waiting.isBroken || waiting.isLetGo) return;
+    if (waiting.hasStoppedWaiting) stopLooking();
+    if (!waiting.isBroken || waiting.hasStoppedWaiting) return;
     if (!wasBroken) logger.error({}, 'the engine found the disk full: its writes wait in the log, reads continue');
     wasBroken = true;
     if (isReopening) return;
@@ -74,18 +73,18 @@ export function withFullDiskHandling(engine: Engine, parts: EngineRoomParts): Wa
   };
   const reopenIfDue = async (): Promise<void> => {
     // On a full disk, reopening helps only if deletes can free value files.
-    const hasRoom = (!room.isFull || apart?.hasFiles() === true) && (await hasSpaceToStart(directory, room));
-    const waitMs = settledAfterMs * 2 ** Math.min(maxDoublings, Math.max(0, room.fruitlessStarts - 1));
-    roomSinceMs = hasRoom ? (roomSinceMs ?? clock.nowMs()) : undefined;
-    if (waiting.isLetGo || roomSinceMs === undefined || clock.nowMs() - roomSinceMs < waitMs) return;
-    roomSinceMs = undefined;
+    const hasRoom = (!diskSpace.isFull || apart?.hasFiles() === true) && (await hasSpaceToStart(directory, diskSpace));
+    const waitMs = reopenBackoff.delayMs(Math.max(0, diskSpace.fruitlessStarts - 1));
+    spaceSinceMs = hasRoom ? (spaceSinceMs ?? clock.nowMs()) : undefined;
+    if (waiting.hasStoppedWaiting || spaceSinceMs === undefined || clock.nowMs() - spaceSinceMs < waitMs) return;
+    spaceSinceMs = undefined;
     const canClose = await letRecover(engine, parts).catch(() => false);
-    if (!canClose || waiting.isLetGo) return;
+    if (!canClose || waiting.hasStoppedWaiting) return;
     stopLooking();
-    const reason = room.isFull ? 'the delete reserve has room' : 'the disk has room again';
+    const reason = diskSpace.isFull ? 'the delete reserve has free space' : 'the disk has free space again';
     logger.warn({}, `${reason}: restarting briefly to reopen the engine`);
     beginAnew();
   };
-  const stopLooking = room.onLook(look);
+  const stopLooking = diskSpace.onLook(look);
   return waiting;
 }

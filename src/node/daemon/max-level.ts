@@ -1,6 +1,7 @@
 /**
  * An operator's limit on a node's feature level. It keeps a rollback possible during a rolling upgrade from release
- * 0.1, whose nodes do not know the cluster setting `level`, so that it cannot be set in time (docs/upgrading.md).
+ * 0.1. The cluster setting `level` cannot be set in time for that, because nodes of that release do not know it
+ * (docs/upgrading.md).
  */
 import { maxLevelVariable, newestFeatureLevel, RingraftError } from '../../base/index.js';
 

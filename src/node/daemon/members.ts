@@ -12,7 +12,7 @@ import { isNodeId, type NodeId, RingraftError } from '../../base/index.js';
 import type { ClusterConfig } from '../../protocol/config/index.js';
 import type { DaemonFlags } from './flags.js';
 import { shareOfMemory } from './memory-plan.js';
-import { SiblingMarks } from './sibling-marks.js';
+import { SiblingMarkers } from './sibling-markers.js';
 import { namesIn } from './state-directory.js';
 
 export type Member = {
@@ -80,7 +80,8 @@ async function markedNumbers(root: string, first: NodeId): Promise<readonly numb
   const numbers: number[] = [];
   for (const name of await namesIn(root).catch(() => [])) {
     const [, digits] = pattern.exec(name) ?? [];
-    if (digits !== undefined && (await new SiblingMarks(join(root, name)).has('sibling'))) numbers.push(Number(digits));
+    if (digits !== undefined && (await new SiblingMarkers(join(root, name)).has('sibling')))
+      numbers.push(Number(digits));
   }
   return numbers.sort((a, b) => a - b);
 }

@@ -118,13 +118,13 @@ export class MemoryGuard implements MemoryAdmission {
     for (const { data } of entries) bytes += data.length;
     this.note(bytes);
     if (bytes <= maxSmallAppendBytes) return true;
-    const isTaken = this.hasLogRoom() && this.takesLargeAppend();
+    const isTaken = this.hasLogCapacity() && this.takesLargeAppend();
     if (isTaken) this.unlogged.bytes += bytes;
     else this.droppedAppends++;
     return isTaken;
   }
 
-  private hasLogRoom(): boolean {
+  private hasLogCapacity(): boolean {
     const sinceMs = this.backlog?.wal.writingSinceMs;
     if (sinceMs === undefined || sinceMs !== this.unlogged.sinceMs) this.unlogged = { sinceMs, bytes: 0 };
     return this.unlogged.bytes < this.bound.maxUnloggedBytes;

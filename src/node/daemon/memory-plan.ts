@@ -24,8 +24,8 @@ export const parentBytes = 80 * mebibyte;
 /** Each large value has its own allocation, and Linux allows a process 65,530 mappings by default. */
 const maxCacheBytes = 16 * 1024 * mebibyte;
 /**
- * The limit for each kind of eviction order. An order keeps objects in a `Map`, which V8 limits to 2^24 entries and
- * resizes in one step.
+ * The memory limit for the buckets' eviction orders, and separately for the cache's eviction policies. Each keeps
+ * objects in a `Map`, which V8 limits to 2^24 entries and resizes in one step.
  */
 const maxOrderBytes = 768 * mebibyte;
 /** The live heap of a node without data, plus some garbage. */
@@ -53,8 +53,8 @@ export type MemoryPlan = {
     /** The bytes of entries kept for lagging members, over all shards. */
     readonly laggingBytes: number;
     /**
-     * The bytes kept when no member lags. With only 1 MB, a member that missed a tenth of a second under load would
-     * need a snapshot from the next leader.
+     * The bytes of log entries kept when no member lags. With only 1 MB, a member that missed a tenth of a second under
+     * load would need a snapshot from the next leader.
      */
     readonly trailingBytes: number;
   };
@@ -152,7 +152,7 @@ export function memoryPlan(
       limits: { ...usualLimits, maxBytes: inFlightBytes },
       waitingLimits: { ...waitingLimits, maxBytes: inFlightBytes },
     },
-    heap: { roomBytes: share(8, defaultHeapLimits.roomBytes), youngBytes: share(12, 32 * mebibyte) },
+    heap: { headroomBytes: share(8, defaultHeapLimits.headroomBytes), youngBytes: share(12, 32 * mebibyte) },
     bound: {
       boundBytes,
       markBytes: boundBytes - share(30, 256 * mebibyte),

@@ -13,18 +13,18 @@ import type { MemoryGauge } from './memory-guard.js';
 
 export type HeapLimits = {
   /** The headroom by which the heap may grow, in addition to half of its live size. */
-  readonly roomBytes: number;
+  readonly headroomBytes: number;
   /** The size at which the young generation stops growing. If absent, V8 decides. */
   readonly youngBytes?: number;
 };
 
-export const defaultHeapLimits: HeapLimits = { roomBytes: 20 * 1024 * 1024 };
+export const defaultHeapLimits: HeapLimits = { headroomBytes: 20 * 1024 * 1024 };
 const minPercent = 50;
 const maxPercent = 400;
 
 /** How much the heap may grow before the next full collection, as a percentage of its live size. */
-export function heapGrowthPercent(aliveBytes: number, roomBytes = defaultHeapLimits.roomBytes): number {
-  return Math.min(maxPercent, minPercent + Math.round((100 * roomBytes) / aliveBytes));
+export function heapGrowthPercent(aliveBytes: number, headroomBytes = defaultHeapLimits.headroomBytes): number {
+  return Math.min(maxPercent, minPercent + Math.round((100 * headroomBytes) / aliveBytes));
 }
 
 const isWhole = (entry: PerformanceEntry): boolean =>
@@ -84,10 +84,12 @@ export function processMemory(logger: Logger): MemoryGauge {
 }
 
 /** Must be called once, before the heap grows. */
-export function keepHeapSmall({ roomBytes, youngBytes }: HeapLimits): void {
+export function keepHeapSmall({ headroomBytes, youngBytes }: HeapLimits): void {
   Buffer.poolSize = bufferPoolBytes;
   const adjust = (): void => {
-    setFlagsFromString(`--heap-growing-percent=${heapGrowthPercent(getHeapStatistics().used_heap_size, roomBytes)}`);
+    setFlagsFromString(
+      `--heap-growing-percent=${heapGrowthPercent(getHeapStatistics().used_heap_size, headroomBytes)}`,
+    );
   };
   adjust();
   new PerformanceObserver((list) => {

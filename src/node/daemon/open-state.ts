@@ -96,7 +96,7 @@ async function look({ clock, place, engineAt }: StateParts): Promise<Found> {
     const message = `${place.path} was written by engine ${writer}, the configuration says ${engine.name}: put back engine.type`;
     throw new RingraftError('CONFIG', message);
   }
-  const earlyCrashes = await place.beginLife();
+  const earlyCrashes = await place.beginIncarnation();
   clock.after(settledAfterMs, () => void place.settle().catch(() => {}));
   try {
     await engine.open();
@@ -115,7 +115,7 @@ async function look({ clock, place, engineAt }: StateParts): Promise<Found> {
     const damaged = await unreadableRanges(engine, () => {});
     if (damaged.length > 0) problems.push(`the node ended ${earlyCrashes} times, and blocks of its files do not read`);
   }
-  // The value files are checked last, because that reads the tree.
+  // The value files are checked last, because their check reads the LSM tree.
   if (problems.length === 0) append(problems, (await engine.apart?.check()) ?? []);
   return { engine, damage: problems.length === 0 ? undefined : problems.join(', ') };
 }
@@ -141,7 +141,7 @@ async function renew(parts: StateParts, old: Engine | undefined, damage: string)
   const replaced = leftOut === undefined ? 'all' : [...leftOut.keys()];
   const outcome =
     replaced.length === 0
-      ? 'the state is renewed, and nothing of it is missing; the old files are kept'
+      ? 'the state is renewed with no data missing; the old files are kept'
       : 'the state is renewed: these shards are restored from the log or from other nodes; the old files are kept';
   logger.warn({ damage, replaced, kept: place.damaged }, outcome);
   const engine = engineAt(place.path);
@@ -163,8 +163,8 @@ async function obstacleTo({ logFacts, freeBytes }: StateParts, old: Engine | und
 }
 
 /**
- * Fills `state.renewing`. Resolves with the shards that were left out, or with undefined if all were because the engine
- * or its map is unreadable.
+ * Fills `state.renewing`. Resolves with the shards that were left out, or with undefined if all were because the old
+ * engine or the cluster map saved in it is unreadable.
  */
 async function build(
   { clock, place, engineAt, stopping }: StateParts,

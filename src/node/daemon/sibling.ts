@@ -27,7 +27,7 @@ import type { NodeMetadata } from '../../storage/state-machine/index.js';
 import { decodeSavedMap, type Origin } from '../cluster/index.js';
 import type { Member } from './members.js';
 import { retryUntilAvailable } from './retry.js';
-import { type Mark, SiblingMarks } from './sibling-marks.js';
+import { type Marker, SiblingMarkers } from './sibling-markers.js';
 import { retryWhileDiskIsFull } from './start-space.js';
 
 const retryMs = 500;
@@ -53,14 +53,14 @@ async function mapFrom(manager: ManagerClient): Promise<ClusterMap> {
 }
 
 export class Sibling {
-  private readonly marks: SiblingMarks;
+  private readonly marks: SiblingMarkers;
   private isStopped = false;
 
   constructor(
     private readonly parts: SiblingParts,
     private readonly member: Member,
   ) {
-    this.marks = new SiblingMarks(member.directory);
+    this.marks = new SiblingMarkers(member.directory);
   }
 
   /**
@@ -110,7 +110,7 @@ export class Sibling {
     this.isStopped = true;
   }
 
-  private async mark(mark: Mark): Promise<void> {
+  private async mark(mark: Marker): Promise<void> {
     await retryWhileDiskIsFull(() => this.marks.set(mark), { ...this.parts, directory: this.member.directory });
   }
 

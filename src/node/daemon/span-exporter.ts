@@ -99,7 +99,10 @@ export class SpanExporter implements Tracer {
     } catch (error) {
       // Only the first failure is logged, because the collector may be down for a long time.
       if (!this.hasFailed)
-        logger.warn({ to: this.collector.url, error: messageOf(error) }, 'steps of traces were lost');
+        logger.warn(
+          { to: this.collector.url, error: messageOf(error) },
+          'could not export trace spans: they are dropped',
+        );
       this.hasFailed = true;
     }
   }

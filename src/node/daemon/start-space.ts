@@ -31,7 +31,7 @@ export async function retryWhileDiskIsFull<T>(
     } catch (error) {
       if (!isDiskFullError(error)) throw error;
       const why = messageOf(error);
-      if (why !== told) logger.error({ directory }, `waiting for room on the disk: ${why}`);
+      if (why !== told) logger.error({ directory }, `waiting for free disk space: ${why}`);
       told = why;
       await pause(clock, checkIntervalMs);
     }
@@ -49,8 +49,8 @@ export async function engineLogBytes(directory: string): Promise<number> {
   return found.reduce((sum, log) => sum + (log?.size ?? 0), 0);
 }
 
-export async function hasSpaceToStart(directory: string, room: SpaceLender): Promise<boolean> {
-  return room.canLend((await engineLogBytes(directory)) + spareBytes);
+export async function hasSpaceToStart(directory: string, diskSpace: SpaceLender): Promise<boolean> {
+  return diskSpace.canLend((await engineLogBytes(directory)) + spareBytes);
 }
 
 /**
@@ -59,13 +59,13 @@ export async function hasSpaceToStart(directory: string, room: SpaceLender): Pro
  */
 export async function withSpaceToStart<T>(
   directory: string,
-  room: DiskSpaceMonitor,
+  diskSpace: DiskSpaceMonitor,
   open: () => Promise<T>,
 ): Promise<T> {
-  await room.look();
+  await diskSpace.look();
   const logBytes = await engineLogBytes(directory);
-  if (room.canLend(logBytes + spareBytes)) return room.lend(logBytes, open, logBytes);
-  const freeBytes = room.freeBytes + room.deleteReserveBytes;
+  if (diskSpace.canLend(logBytes + spareBytes)) return diskSpace.lend(logBytes, open, logBytes);
+  const freeBytes = diskSpace.freeBytes + diskSpace.deleteReserveBytes;
   throw new RingraftError(
     'DISK_FULL',
     `more than ${logBytes + spareBytes} bytes are needed to start, and ${freeBytes} are free`,

@@ -112,7 +112,7 @@ export class StateDirectory {
    * Counts a start, and returns how many starts before it ended without `settle`. The count need not survive a machine
    * crash.
    */
-  async beginLife(): Promise<number> {
+  async beginIncarnation(): Promise<number> {
     const before = Number(await readFile(this.lives, 'utf8').catch(() => '0')) || 0;
     await writeFile(this.lives, String(before + 1));
     return before;

@@ -34,7 +34,7 @@ export type SupervisorParts = {
 };
 
 /** `status` is undefined if the node is not serving or does not respond. */
-export type Sighting = { readonly nodeId: NodeId; readonly status: NodeStatus | undefined };
+export type ChildStatus = { readonly nodeId: NodeId; readonly status: NodeStatus | undefined };
 
 type Slot = {
   readonly member: Member;
@@ -86,7 +86,7 @@ export class Supervisor {
   }
 
   /** The status of every node that has not left the cluster. */
-  sightings(): Promise<readonly Sighting[]> {
+  sightings(): Promise<readonly ChildStatus[]> {
     const present = this.places.filter(({ hasLeft }) => !hasLeft);
     return Promise.all(
       present.map(async (place) => ({ nodeId: place.member.nodeId, status: await this.statusOf(place) })),

@@ -1,6 +1,6 @@
 /**
- * Adds value files (key-value separation) to the node's engines. The files are inside the tree's directory, so they are
- * renamed with it.
+ * Adds value files (key-value separation) to the node's engines. The files are inside the LSM tree's directory, so they
+ * are renamed with it.
  */
 import { join } from 'node:path';
 import { type Clock, type Logger, supports } from '../../base/index.js';
@@ -14,26 +14,26 @@ export type ValueFileSetting = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly disk: Disk;
-  readonly room: DiskSpaceMonitor;
+  readonly diskSpace: DiskSpaceMonitor;
   readonly directoryLevel: { readonly current: number };
 };
 
 export async function withValueFiles(
-  { clock, logger, disk, room, directoryLevel }: ValueFileSetting,
+  { clock, logger, disk, diskSpace, directoryLevel }: ValueFileSetting,
   treeAt: (path: string) => Engine,
 ): Promise<(path: string) => Engine> {
   const compression = await loadCompression();
   if (compression.compress === undefined)
-    logger.warn({}, 'Snappy does not load here: large values that compress stay in the tree');
+    logger.warn({}, 'cannot load Snappy: large compressible values stay in the LSM tree');
   return (path) =>
     new SeparatingEngine({
       tree: treeAt(path),
       directory: join(path, 'values'),
       ...{ clock, logger, disk, compression, rules: valueRules, limits: defaultValueLimits },
       maySeparate: () => supports(directoryLevel.current, 'valueFiles'),
-      hasRoomFor: (bytes) => room.hasRoomFor(bytes),
-      isShortOfRoom: () => room.state !== 'roomy',
-      isFull: () => room.isFull,
-      lender: room,
+      hasSpaceFor: (bytes) => diskSpace.hasSpaceFor(bytes),
+      isLowOnSpace: () => diskSpace.state !== 'roomy',
+      isFull: () => diskSpace.isFull,
+      lender: diskSpace,
     });
 }

@@ -109,7 +109,7 @@ export async function takeFaultsFrom(
   { clock, disk }: NodeSurroundings,
   logger: Logger,
 ): Promise<NodeSurroundings> {
-  logger.warn({ file: path }, 'this node takes faults from a file: for tests alone');
+  logger.warn({ file: path }, 'fault injection from a file is enabled: for tests only');
   const file = new FaultFile(path, clock, logger);
   await file.start();
   return { clock: faultyClock(clock, file.inForce), disk: faultyDisk(disk, file.inForce, clock) };

@@ -10,7 +10,7 @@ export type Answer = { readonly payload: Buffer; readonly headers: BusHeaders; r
 const typeRoot = 'io.nats.jetstream.api.v1.';
 const longestDescription = 512;
 
-/** `operation` is the subject tokens that name it, such as `STREAM.INFO`. */
+/** The `type` field of a response. `operation` is the part of the subject that names it, such as `STREAM.INFO`. */
 const typeOf = (operation: string): string => {
   const words = operation === 'INFO' ? 'account_info' : operation.toLowerCase().replaceAll('.', '_');
   return `${typeRoot}${words}_response`;

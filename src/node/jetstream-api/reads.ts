@@ -17,7 +17,7 @@ export type MessageQuery = {
 
 export type Found = { readonly subject: string; readonly value: GetResult };
 
-const hasWildcard = (subject: string): boolean => subject.split('.').some((token) => token === '*' || token === '>');
+const wildcardToken = /(?:^|\.)[*>](?:\.|$)/;
 
 const bySequence =
   'a sequence alone finds no value here: it numbers the writes of a key, and the request names none; leave the revision out';
@@ -32,7 +32,9 @@ export async function findMessage(
   const subject = last ?? next;
   if (subject === undefined && seq !== undefined) return unserved(operation, bySequence);
   if (typeof subject !== 'string') return badRequest('last_by_subj is missing: other questions are not served');
-  if (hasWildcard(subject)) return badRequest('a value is asked for by its whole subject, without wildcards');
+  if (wildcardToken.test(subject)) return badRequest('a value is asked for by its whole subject, without wildcards');
+  // The response repeats the subject in a header.
+  if (/[\r\n]/.test(subject)) return badRequest('a subject has no line break');
   const name = bucketOf(stream);
   if (name === undefined) return noStream;
   const bucket = await client.bucketNamed(name);

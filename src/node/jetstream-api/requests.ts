@@ -5,15 +5,15 @@ import type { BusMessage } from '../../protocol/transport/index.js';
 import { type Answer, apiAnswer, directAnswer, jsonAnswer, messageAnswer } from './answers.js';
 import { invalidJson, type Refusal, refusalOf, unserved } from './errors.js';
 import { findMessage, type MessageQuery } from './reads.js';
-import { bucketOf, existingStream, type StreamInfo, streamInfo, streamList } from './streams.js';
+import { bucketOf, existingStream, firstToken, type StreamInfo, streamInfo, streamList } from './streams.js';
 import { write } from './writes.js';
 
 /** The dependencies of the handlers. */
-export type Asking = { readonly client: RingraftClient; readonly domain: string };
+export type HandlerParts = { readonly client: RingraftClient; readonly domain: string };
 
 type Body = Readonly<Record<string, unknown>>;
 /** `rest` is the subject after the tokens of the operation, usually a stream name. */
-type Handler = (asking: Asking, rest: string, body: Body) => Promise<object | Refusal>;
+type Handler = (asking: HandlerParts, rest: string, body: Body) => Promise<object | Refusal>;
 
 /** The page sizes of listings, which are the same as in nats-server. */
 const maxStreamsListed = 256;
@@ -21,6 +21,7 @@ const maxStreamsNamed = 1024;
 
 const writeRoot = '$KV.';
 const directGet = 'DIRECT.GET';
+const directGetRoot = `${directGet}.`;
 const messageGet = 'STREAM.MSG.GET';
 
 /** Whether some subject matches both patterns. */
@@ -40,7 +41,11 @@ type Page<Item> = {
   readonly streams: readonly Item[];
 };
 
-async function listed({ client }: Asking, { subject, offset: asked }: Body, limit: number): Promise<Page<StreamInfo>> {
+async function listed(
+  { client }: HandlerParts,
+  { subject, offset: asked }: Body,
+  limit: number,
+): Promise<Page<StreamInfo>> {
   const isWanted = ({ config }: StreamInfo): boolean =>
     typeof subject !== 'string' || subject === '' || config.subjects.some((own) => overlap(subject, own));
   const all = (await streamList(client)).filter(isWanted);
@@ -48,12 +53,12 @@ async function listed({ client }: Asking, { subject, offset: asked }: Body, limi
   return { total: all.length, offset, limit, streams: all.slice(offset, offset + limit) };
 }
 
-async function named(asking: Asking, body: Body): Promise<Page<string>> {
+async function named(asking: HandlerParts, body: Body): Promise<Page<string>> {
   const page = await listed(asking, body, maxStreamsNamed);
   return { ...page, streams: page.streams.map(({ config }) => config.name) };
 }
 
-async function accountInfo({ client, domain }: Asking): Promise<object> {
+async function accountInfo({ client, domain }: HandlerParts): Promise<object> {
   const unlimited = { max_memory: -1, max_storage: -1, max_streams: -1, max_consumers: -1 };
   const streams = (await streamList(client)).length;
   return { memory: 0, storage: 0, streams, consumers: 0, domain, limits: unlimited, api: { total: 0, errors: 0 } };
@@ -105,14 +110,14 @@ function bodyOf({ payload }: BusMessage): Body | undefined {
 }
 
 /** A direct get. The key's subject follows the stream name, where permissions can match it, or is in the body. */
-async function directValue({ client }: Asking, rest: string, message: BusMessage): Promise<Answer> {
-  const [stream = ''] = rest.split('.', 1);
+async function directValue({ client }: HandlerParts, rest: string, message: BusMessage): Promise<Answer> {
+  const stream = firstToken(rest);
   const subject = rest.slice(stream.length + 1);
   const query: MessageQuery | undefined = subject === '' ? bodyOf(message) : { last_by_subj: subject };
   return directAnswer(stream, query === undefined ? invalidJson : await findMessage(client, directGet, stream, query));
 }
 
-const isDirect = (asked: string): boolean => asked.startsWith(`${directGet}.`);
+const isDirect = (asked: string): boolean => asked.startsWith(directGetRoot);
 
 /** Whether the request changes nothing. Only a publish to a key's subject is a write. */
 export const isRead = (asked: string): boolean => !asked.startsWith(writeRoot);
@@ -120,9 +125,13 @@ export const isRead = (asked: string): boolean => !asked.startsWith(writeRoot);
 /**
  * `asked` is the subject without the domain's prefix. Rejects with a RingraftError if the store refuses the request.
  */
-export async function answerTo(asking: Asking, asked: string, message: BusMessage): Promise<Answer> {
-  if (!isRead(asked)) return jsonAnswer(await write(asking, asked.slice(writeRoot.length), message));
-  if (isDirect(asked)) return directValue(asking, asked.slice(directGet.length + 1), message);
+export function answerTo(asking: HandlerParts, asked: string, message: BusMessage): Promise<Answer> {
+  if (!isRead(asked)) return write(asking, asked.slice(writeRoot.length), message).then(jsonAnswer);
+  if (isDirect(asked)) return directValue(asking, asked.slice(directGetRoot.length), message);
+  return apiCall(asking, asked, message);
+}
+
+async function apiCall(asking: HandlerParts, asked: string, message: BusMessage): Promise<Answer> {
   const operation = [messageGet, ...Object.keys(handlers)].find((name) => `${asked}.`.startsWith(`${name}.`));
   if (operation === undefined) return jsonAnswer(refused(asked));
   const body = bodyOf(message);

@@ -12,14 +12,14 @@ import { isRingraftError, type Logger } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import { queueGroup } from '../../protocol/wire/index.js';
-import type { Responder } from '../api/index.js';
+import type { Responder, Ticket } from '../api/index.js';
 import type { Answer } from './answers.js';
-import { type Asking, answerTo, errorAnswer, isRead } from './requests.js';
+import { answerTo, errorAnswer, type HandlerParts, isRead } from './requests.js';
 
 export type JetStreamOptions = {
   readonly domain: string;
   /** Shared with the NATS API, so that the same admission limits cover both. */
-  readonly desk: Responder;
+  readonly responder: Responder;
   readonly logger: Logger;
 };
 
@@ -32,22 +32,26 @@ export type JetStreamApi = {
 export const startJetStream = (bus: Bus, client: RingraftClient, options: JetStreamOptions): JetStreamApi =>
   new JetStreamService(bus, client, options);
 
+type Started = { readonly ticket: Ticket | undefined; readonly answer: Promise<Answer> };
+
 const narrowestForm = 'clients that ask directly (allow_direct) need the least room';
 
 class JetStreamService implements JetStreamApi {
   private readonly root: string;
-  private readonly asking: Asking;
-  private readonly desk: Responder;
+  private readonly asking: HandlerParts;
+  private readonly responder: Responder;
   private readonly subscription: BusSubscription;
-  private readonly inFlight = new Set<Promise<void>>();
+  private inFlight = 0;
+  private stopping: Promise<void> | undefined;
+  private onIdle: () => void = () => {};
 
-  constructor(bus: Bus, client: RingraftClient, { domain, desk, logger }: JetStreamOptions) {
+  constructor(bus: Bus, client: RingraftClient, { domain, responder, logger }: JetStreamOptions) {
     this.root = `$JS.${domain}.API.`;
     this.asking = { client, domain };
-    this.desk = desk;
+    this.responder = responder;
     if (bus.streamDomain === domain) {
       const what = `nats-server has the JetStream domain ${domain} itself, and answers its requests before this cluster could`;
-      logger.warn({ domain }, `${what}: give jetstreamDomain another name`);
+      logger.warn({ domain }, `${what}: set jetstreamDomain to a different name`);
     }
     const handle = (message: BusMessage): void => this.receive(message);
     this.subscription = bus.subscribe('client', `${this.root}>`, handle, { queue: queueGroup });
@@ -56,38 +60,56 @@ class JetStreamService implements JetStreamApi {
   private receive(message: BusMessage): void {
     const { subject, replyTo } = message;
     const asked = subject.slice(this.root.length);
-    if (replyTo === undefined ? isRead(asked) : !this.desk.mayAnswer(replyTo)) return;
-    // Only operating errors become responses. Any other error is a bug, and stops the node.
-    const work: Promise<void> = this.answer(asked, message)
-      .then((answer) => this.send(asked, replyTo, answer))
-      .catch((error: unknown) => {
-        if (!isRingraftError(error)) throw error;
-        this.desk.refusals.note(error.code);
-        return this.send(asked, replyTo, errorAnswer(asked, error));
-      })
-      .then(() => {
-        this.inFlight.delete(work);
-      });
-    this.inFlight.add(work);
+    if (replyTo === undefined ? isRead(asked) : !this.responder.mayAnswer(replyTo)) return;
+    void this.serve(asked, replyTo, this.begin(asked, message));
   }
 
-  private async answer(asked: string, message: BusMessage): Promise<Answer> {
-    // Admission comes before parsing, so that a refusal costs less than the work.
-    const ticket = this.desk.admission.enter(message.payload.length);
+  private begin(asked: string, message: BusMessage): Started {
+    let ticket: Ticket | undefined;
     try {
-      return await answerTo(this.asking, asked, message);
-    } finally {
-      ticket.leave();
+      // Admission comes before parsing, so that a refusal costs less than the work.
+      ticket = this.responder.admission.enter(message.payload.length);
+      return { ticket, answer: answerTo(this.asking, asked, message) };
+    } catch (error) {
+      return { ticket, answer: Promise.reject(error) };
     }
   }
 
-  private async send(asked: string, replyTo: string | undefined, answer: Answer): Promise<void> {
-    if (replyTo !== undefined) await this.desk.send(replyTo, answer, isRead(asked), narrowestForm);
+  /** Only operating errors become responses. Any other error is a bug, and stops the node. */
+  private async serve(asked: string, replyTo: string | undefined, { ticket, answer }: Started): Promise<void> {
+    this.inFlight++;
+    try {
+      let message: Answer;
+      try {
+        message = await answer;
+      } finally {
+        ticket?.leave();
+      }
+      const queued = this.send(asked, replyTo, message);
+      if (queued !== undefined) await queued;
+    } catch (error) {
+      if (!isRingraftError(error)) throw error;
+      this.responder.refusals.note(error.code);
+      await this.send(asked, replyTo, errorAnswer(asked, error));
+    }
+    if (--this.inFlight === 0) this.onIdle();
   }
 
-  async stop(): Promise<void> {
+  private send(asked: string, replyTo: string | undefined, answer: Answer): Promise<undefined> | undefined {
+    return replyTo === undefined ? undefined : this.responder.send(replyTo, answer, isRead(asked), narrowestForm);
+  }
+
+  stop(): Promise<void> {
+    this.stopping ??= this.drain();
+    return this.stopping;
+  }
+
+  private async drain(): Promise<void> {
     // Draining serves the requests that NATS has already sent here, since no other node will get them.
     await this.subscription.drain();
-    await Promise.all(this.inFlight);
+    if (this.inFlight === 0) return;
+    await new Promise<void>((resolve) => {
+      this.onIdle = resolve;
+    });
   }
 }

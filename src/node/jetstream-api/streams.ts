@@ -18,6 +18,11 @@ export const subjectOf = (bucket: string, key: string): string => `$KV.${bucket}
 export const bucketOf = (stream: string): string | undefined =>
   stream.startsWith(streamPrefix) ? stream.slice(streamPrefix.length) : undefined;
 
+export function firstToken(subject: string): string {
+  const dotAt = subject.indexOf('.');
+  return dotAt < 0 ? subject : subject.slice(0, dotAt);
+}
+
 /** The key that a subject stands for; undefined if the subject is not in this bucket. */
 export function keyOf(subject: string, bucket: string): string | undefined {
   const root = subjectOf(bucket, '');

@@ -6,7 +6,7 @@ import type { RingraftClient, WriteOptions } from '../../client/direct/index.js'
 import type { BusHeaders, BusMessage } from '../../protocol/transport/index.js';
 import { unfitForSubject } from '../../protocol/wire/index.js';
 import { badRequest, otherStream, type Refusal } from './errors.js';
-import { leaderlessRefusal, streamOf } from './streams.js';
+import { firstToken, leaderlessRefusal, streamOf } from './streams.js';
 
 const headerNames = {
   operation: 'KV-Operation',
@@ -55,7 +55,7 @@ export async function write(
   { payload, headers = {}, hasBadHeaders }: BusMessage,
 ): Promise<PublishAck | Refusal> {
   if (hasBadHeaders === true) return badRequest('the headers are malformed, or too long');
-  const [name = ''] = target.split('.', 1);
+  const name = firstToken(target);
   const key = target.slice(name.length + 1);
   const unfit = key === '' ? 'an empty token' : unfitForSubject(key);
   if (unfit !== undefined) return badRequest(`a key with ${unfit} does not fit into a subject`);

@@ -1,5 +1,6 @@
+export { type ScheduledShard, ScrubSchedule, scrubDelays } from './anti-entropy/scrub-schedule.js';
 export type { SiteDots, Sites } from './anti-entropy/sites.js';
-export { tooLate } from './coordinator/asked.js';
+export { tooLate } from './coordinator/coordinated-request.js';
 export { ByteReader, ByteWriter } from './crdt/bytes.js';
 export { encodeObject } from './crdt/crdt-object.js';
 export { memberExpiries } from './crdt/member-expiries.js';

@@ -26,13 +26,13 @@ import type { Wal } from '../../storage/wal/index.js';
 import { CausalStability } from './anti-entropy/causal-stability.js';
 import { ClockExchange } from './anti-entropy/clock-exchange.js';
 import { HandoffBacklog } from './anti-entropy/handoff-backlog.js';
+import { ReplicaMaintenance } from './anti-entropy/maintenance.js';
 import { ScrubScheduler } from './anti-entropy/scrub-scheduler.js';
 import { Sites } from './anti-entropy/sites.js';
 import { SyncClient } from './anti-entropy/sync-client.js';
 import { SyncServer } from './anti-entropy/sync-server.js';
 import { TombstoneCollector } from './anti-entropy/tombstone-collector.js';
-import { Upkeep } from './anti-entropy/upkeep.js';
-import { type Asked, keyOf, refusal } from './coordinator/asked.js';
+import { type CoordinatedRequest, keyOf, refusal } from './coordinator/coordinated-request.js';
 import { LargeObjects, type LargeObjectsParts } from './coordinator/large-objects.js';
 import { ReadCoordinator } from './coordinator/reads.js';
 import { type PageLimits, type ScanAnswer, scanReplicas } from './coordinator/scans.js';
@@ -42,10 +42,10 @@ import { decodeObject } from './crdt/crdt-object.js';
 import { fieldEdits } from './crdt/edits.js';
 import { ClockPoll } from './nodes/clock-poll.js';
 import type { ClusterTime } from './nodes/cluster-time.js';
-import { HybridClock, parcelPatienceMs } from './nodes/hybrid-clock.js';
+import { HybridClock, maxUpdateAgeMs } from './nodes/hybrid-clock.js';
 import { LeaderlessPeers, notKept, PeerRequest, type RequestHandler } from './nodes/peers.js';
 import { type Maps, PreferenceList } from './nodes/preference-list.js';
-import { type Hurry, Journal } from './replicas/journal.js';
+import { Journal, type Urgency } from './replicas/journal.js';
 import { ReplicaSet } from './replicas/replica-set.js';
 import { nothingShared } from './replicas/shared.js';
 import { readUpdateBatch } from './replicas/update-batch.js';
@@ -53,7 +53,9 @@ import { BackupReader } from './watching/backup-reader.js';
 import { WatchedReplicas } from './watching/watched-replicas.js';
 
 export type LeaderlessParts = {
-  /** This module polls the peers' wall clocks for it, even if there are no leaderless buckets. */
+  /**
+   * The cluster time. This module polls the peers' wall clocks to maintain it, even if there are no leaderless buckets.
+   */
   readonly clock: ClusterTime;
   readonly random: Random;
   readonly logger: Logger;
@@ -163,20 +165,21 @@ export class Leaderless {
     const tombstones = new TombstoneCollector({ ...shared, stability });
     const sites = new Sites({ ...shared, stability, shards: () => maps.current.shards.map(({ id }) => id) });
     const waiting = new HandoffBacklog(shared);
-    const upkeep = new Upkeep({ ...shared, waiting, map: () => maps.current });
+    const maintenance = new ReplicaMaintenance({ ...shared, waiting, map: () => maps.current });
     store.useArcs((shardId) => {
       const shard = maps.shard(shardId);
       return { start: shard?.arcStart ?? 0, end: shard?.arcEnd ?? 0 };
     });
     journal.onFlush = () => writes.flush();
     const keep =
-      (hurry: Hurry): RequestHandler =>
+      (hurry: Urgency): RequestHandler =>
       (from, request, answer) => {
         // A batch that was delayed this long is rejected: its sender may have lost the writes since, and tombstone
         // collection assumes that it never arrives. A time of 0 means that the writes are on the sender's disk.
         const sentMs = request.long();
-        if (sentMs > 0 && times.ageMs(from, sentMs) > parcelPatienceMs) {
-          // The sender may still be waiting, if the batch only seems old because its clock was set back.
+        if (sentMs > 0 && times.ageMs(from, sentMs) > maxUpdateAgeMs) {
+          // The rejection is sent because the sender may still be waiting: a batch also seems old if the sender's clock
+          // was set back.
           answer((writer) => writer.u8(notKept));
           return;
         }
@@ -209,8 +212,8 @@ export class Leaderless {
     this.watched = new WatchedReplicas(shared);
     this.gathered = new BackupReader(shared);
     this.sites = sites;
-    this.living = [peers, poll, journal, exchange, syncClient, upkeep, comparing, tombstones, sites];
-    this.counting = [waiting, peers, poll, large, reads, writes, syncClient, upkeep, comparing, tombstones, sites];
+    this.living = [peers, poll, journal, exchange, syncClient, maintenance, comparing, tombstones, sites];
+    this.counting = [waiting, peers, poll, large, reads, writes, syncClient, maintenance, comparing, tombstones, sites];
   }
 
   static async start(parts: LeaderlessParts, options: LeaderlessOptions): Promise<Leaderless> {
@@ -267,7 +270,7 @@ export class Leaderless {
       return;
     }
     let request: MergeRequest;
-    let more: Pick<Asked, 'sent' | 'edits'> | undefined;
+    let more: Pick<CoordinatedRequest, 'sent' | 'edits'> | undefined;
     try {
       request = decodeMergeRequest(operation.merging);
       if (operation.kind === OperationKind.TakeOver) more = { sent: decodeObject(operation.value) };
@@ -282,15 +285,24 @@ export class Leaderless {
     }
     const isStrict = request.isStrict ?? bucket.merging.isStrict;
     const deadlineMs = this.parts.clock.nowMs() + Math.min(leftMs, maxWaitMs);
-    const asked: Asked = { operation, key: keyOf(operation), bucket, request, isStrict, deadlineMs, answer, ...more };
+    const asked: CoordinatedRequest = {
+      operation,
+      key: keyOf(operation),
+      bucket,
+      request,
+      isStrict,
+      deadlineMs,
+      answer,
+      ...more,
+    };
     if (isReadKind(operation.kind)) this.reads.take(asked);
     else this.writes.take(asked);
   }
 
-  scan(request: ScanRequest, bucket: LeaderlessBucket, room: PageLimits, answer: ScanAnswer): void {
+  scan(request: ScanRequest, bucket: LeaderlessBucket, pageLimits: PageLimits, answer: ScanAnswer): void {
     const { store, clock } = this.parts;
     const parts = { store, copies: this.copies, places: this.places, wallMs: () => clock.wallMs() };
-    scanReplicas(parts, request, bucket, room, answer);
+    scanReplicas(parts, request, bucket, pageLimits, answer);
   }
 
   /** Whether the node is currently considered unreachable. */

@@ -23,13 +23,13 @@ export type HostParts = {
   readonly notebook: NodeMetadata;
   readonly snapshotFiles: SnapshotFiles;
   /** The disk space monitor. If absent, the disk never counts as full. */
-  readonly room?: DiskSpaceMonitor;
+  readonly diskSpace?: DiskSpaceMonitor;
   /** Absent if the node has no memory limit. */
   readonly memory?: MemoryAdmission | undefined;
   readonly maps: LocalMap;
   /** Persists a copy of the map for the next start. Absent if the map never changes. */
   readonly saveMap?: (map: ClusterMap) => Promise<void>;
-  /** Returns why a shard's state was dropped in a renewal, or undefined if it was not. */
+  /** Returns why a shard's state was dropped when the engine was rebuilt (`renewState`), or undefined if it was not. */
   readonly lostState?: (shardId: ShardId) => string | undefined;
   /** Called at most once, with the reason, to restart the node on a new engine. See `StateDamageParts`. */
   readonly renewState?: (reason: string) => void;

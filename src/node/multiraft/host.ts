@@ -68,8 +68,8 @@ export class Host {
   onReports: (reports: readonly ShardReport[]) => void = () => {};
   /** Called with every adopted map. */
   onMap: (map: ClusterMap) => void = () => {};
-  /** The in-process client's access to the other shards of transactions. Undefined until that client exists. */
-  transactionDoor: TransactionClient | undefined;
+  /** Reaches the other shards of a transaction through the in-process client. Undefined until that client exists. */
+  transactionClient: TransactionClient | undefined;
   /** Called after `onMap`, because buckets may have been removed. */
   onBuckets: () => void = () => {};
   /** Undefined until the node is serving. */
@@ -108,7 +108,7 @@ export class Host {
   private hooks(): HostHooks {
     return {
       leaderless: () => this.leaderless,
-      transactionDoor: () => this.transactionDoor,
+      transactionClient: () => this.transactionClient,
       mirrors: () => this.mirrors,
       recovery: () => this.recovery,
       onReports: (reports) => this.onReports(reports),
@@ -156,8 +156,8 @@ export class Host {
   }
 
   /**
-   * Like `adoptMap`, for a map that was the manager's current one during this incarnation. Replicas that it does not
-   * place here are removed.
+   * Like `adoptMap`, for a map that was the manager's current one during this incarnation. Local replicas that this map
+   * does not place on this node are removed.
    */
   confirmMap(map: ClusterMap): boolean {
     return !this.groups.hasEnded && this.components.replicas.confirm(map) && this.tookOver(map);
@@ -240,13 +240,13 @@ export class Host {
   }
 
   private statusOf(only?: ShardId): NodeStatus {
-    const { clock, program = thisProgram, wal, room } = this.parts;
+    const { clock, program = thisProgram, wal, diskSpace } = this.parts;
     const { replicas, disks, peers, times, ticker, bounds } = this.components;
     const nowMs = clock.nowMs();
     const facts = {
       options: this.options,
       groups: this.groups,
-      ...{ program, wal, room },
+      ...{ program, wal, diskSpace },
       damaged: replicas.waiting,
       diskSpeed: disks.speed,
       startedAtMs: this.startedAtMs,

@@ -32,12 +32,14 @@ import { LostSplitProposer, SplitProposer } from './maintenance/split-proposer.j
 import { UniqueRules } from './maintenance/unique-rules.js';
 import { MapSaver } from './map/map-saver.js';
 import { Answers } from './operations/answers.js';
+import { FollowerReads } from './operations/follower-reads.js';
 import { OperationServer } from './operations/operation-server.js';
 import { ReadIndexes } from './operations/read-indexes.js';
 import { ShardReads } from './operations/reads.js';
 import { ResultOutbox } from './operations/result-outbox.js';
 import { ScanServer } from './operations/scan-server.js';
 import { StepValidator } from './operations/step-validator.js';
+import { TermChecks } from './operations/term-checks.js';
 import { TimedOperations } from './operations/timed-operations.js';
 import { Validator } from './operations/validator.js';
 import { ShardWrites } from './operations/writes.js';
@@ -54,7 +56,7 @@ import { LockResolver, type TransactionClient } from './transactions/lock-resolv
 /** Calls back into the host, for what is set or started only after the components are built. */
 export type HostHooks = {
   readonly leaderless: () => Leaderless | undefined;
-  readonly transactionDoor: () => TransactionClient | undefined;
+  readonly transactionClient: () => TransactionClient | undefined;
   readonly mirrors: () => NodeMirrors | undefined;
   readonly recovery: () => NodeRecovery | undefined;
   readonly onReports: (reports: readonly ShardReport[]) => void;
@@ -97,7 +99,7 @@ export function buildPeers(shared: Shared) {
 }
 
 /** The path of client requests: writes, reads, leases, changes and scans, and their responses. */
-export function buildRequestPath(shared: Shared, { peers }: WithPeers, { leaderless, transactionDoor }: HostHooks) {
+export function buildRequestPath(shared: Shared, { peers }: WithPeers, { leaderless, transactionClient }: HostHooks) {
   const { bus, clock, maps, groups, options } = shared;
   const largeAnswers = new LargeResponses(bus, clock, maxLargeWaitMs, holding(options.limits.maxHeldAnswerBytes));
   const outbox = new ResultOutbox(
@@ -109,18 +111,38 @@ export function buildRequestPath(shared: Shared, { peers }: WithPeers, { leaderl
   );
   const times = new TimedOperations(shared);
   const answers = new Answers({ outbox, options, times });
-  const settling = new LockResolver({ ...shared, door: transactionDoor });
+  const lockResolver = new LockResolver({ ...shared, client: transactionClient });
   const bounds = new BucketQuotas(shared);
   const writes = new ShardWrites({ ...shared, answers, bounds });
   const leases = new LeaseKeeper({ ...shared, answers });
-  const reads = new ShardReads({ ...shared, largeAnswers, answers, settling, leases, bounds });
+  const termChecks = new TermChecks(shared);
+  const reads = new ShardReads({ ...shared, largeAnswers, answers, lockResolver, leases, bounds, termChecks });
+  const followerReads = new FollowerReads({ ...shared, largeAnswers, answers, reads, termChecks });
   const judge = new Validator({ ...shared, answers });
   const stepJudge = new StepValidator(shared);
-  const operations = new OperationServer({ ...shared, judge, stepJudge, answers, writes, reads, leaderless, bounds });
+  const operations = new OperationServer({
+    ...shared,
+    ...{ judge, stepJudge, answers, writes, reads, followerReads, leaderless, bounds },
+  });
   const readIndexes = new ReadIndexes({ ...shared, reads });
   const changes = new ChangeServer({ ...shared, reads, peers });
   const scans = new ScanServer({ ...shared, largeAnswers, readIndexes, leaderless, demand: () => outbox.results });
-  return { outbox, times, answers, settling, bounds, writes, leases, reads, operations, readIndexes, changes, scans };
+  return {
+    outbox,
+    times,
+    answers,
+    lockResolver,
+    bounds,
+    writes,
+    leases,
+    termChecks,
+    reads,
+    followerReads,
+    operations,
+    readIndexes,
+    changes,
+    scans,
+  };
 }
 
 /** The lifecycle of the local replicas: opening, repair, comparison, placement and snapshots. */
@@ -163,11 +185,14 @@ export function buildMaintenance(shared: Shared, { replicas }: WithReplication) 
   };
 }
 
-/** The event loop with its subscribers, the tick with its duties, and the inbox of Raft messages. */
+/**
+ * The event loop with the components that it notifies, the periodic tick with its tasks, and the inbox of Raft
+ * messages.
+ */
 export function buildEventLoop(shared: Shared, built: WithMaintenance, hooks: HostHooks) {
   const { clock, logger, groups, wal, store, maps } = shared;
-  const { peers, disks, outbox, times, settling, bounds, writes, leases, reads, readIndexes, changes } = built;
-  const { rollback, damage, comparisons, placement, snapshots } = built;
+  const { peers, disks, outbox, times, lockResolver, bounds, writes, leases, reads, readIndexes, changes } = built;
+  const { termChecks, followerReads, rollback, damage, comparisons, placement, snapshots } = built;
   const { trimmer, bucketDrops, uniqueRules, splitNews, announcer, homes } = built;
   const turns = new TurnLoop({
     ...{ clock, logger, groups, wal, store, snapshots },
@@ -183,13 +208,13 @@ export function buildEventLoop(shared: Shared, built: WithMaintenance, hooks: Ho
       membershipFollowers: [peers],
       // Reads produce responses, so they precede the outbox. Raft messages leave before client responses, because
       // the node waits for the replies to them.
-      turnEnders: [reads, peers, outbox, times, changes],
+      turnEnders: [reads, followerReads, termChecks, peers, outbox, times, changes],
     },
   });
   // Local faults are detected before those of peers, and both before replicas and leaders are moved.
   const duties = [
-    ...[trimmer, disks, damage, peers, readIndexes, changes, leases, bucketDrops, comparisons, placement],
-    ...[settling, writes, uniqueRules, splitNews, new LostSplitProposer(shared), bounds],
+    ...[trimmer, disks, damage, peers, termChecks, readIndexes, changes, leases, bucketDrops, comparisons, placement],
+    ...[lockResolver, writes, uniqueRules, splitNews, new LostSplitProposer(shared), bounds],
   ];
   const ticker = new Ticker({ clock, groups, peers, duties });
   const wasSplit = (shardId: ShardId): boolean => maps.halvesOf(shardId).length > 0;
@@ -218,6 +243,7 @@ export const startOrderOf = (all: Components): readonly Startable[] => [
   all.damage,
   all.rollback,
   all.inbox,
+  all.termChecks,
   all.operations,
   all.readIndexes,
   all.changes,
@@ -231,13 +257,13 @@ export const startOrderOf = (all: Components): readonly Startable[] => [
   all.bounds,
   all.mapServer,
   all.placement,
-  // The tick starts last, when all its duties are ready.
+  // The periodic tick starts last, when all the components that it calls are ready.
   all.ticker,
 ];
 
 /** The components in the order in which they receive a new cluster map. */
 export const mapFollowersOf = (parts: HostParts, all: Components, hooks: HostHooks): readonly MapFollower[] => [
-  // The links come first, because a message to a node without a link is dropped.
+  // The links to other nodes come first, because a message to a node without a link is dropped.
   all.peers,
   all.snapshots,
   { onMap: (map) => useBuckets(parts, map) },
@@ -263,7 +289,8 @@ export function counterSourcesOf(parts: HostParts, all: Components): Counting[] 
   return [
     ...[caches, all.rollback, all.turns, all.inbox, all.reads, all.writes, all.leases, all.answers, all.operations],
     ...[all.scans, all.changes, all.readIndexes, all.peers, all.outbox, all.trimmer, all.sweeper, all.snapshots],
-    ...[all.replicas, all.disks, all.damage, all.comparisons, all.announcer, all.settling, all.backups, all.bounds],
+    ...[all.replicas, all.disks, all.damage, all.comparisons, all.announcer, all.lockResolver, all.backups, all.bounds],
+    ...[all.termChecks, all.followerReads],
     ...(parts.memory === undefined ? [] : [parts.memory]),
   ];
 }

@@ -16,13 +16,16 @@ import { changeOf, type ShardFeed } from './bucket-feed.js';
 import { isPassing } from './bucket-watch.js';
 import type { Cursor } from './cursor.js';
 import { isSelected } from './prefix-index.js';
-import { backfillKind, minReadMs } from './read-turns.js';
+import { backfillKind, minReadMs } from './read-admission.js';
 import type { Reading } from './resume-token.js';
 import type { FoundValue } from './shared-values.js';
 
 /** Exactly one page of the client's scan, so that the scan prefetches no page that the response has no space for. */
 const keysPerScan = 5000;
-/** A scan page has already been fetched in full, so it is processed for this long even if the turn is spent. */
+/**
+ * A scan page has already been fetched in full, so it is processed for this long even if the request's read budget is
+ * spent.
+ */
 const minScanUseMs = 20;
 /**
  * Failed reads are retried for at most this long while the leaders are reachable, because the watcher may have
@@ -50,11 +53,12 @@ export class Backfill {
     const { feed } = this.cursor.parts.watch;
     while (!this.cursor.shards.every(({ isKnown }) => isKnown)) {
       if (this.cursor.leftMs === 0) return false;
-      if (this.cursor.patience.lacksLeader) this.cursor.question.turns.release();
+      if (this.cursor.holdDeadline.lacksLeader) this.cursor.query.turns.release();
       await feed.nextNews(this.cursor.leftMs);
     }
     this.cursor.reading = {
-      // The token may come from a node whose feed was further ahead.
+      // A target is never below the token's revision, because the token may come from a node whose feed was further
+      // ahead.
       targets: this.cursor.shards.map(({ revision }, at) => Math.max(revision, this.cursor.since[at] as number)),
       removals: this.isFirst ? undefined : { shard: 0, revision: this.cursor.since[0] as number },
       last: undefined,
@@ -64,8 +68,8 @@ export class Backfill {
 
   /** Reads the next page. Returns false if more remains than there is space or time for. Rejects with BUSY. */
   async read(): Promise<boolean> {
-    const { parts, question } = this.cursor;
-    const { turns, selection } = question;
+    const { parts, query } = this.cursor;
+    const { turns, selection } = query;
     const giveUpMs = parts.clock.nowMs() + maxReadMs;
     while (!turns.isClosed) {
       await turns.take(backfillKind(selection));
@@ -83,18 +87,18 @@ export class Backfill {
 
   /** Whether to retry a failed read. Rethrows the error if it is more useful to the watcher than an empty response. */
   private mayRepeat(error: unknown, giveUpMs: number): boolean {
-    const { isNew, isReset, question, patience, parts, leftMs } = this.cursor;
-    if (patience.lacksLeader) return leftMs > 0;
+    const { isNew, isReset, query, holdDeadline, parts, leftMs } = this.cursor;
+    if (holdDeadline.lacksLeader) return leftMs > 0;
     const isBusy = isRingraftError(error, 'BUSY');
     const isLast = leftMs === 0 && isNew && !isReset && !isRingraftError(error, 'TIMEOUT');
-    if (question.events.count === 0 && (isBusy || isLast)) throw error;
+    if (query.events.count === 0 && (isBusy || isLast)) throw error;
     return !isBusy && leftMs > 0 && parts.clock.nowMs() < giveUpMs;
   }
 
   private async readRemovals(reading: Reading): Promise<boolean> {
     const { removals, targets } = reading;
     if (removals === undefined) return true;
-    const { turns } = this.cursor.question;
+    const { turns } = this.cursor.query;
     let { shard: at, revision } = removals;
     for (let pages = 0; at < this.cursor.shards.length; ) {
       if (revision >= (targets[at] as number)) {
@@ -110,7 +114,8 @@ export class Backfill {
         this.beginAnew(targets);
         return true;
       }
-      // The leader also reads the removals of other buckets, without sending them.
+      // The budget is charged by revisions, because the leader also reads the removals of other buckets without sending
+      // them.
       turns.spend(Math.min(removalsPerResponse, told.revision - revision));
       if (!this.addRemovals(told.changes, reading, at)) return false;
       revision = told.revision;
@@ -122,7 +127,7 @@ export class Backfill {
   private addRemovals(removals: readonly ShardChange[], reading: Reading, at: number): boolean {
     for (const removal of removals) {
       if (removal.revision > (reading.targets[at] as number)) break;
-      if (!isSelected(this.cursor.question.selection, removal.key)) continue;
+      if (!isSelected(this.cursor.query.selection, removal.key)) continue;
       if (!this.cursor.add(changeOf(removal))) return false;
       this.cursor.reading = { ...reading, removals: { shard: at, revision: removal.revision } };
     }
@@ -131,7 +136,7 @@ export class Backfill {
 
   /** Resets the watch to a full listing, because the record of removed keys no longer reaches back far enough. */
   private beginAnew(targets: Reading['targets']): void {
-    this.cursor.question.events.clear();
+    this.cursor.query.events.clear();
     this.cursor.isReset = true;
     this.cursor.resetReason ??= 'expired';
     this.cursor.since = this.cursor.shards.map(() => 0);
@@ -140,7 +145,7 @@ export class Backfill {
 
   private async readKeys(): Promise<boolean> {
     const reading = this.cursor.reading as Reading;
-    const { selection } = this.cursor.question;
+    const { selection } = this.cursor.query;
     const isWhole = selection.isExact && this.isFirst ? await this.readOne(selection.prefix) : await this.readRange();
     // Keys that were removed during the scan are missing from it, so the watcher must also reach the leaders' current
     // revisions.
@@ -162,13 +167,13 @@ export class Backfill {
   }
 
   private async readOne(key: Buffer): Promise<boolean> {
-    const { parts, question } = this.cursor;
+    const { parts, query } = this.cursor;
     const [found] = await parts.watch.readMany([key]);
     if (found === undefined || !this.isOfReading(found.revision, 0)) return true;
     // Only a key with a {tag} can be attached to a lease, and only a scan reports the lease.
     if (placementBytes(key).length === key.length) return this.cursor.add(this.putOf(key, found));
     const options = { gte: key, lt: keyAfter(key), keysOnly: true, withOver: true, ...this.scanOptions };
-    for await (const { revision, lease } of parts.client.scan(question.bucket.name, options)) {
+    for await (const { revision, lease } of parts.client.scan(query.bucket.name, options)) {
       if (this.isOfReading(revision, 0)) return this.cursor.add(this.putOf(key, found, lease));
     }
     // The key was changed or removed meanwhile. That change is sent after the backfill.
@@ -187,12 +192,12 @@ export class Backfill {
   }
 
   private putOf(key: Buffer, found: FoundValue, lease?: ScanItem['lease']): Change {
-    const bucketId = this.cursor.question.bucket.id;
+    const bucketId = this.cursor.query.bucket.id;
     return { kind: KeyChange.Put, bucketId, key, ...found, ...(lease && { isLeased: true }) };
   }
 
   private async readRange(): Promise<boolean> {
-    const { turns } = this.cursor.question;
+    const { turns } = this.cursor.query;
     for (;;) {
       const outcome = await this.readSome();
       if (outcome === 'all' || outcome === 'no room') return outcome === 'all';
@@ -203,7 +208,7 @@ export class Backfill {
   private scan(): AsyncIterable<ScanItem> {
     const { isFirst } = this;
     const { last } = this.cursor.reading as Reading;
-    const { bucket, selection } = this.cursor.question;
+    const { bucket, selection } = this.cursor.query;
     const { prefix, isExact } = selection;
     return this.cursor.parts.client.scan(bucket.name, {
       ...(isExact ? { gte: prefix, lt: keyAfter(prefix) } : { prefix }),
@@ -217,7 +222,7 @@ export class Backfill {
   private async readSome(): Promise<'all' | 'some' | 'no room'> {
     const { isFirst } = this;
     const { clock } = this.cursor.parts;
-    const { turns } = this.cursor.question;
+    const { turns } = this.cursor.query;
     let changed: ScanItem[] = [];
     let keys = 0;
     let last: Buffer | undefined;
@@ -258,7 +263,7 @@ export class Backfill {
 
   /** Sends an expiry for a key that was written after the watcher's position and has expired since. */
   private addExpired(key: Buffer, revision: number): boolean {
-    const change = { kind: KeyChange.Expire, bucketId: this.cursor.question.bucket.id, key, revision };
+    const change = { kind: KeyChange.Expire, bucketId: this.cursor.query.bucket.id, key, revision };
     if (!this.cursor.add({ ...change, value: undefined, expiresAtMs: 0 })) return false;
     this.cursor.reading = { ...(this.cursor.reading as Reading), last: key };
     return true;
@@ -284,7 +289,7 @@ export class Backfill {
   /** Adapts the batch size, which grows only while the values are small. */
   private noteSizes(found: readonly (FoundValue | undefined)[]): void {
     for (const one of found) this.largestValueBytes = Math.max(this.largestValueBytes, one?.value.length ?? 0);
-    const share = maxValuesPerRead / Math.max(1, this.cursor.question.turns.queues.running('backfills'));
+    const share = maxValuesPerRead / Math.max(1, this.cursor.query.turns.queues.running('backfills'));
     const fitting = valueBytesPerRead / this.largestValueBytes;
     this.valuesPerRead = Math.max(1, Math.floor(Math.min(4 * this.valuesPerRead, share, fitting)));
   }

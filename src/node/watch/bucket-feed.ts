@@ -39,7 +39,7 @@ export type ShardFeed = {
   recent: Recent;
   /** The shard's failover log, as of `revision` or later. */
   failoverLog: FailoverLog;
-  /** When a token was first found to be ahead of `revision`. */
+  /** When a resume token was first found to be ahead of `revision`. */
   overtakenMs: number | undefined;
 };
 
@@ -230,8 +230,8 @@ export class BucketFeed {
 
   private async ask(node: NodeId, shards: readonly ShardFeed[]): Promise<void> {
     const { questions, bucketId } = this.parts;
-    const question = { shards };
-    this.inFlight.set(node, question);
+    const query = { shards };
+    this.inFlight.set(node, query);
     for (const shard of shards) this.asked.set(shard, node);
     // A leader that has been silent is asked to respond at once, which shows sooner whether it is alive.
     const request = {
@@ -250,9 +250,10 @@ export class BucketFeed {
     const heardUntilMs = this.parts.clock.nowMs() + maxSilenceMs;
     for (const shard of shards) if (answer?.notLed.includes(shard.shardId) === false) this.expect(shard, heardUntilMs);
     // If a later request to the node exists, it covers these shards too.
-    const isLast = this.inFlight.get(node) === question;
+    const isLast = this.inFlight.get(node) === query;
     if (isLast) {
-      // The request's other shards have been requested from another node meanwhile.
+      // Only the shards still assigned to this node count. The request's other shards have been requested from another
+      // node meanwhile.
       const asked = this.askedOf(node);
       this.inFlight.delete(node);
       this.noteLeaders(node, asked, answer);

@@ -18,8 +18,11 @@ export type BucketWatchParts = Omit<BucketFeedParts, 'onChanges' | 'onGap' | 'on
 
 export class BucketWatch {
   readonly feed: BucketFeed;
-  readonly audiences: WatcherGroups;
-  /** Keeps this instance's shared values apart from those of another history, in which the same revisions recur. */
+  readonly watcherGroups: WatcherGroups;
+  /**
+   * Prefixes this instance's entries in the cache of large values. After a rollback the same revisions recur with other
+   * values, and must not match them.
+   */
   private readonly number: number;
   /** The number of requests being served, not counting those that wait. */
   users = 0;
@@ -27,21 +30,22 @@ export class BucketWatch {
   /** Set by `stop`. No request may wait from then on. */
   isReleased = false;
   /**
-   * Cached, because the cluster map drops the identity while the last watchers of a removed bucket are being answered.
+   * The identity of the cluster and the bucket, for resume tokens. It is cached, because the cluster map drops it while
+   * the last watchers of a removed bucket are being answered.
    */
   identity: Identity | undefined;
 
   constructor(private readonly parts: BucketWatchParts) {
     this.number = parts.values.newReader();
-    this.audiences = new WatcherGroups(parts);
+    this.watcherGroups = new WatcherGroups(parts);
     this.usedMs = parts.clock.nowMs();
     this.feed = new BucketFeed({
       ...parts,
       bucketId: parts.bucket.id,
-      onChanges: (shard, changes) => this.audiences.onChanges(shard, changes),
-      onGap: (shard, known) => this.audiences.onGap(shard, known),
+      onChanges: (shard, changes) => this.watcherGroups.onChanges(shard, changes),
+      onGap: (shard, known) => this.watcherGroups.onGap(shard, known),
       // Wakes all waiting requests. Those for keys of other shards go back to waiting.
-      onLost: (shard) => this.audiences.onGap(shard, shard.revision),
+      onLost: (shard) => this.watcherGroups.onGap(shard, shard.revision),
     });
   }
 
@@ -50,7 +54,7 @@ export class BucketWatch {
   }
 
   get isUsed(): boolean {
-    return this.users > 0 || this.audiences.size > 0;
+    return this.users > 0 || this.watcherGroups.size > 0;
   }
 
   /** Reads the key's value at this revision or a later one; undefined if the key does not exist. */
@@ -78,7 +82,7 @@ export class BucketWatch {
   stop(reason?: RingraftError): void {
     this.isReleased = true;
     this.feed.stop();
-    this.audiences.end(reason);
+    this.watcherGroups.end(reason);
   }
 }
 

@@ -14,7 +14,7 @@ import {
   type ResetReason,
   withWholeBuckets,
 } from '../../protocol/wire/index.js';
-import type { LimitCounter } from './read-turns.js';
+import type { LimitCounter } from './read-admission.js';
 
 /** The local source of changes for the shards that this node leads. */
 export type OwnChanges = {

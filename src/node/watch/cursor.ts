@@ -19,14 +19,14 @@ import type { ChangeRequests } from './change-requests.js';
 import { HoldDeadline } from './hold-deadline.js';
 import type { Leaders } from './leaders.js';
 import type { Selection } from './prefix-index.js';
-import type { ReadTurns } from './read-turns.js';
+import type { ReadAdmission } from './read-admission.js';
 import type { EventSink, Pages, WatchAnswer } from './response-format.js';
 import { decodePlace, encodePlace, hasIdentity, type Identity, newestOf, type Reading } from './resume-token.js';
-import { afterSplits } from './split-places.js';
+import { afterSplits } from './split-positions.js';
 import { TokenProof } from './token-proof.js';
 import type { Woken } from './watcher-groups.js';
 
-export type WatchQuestion<Message = unknown> = {
+export type WatchQuery<Message = unknown> = {
   readonly bucket: MapBucket;
   readonly selection: Selection;
   /** The resume token of the last response. Without one, the watch starts with the existing keys. */
@@ -51,16 +51,16 @@ export type WatchQuestion<Message = unknown> = {
 };
 
 /** A watch request while its response is being built. */
-export type AnsweredQuestion = Omit<WatchQuestion, 'pages'> & {
+export type ActiveWatchQuery = Omit<WatchQuery, 'pages'> & {
   readonly events: EventSink;
-  readonly turns: ReadTurns;
+  readonly turns: ReadAdmission;
   /** The identity for the response's token. Without one, the token has the format of release 0.2. */
   readonly identity?: Identity | undefined;
-  /** Why `since` does not belong to this bucket (`IdentityJudge`); undefined if there is no sign of that. */
+  /** Why `since` does not belong to this bucket (`IdentityCheck`); undefined if there is no sign of that. */
   readonly foreign?: ResetReason | undefined;
 };
 
-export type CursorQuestion = AnsweredQuestion & {
+export type CursorQuery = ActiveWatchQuery & {
   readonly selectionNumber: number;
   readonly maxTokenLength?: number | undefined;
   /** The position of a group that was woken from waiting; undefined for a request that has just arrived. */
@@ -90,11 +90,14 @@ const maxChangeBytes = 256 * 1024;
 
 export class Cursor {
   readonly shards: readonly ShardFeed[];
-  readonly patience: HoldDeadline;
+  readonly holdDeadline: HoldDeadline;
   /** `since` and `ahead` hold one revision per entry of `shards`: see `Place`. */
   since: number[];
   ahead: number[];
-  /** The watcher may already have changes up to `ahead`, as a mirror does that was interrupted within a page. */
+  /**
+   * Whether the watcher may already have changes up to `ahead`. An example is a mirror that was interrupted within a
+   * page.
+   */
   readonly mayHaveAhead: boolean;
   reading: Reading | undefined;
   /** The watcher has been told that it is caught up at `since`. */
@@ -103,8 +106,8 @@ export class Cursor {
   resetReason: ResetReason | undefined;
   readonly proof: TokenProof;
   /**
-   * The token had no failover numbers, and may stay ahead of its shards for ever. The next token gets numbers only if
-   * all are known.
+   * The request's token had no failover numbers, so its revisions may stay ahead of the shards' forever. The next token
+   * gets failover numbers only if all are known.
    */
   private readonly mayLackNumbers: boolean;
   /** The last response that `told` built lacks its failover numbers: see `named`. */
@@ -116,15 +119,15 @@ export class Cursor {
 
   constructor(
     readonly parts: WatchRequestParts,
-    readonly question: CursorQuestion,
+    readonly query: CursorQuery,
   ) {
     const { watch, clock, shardAt } = parts;
-    const { selection, bucket, since, selectionNumber, woken, foreign } = question;
+    const { selection, bucket, since, selectionNumber, woken, foreign } = query;
     const { shards } = watch.feed;
     const only = selection.isExact ? shardAt(ringHash(selection.prefix)) : undefined;
     this.shards = only === undefined ? shards : shards.filter(({ shardId }) => shardId === only);
-    const held = { timeoutMs: question.timeoutMs, hasWaited: woken !== undefined, hasBeat: question.hasBeat === true };
-    this.patience = new HoldDeadline(clock, watch.feed, this.shards, held);
+    const held = { timeoutMs: query.timeoutMs, hasWaited: woken !== undefined, hasBeat: query.hasBeat === true };
+    this.holdDeadline = new HoldDeadline(clock, watch.feed, this.shards, held);
     this.since = this.shards.map((shard) => (woken === undefined ? 0 : (woken.get(shard) ?? shard.revision)));
     this.ahead = [...this.since];
     this.isTold = woken !== undefined;
@@ -154,11 +157,11 @@ export class Cursor {
   }
 
   get leftMs(): number {
-    return this.parts.watch.isReleased ? 0 : this.patience.leftMs;
+    return this.parts.watch.isReleased ? 0 : this.holdDeadline.leftMs;
   }
 
   rest(): Promise<void> {
-    this.question.turns.release();
+    this.query.turns.release();
     return new Promise((resolve) => this.parts.clock.after(Math.min(retryMs, this.leftMs), resolve));
   }
 
@@ -171,7 +174,7 @@ export class Cursor {
     if (node === undefined) return undefined;
     const answer = await questions.ask(node, {
       ...{ shards: [shardId], since: [revision + 1], waitMs: 0, isFresh: false },
-      ...{ removals: true, isOver: false, bucketId: this.question.bucket.id },
+      ...{ removals: true, isOver: false, bucketId: this.query.bucket.id },
     });
     const told = answer?.shards[0];
     if (answer === undefined || answer.notLed.length > 0) leaders.noteWrong(shardId, node, undefined);
@@ -184,7 +187,7 @@ export class Cursor {
    */
   async changesAfter(revisions: ReadonlyMap<number, number>): Promise<ReadonlyMap<number, ShardChanges | 'later'>> {
     const { questions, leaders } = this.parts;
-    const { bucket, selection } = this.question;
+    const { bucket, selection } = this.query;
     const told = new Map<number, ShardChanges | 'later'>();
     const shardAt = (at: number): ShardId => (this.shards[at] as ShardFeed).shardId;
     const ask = async (node: NodeId, places: readonly number[]): Promise<void> => {
@@ -244,19 +247,19 @@ export class Cursor {
   add(change: Change): boolean {
     const { kind, key, value, revision, expiresAtMs, isLeased } = change;
     const event = { op: changeWords[kind], key, revision, expiresAtMs };
-    if (kind !== KeyChange.Put) return this.question.events.add(event);
-    return this.question.events.add({ ...event, ...(value && { value }), ...(isLeased && { isLeased }) });
+    if (kind !== KeyChange.Put) return this.query.events.add(event);
+    return this.query.events.add({ ...event, ...(value && { value }), ...(isLeased && { isLeased }) });
   }
 
   told(isCaughtUp: boolean): WatchAnswer {
     const { since, ahead, reading } = this;
-    const { identity, maxTokenLength = Number.POSITIVE_INFINITY } = this.question;
+    const { identity, maxTokenLength = Number.POSITIVE_INFINITY } = this.query;
     const found = identity && newestOf(this).map((revision, at) => this.proof.numberAt(at, revision));
     const numbers = found?.every((number) => number !== undefined) ? found : undefined;
     this.lacksNumbers = found !== undefined && numbers === undefined && !this.mayLackNumbers;
     const isAhead = ahead.some((revision, at) => revision > (since[at] as number));
     const place = {
-      ...{ bucketId: this.question.bucket.id, selection: this.question.selectionNumber, since, reading },
+      ...{ bucketId: this.query.bucket.id, selection: this.query.selectionNumber, since, reading },
       ahead: isAhead ? ahead : undefined,
       isAheadUnsent: isAhead && !this.mayHaveAhead,
       isTold: isCaughtUp,
@@ -292,7 +295,7 @@ export class Cursor {
       isRefuted = await this.proof.judge(isUrgent);
     }
     if (!isRefuted) return false;
-    this.question.events.clear();
+    this.query.events.clear();
     this.since = this.shards.map(() => 0);
     this.ahead = [...this.since];
     this.reading = undefined;

@@ -15,7 +15,10 @@ const lookEveryMs = 100;
 export class HoldDeadline {
   private readonly endsMs: number;
   private readonly heldUntilMs: number;
-  /** False while ending early would mean an error that the watcher does not expect before its timeout. */
+  /**
+   * Whether the request may end before its timeout. False while that would give the watcher an error that it does not
+   * expect so early.
+   */
   mayGiveUp: boolean;
 
   constructor(

@@ -25,10 +25,10 @@ import {
   writeContext,
 } from '../leaderless/index.js';
 import type { ShardAt } from './bucket-watch.js';
-import type { AnsweredQuestion } from './cursor.js';
+import type { ActiveWatchQuery } from './cursor.js';
 import { minHoldMs } from './hold-deadline.js';
 import type { Listener } from './listeners.js';
-import { backfillKind } from './read-turns.js';
+import { backfillKind } from './read-admission.js';
 import type { WatchAnswer, WatchEvent } from './response-format.js';
 import { leaderlessVersion, partsOfToken, withIdentity } from './resume-token.js';
 
@@ -131,16 +131,16 @@ export class LeaderlessRequest {
    * carries them until it is known whether they are lost.
    */
   private readonly missing = new Map<ShardId, VersionVector>();
-  /** Since when every lookup has found no replica for some shard. */
+  /** The start of the current series of lookups in which some shard had no reachable replica. */
   private failingSinceMs: number | undefined;
 
   constructor(
     private readonly parts: LeaderlessRequestParts,
-    private readonly question: AnsweredQuestion & { readonly bucket: LeaderlessBucket },
+    private readonly query: ActiveWatchQuery & { readonly bucket: LeaderlessBucket },
   ) {
-    const { selection, since, timeoutMs, isFresh } = question;
+    const { selection, since, timeoutMs, isFresh } = query;
     if (isFresh) throw new RingraftError('BAD_REQUEST', 'in a leaderless bucket nobody knows the newest state');
-    if (question.isFromNow === true) {
+    if (query.isFromNow === true) {
       throw new RingraftError('BAD_REQUEST', 'a watch of a leaderless bucket cannot skip the existing keys');
     }
     const { clock, shards, shardAt } = parts;
@@ -148,9 +148,9 @@ export class LeaderlessRequest {
     this.shards = selection.isExact ? [shardAt(ringHash(selection.prefix))] : shards;
     if (since === undefined) return;
     const { identity, rest } = partsOfToken(since);
-    if (identity !== undefined && question.foreign !== undefined) this.isReset = true;
-    else this.goOn(Buffer.from(question.isForSite === true ? since : rest, 'base64url'));
-    if (this.isReset) this.resetReason = question.foreign;
+    if (identity !== undefined && query.foreign !== undefined) this.isReset = true;
+    else this.goOn(Buffer.from(query.isForSite === true ? since : rest, 'base64url'));
+    if (this.isReset) this.resetReason = query.foreign;
     else this.isUnproven = identity !== undefined;
   }
 
@@ -158,10 +158,11 @@ export class LeaderlessRequest {
     try {
       const told = readToken(token);
       const isOfOthers = told !== undefined && told.selectionNumber !== this.parts.selectionNumber;
-      // Another site gets a reset and no error, because it may have followed a different cluster before.
-      if (isOfOthers && this.question.isForSite !== true) throw wrong();
+      // A token for another cluster or other keys is an error. A watcher that is another site gets a reset instead,
+      // because it may have followed a different cluster before.
+      if (isOfOthers && this.query.isForSite !== true) throw wrong();
       // The token belongs to an earlier bucket with the same name.
-      if (isOfOthers || told?.bucketId !== this.question.bucket.id || told.seen.length !== this.shards.length) {
+      if (isOfOthers || told?.bucketId !== this.query.bucket.id || told.seen.length !== this.shards.length) {
         this.isReset = true;
         return;
       }
@@ -180,7 +181,7 @@ export class LeaderlessRequest {
     const writer = new ByteWriter();
     writer.u8(leaderlessVersion);
     writer.u8((isCaughtUp ? 1 : 0) | (this.last === undefined ? 0 : 2) | (this.missing.size === 0 ? 0 : 4));
-    writer.count(this.question.bucket.id);
+    writer.count(this.query.bucket.id);
     writer.count(this.parts.selectionNumber);
     writer.count(this.shards.length);
     for (const shardId of this.shards) writeContext(writer, this.seen.get(shardId) ?? noContext);
@@ -188,9 +189,9 @@ export class LeaderlessRequest {
     if (this.missing.size > 0) {
       for (const shardId of this.shards) writeContext(writer, this.missing.get(shardId) ?? noContext);
     }
-    const { isForSite, bucket } = this.question;
+    const { isForSite, bucket } = this.query;
     const merge = isForSite === true ? { merge: bucket.merging.kind } : {};
-    const since = withIdentity(this.question.identity, writer.finish().toString('base64url'));
+    const since = withIdentity(this.query.identity, writer.finish().toString('base64url'));
     const resetReason = this.resetReason;
     return { since, isCaughtUp, isReset: this.isReset, ...(resetReason && { resetReason }), ...merge };
   }
@@ -201,7 +202,7 @@ export class LeaderlessRequest {
   }
 
   async answer(): Promise<WatchAnswer> {
-    const { events, turns } = this.question;
+    const { events, turns } = this.query;
     for (;;) {
       const answer = this.last === undefined ? await this.changes() : await this.everything(this.last);
       if (answer !== undefined) return answer;
@@ -220,12 +221,12 @@ export class LeaderlessRequest {
   }
 
   private get keys(): { readonly bucketId: BucketId; readonly prefix: Buffer; readonly isExact: boolean } {
-    return { bucketId: this.question.bucket.id, ...this.question.selection };
+    return { bucketId: this.query.bucket.id, ...this.query.selection };
   }
 
   private async find(after: Buffer | undefined): ReturnType<WatchedReplicas['find']> {
     const shards = this.shards.map((shardId) => ({ shardId, seen: this.seen.get(shardId) ?? noContext }));
-    const { turns, selection } = this.question;
+    const { turns, selection } = this.query;
     if (after !== undefined) await turns.take(backfillKind(selection));
     const beganMs = this.parts.clock.nowMs();
     const found = await this.parts.copies.find({ keys: this.keys, shards, after }, () => turns.take('leaderless'));
@@ -252,13 +253,13 @@ export class LeaderlessRequest {
   }
 
   private rest(): Promise<void> {
-    this.question.turns.release();
+    this.query.turns.release();
     return new Promise((resolve) => this.parts.clock.after(Math.min(retryMs, this.leftMs), resolve));
   }
 
   /** Handles a shard with no reachable replica. The request ends early, because another node may reach one. */
   private async without(): Promise<WatchAnswer | undefined> {
-    const { since, events, hasBeat } = this.question;
+    const { since, events, hasBeat } = this.query;
     const hasToken = since !== undefined || events.count > 0;
     const nowMs = this.parts.clock.nowMs();
     const isGivenUp = (hasToken || hasBeat === true) && nowMs - (this.failingSinceMs ?? nowMs) >= minHoldMs;
@@ -280,7 +281,7 @@ export class LeaderlessRequest {
     }
     for (const one of found.keys) {
       const event = this.eventOf(one);
-      if (event.op === 'put' && !this.question.events.add(event)) return this.told(false);
+      if (event.op === 'put' && !this.query.events.add(event)) return this.told(false);
       this.last = one.key;
     }
     this.last = found.last;
@@ -291,7 +292,7 @@ export class LeaderlessRequest {
     this.resetReason ??= reason;
     this.isUnproven = false;
     this.missing.clear();
-    this.question.events.clear();
+    this.query.events.clear();
     this.isReset = true;
     this.last = Buffer.alloc(0);
     return undefined;
@@ -308,11 +309,11 @@ export class LeaderlessRequest {
       if (others === undefined) byShard.set(shardId, [one]);
       else others.push(one);
     }
-    const before = this.question.events.count;
+    const before = this.query.events.count;
     for (const { shardId, seen } of found.shards) {
       for (const one of byShard.get(shardId) ?? []) {
-        if (this.question.isForSite === true && !isOfSite(one, seen)) continue;
-        if (this.question.events.add(this.eventOf(one))) continue;
+        if (this.query.isForSite === true && !isOfSite(one, seen)) continue;
+        if (this.query.events.add(this.eventOf(one))) continue;
         // A shard's position advances only if all its changes fit. If they exceed even an empty response, the watch
         // falls back to a full listing.
         const isStuck = before === 0 && [...byShard.keys()][0] === shardId;
@@ -320,16 +321,16 @@ export class LeaderlessRequest {
       }
       this.seen.set(shardId, seen);
     }
-    if (found.hasMore === true) return this.told(this.question.turns.cut());
+    if (found.hasMore === true) return this.told(this.query.turns.cut());
     return found.shards.length < this.shards.length ? this.without() : undefined;
   }
 
   private eventOf({ key, object }: FoundKey): WatchEvent {
     // Tombstones are sent too, because the other site may still hold the deleted value.
-    if (this.question.isForSite === true) {
+    if (this.query.isForSite === true) {
       return { op: 'put', key, value: encodeObject(object), revision: 0, expiresAtMs: 0 };
     }
-    const { kind } = this.question.bucket.merging;
+    const { kind } = this.query.bucket.merging;
     const view = shown(object, kind, '', this.parts.copies.wallMs());
     if (!view.found) return { op: 'del', key, revision: 0, expiresAtMs: 0 };
     const { value, values, expiresAtMs } = view;

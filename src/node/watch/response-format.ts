@@ -1,8 +1,8 @@
 /** The contents of a watch response, and the interface through which an API encodes them. */
-import type { ChangeWord, ResetReason } from '../../protocol/wire/index.js';
+import type { ChangeName, ResetReason } from '../../protocol/wire/index.js';
 
 export type WatchEvent = {
-  readonly op: ChangeWord;
+  readonly op: ChangeName;
   readonly key: Buffer;
   readonly value?: Buffer;
   /** 0 in leaderless buckets, which have no revisions. */

@@ -262,15 +262,16 @@ export function greatestRevision(token: string): number {
 }
 
 /**
- * Combines two tokens of one watch. The result resumes at `since`, but yields no change of a key that is older than one
- * delivered up to `told`.
+ * Combines two tokens of one watch. The result resumes at the token `since`, but never yields a change of a key that is
+ * older than one already delivered up to the token `told`.
  */
 export function joinedTokens(since: string, told: string): string {
   const [first, last] = [decodePlace(since), decodePlace(told)];
   if (first === undefined) return since;
   if (last === undefined || first.since.length !== last.since.length)
     return first.isAheadUnsent === true ? encodePlace({ ...first, isAheadUnsent: false }) : since;
-  // The failover number in `told` is that of its newest revision, so the combined token has to reach as far.
+  // A failover number in `told` belongs to that token's newest revision, so the combined token must reach that revision
+  // too.
   const reached = newestOf(last.numbers === undefined ? { ...last, reading: undefined } : last);
   const ahead = first.since.map((revision, at) => Math.max(revision, first.ahead?.[at] ?? 0, reached[at] as number));
   const numbers = newestOf(first).map(

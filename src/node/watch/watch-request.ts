@@ -15,7 +15,7 @@ import type { Change } from '../../storage/state-machine/index.js';
 import { Backfill } from './backfill.js';
 import { changeOf, type ShardFeed } from './bucket-feed.js';
 import { isPassing } from './bucket-watch.js';
-import { Cursor, type CursorQuestion, type WatchRequestParts } from './cursor.js';
+import { Cursor, type CursorQuery, type WatchRequestParts } from './cursor.js';
 import { isSelected } from './prefix-index.js';
 import type { WatchAnswer } from './response-format.js';
 
@@ -26,7 +26,7 @@ const readWaitMs = 100;
 /** How long a response waits for the leaders to report their revisions. */
 const reachWaitMs = 500;
 
-/** A page up to this size is built without a turn. */
+/** A page up to this size is built without waiting for admission (`ReadAdmission`). */
 const maxUnadmittedBytes = 16 * 1024;
 /**
  * The limit on the values that one request keeps from the leaders' responses. Further values are dropped, and read
@@ -58,8 +58,8 @@ export class WatchRequest {
   /** The deadline for the current read of a value. */
   private readDeadlineMs = 0;
 
-  constructor(parts: WatchRequestParts, question: CursorQuestion) {
-    this.cursor = new Cursor(parts, question);
+  constructor(parts: WatchRequestParts, query: CursorQuery) {
+    this.cursor = new Cursor(parts, query);
     this.backfill = new Backfill(this.cursor);
   }
 
@@ -67,21 +67,21 @@ export class WatchRequest {
   async answer(): Promise<WatchAnswer | undefined> {
     const found = await this.findAnswer();
     const answer = found && (await this.cursor.named(found));
-    const isPartial = answer?.isCaughtUp === false && this.cursor.patience.lacksLeader;
+    const isPartial = answer?.isCaughtUp === false && this.cursor.holdDeadline.lacksLeader;
     return isPartial ? { ...answer, lacksLeader: true } : answer;
   }
 
   private async findAnswer(): Promise<WatchAnswer | undefined> {
-    const { unsure, question, proof, isNew } = this.cursor;
-    const needsProof = isNew || unsure.length > 0 || question.isStrict === true;
+    const { unsure, query, proof, isNew } = this.cursor;
+    const needsProof = isNew || unsure.length > 0 || query.isStrict === true;
     if (needsProof && !proof.isComplete && !(await this.prove(true))) throw this.noLeader(proof.unproven);
     if (unsure.length > 0 && !(await this.cursor.reachNow(unsure))) throw this.noLeader(unsure);
     if (this.cursor.isNew && !(await this.backfill.begin())) throw this.noLeader();
-    if (question.isFromNow === true) await this.skipExisting();
-    const { patience } = this.cursor;
-    // From here on there is a token to respond with.
-    patience.mayGiveUp = true;
-    const { isFresh, events } = question;
+    if (query.isFromNow === true) await this.skipExisting();
+    const { holdDeadline } = this.cursor;
+    // From here on there is a resume token to respond with, so the request may end early without an error.
+    holdDeadline.mayGiveUp = true;
+    const { isFresh, events } = query;
     if (isFresh) {
       this.unreached = this.cursor.places;
       // A fresh request gets a response even if nothing has changed.
@@ -102,12 +102,12 @@ export class WatchRequest {
 
   /** Runs the backfill. Returns false if it is unfinished, or the request had to end early. */
   private async catchUp(): Promise<boolean> {
-    const { question, patience } = this.cursor;
+    const { query, holdDeadline } = this.cursor;
     const read = this.backfill.read();
-    // An abandoned scan still loads the shards that have leaders, so it keeps its turn. An abandoned read of one key
-    // only waits, and must not hold up other keys.
-    if (!question.selection.isExact) question.turns.keepFor(read);
-    return (await patience.unlessGivenUp(read)) === true;
+    // An abandoned scan still puts load on the shards that have leaders, so it keeps its admission slot. An abandoned
+    // read of one key only waits, and must not hold up other keys.
+    if (!query.selection.isExact) query.turns.keepFor(read);
+    return (await holdDeadline.unlessGivenUp(read)) === true;
   }
 
   /** Starts the watch after everything that was committed when the request arrived. */
@@ -132,7 +132,7 @@ export class WatchRequest {
    * Asks the leaders for their revisions, but waits only briefly, so that the caller can check for changes meanwhile.
    */
   private async reachSoon(): Promise<void> {
-    this.cursor.question.turns.release();
+    this.cursor.query.turns.release();
     this.reaching ??= this.cursor.reach(this.unreached).then((silent) => {
       this.unreached = silent;
       this.reaching = undefined;
@@ -156,7 +156,7 @@ export class WatchRequest {
   /** Adds the live changes to the response. */
   private async live(): Promise<WatchAnswer | Next> {
     const { feed } = this.cursor.parts.watch;
-    const { events, turns } = this.cursor.question;
+    const { events, turns } = this.cursor.query;
     const { answers } = feed;
     const news = await this.news();
     if (news === undefined) {
@@ -173,9 +173,9 @@ export class WatchRequest {
 
   /**
    * Whether sending the changes needs reads or much memory. Reads of a shard without a leader do not count, because
-   * they would hold a turn for nothing.
+   * they would occupy an admission slot for nothing.
    */
-  private isCostly(news: readonly News[]): boolean {
+  private isCostly(news: readonly ShardUpdate[]): boolean {
     let bytes = 0;
     for (const [at, { changes }] of news.entries()) {
       for (const change of changes) {
@@ -194,7 +194,7 @@ export class WatchRequest {
    */
   private async conclude(answers: number): Promise<WatchAnswer | Next> {
     const { feed } = this.cursor.parts.watch;
-    const { events } = this.cursor.question;
+    const { events } = this.cursor.query;
     const isSure = this.unreached.length === 0 && !this.isWithoutLeader;
     const isCurrent =
       isSure &&
@@ -214,9 +214,10 @@ export class WatchRequest {
       if (!hasSomething) await (isSure ? feed.nextNews(leftMs, answers) : this.cursor.rest());
       return 'look again';
     }
-    // Waiting catches only future changes, so none may have arrived since the last look.
+    // A waiting request is woken only by future changes, so it must not wait if any have arrived since they were last
+    // collected.
     if (!this.cursor.shards.every(({ revision }, at) => revision === this.cursor.since[at])) return 'look again';
-    this.cursor.question.onWait();
+    this.cursor.query.onWait();
     return 'wait';
   }
 
@@ -235,9 +236,9 @@ export class WatchRequest {
    * For each shard, the changes after the cursor and the revision up to which they are complete. Returns undefined if a
    * backfill is needed.
    */
-  private async news(): Promise<readonly News[] | undefined> {
+  private async news(): Promise<readonly ShardUpdate[] | undefined> {
     const { feed } = this.cursor.parts.watch;
-    const all: News[] = [];
+    const all: ShardUpdate[] = [];
     const forgotten: number[] = [];
     this.isWithoutLeader = false;
     this.hasSkippedShard = false;
@@ -258,7 +259,7 @@ export class WatchRequest {
   }
 
   private selected<One extends { readonly key: Buffer }>(changes: readonly One[]): readonly One[] {
-    const { selection } = this.cursor.question;
+    const { selection } = this.cursor.query;
     return changes.length === 0 ? changes : changes.filter(({ key }) => isSelected(selection, key));
   }
 
@@ -266,10 +267,10 @@ export class WatchRequest {
    * Fetches from the leaders the changes that this node no longer has. Returns false if a leader no longer has them
    * either.
    */
-  private async askFor(places: readonly number[], all: News[]): Promise<boolean> {
+  private async askFor(places: readonly number[], all: ShardUpdate[]): Promise<boolean> {
     const open = new Map(places.map((at) => [at, this.cursor.since[at] as number]));
     const found = new Map(places.map((at): [number, Change[]] => [at, []]));
-    await this.cursor.question.turns.take('changes');
+    await this.cursor.query.turns.take('changes');
     const heard = this.cursor.shards.map(({ revision }) => revision);
     while (open.size > 0) {
       const told = await this.cursor.changesAfter(open);
@@ -283,8 +284,8 @@ export class WatchRequest {
           changes,
           this.selected(one.changes).map((change) => this.kept(change)),
         );
-        // Only a watcher that may have changes up to `ahead` needs all responses up to there. For any other, each page
-        // would then cost as much as the whole lag.
+        // Fetching continues up to `ahead` only for a watcher that may already have changes up to there. Doing so for
+        // other watchers would make each page cost as much as their whole lag.
         if (this.cursor.mayHaveAhead && one.revision < (this.cursor.ahead[at] as number)) open.set(at, one.revision);
         else {
           // A leader of release 0.2 does not report that it has truncated its response.
@@ -313,7 +314,7 @@ export class WatchRequest {
   }
 
   /** Adds the newest change of each key to the response. Returns false if not all fit. */
-  private async tell(news: readonly News[]): Promise<boolean> {
+  private async tell(news: readonly ShardUpdate[]): Promise<boolean> {
     this.readDeadlineMs = this.cursor.parts.clock.nowMs() + readWaitMs;
     for (const [at, { revision, changes }] of news.entries()) {
       // Fast path, since most shards have no change for a given watcher.
@@ -344,7 +345,7 @@ export class WatchRequest {
 
   /** Adds the changes of one shard until one cannot be added. */
   private async tellAll(changes: Iterable<Change>, at: number): Promise<Outcome> {
-    const { turns, events } = this.cursor.question;
+    const { turns, events } = this.cursor.query;
     for (const change of changes) {
       if (lacksValue(change) && events.count > 0 && turns.isSpent()) {
         turns.cut();
@@ -400,4 +401,4 @@ export class WatchRequest {
 /** Whether the change is a put whose value was too large to be kept with it. */
 const lacksValue = ({ kind, value }: Change): boolean => kind === KeyChange.Put && value === undefined;
 
-type News = { readonly revision: number; readonly changes: readonly Change[] };
+type ShardUpdate = { readonly revision: number; readonly changes: readonly Change[] };

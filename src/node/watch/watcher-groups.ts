@@ -17,14 +17,14 @@ import type { Pages } from './response-format.js';
 export type Woken = ReadonlyMap<ShardFeed, number>;
 
 /** Receives the outcome of a request: exactly one call of `answer` or `fail`. */
-export type Asker<Message = unknown> = {
+export type ResponseSink<Message = unknown> = {
   /** May return a promise that resolves when the message has left the node, or was refused. */
   answer(message: Message): unknown;
   fail(reason: unknown): void;
 };
 
 /** One waiting request. */
-export type Waiter = { readonly endsMs: number; readonly asker: Asker };
+export type Waiter = { readonly endsMs: number; readonly asker: ResponseSink };
 
 /** Timeouts fire up to this much late, because all requests share one timer. */
 const lookEveryMs = 100;

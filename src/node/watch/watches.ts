@@ -16,18 +16,18 @@ import type { ClusterMap, MapBucket, ResetReason } from '../../protocol/wire/ind
 import { isLeaderless, type LeaderlessBucket, type WatchedReplicas } from '../leaderless/index.js';
 import { BucketWatch, isPassing, type ShardAt } from './bucket-watch.js';
 import { ChangeRequests, type ChangeRequestsParts } from './change-requests.js';
-import type { AnsweredQuestion, WatchQuestion, WatchRequestParts } from './cursor.js';
-import { IdentityJudge, identityIn } from './identity-judge.js';
+import type { ActiveWatchQuery, WatchQuery, WatchRequestParts } from './cursor.js';
+import { IdentityCheck, identityIn } from './identity-check.js';
 import { LeaderlessRequest } from './leaderless-request.js';
 import { type LeaderLocations, Leaders } from './leaders.js';
 import { Listeners } from './listeners.js';
-import { backfillKind, ReadQueues, ReadTurns } from './read-turns.js';
+import { backfillKind, ReadAdmission, ReadQueues } from './read-admission.js';
 import { RecentChanges } from './recent-changes.js';
 import type { WatchAnswer } from './response-format.js';
 import { selectionOf } from './resume-token.js';
 import { SharedValues } from './shared-values.js';
 import { WatchRequest } from './watch-request.js';
-import { type Asker, WatcherGroup, type Woken } from './watcher-groups.js';
+import { type ResponseSink, WatcherGroup, type Woken } from './watcher-groups.js';
 
 /** The cache of recent changes grows by `recentBytes` per watched bucket, for at most this many buckets. */
 const maxRecentShares = 4;
@@ -46,7 +46,7 @@ export type Layout = {
 /** A live view of the cluster map. */
 export type WatchedMap = LeaderLocations & {
   readonly level: number;
-  /** If absent, tokens have no lineage. */
+  /** If absent, resume tokens do not identify their cluster, bucket and history. */
   readonly current?: ClusterMap;
   /** A snapshot of the current shards. A later split does not change the returned object. */
   readonly layout: Layout;
@@ -72,8 +72,8 @@ export type WatchesParts = ChangeRequestsParts & {
 };
 
 /**
- * A site that also writes the bucket must be mirrored by this site. Otherwise the local clocks would not account for
- * that site's writes.
+ * Throws unless the bucket is leaderless and this site mirrors the requesting site, which also writes the bucket.
+ * Otherwise the local clocks would not account for that site's writes.
  */
 function checkSite({ name, merging }: MapBucket, isFollowing: boolean): void {
   if (merging === undefined) throw new RingraftError('BAD_REQUEST', `bucket ${name} has leaders: one site writes it`);
@@ -92,7 +92,7 @@ export class Watches {
   private readonly reads: ReadQueues;
   private readonly recent: RecentChanges;
   private readonly values: SharedValues;
-  private readonly identities = new IdentityJudge(() => this.questions.askForMap());
+  private readonly identities = new IdentityCheck(() => this.questions.askForMap());
 
   constructor(private readonly parts: WatchesParts) {
     this.listeners = new Listeners(parts.clock);
@@ -112,53 +112,56 @@ export class Watches {
   /** The number of requests that wait for a change. */
   get waiting(): number {
     let waiting = this.listeners.size;
-    for (const { watch } of this.buckets.values()) waiting += watch.audiences.size;
+    for (const { watch } of this.buckets.values()) waiting += watch.watcherGroups.size;
     return waiting;
   }
 
   /**
    * Rejects with NOT_FOUND once the bucket is removed, and with NO_LEADER if no starting position can be found in time.
    */
-  answer<Message>(question: WatchQuestion<Message>): Promise<Message> {
-    return new Promise((answer, fail) => this.ask(question, { answer, fail }));
+  answer<Message>(query: WatchQuery<Message>): Promise<Message> {
+    return new Promise((answer, fail) => this.ask(query, { answer, fail }));
   }
 
-  /** Like `answer`, with callbacks, so that a waiting request retains only its asker and its selection. */
-  ask<Message>(question: WatchQuestion<Message>, asker: Asker<Message>): void {
-    const { bucket, selection, since, isForSite } = question;
+  /**
+   * Like `answer`, with callbacks, so that a waiting request retains only those callbacks and its selection of keys.
+   */
+  ask<Message>(query: WatchQuery<Message>, asker: ResponseSink<Message>): void {
+    const { bucket, selection, since, isForSite } = query;
     const { current } = this.parts.map;
-    // Another site merges what it receives and deletes nothing on a reset, so its tokens need no lineage.
+    // Another site merges what it receives and deletes nothing on a reset, so the history of its tokens need not be
+    // checked.
     if (since === undefined || current === undefined || isForSite === true) {
-      this.askJudged(question, asker, undefined);
+      this.askJudged(query, asker, undefined);
       return;
     }
     const presented = { bucket, selection, since };
     const verdict = this.identities.verdictOf(current, presented);
     if (verdict !== 'unknown') {
-      this.askJudged(question, asker, verdict === 'own' ? undefined : verdict);
+      this.askJudged(query, asker, verdict === 'own' ? undefined : verdict);
       return;
     }
     this.identities.askManager(presented).then(
-      (reason) => this.askJudged(question, asker, reason),
+      (reason) => this.askJudged(query, asker, reason),
       (error) => asker.fail(error),
     );
   }
 
   private askJudged<Message>(
-    question: WatchQuestion<Message>,
-    asker: Asker<Message>,
+    query: WatchQuery<Message>,
+    asker: ResponseSink<Message>,
     foreign: ResetReason | undefined,
   ): void {
     try {
-      this.askNow(question, asker, foreign);
+      this.askNow(query, asker, foreign);
     } catch (error) {
       asker.fail(error);
     }
   }
 
   private askNow<Message>(
-    question: WatchQuestion<Message>,
-    asker: Asker<Message>,
+    query: WatchQuery<Message>,
+    asker: ResponseSink<Message>,
     foreign: ResetReason | undefined,
   ): void {
     if (this.isStopped) throw new RingraftError('BUSY', 'this node is stopping');
@@ -168,16 +171,16 @@ export class Watches {
         `watches begin at feature level ${levelFor('watches')}: some node is not updated yet`,
       );
     }
-    const { bucket, selection, pages, timeoutMs } = question;
+    const { bucket, selection, pages, timeoutMs } = query;
     // The caller may have found the bucket in an older cluster map, and no later map change would end this watch.
     if (this.parts.map.isRemoved(bucket)) throw this.errorOfRemoved(bucket.id, bucket.name);
-    if (question.isForSite === true) checkSite(bucket, this.parts.map.follows(bucket));
+    if (query.isForSite === true) checkSite(bucket, this.parts.map.follows(bucket));
     if (isLeaderless(bucket)) {
       const events = pages.begin();
-      const turns = new ReadTurns(this.reads, this.parts.clock.nowMs() + timeoutMs);
-      const hasLineage = pages.hasLineage === true && question.isForSite !== true;
+      const turns = new ReadAdmission(this.reads, this.parts.clock.nowMs() + timeoutMs);
+      const hasLineage = pages.hasLineage === true && query.isForSite !== true;
       const identity = hasLineage ? identityIn(this.parts.map.current, bucket.id) : undefined;
-      this.answerLeaderless({ ...question, bucket, events, turns, identity, foreign })
+      this.answerLeaderless({ ...query, bucket, events, turns, identity, foreign })
         .then((answer) => events.finish(this.withOtherNodes(this.counted(answer))))
         .then(
           (message) => turns.close([asker.answer(message)]),
@@ -190,14 +193,15 @@ export class Watches {
     }
     const { clock } = this.parts;
     const endsMs = clock.nowMs() + timeoutMs;
-    const { since, isFresh, isFromNow, isStrict, hasBeat } = question;
-    const group = new WatcherGroup(selection, pages, [{ endsMs, asker: asker as Asker }]);
+    const { since, isFresh, isFromNow, isStrict, hasBeat } = query;
+    const group = new WatcherGroup(selection, pages, [{ endsMs, asker: asker as ResponseSink }]);
     const asked = { since, isFresh, isFromNow, isStrict, foreign, hasBeat };
     const parts = this.partsOf(bucket);
-    const turns = new ReadTurns(this.reads, endsMs);
+    const turns = new ReadAdmission(this.reads, endsMs);
     const serve = (): Promise<void> =>
       this.serve(parts, group, { ...asked, turns, timeoutMs: Math.max(0, endsMs - clock.nowMs()) });
-    // A request without a token is a backfill. It queues before it starts, because that takes much less memory.
+    // A request without a token is a backfill. It waits for admission before it starts, because it then takes much less
+    // memory while it waits.
     if (since === undefined && isFromNow !== true)
       turns.take(backfillKind(selection)).then(serve, (error) => asker.fail(error));
     else void serve();
@@ -208,7 +212,7 @@ export class Watches {
     parts: WatchRequestParts,
     group: WatcherGroup,
     asked: Pick<
-      AnsweredQuestion,
+      ActiveWatchQuery,
       'since' | 'timeoutMs' | 'isFresh' | 'isFromNow' | 'isStrict' | 'foreign' | 'hasBeat' | 'turns'
     >,
     woken?: Woken,
@@ -237,7 +241,7 @@ export class Watches {
         identity: pages.hasLineage === true ? watch.identity : undefined,
         maxTokenLength: pages.maxTokenLength,
         selectionNumber: selectionOf(this.parts.cluster, selection),
-        onWait: () => watch.audiences.add(group),
+        onWait: () => watch.watcherGroups.add(group),
       });
       const answer = await request.answer();
       if (answer === undefined) return;
@@ -280,16 +284,16 @@ export class Watches {
     return feed.isRewound || feed.shards.length !== map.layout.shards.length;
   }
 
-  private answerLeaderless(question: AnsweredQuestion & { readonly bucket: LeaderlessBucket }): Promise<WatchAnswer> {
+  private answerLeaderless(query: ActiveWatchQuery & { readonly bucket: LeaderlessBucket }): Promise<WatchAnswer> {
     const { clock, copies, map, cluster } = this.parts;
-    const { bucket, selection } = question;
+    const { bucket, selection } = query;
     if (copies === undefined) throw new RingraftError('BUSY', 'this node has only begun to start');
     const { shardAt, shards } = map.founding;
     const parts = { clock, copies, shardAt, shards, selectionNumber: selectionOf(cluster, selection) };
-    const otherSites = question.isForSite === true ? this.parts.otherSites : undefined;
-    otherSites?.heard(bucket, question.since, question.settled);
+    const otherSites = query.isForSite === true ? this.parts.otherSites : undefined;
+    otherSites?.heard(bucket, query.since, query.settled);
     return this.listeners.during(bucket.id, selection, async (listener) => {
-      const answer = await new LeaderlessRequest({ ...parts, listener }, question).answer();
+      const answer = await new LeaderlessRequest({ ...parts, listener }, query).answer();
       otherSites?.told(bucket, answer);
       return answer;
     });
@@ -314,11 +318,12 @@ export class Watches {
       // The whole group is answered by the earliest deadline of its requests.
       const endsMs = lowest(group.waiters.map((waiter) => waiter.endsMs));
       const timeoutMs = Math.max(0, endsMs - clock.nowMs());
-      const turns = new ReadTurns(this.reads, endsMs);
+      const turns = new ReadAdmission(this.reads, endsMs);
       void this.serve(parts, group, { since: undefined, timeoutMs, isFresh: false, turns }, woken);
     };
     const { shards, shardAt } = map.layout;
-    // The watchers get tokens of the old history, which the next feed then validates.
+    // A shard was rolled back, so this watch ends. Its watchers get tokens of the old history, which the next feed then
+    // validates.
     const onRewound = (): void => {
       if (!watch.isReleased) this.end(bucket.id, watch);
     };

@@ -1,5 +1,11 @@
 /** The shape of cluster.config.json, with defaults. docs/configuration.md and the JSON Schema follow it. */
 import * as z from 'zod';
+import {
+  type BucketSetting,
+  type BucketSettingName,
+  bucketSettingList,
+  type RequestedBucketSettings,
+} from '../wire/index.js';
 import { describeQuantities } from './quantities.js';
 
 const token = z
@@ -46,54 +52,30 @@ const node = z.strictObject({
   weight: z.number().positive().max(1000).default(1).describe('Share of replicas, relative to the other nodes'),
 });
 
-const policy = z.enum(['lru', 'lfu', 'fifo', 's3fifo', 'tinylfu', 'auto', 'none']);
+function typeOf({ kind, words, max }: BucketSetting): z.ZodType {
+  if (words !== undefined) return z.enum(words);
+  if (kind === 'switch' || kind === 'boolean') return z.boolean();
+  const number = kind === 'fraction' ? z.number().min(0) : kind === 'count' ? positive : count;
+  return max === undefined ? number : number.max(max);
+}
+
+function schemaOf(setting: BucketSetting): z.ZodType {
+  const type = typeOf(setting);
+  if (setting.default === undefined) return type.exactOptional();
+  // A leaderless bucket refuses `defaultLevel` and `history` even at their defaults, so those defaults are documented
+  // but not filled in.
+  const isFilledIn = setting.name !== 'defaultLevel' && setting.name !== 'history';
+  return isFilledIn ? type.default(setting.default) : type.exactOptional().meta({ default: setting.default });
+}
+
+const bucketSettings = Object.fromEntries(
+  bucketSettingList.map((setting) => [setting.name, schemaOf(setting).describe(setting.about)]),
+) as { [Name in BucketSettingName]: z.ZodExactOptional<z.ZodType<Required<RequestedBucketSettings>[Name]>> };
 
 const bucket = z.strictObject({
   name: token,
   id: z.int().min(1).max(65_535).describe('Part of every stored key: never change it'),
-  mode: z
-    .enum(['consistent', 'available', 'leaderless'])
-    .default('consistent')
-    .describe('Whether consistency or availability comes first; leaderless: always writable, and values merge'),
-  defaultLevel: z
-    .enum(['linearizable', 'lease', 'quorum', 'one'])
-    .exactOptional()
-    .meta({ default: 'linearizable' })
-    .describe('Consistency level of reads that specify none; not for leaderless buckets'),
-  ttlMs: count.max(316_224_000_000).default(0).describe('TTL of values written without one; 0 means no expiry'),
-  maxValueBytes: count.max(900_000).default(0).describe('Maximum size of a value; 0 means the limit of the node'),
-  cacheShare: z
-    .number()
-    .min(0)
-    .max(1)
-    .default(0)
-    .describe('Fraction of the value cache reserved for the bucket; with 0 it uses the common cache'),
-  cacheEvict: policy.exactOptional().describe('Eviction policy of the cache share that cacheShare reserves'),
-  maxBytes: count
-    .exactOptional()
-    .describe('Quota for the total size of keys, values and versions; 0 means none; not for leaderless buckets'),
-  evict: policy.exactOptional().describe('Eviction policy above maxBytes; if unset, writes that add data are refused'),
-  history: positive
-    .max(64)
-    .exactOptional()
-    .meta({ default: 1 })
-    .describe('Number of versions kept for each key, including the newest; not for leaderless buckets'),
-  announce: z
-    .boolean()
-    .default(false)
-    .describe('Whether each change is published on <subjectPrefix>-changed.<bucket>.<key>; not for leaderless buckets'),
-  merge: z
-    .enum(['siblings', 'newest', 'counter', 'set', 'flag', 'map'])
-    .exactOptional()
-    .describe('How a leaderless bucket merges concurrent writes'),
-  writeQuorum: positive
-    .exactOptional()
-    .describe('Number of nodes that must store a leaderless write before it is acknowledged'),
-  readQuorum: positive.exactOptional().describe('Number of nodes that must respond to a leaderless read'),
-  strict: z
-    .boolean()
-    .exactOptional()
-    .describe('Whether a leaderless operation fails without a quorum of its own replicas'),
+  ...bucketSettings,
 });
 
 const raft = z
@@ -213,15 +195,13 @@ function checkDuplicates(
   });
 }
 
-const leaderlessSettings = ['merge', 'writeQuorum', 'readQuorum', 'strict'] as const;
-
 /** Checks the settings that only leaderless buckets may have, and those that they may not. */
 function checkMerging({ buckets, replication }: Shape, issue: Issue): void {
   for (const [at, bucket] of buckets.entries()) {
     const wrong = (name: keyof typeof bucket, message: string): void => issue(message, ['buckets', at, name]);
     if (bucket.mode !== 'leaderless') {
-      for (const name of leaderlessSettings)
-        if (bucket[name] !== undefined) wrong(name, 'is for buckets with "mode": "leaderless"');
+      for (const { name, isLeaderless } of bucketSettingList)
+        if (isLeaderless && bucket[name] !== undefined) wrong(name, 'is for buckets with "mode": "leaderless"');
       continue;
     }
     if (bucket.defaultLevel !== undefined)

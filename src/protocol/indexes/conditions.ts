@@ -20,7 +20,7 @@ export type Conditions = {
 /** An index name and its conditions. A plain value means equality. */
 export type Where = { readonly [index: string]: Scalar | Conditions };
 
-export type Asked = { readonly index: string; readonly conditions: Conditions };
+export type IndexSelection = { readonly index: string; readonly conditions: Conditions };
 
 const conditionNames = ['eq', 'gt', 'gte', 'lt', 'lte', 'prefix'] as const;
 type ConditionName = (typeof conditionNames)[number];
@@ -70,7 +70,7 @@ export function placesIn(source: Source, conditions: Conditions): Places | undef
 }
 
 /** Validates a `where` object such as `{age: {gte: 18}}`. Throws BAD_REQUEST. */
-export function parseWhere(where: unknown): Asked {
+export function parseWhere(where: unknown): IndexSelection {
   const [entry, ...others] = isRecord(where) ? Object.entries(ownOptions(where)) : [];
   if (entry === undefined || others.length > 0) {
     throw bad(
@@ -144,7 +144,7 @@ const signs: ReadonlyMap<string, (operand: string) => Conditions> = new Map([
 const conditionPattern = /^(.*?)(===?|=>|=<(?=[\d\s-])|<>|!==?|[<>]=?|=)(.*)$/s;
 
 /** Parses a condition such as `points>=100`. An index name alone matches everything in the index. */
-export function parseCondition(text: string): Asked {
+export function parseCondition(text: string): IndexSelection {
   const [, before, sign = '', after = ''] = conditionPattern.exec(text) ?? [];
   if (before === undefined) return { index: text, conditions: {} };
   const index = before.trimEnd();

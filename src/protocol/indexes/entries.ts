@@ -149,7 +149,7 @@ export const uniqueValuesOf = (sources: readonly Source[], key: Buffer, value: B
 export const tooManyElementsMessage = ({ name, on }: { readonly name: string; readonly on: string }): string =>
   `the value has more than ${maxElements} different elements at ${on}, and unique index ${name} holds at most ${maxElements} of one key; nothing was changed`;
 
-/** Returns the offset in a place at which the entry ends and the user key begins. */
+/** Returns the offset in an index key (a "place") at which the entry ends and the user key begins. */
 function endOfEntry(place: Buffer): number {
   if (place[0] === Kind.Number) return numberBytes;
   if (place[0] !== Kind.Text) return 1;
@@ -162,7 +162,7 @@ function endOfEntry(place: Buffer): number {
 
 export const keyOfPlace = (place: Buffer): Buffer => place.subarray(endOfEntry(place));
 
-/** The range of places [gte, lt). */
+/** A range [gte, lt) of index keys ("places"), each an encoded value followed by the user key. */
 export type Places = { readonly gte: Buffer; readonly lt: Buffer };
 
 const from = (start: Buffer): Places => ({ gte: start, lt: prefixEnd(start) as Buffer });
@@ -170,7 +170,7 @@ const from = (start: Buffer): Places => ({ gte: start, lt: prefixEnd(start) as B
 /** The whole index, in the order null, false, true, numbers, strings. */
 export const allPlaces: Places = { gte: kindOnly(Kind.Null), lt: kindOnly(Kind.End) };
 
-/** The places of all keys that have this entry. */
+/** The range of index keys of all user keys that have this entry. */
 export const placesOfEntry = from;
 
 export const placesOf = (scalar: Scalar): Places => from(entryOf(scalar));
@@ -185,7 +185,10 @@ export function checkedLength(text: string): Buffer {
 
 export const placesOfPrefix = (prefix: string): Places => from(textHead(checkedLength(prefix)));
 
-/** The places of all values comparable with `scalar`: those of the same type, where true and false are one type. */
+/**
+ * The range of index keys of all values comparable with `scalar`: those of the same type, where true and false are one
+ * type.
+ */
 export function placesLike(scalar: Scalar): Places {
   if (typeof scalar === 'boolean') return { gte: kindOnly(Kind.False), lt: kindOnly(Kind.True + 1) };
   return from(entryOf(scalar).subarray(0, 1));

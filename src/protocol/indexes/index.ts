@@ -1,6 +1,6 @@
 export {
-  type Asked,
   type Conditions,
+  type IndexSelection,
   parseCondition,
   parseWhere,
   placesFor,

@@ -1,6 +1,6 @@
 /** Renders node metrics in the Prometheus text format. This is the only file that imports prom-client. */
 import { type Metric, Registry } from 'prom-client';
-import { type LatencyFigures, latencyBoundsMs } from '../../base/index.js';
+import { type LatencySnapshot, latencyBoundsMs } from '../../base/index.js';
 import type { NodeStatus } from '../wire/index.js';
 import { collectNodeMetrics, upHelp } from './node-metrics.js';
 
@@ -25,7 +25,7 @@ class Family {
   }
 
   /** Adds a histogram in seconds, with cumulative buckets. */
-  addLatencies(labels: Labels, { counts, sumMs }: LatencyFigures): void {
+  addLatencies(labels: Labels, { counts, sumMs }: LatencySnapshot): void {
     let passed = 0;
     for (const [at, count] of counts.entries()) {
       passed += count;

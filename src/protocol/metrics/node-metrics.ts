@@ -1,5 +1,5 @@
 /** Defines the Prometheus metrics of a node. A value that only grows is a counter, and its name ends in `_total`. */
-import type { LatencyFigures } from '../../base/index.js';
+import type { LatencySnapshot } from '../../base/index.js';
 import type { NodeStatus, ShardStatus } from '../wire/index.js';
 
 type Labels = Readonly<Record<string, string>>;
@@ -8,7 +8,7 @@ type Note<Value> = (name: string, help: string, value: Value, labels?: Labels) =
 export type MetricSink = {
   readonly gauge: Note<number>;
   readonly counter: Note<number>;
-  readonly latencies: Note<LatencyFigures>;
+  readonly latencies: Note<LatencySnapshot>;
 };
 
 const snakeCase = (name: string): string => name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);

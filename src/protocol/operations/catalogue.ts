@@ -9,7 +9,7 @@
 import { type MergeKind, OperationKind } from '../wire/index.js';
 
 /** The kind of result that an operation returns. Each API decides how to present it. */
-export type Told =
+export type ResultKind =
   /** The value and its metadata (revision, how it was read, expiry). Nothing if the key does not exist. */
   | 'value'
   /** The metadata of the value, without the value. */
@@ -64,7 +64,7 @@ export type OperationDescription = {
   readonly isOfLease?: true;
   /** The delete can also purge the key's older versions. */
   readonly mayPurge?: true;
-  readonly tells: Told;
+  readonly tells: ResultKind;
   readonly answerBody?: AnswerBody;
   /** A missing key is a normal result, not an error. */
   readonly tellsOfMissingKeys?: true;

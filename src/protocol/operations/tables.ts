@@ -1,7 +1,7 @@
 /**
  * Generates the table rows for single-key operations in docs/api.md. `scripts/build-operation-tables.mjs` writes them.
  */
-import { type AnswerBody, type OperationDescription, operations, type Told } from './catalogue.js';
+import { type AnswerBody, type OperationDescription, operations, type ResultKind } from './catalogue.js';
 
 const described = Object.entries<OperationDescription>(operations);
 
@@ -20,7 +20,7 @@ const rawRow = ([name, { about, taken = 'empty', answerBody }]: (typeof describe
   return `| \`kv.${name}.<bucket>.<key>\` | ${about} | ${taken} | ${bodyOut} |`;
 };
 
-const told: Readonly<Record<Told, string>> = {
+const told: Readonly<Record<ResultKind, string>> = {
   value: '`value`, `revision`, *read metadata*',
   facts: '`revision`, *read metadata*',
   revision: '`revision`',

@@ -11,13 +11,13 @@
  *
  * For speed, every replica that may stay is kept. Replicas are then moved one at a time from overloaded to underloaded
  * nodes along the cheapest chain of hand-overs (augmenting path). That is nearly always a single step of the known
- * minimum cost 1, which `straight` finds without a search. `HandOvers` searches for the rest.
+ * minimum cost 1, which `straight` finds without a search. `AugmentingPaths` searches for the rest.
  *
  * Invariant: within a stage the cost of the cheapest chain never decreases, so a chain of the known minimum cost is a
  * cheapest one.
  */
 import { assert, lowest } from '../../base/index.js';
-import { HandOvers, type Start, type Survey, unreachable } from './hand-overs.js';
+import { AugmentingPaths, type Start, type Survey, unreachable } from './augmenting-paths.js';
 import { type AssignmentProblem, Holdings, type NodeLimits, none } from './holdings.js';
 import { wholeUp } from './shares.js';
 import { ZoneLists } from './zone-lists.js';
@@ -30,22 +30,22 @@ type Kind = { readonly takesLacking: boolean; readonly high: Int32Array; readonl
 
 class Assignment {
   private readonly holdings: Holdings;
-  private readonly handOvers: HandOvers;
+  private readonly handOvers: AugmentingPaths;
   private readonly least: Int32Array;
   private readonly most: Int32Array;
   private readonly fairUp: Int32Array;
-  private readonly room: ZoneLists;
+  private readonly spare: ZoneLists;
   /** The shards that lack replicas. */
   private lacking: readonly number[];
 
   constructor(private readonly problem: AssignmentProblem) {
     this.holdings = new Holdings(problem);
-    this.handOvers = new HandOvers(this.holdings);
+    this.handOvers = new AugmentingPaths(this.holdings);
     const of = (value: (limits: NodeLimits) => number): Int32Array => Int32Array.from(problem.limits, value);
     this.least = of(({ least }) => least);
     this.most = of(({ most }) => most);
     this.fairUp = of(({ least, most, fair }) => Math.min(most, Math.max(least, wholeUp(fair))));
-    this.room = new ZoneLists(this.holdings.zoneOf);
+    this.spare = new ZoneLists(this.holdings.zoneOf);
     this.lacking = Array.from({ length: problem.shardCount }, (_, shard) => shard);
   }
 
@@ -143,34 +143,34 @@ class Assignment {
   /** Places missing replicas on nodes loaded below `low`. */
   private placeLacking(low: Int32Array): void {
     const { walk, limits } = this.problem;
-    const room = Int32Array.from(limits, (_, node) => (low[node] as number) - this.loadOf(node));
-    this.room.fill((node) => (room[node] as number) > 0);
+    const spare = Int32Array.from(limits, (_, node) => (low[node] as number) - this.loadOf(node));
+    this.spare.fill((node) => (spare[node] as number) > 0);
     for (const shard of this.lacking) {
-      const isOpen = (node: number): boolean => (room[node] as number) > 0 && this.holdings.fits(shard, node, none);
-      while (!this.room.isEmpty && this.holdings.lacks(shard) > 0) {
-        const to = walk?.(shard, isOpen) ?? this.emptiest(shard, room);
+      const isOpen = (node: number): boolean => (spare[node] as number) > 0 && this.holdings.fits(shard, node, none);
+      while (!this.spare.isEmpty && this.holdings.lacks(shard) > 0) {
+        const to = walk?.(shard, isOpen) ?? this.emptiest(shard, spare);
         if (to === undefined) break;
         this.holdings.put(shard, to);
-        (room[to] as number)--;
+        (spare[to] as number)--;
       }
     }
     this.updateLacking();
   }
 
   /** Returns the eligible node with the lowest load for its share. */
-  private emptiest(shard: number, room: Int32Array): number | undefined {
+  private emptiest(shard: number, spare: Int32Array): number | undefined {
     let best: number | undefined;
     const consider = (node: number): void => {
       if (best !== undefined && this.holdings.share(node) >= this.holdings.share(best)) return;
       if (this.holdings.fits(shard, node, none)) best = node;
     };
     const allowed = this.problem.allowed?.[shard];
-    for (const node of allowed ?? []) if ((room[node] as number) > 0) consider(node);
+    for (const node of allowed ?? []) if ((spare[node] as number) > 0) consider(node);
     if (allowed !== undefined) return best;
-    this.room.drain((zone) => {
+    this.spare.drain((zone) => {
       if (!this.holdings.mayEnter(shard, zone, none)) return undefined;
       return (node) => {
-        if ((room[node] as number) <= 0) return true;
+        if ((spare[node] as number) <= 0) return true;
         consider(node);
         return false;
       };
@@ -180,7 +180,7 @@ class Assignment {
 
   /**
    * Moves replicas off one node. Used when each shard has few allowed nodes, so that trying those is faster than trying
-   * all givers.
+   * all overloaded nodes.
    */
   private giveFrom(from: number, { high, low }: Kind): void {
     let at = this.holdings.firstOf(from);
@@ -202,7 +202,7 @@ class Assignment {
     this.holdings.put(shard, to);
   }
 
-  /** Fills one node from the givers, fullest first. */
+  /** Moves replicas to one node from the overloaded nodes (`givers`), fullest first. */
   private drawTo(to: number, givers: readonly number[], { high, low }: Kind): void {
     let open = givers.filter((node) => node !== to);
     // While only `to` gains replicas, a shard that did not fit will not fit later, so each giver's list is traversed
@@ -245,7 +245,7 @@ class Assignment {
    */
   private evenOut(): void {
     if (this.nodesWhere((node) => this.excess(node) !== 0).length === 0) return;
-    const handOvers = new HandOvers(this.holdings, true);
+    const handOvers = new AugmentingPaths(this.holdings, true);
     const anywhere: Survey = { cost: 0, distances: new Int32Array(this.holdings.nodeCount) };
     let open = this.nodesWhere(() => true);
     while (open.length > 0) {

@@ -68,7 +68,7 @@ export class Holdings {
     this.head = new Int32Array(this.nodeCount).fill(none);
     this.isNew = new Uint8Array(shardCount * copies);
     const isChoice = present.map((nodes) => nodes.length > copies);
-    // Backwards, because a list grows at its head.
+    // The shards are added in reverse order, because each node's linked list grows at its head.
     for (let shard = shardCount - 1; shard >= 0; shard--) if (!isChoice[shard]) this.keep(shard);
     for (let shard = shardCount - 1; shard >= 0; shard--) if (isChoice[shard]) this.keep(shard);
   }

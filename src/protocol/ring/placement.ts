@@ -82,14 +82,14 @@ class Loads {
     for (const { zone } of nodes) this.roomy.set(zone, (this.roomy.get(zone) ?? 0) + 1);
   }
 
-  hasRoom(node: PlacementNode): boolean {
+  hasCapacity(node: PlacementNode): boolean {
     return (this.load.get(node) as number) < (this.bound.get(node) as number);
   }
 
   add(node: PlacementNode): void {
-    const hadRoom = this.hasRoom(node);
+    const hadCapacity = this.hasCapacity(node);
     this.load.set(node, (this.load.get(node) as number) + 1);
-    if (!hadRoom || this.hasRoom(node)) return;
+    if (!hadCapacity || this.hasCapacity(node)) return;
     const left = (this.roomy.get(node.zone) as number) - 1;
     if (left > 0) this.roomy.set(node.zone, left);
     else this.roomy.delete(node.zone);
@@ -116,16 +116,19 @@ function choose(points: readonly Point[], position: number, replication: number,
       zones.add(node.zone);
     }
   };
-  const hasRoom = (node: PlacementNode): boolean => loads.hasRoom(node);
+  const hasCapacity = (node: PlacementNode): boolean => loads.hasCapacity(node);
   take(
     () => [...loads.roomy.keys()].some((zone) => !zones.has(zone)),
-    (node) => !zones.has(node.zone) && hasRoom(node),
+    (node) => !zones.has(node.zone) && hasCapacity(node),
   );
   take(
     () => zones.size < loads.zoneCount,
     (node) => !zones.has(node.zone),
   );
-  take(() => [...loads.roomy.values()].reduce((sum, count) => sum + count, 0) > chosen.filter(hasRoom).length, hasRoom);
+  take(
+    () => [...loads.roomy.values()].reduce((sum, count) => sum + count, 0) > chosen.filter(hasCapacity).length,
+    hasCapacity,
+  );
   take(
     () => true,
     () => true,

@@ -16,12 +16,15 @@ export class Spread {
   private readonly around: Int32Array;
   private readonly least: Int32Array;
   private readonly most: Int32Array;
-  /** What the parts of a domain hold or claim. */
+  /** For each domain, the replicas that its child domains and nodes hold, or reserve through their lower bounds. */
   private readonly claimed: Int32Array;
   /** The innermost domain of each node. `zones` has the domain of each zone. */
   private readonly innermost: Int32Array;
   private readonly zones: number[] = [];
-  /** With too few hosts, a host may have a claim in a zone that is full for other hosts. */
+  /**
+   * Whether a host reserves replicas through a lower bound, which happens with too few hosts. Such a host may admit a
+   * replica in a zone that is full for other hosts.
+   */
   private hasHostClaims = false;
   private readonly held: number[] = [];
 
@@ -63,7 +66,7 @@ export class Spread {
   }
 
   admits(node: number): boolean {
-    return this.hasRoom(this.innermost[node] as number) && !this.held.includes(node);
+    return this.hasCapacity(this.innermost[node] as number) && !this.held.includes(node);
   }
 
   /** Adds the admissible nodes in order, and returns them. */
@@ -77,10 +80,10 @@ export class Spread {
 
   /** Returns false if no node of the zone can be admitted. */
   mayAdmitIn(zone: number): boolean {
-    return this.hasHostClaims || this.hasRoom(this.zones[zone] as number);
+    return this.hasHostClaims || this.hasCapacity(this.zones[zone] as number);
   }
 
-  private hasRoom(domain: number): boolean {
+  private hasCapacity(domain: number): boolean {
     for (let at = domain; at !== outside; at = this.around[at] as number) {
       const claimed = this.claimed[at] as number;
       if (claimed < (this.least[at] as number)) return true;

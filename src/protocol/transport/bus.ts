@@ -68,7 +68,7 @@ export type Bus = {
   readonly streamDomain?: string | undefined;
   /** The server is not part of a NATS cluster, so a process that cannot reach it cannot reach any peer. */
   readonly hasSingleServer?: boolean;
-  /** The servers that the bus may connect to, once a connection has used TLS. */
+  /** The servers that the bus may connect to. Empty until a connection has used TLS. */
   readonly tlsServers?: readonly TlsServer[];
   subscribe(
     lane: Lane,

@@ -22,7 +22,7 @@ type Seen = { readonly chain: readonly X509Certificate[]; readonly atMs: number 
 
 export type NatsLogin = CredentialFiles & { readonly servers: readonly string[] };
 
-/** A malformed address is reported by the attempt to connect to it. */
+/** Returns no address for malformed text. The attempt to connect to it reports the error. */
 function addressesIn(text: string): readonly NatsAddress[] {
   try {
     return [parseNatsAddress(text)];

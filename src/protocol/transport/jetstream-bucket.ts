@@ -1,7 +1,7 @@
 /** Reads a JetStream key-value bucket, for migration to Ringraft. */
-import { messageOf, messageTtlOf, RingraftError } from '../../base/index.js';
-import type { NatsConnection } from './nats-client.js';
-import { type LaneEvents, NatsLane } from './nats-lane.js';
+import { messageOf, messageTtlOf, RingraftError, systemClock } from '../../base/index.js';
+import type { Bus, BusMessage } from './bus.js';
+import { connectNats } from './nats-bus.js';
 import type { NatsOptions } from './nats-options.js';
 
 export type JetStreamEntry = {
@@ -18,7 +18,13 @@ const messagesPerPage = 64;
 /** The server deletes a consumer that has been inactive for this long. */
 const consumerIdleMs = 60_000;
 
-const ignoredEvents: LaneEvents = { connectionChanged: () => {}, failed: () => {}, limitChanged: () => {} };
+/** `sequence` counts the consumer's deliveries from 1, and `pending` those that remain. */
+type Delivery = { readonly sequence: number; readonly storedAtMs: number; readonly pending: number };
+
+type StreamInfo = {
+  readonly config: { readonly subjects?: readonly string[]; readonly max_age: number };
+  readonly state: { readonly messages: number };
+};
 
 /** Parses a per-message TTL (NATS 2.11 and later), which is a duration or seconds. */
 function messageTtlMs(text: string | undefined): number | undefined {
@@ -26,54 +32,109 @@ function messageTtlMs(text: string | undefined): number | undefined {
   return messageTtlOf(text);
 }
 
-/** Yields every key with its latest value. A key that changes meanwhile has either its old or its new value. */
-export async function* readJetStreamBucket(options: NatsOptions, bucket: string): AsyncGenerator<JetStreamEntry> {
-  if (!/^[-\w]+$/.test(bucket)) throw new RingraftError('BAD_REQUEST', `no bucket of JetStream is called ${bucket}`);
-  const lane = new NatsLane('client', options, ignoredEvents);
+/** Sends a request, and collects its responses until `isLast` holds for one, or until the timeout. */
+function gather(
+  bus: Bus,
+  subject: string,
+  request: object,
+  isLast: (message: BusMessage, count: number) => boolean,
+): Promise<readonly BusMessage[]> {
+  return new Promise((resolve) => {
+    const messages: BusMessage[] = [];
+    const end = (): void => {
+      timer.cancel();
+      subscription.unsubscribe();
+      resolve(messages);
+    };
+    const replyTo = bus.newInbox();
+    const subscription = bus.subscribe('client', replyTo, (message) => {
+      if (isLast(message, messages.push(message))) end();
+    });
+    const timer = systemClock.after(2 * fetchTimeoutMs, end);
+    bus.publish('client', `$JS.API.${subject}`, Buffer.from(JSON.stringify(request)), { replyTo });
+  });
+}
+
+async function call<Answer>(bus: Bus, subject: string, request: object): Promise<Answer> {
+  const [response] = await gather(bus, subject, request, () => true);
+  if (response === undefined) throw new Error(`no response to $JS.API.${subject}`);
+  if (response.noResponders) throw new Error('the server or the account has no JetStream');
+  const answer = JSON.parse(response.payload.toString()) as Answer & { readonly error?: { description: string } };
+  if (answer.error !== undefined) throw new Error(answer.error.description);
+  return answer;
+}
+
+/**
+ * Reads the facts of a delivery from the subject for acknowledgements. Its long form
+ * has a domain and an account before the stream. Returns undefined for a status message, which has no such subject.
+ */
+function deliveryOf({ replyTo }: BusMessage): Delivery | undefined {
+  const tokens = replyTo?.split('.');
+  if (tokens === undefined) return undefined;
+  const at = tokens.length === 9 ? 7 : 9;
+  return {
+    sequence: Number(tokens[at - 1]),
+    storedAtMs: Number(tokens[at]) / nanosPerMs,
+    pending: Number(tokens[at + 1]),
+  };
+}
+
+async function* entriesOf(bus: Bus, bucket: string): AsyncGenerator<JetStreamEntry> {
   const stream = `KV_${bucket}`;
-  try {
-    await lane.open();
-    const connection = lane.connection as NatsConnection;
-    const manager = await connection.jetstreamManager();
-    const { config, state } = await manager.streams.info(stream);
-    if (state.messages === 0) return;
-    const { name } = await manager.consumers.add(stream, {
-      deliver_policy: 'last_per_subject' as never,
-      ack_policy: 'none' as never,
-      // A mirror has no subjects of its own.
+  const { config, state } = await call<StreamInfo>(bus, `STREAM.INFO.${stream}`, {});
+  if (state.messages === 0) return;
+  const { name } = await call<{ readonly name: string }>(bus, `CONSUMER.CREATE.${stream}`, {
+    stream_name: stream,
+    config: {
+      deliver_policy: 'last_per_subject',
+      ack_policy: 'none',
+      // A JetStream mirror stream has no subjects of its own.
       filter_subject: config.subjects?.[0] ?? '>',
       inactive_threshold: consumerIdleMs * nanosPerMs,
       mem_storage: true,
       num_replicas: 1,
-    });
-    const consumer = await connection.jetstream().consumers.get(stream, name);
-    for (let pending = 1; pending > 0; ) {
-      let count = 0;
-      for await (const message of await consumer.fetch({ max_messages: messagesPerPage, expires: fetchTimeoutMs })) {
-        count++;
-        ({ pending } = message.info);
-        const { headers } = message;
-        const isGone = (headers?.get('KV-Operation') ?? '') !== '' || (headers?.get('Nats-Marker-Reason') ?? '') !== '';
-        if (!isGone) {
-          const ttlMs =
-            messageTtlMs(headers?.get('Nats-TTL')) ?? (config.max_age > 0 ? config.max_age / nanosPerMs : undefined);
-          const storedAtMs = message.info.timestampNanos / nanosPerMs;
-          yield {
-            key: Buffer.from(message.subject.replace(/^\$KV\.[^.]+\./, '')),
-            value: Buffer.from(message.data),
-            expiresAtMs: ttlMs === undefined ? undefined : Math.ceil(storedAtMs + ttlMs),
-          };
-        }
-        if (pending === 0) break;
+    },
+  });
+  const pull = { batch: messagesPerPage, expires: fetchTimeoutMs * nanosPerMs };
+  const endsPage = (message: BusMessage, count: number): boolean =>
+    count === messagesPerPage || (deliveryOf(message)?.pending ?? 0) === 0;
+  for (let sequence = 0; ; ) {
+    let count = 0;
+    for (const message of await gather(bus, `CONSUMER.MSG.NEXT.${stream}.${name}`, pull, endsPage)) {
+      const delivery = deliveryOf(message);
+      if (delivery === undefined) continue;
+      count++;
+      // The consumer resends nothing that was lost with a connection, or arrived after its page had timed out.
+      if (delivery.sequence !== ++sequence) throw new Error('messages were lost on the way, so keys would be missing');
+      const { subject, payload, headers = {}, hasBadHeaders } = message;
+      if (hasBadHeaders === true) throw new Error(`the headers of ${subject} are malformed or too long`);
+      if (!headers['KV-Operation'] && !headers['Nats-Marker-Reason']) {
+        const ttlMs =
+          messageTtlMs(headers['Nats-TTL']) ?? (config.max_age > 0 ? config.max_age / nanosPerMs : undefined);
+        yield {
+          key: Buffer.from(subject.replace(/^\$KV\.[^.]+\./, '')),
+          value: Buffer.from(payload),
+          expiresAtMs: ttlMs === undefined ? undefined : Math.ceil(delivery.storedAtMs + ttlMs),
+        };
       }
-      if (count === 0) throw new RingraftError('TIMEOUT', `JetStream sends nothing more of ${bucket}`);
+      if (delivery.pending === 0) return;
     }
+    if (count === 0) throw new RingraftError('TIMEOUT', `JetStream sends nothing more of ${bucket}`);
+  }
+}
+
+/** Yields every key with its latest value. A key that changes meanwhile has either its old or its new value. */
+export async function* readJetStreamBucket(options: NatsOptions, bucket: string): AsyncGenerator<JetStreamEntry> {
+  if (!/^[-\w]+$/.test(bucket)) throw new RingraftError('BAD_REQUEST', `no bucket of JetStream is called ${bucket}`);
+  const bus = await connectNats(options, ['client']);
+  try {
+    yield* entriesOf(bus, bucket);
   } catch (cause) {
     if (cause instanceof RingraftError) throw cause;
     const isMissing = /stream not found/i.test(messageOf(cause));
     const what = isMissing ? 'there is no such bucket' : messageOf(cause);
     throw new RingraftError(isMissing ? 'NOT_FOUND' : 'UNREACHABLE', `JetStream, bucket ${bucket}: ${what}`, { cause });
   } finally {
-    await lane.close();
+    await bus.close();
   }
 }

@@ -44,8 +44,8 @@ const pauseFactor = 4;
 const recentMs = 2000;
 
 /**
- * For a response that is not ready when its turn comes. After `hold` it counts as in flight, and the sender calls the
- * returned function once it is sent.
+ * Passed to a response that has reached the front of the queue. If the response is not ready yet, the sender calls
+ * `hold`: it then counts as in flight, and the sender calls the returned function once it is sent.
  */
 export type ResponseTurn = { hold(): () => void };
 
@@ -59,7 +59,7 @@ export type LargeResponse = {
 };
 
 type Waiting = { readonly answer: LargeResponse; readonly sinceMs: number };
-type Asker = { readonly name: ReplyTo; underWayBytes: number; readonly waiting: Waiting[] };
+type Recipient = { readonly name: ReplyTo; underWayBytes: number; readonly waiting: Waiting[] };
 
 const sweepMs = 50;
 
@@ -69,7 +69,7 @@ const askerOf = (replyTo: ReplyTo): ReplyTo =>
 
 export class LargeResponses {
   /** The clients with responses in flight or waiting, in round-robin order. */
-  private readonly askers = new Map<ReplyTo, Asker>();
+  private readonly askers = new Map<ReplyTo, Recipient>();
   private underWayBytes = 0;
   private heldBytes = 0;
   private waitingCount = 0;
@@ -96,7 +96,7 @@ export class LargeResponses {
       asker = { name, underWayBytes: 0, waiting: [] };
       this.askers.set(name, asker);
     }
-    if (asker.waiting.length === 0 && this.hasRoomFor(asker)) {
+    if (asker.waiting.length === 0 && this.hasCapacityFor(asker)) {
       this.send(asker, answer);
     } else if (answer.refuse !== undefined && this.heldBytes + answer.heldBytes > this.limits.heldBytes) {
       this.refuse(answer);
@@ -119,25 +119,25 @@ export class LargeResponses {
       for (const { answer } of this.take(asker, asker.waiting.length)) this.send(asker, answer);
   }
 
-  private hasRoomFor(asker: Asker): boolean {
+  private hasCapacityFor(asker: Recipient): boolean {
     const { underWayBytes, underWayBytesOfAsker } = this.limits;
     return this.underWayBytes < underWayBytes && asker.underWayBytes < underWayBytesOfAsker;
   }
 
-  private keep(asker: Asker, waiting: Waiting): void {
+  private keep(asker: Recipient, waiting: Waiting): void {
     this.waitingCount++;
     this.heldBytes += waiting.answer.heldBytes;
     asker.waiting.push(waiting);
   }
 
-  private take(asker: Asker, count: number): readonly Waiting[] {
+  private take(asker: Recipient, count: number): readonly Waiting[] {
     const taken = asker.waiting.splice(0, count);
     this.waitingCount -= taken.length;
     for (const { answer } of taken) this.heldBytes -= answer.heldBytes;
     return taken;
   }
 
-  private send(asker: Asker, answer: LargeResponse): void {
+  private send(asker: Recipient, answer: LargeResponse): void {
     const { bytes } = answer;
     this.underWayBytes += bytes;
     asker.underWayBytes += bytes;
@@ -151,7 +151,7 @@ export class LargeResponses {
     if (!isHeld) onSent();
   }
 
-  private awaitArrival(asker: Asker, bytes: number): void {
+  private awaitArrival(asker: Recipient, bytes: number): void {
     const sentMs = this.clock.nowMs();
     const release = (): void => {
       asker.underWayBytes -= bytes;
@@ -177,7 +177,7 @@ export class LargeResponses {
     for (let isSending = true; isSending; ) {
       isSending = false;
       for (const asker of [...this.askers.values()]) {
-        if (asker.waiting.length === 0 || !this.hasRoomFor(asker)) continue;
+        if (asker.waiting.length === 0 || !this.hasCapacityFor(asker)) continue;
         this.askers.delete(asker.name);
         this.askers.set(asker.name, asker);
         for (const { answer } of this.take(asker, 1)) this.send(asker, answer);
@@ -191,7 +191,7 @@ export class LargeResponses {
     answer.refuse?.();
   }
 
-  private forget(asker: Asker): void {
+  private forget(asker: Recipient): void {
     if (asker.waiting.length === 0 && asker.underWayBytes === 0) this.askers.delete(asker.name);
   }
 

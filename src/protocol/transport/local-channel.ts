@@ -9,14 +9,14 @@
  *    delivered. Both sides only read the bytes in them, and may keep them indefinitely.
  * 3. Operations on this channel are refused, paced and limited exactly as they would be over NATS.
  */
-import type { NodeId } from '../../base/index.js';
-import type { ClusterMap, OperationBatch, ResultBatch } from '../wire/index.js';
+import type { NodeId, ShardId } from '../../base/index.js';
+import type { ClusterMap, Operation, OperationBatch, ResultBatch } from '../wire/index.js';
 
 /** Receives results. Use one function per client, not one per batch, because the node identifies the client by it. */
-export type TellResults = (batch: ResultBatch) => void;
+export type ResultListener = (batch: ResultBatch) => void;
 
 /** The destination of results: a subject, or a callback in this process. */
-export type ReplyTo = string | TellResults;
+export type ReplyTo = string | ResultListener;
 
 export type LocalChannel = {
   readonly nodeId: NodeId;
@@ -24,7 +24,9 @@ export type LocalChannel = {
    * Whether the node accepts operations. Those taken before it closed have been answered, and later ones go over NATS.
    */
   readonly isOpen: boolean;
-  take(batch: OperationBatch, tell: TellResults): void;
+  take(batch: OperationBatch, tell: ResultListener): void;
+  /** Whether the node would serve this read from its follower of the shard, so that it need not go to the leader. */
+  servesAsFollower?(operation: Operation, shardId: ShardId): boolean;
   /** Calls back with each cluster map of the node in which a bucket has changed. */
   followBuckets?(onMap: (map: ClusterMap) => void): void;
 };

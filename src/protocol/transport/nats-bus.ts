@@ -7,11 +7,10 @@
  * 2. No message is delivered with an internal reply subject. NATS does not check who may publish on a reply subject, so
  *    an application could otherwise make one node send data of its choice to another, with the node's permissions.
  */
-import { asBuffer, lowest, RingraftError } from '../../base/index.js';
+import { randomBytes } from 'node:crypto';
+import { lowest, RingraftError } from '../../base/index.js';
 import { isInternalSubject } from '../wire/index.js';
 import type { Bus, BusMessage, BusSubscription, Lane, PublishOptions, TlsServer } from './bus.js';
-import { publishPieces } from './large-sends.js';
-import { createInbox, isTooLong, publishOptions, readHeaders, streamDomainOf } from './nats-client.js';
 import { NatsLane } from './nats-lane.js';
 import type { NatsOptions } from './nats-options.js';
 import { wrongNatsOption } from './nats-options.js';
@@ -21,6 +20,13 @@ import { wrongNatsOption } from './nats-options.js';
  * rather than treated as an error.
  */
 const formerLimitMs = 10_000;
+/** The random bytes in the last token of an inbox. */
+const inboxBytes = 11;
+
+/** The server would take the next field of the control line for the subject. */
+function checkSubject(subject: string): void {
+  if (!subject) throw new RingraftError('BAD_REQUEST', 'the subject is empty');
+}
 
 class NatsBus implements Bus {
   maxPayloadBytes: number;
@@ -64,7 +70,7 @@ class NatsBus implements Bus {
 
   get streamDomain(): string | undefined {
     const connections = [...this.lanes.values()].flatMap(({ connection }) => connection ?? []);
-    return connections.map(streamDomainOf).find((domain) => domain !== undefined);
+    return connections.map(({ info }) => info?.domain).find((domain) => domain !== undefined);
   }
 
   get hasSingleServer(): boolean {
@@ -106,50 +112,37 @@ class NatsBus implements Bus {
     handler: (message: BusMessage) => void,
     options: { readonly queue?: string } = {},
   ): BusSubscription {
+    checkSubject(subject);
     return this.lane(lane).subscribe(subject, options.queue, (message) => {
-      try {
-        const { subject, data, reply } = message;
-        this.onPayload?.(data.length);
-        const replyTo = isInternalSubject(reply) ? undefined : reply || undefined;
-        handler({ subject, payload: asBuffer(data), replyTo, ...readHeaders(message) });
-      } catch (bug) {
-        // Rethrow outside the client library, which would silently stop reading. A broken invariant must stop the
-        // process.
-        queueMicrotask(() => {
-          throw bug;
-        });
-      }
+      this.onPayload?.(message.payload.length);
+      handler(isInternalSubject(message.replyTo) ? { ...message, replyTo: undefined } : message);
     });
   }
 
   publish(lane: Lane, subject: string, payload: Buffer, options?: PublishOptions): void {
-    const { connection } = this.lane(lane);
-    if (payload.length > this.maxPayloadBytes) {
-      this.refuseTooLarge(payload.length, '');
-      return;
-    }
-    if (connection === undefined || connection.isClosed() || this.closing !== undefined) return;
-    this.onPayload?.(payload.length);
-    if (options === undefined) {
-      connection.publish(subject, payload);
-      return;
-    }
-    try {
-      connection.publish(subject, payload, publishOptions(options));
-    } catch (cause) {
-      // Only the client library knows the encoded size of the headers.
-      if (!isTooLong(cause)) throw cause;
-      this.refuseTooLarge(payload.length, ' with headers');
-    }
+    // JavaScript programs may pass text.
+    const bytes = typeof payload === 'string' ? Buffer.from(payload) : payload;
+    this.send(lane, subject, bytes, bytes.length, options);
   }
 
   publishPieces(lane: Lane, subject: string, pieces: readonly Buffer[], replyTo: string): void {
-    const { connection } = this.lane(lane);
     const bytes = pieces.reduce((sum, { length }) => sum + length, 0);
+    this.send(lane, subject, pieces, bytes, { replyTo });
+  }
+
+  private send(
+    lane: Lane,
+    subject: string,
+    payload: Buffer | readonly Buffer[],
+    bytes: number,
+    options: PublishOptions | undefined,
+  ): void {
+    checkSubject(subject);
+    const { connection } = this.lane(lane);
     if (bytes > this.maxPayloadBytes) this.refuseTooLarge(bytes, '');
-    else if (connection !== undefined && this.isConnected(lane)) {
+    else if (connection !== undefined && !connection.isClosed && this.closing === undefined) {
       this.onPayload?.(bytes);
-      publishPieces(connection, { subject, replyTo, bytes }, pieces);
+      if (!connection.publish(subject, payload, bytes, options)) this.refuseTooLarge(bytes, ' with headers');
     }
   }
 
@@ -161,7 +154,7 @@ class NatsBus implements Bus {
 
   isConnected(name: Lane): boolean {
     const { connection } = this.lane(name);
-    return connection !== undefined && !connection.isClosed() && this.closing === undefined;
+    return connection !== undefined && !connection.isClosed && this.closing === undefined;
   }
 
   onConnectionChange(listener: (lane: Lane, connected: boolean) => void): void {
@@ -173,7 +166,7 @@ class NatsBus implements Bus {
   }
 
   newInbox(): string {
-    return createInbox(this.options.inboxPrefix);
+    return `${this.options.inboxPrefix || '_INBOX'}.${randomBytes(inboxBytes).toString('hex')}`;
   }
 
   flush(lane: Lane): Promise<void> {
@@ -200,7 +193,6 @@ export async function connectNats(
 ): Promise<Bus> {
   const wrong = wrongNatsOption(options);
   if (wrong !== undefined) throw wrong;
-  // The library would default to 127.0.0.1:4222, which may be an unrelated server.
   if (options.servers.length === 0) throw new RingraftError('CONFIG', 'no NATS server was named');
   const bus = new NatsBus(options, wanted, onPayload);
   await bus.open();

@@ -1,10 +1,6 @@
 /**
  * One lane: a connection to NATS that is replaced whenever it ends or its server is about to shut down.
  *
- * The client library (2.29) can reconnect by itself. But it waits by the wall clock, gives up after a second refused
- * login, and stays with a server until that has exited. It also declares a server dead whose pong queues behind many
- * requests, whereas here any message from the server counts.
- *
  * Invariants:
  * 1. Until the lane is closed, there is always a connection or an attempt to make one. Nothing that a server sends ends
  *    the lane.
@@ -14,21 +10,9 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRingraftError, RingraftError } from '../../base/index.js';
-import type { BusSubscription, Lane, TlsServer } from './bus.js';
-import {
-  type Attempt,
-  dialNats,
-  hangUp,
-  isConnection,
-  isEncrypted,
-  isLoginRefusal,
-  lastErrorOf,
-  type Msg,
-  type NatsConnection,
-  type Refusal,
-  type Status,
-  type Subscription,
-} from './nats-client.js';
+import type { BusMessage, BusSubscription, Lane, TlsServer } from './bus.js';
+import { isLoginRefusal, type NatsConnection, type Subscription, type Violation } from './nats-connection.js';
+import { type Attempt, dialNats, isConnection, type Refusal } from './nats-dial.js';
 import type { NatsOptions } from './nats-options.js';
 import { type PooledServer, ServerPool } from './server-pool.js';
 
@@ -49,9 +33,8 @@ const defaultPayloadBytes = 1024 * 1024;
 type Listener = {
   readonly subject: string;
   readonly queue: string | undefined;
-  readonly callback: (message: Msg) => void;
+  readonly callback: (message: BusMessage) => void;
   on: { readonly subscription: Subscription; readonly connection: NatsConnection }[];
-  isOpen: boolean;
   refusal: RingraftError | undefined;
 };
 
@@ -62,26 +45,8 @@ export type LaneEvents = {
   readonly limitChanged: () => void;
 };
 
-/** Makes one round trip. Resolves with false if the connection ends first, where the library would wait forever. */
-const flushed = (connection: NatsConnection): Promise<boolean> =>
-  Promise.race([connection.flush().then(() => true), connection.closed().then(() => false)]).catch(() => false);
-
-/** Closes the connection gracefully, after everything in flight in both directions has arrived. */
-const hungUp = (connection: NatsConnection): Promise<unknown> =>
-  Promise.race([connection.drain(), connection.closed()]).catch(() => connection.close());
-
 function unsubscribe(listener: Listener): void {
-  for (const { subscription } of listener.on.splice(0)) if (!subscription.isClosed()) subscription.unsubscribe();
-}
-
-/** Resolves once all messages that the server had sent are delivered, however many, or the connection has ended. */
-async function drained({ on }: Listener): Promise<void> {
-  const standing = on.filter(({ subscription }) => !subscription.isClosed());
-  await Promise.all(
-    standing.map(({ subscription, connection }) =>
-      Promise.race([subscription.drain().catch(() => {}), connection.closed()]),
-    ),
-  );
+  for (const { subscription, connection } of listener.on.splice(0)) connection.unsubscribe(subscription);
 }
 
 const joined = (refusals: ReadonlyMap<PooledServer, Refusal>): RingraftError => {
@@ -157,20 +122,24 @@ export class NatsLane {
     if (!isConnection(attempt)) return attempt;
     const isLeaving = attempt.info?.ldm === true;
     if (!isLeaving && !this.isClosed) return attempt;
-    await attempt.close();
+    attempt.destroy();
     return { code: 'UNREACHABLE', what: 'NATS at PLACES is shutting down', cause: undefined };
   }
 
   private take(connection: NatsConnection, server: PooledServer): void {
     const former = this.connection;
     this.connection = connection;
-    this.usesTls = isEncrypted(connection);
+    this.usesTls = connection.isEncrypted;
     this.lastRefusals.clear();
     this.heed(connection, server);
     for (const listener of this.listeners) this.listen(listener, connection);
-    void this.watch(connection, server);
+    connection.events = {
+      onInfo: () => this.onInfo(connection, server),
+      onViolation: (violation) => this.onViolation(violation),
+      onError: (text) => this.report('UNREACHABLE', `NATS reports: ${text}`),
+    };
     void this.ping(connection);
-    void connection.closed().then((error) => this.onEnd(connection, error));
+    void connection.closed.then((error) => this.onEnd(connection, error));
     if (former !== undefined) void this.leave(former, connection);
     else this.events.connectionChanged(this.name, true);
   }
@@ -178,8 +147,8 @@ export class NatsLane {
   /** Closes the former connection without losing messages in either direction. */
   private async leave(former: NatsConnection, next: NatsConnection): Promise<void> {
     // The new server must have the subscriptions before the former one drops them.
-    await flushed(next);
-    await hungUp(former);
+    await next.flush();
+    await former.close();
   }
 
   private heed({ info }: NatsConnection, server: PooledServer): void {
@@ -190,42 +159,27 @@ export class NatsLane {
     this.events.limitChanged();
   }
 
-  private async watch(connection: NatsConnection, server: PooledServer): Promise<void> {
-    for await (const status of connection.status()) {
-      this.heed(connection, server);
-      if (status.type === 'ldm' && connection === this.connection) void this.dialOn();
-      else if (status.type === 'error') this.onStatusError(connection, status);
-    }
+  private onInfo(connection: NatsConnection, server: PooledServer): void {
+    if (connection !== this.connection) return;
+    this.heed(connection, server);
+    if (connection.info?.ldm === true) void this.dialOn();
   }
 
   /** Detects a silent server. One that sends anything counts as alive, however late its pongs are. */
   private async ping(connection: NatsConnection): Promise<void> {
-    let pongs = 0;
-    let heard = -1;
     let silent = 0;
     const ended = new AbortController();
-    void connection.closed().then(() => ended.abort());
-    for (;;) {
-      connection.flush().then(
-        () => pongs++,
-        () => {},
-      );
+    void connection.closed.then(() => ended.abort());
+    while (!connection.isClosed) {
+      const { reads } = connection;
+      void connection.flush();
       await sleep(pingMs, undefined, { signal: ended.signal }).catch(() => {});
-      if (connection.isClosed()) return;
-      const now = pongs + connection.stats().inMsgs;
-      silent = now === heard ? silent + 1 : 0;
-      heard = now;
-      if (silent === maxSilentPings) hangUp(connection);
+      silent = connection.reads === reads ? silent + 1 : 0;
+      if (silent === maxSilentPings) connection.destroy();
     }
   }
 
-  private onStatusError(connection: NatsConnection, { permissionContext: refused }: Status): void {
-    if (refused === undefined) {
-      // An error that closes the connection is reported by `onEnd`.
-      if (!connection.isClosed()) this.report('UNREACHABLE', `NATS reports: ${lastErrorOf(connection)}`);
-      return;
-    }
-    const { operation, subject } = refused;
+  private onViolation({ operation, subject }: Violation): void {
     const error = new RingraftError('DENIED', `NATS refuses this user the ${operation} to ${subject}`, {
       fields: { subject },
     });
@@ -251,10 +205,8 @@ export class NatsLane {
         unsubscribe(listener);
         this.listen(listener, connection);
       }
-      const isAnswered = await flushed(connection);
-      // The library reports a denial that came before the pong slightly later.
-      await new Promise(setImmediate);
-      if (!isAnswered) continue;
+      // The server sends a denial before the pong.
+      if (!(await connection.flush())) continue;
       for (const [listener, refusal] of tried) if (listener.refusal === refusal) listener.refusal = undefined;
     }
     this.isListeningAgain = false;
@@ -307,50 +259,37 @@ export class NatsLane {
   }
 
   private listen(listener: Listener, connection: NatsConnection): void {
-    if (connection.isClosed() || connection.isDraining()) return;
-    const { subject, queue, callback } = listener;
-    const subscription = connection.subscribe(subject, {
-      ...(queue === undefined ? {} : { queue }),
-      // Permission errors are reported through the connection's status instead.
-      callback: (error, message) => {
-        if (error === null && listener.isOpen) callback(message);
-      },
-    });
-    listener.on = [...listener.on.filter((other) => !other.subscription.isClosed()), { subscription, connection }];
+    const subscription = connection.subscribe(listener.subject, listener.queue, listener.callback);
+    listener.on = [...listener.on.filter((other) => !other.connection.isClosed), { subscription, connection }];
   }
 
-  subscribe(subject: string, queue: string | undefined, callback: (message: Msg) => void): BusSubscription {
-    const listener: Listener = { subject, queue, callback, on: [], isOpen: true, refusal: undefined };
+  subscribe(subject: string, queue: string | undefined, callback: (message: BusMessage) => void): BusSubscription {
+    const listener: Listener = { subject, queue, callback, on: [], refusal: undefined };
     this.listeners.add(listener);
-    if (this.connection !== undefined) this.listen(listener, this.connection);
-    const end = (): void => {
-      listener.isOpen = false;
-      unsubscribe(listener);
-    };
+    if (this.connection !== undefined && !this.isClosed) this.listen(listener, this.connection);
     return {
       get refusal() {
         return listener.refusal;
       },
       unsubscribe: () => {
         this.listeners.delete(listener);
-        end();
+        unsubscribe(listener);
       },
       drain: async () => {
         this.listeners.delete(listener);
-        await drained(listener);
-        end();
+        await Promise.all(listener.on.map(({ subscription, connection }) => connection.drain(subscription)));
       },
     };
   }
 
   async flush(): Promise<void> {
-    const isAnswered = this.connection !== undefined && (await flushed(this.connection));
-    if (!isAnswered) throw new RingraftError('UNREACHABLE', 'the connection to NATS is lost');
+    if ((await this.connection?.flush()) !== true)
+      throw new RingraftError('UNREACHABLE', 'the connection to NATS is lost');
   }
 
   /** Sends what is pending, then closes the connection. */
   async close(): Promise<void> {
     this.closing.abort();
-    if (this.connection !== undefined) await hungUp(this.connection);
+    await this.connection?.close();
   }
 }

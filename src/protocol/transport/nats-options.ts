@@ -79,6 +79,9 @@ export function wrongNatsOption(options: NatsOptions): RingraftError | undefined
   const wrong = wrongOption(options, isShared ? sharedOptions : natsOptions);
   if (wrong !== undefined) return wrong;
   if (options.servers === undefined) return new RingraftError('BAD_REQUEST', 'the option servers is missing');
+  if (options.inboxPrefix?.split('.').some((token) => token === '*' || token === '>' || /\s/.test(token))) {
+    return new RingraftError('BAD_REQUEST', 'the option inboxPrefix must have no wildcard and no white space');
+  }
   if (!object.accepts(options.tls)) return undefined;
   return wrongOption(options.tls, tlsOptions);
 }

@@ -16,7 +16,7 @@ export type PooledServer = NatsAddress & {
 
 const placeOf = ({ host, port }: NatsAddress): string => `${host}:${port}`;
 
-function shuffled<T>(items: readonly T[], random: () => number): T[] {
+export function shuffled<T>(items: readonly T[], random: () => number): T[] {
   return items
     .map((item) => ({ item, at: random() }))
     .sort((one, other) => one.at - other.at)

@@ -1,8 +1,8 @@
 /** The admin API of a single node: JSON requests and responses on `adminSubject`. */
 
-import type { ErrorCode, Happened, LatencyFigures, NodeId, ReplicaId, ShardId } from '../../base/index.js';
+import type { ErrorCode, Happened, LatencySnapshot, NodeId, ReplicaId, ShardId } from '../../base/index.js';
 import type { BackupAnswer, BackupRequest } from './backups.js';
-import type { bucketLevels } from './buckets.js';
+import type { bucketLevels } from './bucket-settings.js';
 import type { ClusterMap } from './cluster-map.js';
 import type { DigestAnswer, NodeComparisons, ReplicaDifference } from './comparisons.js';
 import type { ComparedDiskSpeed } from './disk-speed.js';
@@ -79,10 +79,10 @@ export type PeerStatus = {
  * The state of free disk space. `full`: writes are refused to protect the reserve. `nearlyFull`: less than twice the
  * reserve is free.
  */
-export type RoomState = 'roomy' | 'nearlyFull' | 'full';
+export type FreeSpaceState = 'roomy' | 'nearlyFull' | 'full';
 
 /** Latencies of reads at one consistency level or, without `level`, of writes. */
-export type OperationLatencies = LatencyFigures & {
+export type OperationLatencies = LatencySnapshot & {
   readonly bucketKind: 'raft' | 'leaderless';
   readonly level?: (typeof bucketLevels)[number];
 };
@@ -92,9 +92,9 @@ export type NodeLatencies = {
   /** Measured from the arrival of an operation's message to its response. */
   readonly operations: readonly OperationLatencies[];
   /** Durations of synced writes to the write-ahead log. */
-  readonly logSyncs: LatencyFigures;
+  readonly logSyncs: LatencySnapshot;
   /** Event loop lag: how late the node ran work that was due. */
-  readonly eventLoop: LatencyFigures;
+  readonly eventLoop: LatencySnapshot;
 };
 
 export type NodeStatus = {
@@ -116,7 +116,7 @@ export type NodeStatus = {
   /** Older nodes omit it. */
   readonly diskSpeed?: ComparedDiskSpeed;
   /** Free space on the data directory's file system. Absent if it is unknown, and from older nodes. */
-  readonly disk?: { readonly state: RoomState; readonly freeBytes: number; readonly reserveBytes: number };
+  readonly disk?: { readonly state: FreeSpaceState; readonly freeBytes: number; readonly reserveBytes: number };
   /** The storage engine: rocksdb or classic-level. Older nodes omit it. */
   readonly engine?: string;
   readonly memory: { readonly residentBytes: number; readonly heapBytes: number };

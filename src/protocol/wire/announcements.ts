@@ -1,6 +1,6 @@
 /** The change notification that a bucket with `announce` publishes (docs/api.md). It does not contain the value. */
 import { isUtf8 } from 'node:buffer';
-import type { ChangeWord } from './key-change.js';
+import type { ChangeName } from './key-change.js';
 import { unfitForSubject } from './public-api.js';
 
 export type Announcement = { readonly subject: string; readonly payload: Buffer };
@@ -21,7 +21,7 @@ function subjectPart(key: Buffer, text: string): string | undefined {
 export function announcementOf(
   root: string,
   bucket: string,
-  op: ChangeWord,
+  op: ChangeName,
   key: Buffer,
   revision: number,
 ): Announcement {

@@ -8,10 +8,10 @@ import { decodeVersions, encodeVersions, type Version } from './versions.js';
 
 /** A log record that makes the named replica keep a checkpoint of the shard as of this entry. */
 export type Barrier = {
-  /** The unique name of the cut, shared by all of its barriers. */
+  /** The unique name of the backup's point in time (the "cut"), shared by the barriers of all shards. */
   readonly cut: string;
   readonly replicaId: number;
-  /** Cuts that no incremental backup will use as its base any more. Absent: none. */
+  /** The names of earlier cuts that no incremental backup will use as its base any more. Absent: none. */
   readonly over?: readonly string[];
 };
 
@@ -27,7 +27,7 @@ export const decodeBarrier = (bytes: Buffer): Barrier => JSON.parse(bytes.toStri
  * - `gone`: keys that may no longer be in the other parts.
  */
 export const copyParts = ['transactions', 'keys', 'settled', 'leases', 'gone'] as const;
-export type CopyPart = (typeof copyParts)[number];
+export type CheckpointPart = (typeof copyParts)[number];
 
 /** A committed transaction: its attempt id in base64, and the branch that is executed. */
 export type DecidedAttempt = readonly [attempt: string, branch: number];
@@ -45,7 +45,10 @@ export type BackupRequest =
       readonly shards: readonly { readonly shardId: number; readonly term: number; readonly nodeId?: string }[];
       readonly over?: readonly string[];
     }
-  /** Lists the node's checkpoints of this cut. `base` is the earlier cut on which an incremental backup builds. */
+  /**
+   * Lists the node's checkpoints for the backup's point in time `cut`. `base` is the earlier one on which an
+   * incremental backup builds.
+   */
   | { readonly op: 'copies'; readonly cut: string; readonly base?: string }
   | {
       readonly op: 'copyPart';
@@ -67,14 +70,14 @@ export type BackupRequest =
     }
   /** Reads the keys of a leaderless bucket, merged from the replicas on all nodes. Any node can respond. */
   | { readonly op: 'mergedKeys'; readonly bucket: number; readonly after?: string }
-  /** Releases the checkpoints of this cut. */
+  /** Releases the checkpoints for the backup's point in time `cut`. */
   | { readonly op: 'letGo'; readonly cut: string };
 
 export type HeldShard = { readonly shardId: ShardId; readonly term: number };
 /** The log index of a shard's barrier, and the node that keeps the checkpoint. */
 export type CutShard = HeldShard & { readonly index: number; readonly nodeId: NodeId };
 
-export type CopyFacts = HeldShard & {
+export type CheckpointFacts = HeldShard & {
   readonly index: number;
   /** The highest revision that the shard had assigned. */
   readonly revision: number;
@@ -89,7 +92,7 @@ export type CopyFacts = HeldShard & {
 };
 
 /** The header that precedes the JSON lines of one piece of a checkpoint. */
-export type CopyPieceHead = {
+export type CheckpointPieceHead = {
   readonly records: number;
   /** Where the next piece begins; absent: this is the last piece. */
   readonly next?: string;
@@ -102,23 +105,23 @@ export type CopyPieceHead = {
 export type BackupAnswer =
   | { readonly held: readonly HeldShard[] }
   | { readonly cut: readonly CutShard[] }
-  | { readonly copies: readonly CopyFacts[] }
-  | { readonly piece: CopyPieceHead; readonly lines: Buffer }
+  | { readonly copies: readonly CheckpointFacts[] }
+  | { readonly piece: CheckpointPieceHead; readonly lines: Buffer }
   | { readonly done: true };
 
 const lineEnd = 0x0a;
 
 /** Encodes a response with lines: the header as one line of JSON, then the lines. */
-export const encodeCopyPiece = (piece: CopyPieceHead, lines: Buffer): Buffer =>
+export const encodeCopyPiece = (piece: CheckpointPieceHead, lines: Buffer): Buffer =>
   Buffer.concat([Buffer.from(`${JSON.stringify({ piece })}\n`), lines]);
 
 /** Returns undefined if the payload is another kind of response. */
 export function decodeCopyPiece(
   payload: Buffer,
-): { readonly piece: CopyPieceHead; readonly lines: Buffer } | undefined {
+): { readonly piece: CheckpointPieceHead; readonly lines: Buffer } | undefined {
   const end = payload.indexOf(lineEnd);
   if (end < 0) return undefined;
-  const { piece } = JSON.parse(payload.toString('utf8', 0, end)) as { readonly piece: CopyPieceHead };
+  const { piece } = JSON.parse(payload.toString('utf8', 0, end)) as { readonly piece: CheckpointPieceHead };
   return { piece, lines: payload.subarray(end + 1) };
 }
 
@@ -137,7 +140,10 @@ export type RestoredKey = {
 
 const expiryBytes = 6;
 
-/** Encodes the value of a `Restore` operation and of its log command. Both carry the floor in `expectedRevision`. */
+/**
+ * Encodes the value of a `Restore` operation and of its log command. Both carry `RestoredKey.floor` in
+ * `expectedRevision`.
+ */
 export function encodeRestored({ versions, expiresAtMs }: Pick<RestoredKey, 'versions' | 'expiresAtMs'>): Buffer {
   if (versions.length === 0) return emptyBytes;
   const expiry = Buffer.alloc(expiryBytes);

@@ -43,7 +43,10 @@ export type MapShard = {
    * none.
    */
   readonly adding?: number;
-  /** If the preferred leader was chosen by load, the node that it displaced. From feature level 13. */
+  /**
+   * If the preferred leader was chosen by load, the node that would lead if leaders were balanced by count only. From
+   * feature level 13.
+   */
   readonly evenLeader?: NodeId;
   /** The epoch of the map in which this entry last changed. */
   readonly epoch: number;
@@ -136,8 +139,8 @@ export type ClusterMap = {
   /** Absent: the cluster was never recovered by force. */
   readonly recovery?: MapRecovery;
   /**
-   * Only in a node's saved copy: the recovery to this generation excluded the node, which never starts with this data
-   * again.
+   * Only in a node's saved copy of the map: the generation of the forced recovery that excluded this node. The node
+   * never starts with this data again.
    */
   readonly supersededBy?: number;
   readonly settings: ClusterSettings;
@@ -153,7 +156,7 @@ export type MapRecovery = {
   readonly atMs: number;
   /** The epoch of the map that the recovery started from. */
   readonly fromEpoch: number;
-  /** The nodes that may enter this generation with their data. */
+  /** The nodes that may rejoin the recovered cluster with their data. */
   readonly survivors: readonly NodeId[];
   /** The nodes that any recovery has removed. */
   readonly lost: readonly NodeId[];
@@ -248,7 +251,10 @@ export type MapChange = {
   readonly buckets?: readonly MapBucket[];
   /** The identities of the cluster and of the buckets that had none. From feature level 15. */
   readonly identities?: Omit<MapLineage, 'removed'>;
-  /** The change begins a branch with this mark. From feature level 15. */
+  /**
+   * The change begins a new branch of the map's history, with this random mark (`map-branches.ts`). From feature level
+   * 15.
+   */
   readonly branchMark?: number;
   readonly recovery?: MapRecovery;
   /** The idempotency key of the admin command that made the change. Stored and announced from feature level 15. */

@@ -4,7 +4,7 @@
  * memory for it.
  */
 import { emptyBytes, isRingraftError, RingraftError } from '../../base/index.js';
-import { maxTtlMs } from './buckets.js';
+import { maxTtlMs } from './bucket-settings.js';
 import { OperationKind } from './operations.js';
 
 export type EditPart = {

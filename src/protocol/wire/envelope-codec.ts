@@ -6,7 +6,7 @@
  * ones, and a client library can corrupt them by interleaving two byte streams.
  */
 import { crc32 } from 'node:zlib';
-import { joined, type NodeId, RingraftError, type ShardId } from '../../base/index.js';
+import { type NodeId, RingraftError, type ShardId } from '../../base/index.js';
 import type { Message } from '../../raft/index.js';
 import { type RaftMessageFields, readEnvelope, WireWriter, writeEnvelope } from '../proto/index.js';
 import { fieldsOfMessage, messageOfFields } from './raft-message-fields.js';
@@ -24,11 +24,11 @@ export const DiskState = { Untold: 0, Well: 1, Slow: 2 } as const;
 const noDiskNews: DiskReport = { diskWriteMs: 0, diskState: DiskState.Untold };
 
 /** Counters that reveal a disk that was rolled back (see raft.proto). 0: not sent. */
-export type LogMarks = { readonly logMark: number; readonly heardLogMark: number; readonly earlierLogMark: number };
-const noLogMarks: LogMarks = { logMark: 0, heardLogMark: 0, earlierLogMark: 0 };
+export type LogCounters = { readonly logMark: number; readonly heardLogMark: number; readonly earlierLogMark: number };
+const noLogMarks: LogCounters = { logMark: 0, heardLogMark: 0, earlierLogMark: 0 };
 
 export type Envelope = DiskReport &
-  LogMarks & {
+  LogCounters & {
     readonly fromNode: NodeId;
     readonly fromIncarnation: number;
     /** 0: the sender does not know the receiver's incarnation yet. */
@@ -65,8 +65,6 @@ function itemOfFields(fields: RaftMessageFields): EnvelopeItem | undefined {
   return message && { shardId: fields.shard as ShardId, message };
 }
 
-export const encodeEnvelope = (...all: Parameters<typeof envelopePieces>): Buffer => joined(envelopePieces(...all));
-
 /**
  * Encodes an envelope as consecutive buffers. The data of each large entry is a buffer of its own, which avoids a copy.
  */
@@ -76,7 +74,7 @@ export function envelopePieces(
   toIncarnation: number,
   items: readonly EnvelopeItem[],
   { diskWriteMs, diskState }: DiskReport = noDiskNews,
-  { logMark, heardLogMark, earlierLogMark }: LogMarks = noLogMarks,
+  { logMark, heardLogMark, earlierLogMark }: LogCounters = noLogMarks,
 ): readonly Buffer[] {
   const apartBytes = items.reduce((bytes, { message }) => bytes + apartBytesOf(message), 0);
   const writer = writeEnvelope(

@@ -9,12 +9,19 @@ import {
   readCommandBatch,
   readOperationBatch,
   readResultBatch,
+  readTermCheckAnswer,
+  readTermCheckRequest,
   readTransactionAnswer,
   readTransactionStep,
+  type TermCheckAnswerFields,
+  type TermCheckFields,
+  type TermCheckRequestFields,
   WireWriter,
   writeCommandBatch,
   writeOperationBatch,
   writeResultBatch,
+  writeTermCheckAnswer,
+  writeTermCheckRequest,
   writeTransactionAnswer,
   writeTransactionStep,
 } from '../proto/index.js';
@@ -59,3 +66,16 @@ export const encodeTransactionAnswer = (answer: Partial<TransactionAnswer>): Buf
   writeTransactionAnswer(answer, pooledWriter).finish();
 
 export const decodeTransactionAnswer = readTransactionAnswer as (payload: Buffer) => TransactionAnswer;
+
+/** The replica `from` is in `term`, and either it or the replica `to` leads the shard. */
+export type TermCheck = Readonly<TermCheckFields>;
+
+export const encodeTermCheckRequest = (request: TermCheckRequestFields): Buffer =>
+  writeTermCheckRequest(request, pooledWriter).finish();
+
+export const decodeTermCheckRequest = readTermCheckRequest;
+
+export const encodeTermCheckAnswer = (answer: TermCheckAnswerFields): Buffer =>
+  writeTermCheckAnswer(answer, pooledWriter).finish();
+
+export const decodeTermCheckAnswer = readTermCheckAnswer;

@@ -2,6 +2,7 @@ export * from './admin.js';
 export * from './announcements.js';
 export * from './answers.js';
 export * from './backups.js';
+export * from './bucket-settings.js';
 export * from './buckets.js';
 export * from './changes.js';
 export * from './cluster-map.js';

@@ -8,7 +8,7 @@ export const changeWords = {
   [KeyChange.Delete]: 'del',
   [KeyChange.Expire]: 'expire',
 } as const satisfies Readonly<Record<KeyChange, string>>;
-export type ChangeWord = (typeof changeWords)[KeyChange];
+export type ChangeName = (typeof changeWords)[KeyChange];
 
 /** Returns undefined if `word` is not the name of a change. */
 export const changeOfWord = (word: unknown): KeyChange | undefined =>

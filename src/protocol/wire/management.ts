@@ -5,7 +5,8 @@
  */
 import type { NodeId, ShardId } from '../../base/index.js';
 import type { ErrorBody } from './admin.js';
-import type { BucketWish, MapBucket } from './buckets.js';
+import type { RequestedBucketSettings } from './bucket-settings.js';
+import type { MapBucket } from './buckets.js';
 import type { ClusterMap, ClusterSettings, MapChange, NodeCondition } from './cluster-map.js';
 import type { FinishedBackup } from './last-backup.js';
 import type { LoadReport, LoadView } from './loads.js';
@@ -177,8 +178,8 @@ export type ManagerRequest =
   | { readonly op: 'split'; readonly shard: number; readonly at: number }
   | { readonly op: 'settings'; readonly set: Partial<ClusterSettings> }
   /** Fails with CONFLICT if the name is taken. Omitted settings get their defaults. */
-  | ({ readonly op: 'createBucket'; readonly name: string } & BucketWish)
-  | ({ readonly op: 'configureBucket'; readonly name: string } & BucketWish)
+  | ({ readonly op: 'createBucket'; readonly name: string } & RequestedBucketSettings)
+  | ({ readonly op: 'configureBucket'; readonly name: string } & RequestedBucketSettings)
   /**
    * Fails with CONFLICT if the new name is taken. With `replace`, the bucket of that name and its data are removed in
    * the same atomic change. From feature level 10.
@@ -214,7 +215,7 @@ const bucketOrders = [
   'dropIndex',
 ] as const;
 
-export type BucketOrder = Extract<ManagerRequest, { readonly op: (typeof bucketOrders)[number] }>;
+export type BucketCommand = Extract<ManagerRequest, { readonly op: (typeof bucketOrders)[number] }>;
 
 /**
  * Whether the command accepts an `orderId`, an idempotency key. If the map's history has that id, the manager repeats

@@ -8,7 +8,10 @@
 import type { ClusterMap, MapBranch } from './cluster-map.js';
 
 export const maxKeptBranches = 64;
-/** The number of branches that a request carries. A node that lags by more cannot check the request, and refuses it. */
+/**
+ * The number of branches of the map's history that a request carries. A node that lags by more cannot check the
+ * request, and refuses it.
+ */
 const maxSentBranches = 3;
 const branchBytes = 8;
 /** The implicit branch of the maps before the first marked one. */

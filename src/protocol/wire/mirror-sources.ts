@@ -3,14 +3,15 @@
  * "Between sites"). The decoders accept reports from later versions, and drop what this version does not know.
  */
 
-import { type BucketSettings, bucketLevels, bucketModes, type MapBucket } from './buckets.js';
-import { policyOf, policyWords } from './quotas.js';
-import { isObject } from './request-checks.js';
+import { type BucketSettings, bucketSettingList, hasSettingType, usesSetting } from './bucket-settings.js';
+import type { MapBucket } from './buckets.js';
+import { type PolicyName, policyOf } from './quotas.js';
+import { type Fields, isObject } from './request-checks.js';
 import { isKeptUnique } from './unique.js';
 
 export type IndexRule = { readonly name: string; readonly on: string; readonly isUnique: boolean };
 
-type RuleName = 'mode' | 'defaultLevel' | 'ttlMs' | 'maxValueBytes' | 'maxBytes' | 'evict' | 'history' | 'announce';
+type RuleName = Exclude<keyof BucketSettings, 'cacheShare' | 'cacheEvict' | 'merging' | 'mirror'>;
 
 /** The settings and indexes that a promoted mirror takes over. A setting is absent where it has its default. */
 export type BucketRules = Partial<Pick<BucketSettings, RuleName>> & { readonly indexes: readonly IndexRule[] };
@@ -33,7 +34,10 @@ export type SourceLink = {
 };
 
 export type SourceDescription = {
-  /** The identity of the cluster. Absent below feature level 15, where some nodes may not flag leased keys either. */
+  /**
+   * The identity of the cluster. Absent below feature level 15, where some of its nodes may also not report which keys
+   * are attached to a lease.
+   */
   readonly cluster?: string;
   /** The current time on the source cluster's wall clock. */
   readonly nowMs: number;
@@ -71,30 +75,24 @@ type BucketName = Pick<MapBucket, 'id' | 'name'>;
  */
 export const notesPrefixOf = ({ id, name }: BucketName): string => `${name}.${id}`;
 
-/** A leaderless bucket can be given another source, so the key names the source. */
+/** The key of a mirror's `SourceLink`. It names the source, because a leaderless bucket can be given another source. */
 export const linkKeyOf = (bucket: BucketName & Pick<MapBucket, 'mirror'>): string =>
   `${notesPrefixOf(bucket)}/link/${bucket.mirror?.bucket}/${bucket.mirror?.from}`;
 
 export const rulesKeyOf = (bucket: BucketName): string => `${notesPrefixOf(bucket)}/rules`;
 
-const isAmount = (value: unknown, min = 1): value is number => Number.isSafeInteger(value) && (value as number) >= min;
 const objectsIn = (value: unknown) => (Array.isArray(value) ? value.filter(isObject) : []);
 
-function rulesIn(found: Readonly<Record<string, unknown>>, indexes: readonly IndexRule[]): BucketRules {
-  const { ttlMs, maxValueBytes, maxBytes, history } = found;
-  const mode = bucketModes.find((word) => word === found.mode && word !== 'consistent');
-  const defaultLevel = bucketLevels.find((word) => word === found.defaultLevel && word !== 'linearizable');
-  const evict = policyOf(policyWords.find((word) => word === found.evict));
-  return {
-    ...(mode && { mode }),
-    ...(defaultLevel && { defaultLevel }),
-    ...(isAmount(ttlMs) && { ttlMs }),
-    ...(isAmount(maxValueBytes) && { maxValueBytes }),
-    ...(isAmount(maxBytes) && { maxBytes, ...(evict && { evict }) }),
-    ...(isAmount(history, 2) && { history }),
-    ...(found.announce === true && { announce: true }),
-    indexes,
-  };
+function rulesIn(found: Fields, indexes: readonly IndexRule[]): BucketRules {
+  const rules: Record<string, unknown> = {};
+  for (const setting of bucketSettingList) {
+    const { name, kind, needs } = setting;
+    // `cacheShare` is not taken over from the source, because each site divides its own cache.
+    if (name === 'cacheShare' || setting.isLeaderless || (needs && !rules[needs])) continue;
+    if (!hasSettingType(setting, found[name]) || !usesSetting(found, setting)) continue;
+    rules[name] = kind === 'policy' ? policyOf(found[name] as PolicyName) : found[name];
+  }
+  return { ...rules, indexes };
 }
 
 export const rulesOfBucket = (bucket: MapBucket): BucketRules =>
@@ -137,8 +135,8 @@ export type NotedRules = {
   /** The source's rules, as of the last time that it had the history that the mirror follows. */
   readonly source: BucketRules | undefined;
   /**
-   * The rules whose history and indexes were last applied to the mirror. If the source drops one of these, the mirror
-   * drops it too.
+   * The source's rules when their version history setting and indexes were last applied to the mirror. If the source
+   * drops one of these, the mirror drops it too.
    */
   readonly adopted: BucketRules | undefined;
 };

@@ -8,7 +8,7 @@ export type TakenKey = { readonly key: Buffer; readonly value: Buffer };
  */
 export const mirrorsBucket = 'ringraft-mirrors';
 
-/** The source of a mirror. A mirror with leaders accepts no other writes. */
+/** The source of a mirror. Unless it is leaderless, a mirror accepts writes only from its source. */
 export type Mirroring = {
   /** The name of one of the `remotes` in the nodes' configuration, or addresses of NATS servers. */
   readonly from: string;

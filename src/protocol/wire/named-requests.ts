@@ -7,8 +7,8 @@
 export const passRequest = 'pass';
 
 /**
- * The header's value is `<pass> <receipt subject>`. The receipt subject identifies the request, and receives a new pass
- * when the node has accepted it.
+ * The header's value is `<pass> <receipt subject>`. The pass is a token that identifies the node that is to execute the
+ * request. The receipt subject identifies the request, and receives a new pass when that node has accepted it.
  */
 export const onceHeader = 'Kv-Once';
 
@@ -17,6 +17,9 @@ export type PassOffer = {
   readonly prefix: string;
   /** The number of nodes in the cluster. */
   readonly nodes: number;
-  /** Absent until every node understands `onceHeader`, because an older node would execute every duplicate. */
+  /**
+   * A token that identifies the responding node, for `onceHeader`. Absent until every node understands that header,
+   * because an older node would execute every duplicate.
+   */
   readonly pass?: string;
 };

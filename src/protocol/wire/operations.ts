@@ -4,9 +4,8 @@
  */
 import type { BucketId } from '../../base/index.js';
 
-/** The numbers are on the wire and on disk: never change them. */
 /**
- * The kinds of command in the log. The less obvious ones:
+ * The kinds of command in the log. Their numbers are on the wire and on disk: never change them. The less obvious ones:
  * - `Purge` removes a key with all its versions.
  * - `Evict` removes a key to keep its bucket within the quota.
  * - `Refuse` changes nothing. It records the outcome TOO_LARGE under the request id.
@@ -95,9 +94,6 @@ export const isReadKind = (kind: OperationKind): boolean =>
 
 export const ConsistencyLevel = { Default: 0, Linearizable: 1, Lease: 2, Quorum: 3, One: 4 } as const;
 export type ConsistencyLevel = (typeof ConsistencyLevel)[keyof typeof ConsistencyLevel];
-
-/** The maximum number of versions per key, including the newest. */
-export const maxKeptVersions = 64;
 
 /** The maximum size of a previous value that a response can return. It leaves space for the rest of the message. */
 export const maxReturnedValueBytes = (maxPayloadBytes: number): number => maxPayloadBytes - 1024;

@@ -13,9 +13,9 @@ export const defaultEvictionPolicy: EvictionPolicy = 's3fifo';
  * the same one.
  */
 export const policyWords = [...evictionPolicies, 'auto', 'none'] as const;
-export type PolicyWord = (typeof policyWords)[number];
+export type PolicyName = (typeof policyWords)[number];
 
-export function policyOf(word: PolicyWord | undefined): EvictionPolicy | undefined {
+export function policyOf(word: PolicyName | undefined): EvictionPolicy | undefined {
   if (word === 'none') return undefined;
   return word === 'auto' ? defaultEvictionPolicy : word;
 }

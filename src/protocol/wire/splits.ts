@@ -8,10 +8,10 @@ import { type ClusterMap, levelOf, type MapShard } from './cluster-map.js';
 export const maxShardCount = 4096;
 
 /** A record in a shard's log: from position `at` on, its arc belongs to the shard `into`. */
-export type SplitOrder = { readonly at: number; readonly into: ShardId };
+export type SplitRecord = { readonly at: number; readonly into: ShardId };
 
-export const encodeSplitOrder = ({ at, into }: SplitOrder): Buffer => Buffer.from(JSON.stringify({ at, into }));
-export const decodeSplitOrder = (bytes: Buffer): SplitOrder => JSON.parse(bytes.toString()) as SplitOrder;
+export const encodeSplitOrder = ({ at, into }: SplitRecord): Buffer => Buffer.from(JSON.stringify({ at, into }));
+export const decodeSplitOrder = (bytes: Buffer): SplitRecord => JSON.parse(bytes.toString()) as SplitRecord;
 
 /** Whether the shard existed when the cluster had `shardCount` shards. */
 export const isAmong = ({ id, split }: Pick<MapShard, 'id' | 'split'>, shardCount: number): boolean =>
@@ -43,8 +43,8 @@ export const splittingShards = ({ shards }: Pick<ClusterMap, 'shards'>): Readonl
 export const middleOf = ({ arcStart, arcEnd }: MapShard): number => arcStart + Math.floor((arcEnd - arcStart) / 2);
 
 /**
- * Finds a mirror with leaders. No shard is split while one exists, because it records its progress and compares
- * revisions per shard.
+ * Finds a mirror that is not leaderless. No shard is split while one exists, because such a mirror records its progress
+ * and compares revisions per shard.
  */
 export const mirrorWithLeaders = ({ buckets }: ClusterMap) =>
   buckets.find(({ mirror, merging }) => mirror !== undefined && merging === undefined);

@@ -9,6 +9,8 @@ export const nodeSubject = (cluster: string, node: NodeId): string => `_kv.${clu
 export const scanSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.scan.${node}`;
 /** Other nodes send ReadIndex requests here, for the shards that the node leads. */
 export const readIndexSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.readindex.${node}`;
+/** Other nodes confirm linearizable reads here. */
+export const termCheckSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.terms.${node}`;
 /** Nodes with watchers request changes here, for the shards that the node leads. */
 export const changesSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.changes.${node}`;
 /** Messages between the replicas of leaderless buckets. */
@@ -41,9 +43,9 @@ export const isAnnouncement = (subject: unknown, root: string): boolean =>
 /** Every change to the cluster map is published here when it is made. */
 export const mapChangeSubject = (cluster: string): string => `_kv.${cluster}.mapchange`;
 /**
- * A starting node checks here whether a later generation than its own exists. Only the nodes of a recovered cluster
- * subscribe.
+ * A starting node checks here whether the cluster has had a later forced recovery (generation) than the node knows.
+ * Only the nodes of a recovered cluster subscribe.
  */
 export const generationSubject = (cluster: string): string => `_kv.${cluster}.generation.ask`;
-/** The nodes of a recovered cluster announce their generation here. */
+/** The nodes of a recovered cluster announce their generation (the number of forced recoveries) here. */
 export const generationAnnouncementSubject = (cluster: string): string => `_kv.${cluster}.generation.now`;

@@ -58,8 +58,8 @@ export type TransactionOperation = KeyName & {
   readonly maxValueBytes: number;
   readonly maxVersions: number;
   /**
-   * The coordinator has checked that no other key has any of this key's unique values. That holds as long as the needed
-   * comparisons hold.
+   * The coordinator has checked that no other key has any of this key's unique values. The check stays valid as long as
+   * the transaction's preconditions (`isNeeded`) hold.
    */
   readonly isUnique?: boolean;
   /**

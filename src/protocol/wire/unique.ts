@@ -1,6 +1,7 @@
 /**
  * Unique indexes (docs/protocol.md, "Unique indexes"). A transaction that adds a unique value also writes the value's
- * gate: a key in a reserved bucket that is in no map. Two transactions that add the same value conflict on that gate.
+ * *gate*: a key in a reserved bucket that the cluster map does not list. Two transactions that add the same value
+ * conflict on that key.
  */
 import { createHash } from 'node:crypto';
 import type { BucketId } from '../../base/index.js';
@@ -29,7 +30,8 @@ export const gatesBucket: MapBucket = wholeBucket({ id: gatesBucketId, name: 'ga
 const gateBytes = 2;
 
 /**
- * The gate key of a value. Values are hashed onto 65,536 shared gates, which are never deleted. `entry` is the value as
+ * The *gate* of a unique value: the key that every transaction writes when it adds the value, so that two such
+ * transactions conflict. Values are hashed onto 65,536 shared gates, which are never deleted. `entry` is the value as
  * the index encodes it.
  */
 export const gateOf = (indexId: number, entry: Buffer): Buffer =>

@@ -157,15 +157,16 @@ class ClassicEngine implements Engine {
       bytes: Number(bytes),
       beginsWith: ({ userKey, sequence, type }) =>
         (keys as string).startsWith(`'${escaped(userKey)}' @ ${sequence} : ${type} .. '`),
-      // In LevelDB's listing an escaped byte is indistinguishable from literal text that looks like an escape.
+      // The key range is not reported: in LevelDB's list of table files, an escaped byte is indistinguishable from
+      // literal text that looks like an escape.
       keys: undefined,
     }));
   }
 
   /**
    * LevelDB flushes the memtable, tombstones included, to the lowest level above which nothing overlaps its range
-   * (`PickLevelForMemTableOutput` in version_set.cc), and does not compact that level. So this writes two keys that
-   * land above it, and compacts again.
+   * (`PickLevelForMemTableOutput` in version_set.cc), and does not compact that level. So this method then deletes two
+   * unused keys at the ends of the range, whose tombstones land above that level, and compacts again.
    */
   async compactRange(gte: Buffer, lt: Buffer): Promise<void> {
     const compact = (): Promise<void> => this.level.compactRange(gte, lt, { keyEncoding: 'buffer' });

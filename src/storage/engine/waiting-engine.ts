@@ -9,7 +9,7 @@
  * Invariants:
  * 1. Batches reach the engine one at a time, in the order of their `write` calls. None is written after one that
  *    failed.
- * 2. A waiting batch has not failed: its callback runs only when it is written, or after `letGo`.
+ * 2. A waiting batch has not failed: its callback runs only when it is written, or after `stopWaiting`.
  */
 import { type Clock, RingraftError } from '../../base/index.js';
 import type { Deletions } from './deletions.js';
@@ -69,7 +69,7 @@ export class WaitingEngine implements Engine {
   /** Whether a write hit a full disk. The engine must be reopened once there is free space. */
   isBroken = false;
   /** Whether waiting has ended: a batch for which there is no space now fails with DISK_FULL. */
-  isLetGo = false;
+  hasStoppedWaiting = false;
   private readonly waiting: Waiting[] = [];
   private isWriting = false;
   /**
@@ -81,8 +81,8 @@ export class WaitingEngine implements Engine {
   constructor(
     private readonly engine: Engine,
     private readonly clock: Pick<Clock, 'defer'>,
-    private readonly hasRoom: () => boolean,
-    /** Used while `hasRoom` returns false. */
+    private readonly hasSpace: () => boolean,
+    /** Provides the disk space for writes while `hasSpace` returns false. */
     private readonly lender?: SpaceLender,
   ) {
     this.name = engine.name;
@@ -104,11 +104,11 @@ export class WaitingEngine implements Engine {
     const next = this.waiting[0];
     if (next === undefined || this.isWriting) return;
     if (this.failure !== undefined) this.giveUp();
-    else if (!this.isBroken && this.hasRoom()) {
+    else if (!this.isBroken && this.hasSpace()) {
       this.isWriting = true;
       next.write((error) => this.end(next, error));
     } else if (!this.isBroken && this.lender?.canLend(next.bytes) === true) this.writeOnLoan(next, this.lender);
-    else if (this.isLetGo) this.giveUp();
+    else if (this.hasStoppedWaiting) this.giveUp();
   }
 
   private writeOnLoan(one: Waiting, lender: SpaceLender): void {
@@ -121,7 +121,7 @@ export class WaitingEngine implements Engine {
         (error: Error) => {
           this.isWriting = false;
           if (!isDiskFullError(error)) this.failure = error;
-          if (this.isLetGo || this.failure !== undefined) this.giveUp();
+          if (this.hasStoppedWaiting || this.failure !== undefined) this.giveUp();
         },
       );
   }
@@ -137,8 +137,8 @@ export class WaitingEngine implements Engine {
   }
 
   /** Stops waiting for space, because the node is stopping or restarting. */
-  letGo(): void {
-    this.isLetGo = true;
+  stopWaiting(): void {
+    this.hasStoppedWaiting = true;
     this.goOn();
   }
 

@@ -17,8 +17,8 @@ export type { LeaseTable } from './leases/lease-table.js';
 export { wantedIndexes } from './maintenance/index-keeper.js';
 export { type FirstStart, firstLogMarkOf, logMarksPerIncarnation, NodeMetadata } from './node-metadata.js';
 export { minHeadedBytes } from './records/index-entries.js';
+export { isUnreadable } from './records/isolated-reads.js';
 export type { Arc, ExpiredKey, ShardPlace } from './records/keys.js';
-export { isUnreadable } from './records/sound-reads.js';
 export { visibleUntilIn } from './records/visibility.js';
 export { lockedOutcome, type Outcome, reusedIdOutcome } from './sessions/outcome.js';
 export type { BucketTally } from './shards/bucket-tally.js';
@@ -41,4 +41,4 @@ export { defaultPageLimits, PageBudget, type PageLimits } from './values/page-bu
 export type { ReadKey, ReadValue } from './values/reader.js';
 export type { ScanQuery } from './values/scan.js';
 export type { ShardRangeQuery, ShardRangeResult } from './values/shard-range.js';
-export type { AskedVersions } from './values/version-reads.js';
+export type { VersionSelection } from './values/version-reads.js';

@@ -13,9 +13,9 @@ const last = Buffer.alloc(16, 0xff);
 export const leaderlessPart = (engine: Engine): Engine => new EnginePart(engine, leaderlessTag);
 
 /**
- * Maps the damaged ranges of the whole engine to the ranges of the leaderless namespace that must not be read. Its keys
- * sort before all others, so an iterator that reaches its end touches the first block of every table without leaderless
- * keys. If such a block is damaged, the whole namespace is avoided.
+ * Maps the damaged ranges of the whole engine to the ranges of the leaderless namespace that must not be read.
+ * Leaderless keys sort before all others, so an iterator that reaches the end of the namespace touches the first block
+ * of every table without leaderless keys. If such a block is damaged, the whole namespace is avoided.
  */
 export function rangesOfPart(ranges: readonly KeyRange[], tables: readonly EngineTable[]): readonly KeyRange[] {
   const isFirstInTable = ({ gte }: KeyRange): boolean => tables.some(({ keys }) => keys?.gte.equals(gte) ?? false);

@@ -1,12 +1,12 @@
 /**
  * The node's own metadata, stored in the same engine as its shards: the progress of its first start, the cluster map,
- * and its incarnation number with the base of its log marks. Each is one record, and each write is synced.
+ * and its incarnation number together with `logMarkBase`. Each is one record, and each write is synced.
  */
 import { type Clock, systemShardId } from '../../base/index.js';
 import type { Engine } from '../engine/index.js';
+import { readAllSoundly } from './records/isolated-reads.js';
 import { SystemKind, systemKey } from './records/keys.js';
 import { writeBatch } from './records/ranges.js';
-import { readAllSoundly } from './records/sound-reads.js';
 
 export type FirstStart = 'none' | 'begun' | 'done';
 
@@ -16,9 +16,12 @@ const bootstrapMark = 2;
 const startedMark = 1;
 const incarnationRecordBytes = 12;
 
-/** Far more than the syncs of a node in one second. Incarnation numbers usually advance by one per second. */
+/**
+ * A *log mark* is a counter that grows with every synced log write, by which peers detect a rolled-back disk. This is
+ * far more than the syncs of a node in one second, and incarnation numbers usually advance by one per second.
+ */
 export const logMarksPerIncarnation = 2 ** 20;
-/** A log mark above those of all earlier incarnations. */
+/** A log mark (the node's counter of synced log writes) above those of all earlier incarnations. */
 export const firstLogMarkOf = (incarnation: number): number => incarnation * logMarksPerIncarnation;
 
 /** `logMarkBase` is absent in records that release 0.1 or 0.2 wrote. */

@@ -29,9 +29,9 @@ import { IndexKeeper } from './maintenance/index-keeper.js';
 import { RemovalKeeper } from './maintenance/removal-keeper.js';
 import { ShardCleaner } from './maintenance/shard-cleaner.js';
 import { TallyKeeper } from './maintenance/tally-keeper.js';
+import { isUnreadable, readAllSoundly } from './records/isolated-reads.js';
 import { type Arc, dataRange, SystemKind, systemKey } from './records/keys.js';
 import { bytesOfRange } from './records/ranges.js';
-import { isUnreadable, readAllSoundly } from './records/sound-reads.js';
 import { defaultSessionLimits } from './sessions/sessions.js';
 import { DamagedShards } from './shards/damaged-shards.js';
 import { HeldBuckets } from './shards/held-buckets.js';
@@ -442,8 +442,8 @@ export class StateMachine {
       await old.untilApplied(this.options.clock);
       await this.written(old);
     }
-    // Clears only the arc that the shard has now, not the larger one of an unsplit shard, because the other half of a
-    // split may be starting there.
+    // Clears only the shard's current hash range. After a split, the other half may already be starting in the rest of
+    // the former range.
     await this.replacer.clear({ shardId, arc: old?.keptArc ?? this.arcOf(shardId) });
     const fresh = this.putNewShard(shardId);
     this.damage.forget(shardId);

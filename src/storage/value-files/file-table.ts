@@ -12,9 +12,9 @@ export const keyStartBytes = 8;
 
 export type KnownFile = {
   readonly number: number;
-  readonly isOfThisLife: boolean;
+  readonly isOfThisIncarnation: boolean;
   bytes: number;
-  /** The estimate of the last survey. Bytes written since then count as live. */
+  /** The live bytes as the reclaimer last estimated them from samples. Bytes written since then count as live. */
   liveBytes: number;
   /** The concatenated key prefixes of the file's live samples, each repeated as often as its weight. */
   liveKeyStarts: Buffer;
@@ -64,8 +64,8 @@ export class FileTable {
   /** Registers a file that was found at startup or, without an argument, a new one. */
   add(found?: { readonly number: number; readonly bytes: number }): KnownFile {
     const { number = this.lastNumber + 1, bytes = 0 } = found ?? {};
-    const isOfThisLife = found === undefined;
-    const file = { number, isOfThisLife, bytes, liveBytes: bytes, liveKeyStarts: emptyBytes, restsUntilMs: 0 };
+    const isOfThisIncarnation = found === undefined;
+    const file = { number, isOfThisIncarnation, bytes, liveBytes: bytes, liveKeyStarts: emptyBytes, restsUntilMs: 0 };
     this.files.set(number, file);
     this.lastNumber = Math.max(this.lastNumber, number);
     this.bytes += bytes;
@@ -77,7 +77,7 @@ export class FileTable {
     file.bytes = bytes;
     file.liveBytes += more;
     this.bytes += more;
-    if (file.isOfThisLife) this.appendedBytes += more;
+    if (file.isOfThisIncarnation) this.appendedBytes += more;
   }
 
   /**
@@ -100,7 +100,7 @@ export class FileTable {
    * Removes a file once its readers have finished. The tree must have no pointer into it, and that state must be
    * durable.
    */
-  letGo(file: KnownFile): void {
+  release(file: KnownFile): void {
     this.files.delete(file.number);
     this.bytes -= file.bytes;
     const readers = this.readersOf(file);

@@ -3,7 +3,8 @@
  *
  * Invariants:
  * 1. Every value of the file is looked up before the file is removed. Estimates never decide that.
- * 2. A pointer is checked and replaced within one turn of the write queue (`TreeWriteQueue`), so no user write is undone.
+ * 2. A pointer is checked and replaced within one task of the write queue (`TreeWriteQueue`), so no user write is
+ *    undone.
  * 3. Bytes are copied unchanged. A damaged value stays damaged, for a reader to detect.
  */
 import { append, isMissing, RingraftError } from '../../base/index.js';
@@ -34,7 +35,7 @@ export type MoverParts = ValueFileParts & {
 };
 
 /** Pauses between two slices. Rejects when the work must stop. */
-type Rest = () => Promise<void>;
+type Pause = () => Promise<void>;
 
 export class Mover {
   movedBytes = 0;
@@ -46,9 +47,10 @@ export class Mover {
    * Moves the live values out of a file, and removes it. On failure the file stays, and some of its values may have
    * moved.
    */
-  async empty(file: KnownFile, rest: Rest): Promise<void> {
+  async empty(file: KnownFile, rest: Pause): Promise<void> {
     const { tree, table, line, fresh, lasting } = this.parts;
-    // After this turn of the write queue, every pointer into the file is in the tree.
+    // Once this task of the write queue has run, nothing more is appended to the file, and every pointer into it is in
+    // the tree.
     await line.take(async () => {
       for (const appender of [fresh, lasting]) if (appender.isWriting(file)) await appender.end();
     });
@@ -69,15 +71,15 @@ export class Mover {
       batch.delete(recordKey(file.number));
       // The sync makes all earlier batches durable, including those that replaced or deleted the values found dead.
       await line.take(() => writeDurably(batch));
-      table.letGo(file);
+      table.release(file);
       await table.untilRemoved();
     };
     await this.withSpace(0, remove, file.bytes);
   }
 
   private withSpace(bytes: number, write: () => Promise<void>, freedBytes = 0): Promise<void> {
-    const { lender, isShortOfRoom } = this.parts;
-    return lender !== undefined && isShortOfRoom() ? lender.lend(bytes, write, freedBytes) : write();
+    const { lender, isLowOnSpace } = this.parts;
+    return lender !== undefined && isLowOnSpace() ? lender.lend(bytes, write, freedBytes) : write();
   }
 
   /** Frees the read buffer that is kept between files. */
@@ -92,7 +94,7 @@ export class Mover {
   }
 
   /** Yields values in file order. All live values are included, and dead ones may be. */
-  private async *valuesIn(file: KnownFile, rest: Rest): AsyncGenerator<readonly Placed[]> {
+  private async *valuesIn(file: KnownFile, rest: Pause): AsyncGenerator<readonly Placed[]> {
     for (let offset = 0; offset < file.bytes; ) {
       const values = await this.chunkAt(file, offset);
       const last = values?.at(-1);
@@ -116,7 +118,7 @@ export class Mover {
   }
 
   /** The slow fallback: scans the whole tree for pointers into the file at or after `minOffset`. */
-  private async searchTree({ number }: KnownFile, minOffset: number, rest: Rest): Promise<readonly Placed[]> {
+  private async searchTree({ number }: KnownFile, minOffset: number, rest: Pause): Promise<readonly Placed[]> {
     const { tree, rules } = this.parts;
     const found: Placed[] = [];
     for (const range of rules.ranges) {
@@ -134,7 +136,7 @@ export class Mover {
   }
 
   private async move(file: KnownFile, slice: readonly Placed[]): Promise<void> {
-    const { tree, hasRoomFor } = this.parts;
+    const { tree, hasSpaceFor } = this.parts;
     const seen = await livePointers(tree, file.number, slice);
     const live = slice.filter((_, at) => seen[at] !== undefined);
     const [first, last] = [live[0], live.at(-1)];
@@ -142,14 +144,15 @@ export class Mover {
     const bytes = await this.read(file, first.offset, last.offset + last.bytes - first.offset);
     // A key is written to the file's directory and to the tree.
     const neededBytes = live.reduce((sum, value) => sum + value.bytes + 2 * value.key.length + entryOverheadBytes, 0);
-    if (!hasRoomFor(neededBytes)) throw new RingraftError('DISK_FULL', 'the disk has no room for what is live in it');
+    if (!hasSpaceFor(neededBytes)) throw new RingraftError('DISK_FULL', 'the disk has no room for what is live in it');
     await this.withSpace(neededBytes, () => this.copy(file, live, bytes, first.offset));
   }
 
   /** `bytes` is the content of the file from `offset` on. */
   private async copy(file: KnownFile, live: readonly Placed[], bytes: Buffer, offset: number): Promise<void> {
     const { tree, line, pool, lasting } = this.parts;
-    // Only a failed write to the tree may fail the write queue. Other errors are thrown after the turn.
+    // Only a failed write to the tree may fail the write queue. Other errors are thrown after the queued task has
+    // ended.
     let failure: unknown;
     await line.take(async () => {
       const batch = tree.batch();

@@ -22,16 +22,16 @@ export type ValueLimits = {
   /** Smaller values stay in the tree. */
   readonly minValueBytes: number;
   /**
-   * Smaller compressible values stay in the tree. It compresses blocks of this size, and several values compress better
-   * than one.
+   * Smaller compressible values stay in the tree. The tree compresses blocks of this size, and several values compress
+   * better than one.
    */
   readonly minCompressibleBytes: number;
   /** The bounds of the target file size, which is 1/32 of the total size of all files. */
   readonly minFileBytes: number;
   readonly maxFileBytes: number;
   /**
-   * The total file size that is allowed however little is live. Below it, moving values would cost more than keeping
-   * them in the tree.
+   * The total file size that is allowed however little of it is live. Below this size, garbage collection would cost
+   * more than storing the values in the tree.
    */
   readonly slackBytes: number;
   /** How many bytes of a file are read and moved at a time. */
@@ -65,9 +65,9 @@ export type ValueFileParts = {
   /** While this returns false, all values are written to the tree, where older versions can read them. */
   readonly maySeparate: () => boolean;
   /** Whether the disk has this much free space. */
-  readonly hasRoomFor: (bytes: number) => boolean;
+  readonly hasSpaceFor: (bytes: number) => boolean;
   /** Whether the disk is full, or nearly. */
-  readonly isShortOfRoom: () => boolean;
+  readonly isLowOnSpace: () => boolean;
   /** Whether user writes are refused for lack of space. If absent, they never are. */
   readonly isFull?: () => boolean;
   /** Provides the space for the reclaimer's writes. If absent, they use whatever is free. */

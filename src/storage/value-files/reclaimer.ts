@@ -18,22 +18,28 @@ import { livePointers, lookUp } from './tree-reads.js';
  * collection takes time and estimates are inexact.
  */
 const maxSpaceRatio = 1.4;
-/** The threshold while the disk is nearly full. It is expensive: freeing one byte writes up to ten. */
+/**
+ * The space amplification at which collection starts while the disk is nearly full. It is expensive: freeing one byte
+ * writes up to ten.
+ */
 const tightSpaceRatio = 1.1;
 /**
- * The threshold while writes are refused. Only collection gets the node going again, so nearly any garbage is worth the
- * work.
+ * The space amplification at which collection starts while writes are refused for lack of space. Only collection gets
+ * the node going again, so nearly any garbage is worth the work.
  */
 const fullSpaceRatio = 1.02;
 /** Above this ratio, collection runs without pauses, and writers of large values wait for it. */
 const urgentSpaceRatio = 1.43;
 /** A survey is due once this share of the total file size has been written since the last one. */
 const maxUnsurveyedShare = 0.1;
-/** Otherwise the pause between surveys is this multiple of the last survey's duration. */
+/**
+ * While little is written, the pause between surveys of the files' live bytes is this multiple of the last survey's
+ * duration.
+ */
 const surveyPauseFactor = 20;
 /**
- * The multiple while the disk is full or nearly full. Deletes free nothing before a survey, and one stall can make a
- * survey long.
+ * Replaces `surveyPauseFactor` while the disk is full or nearly full. Deletes free no space before the next survey, and
+ * a single stall can make a survey, and so the pause after it, long.
  */
 const tightSurveyPauseFactor = 1;
 /**
@@ -89,8 +95,9 @@ export class Reclaimer {
   }
 
   /**
-   * Backpressure, without which writers outrun the reclaimer. A writer that added `bytes` to the files resumes at once, unless they are
-   * over the bound. Then it waits until twice as much has been freed, so a mass deletion does not stall it until all garbage is gone.
+   * Backpressure, without which writers outrun the reclaimer. A writer that added `bytes` to the files resumes at once,
+   * unless the files are above `urgentSpaceRatio`. Then it waits only until twice `bytes` has been freed, so a mass
+   * deletion does not stall it until all garbage is gone.
    */
   pace(bytes: number, resume: () => void): void {
     if (this.running === undefined || !this.isOver(urgentSpaceRatio)) resume();
@@ -111,8 +118,8 @@ export class Reclaimer {
   }
 
   private get surveyDueMs(): number {
-    const { limits, isShortOfRoom } = this.parts;
-    const pauseFactor = isShortOfRoom() ? tightSurveyPauseFactor : surveyPauseFactor;
+    const { limits, isLowOnSpace } = this.parts;
+    const pauseFactor = isLowOnSpace() ? tightSurveyPauseFactor : surveyPauseFactor;
     return this.surveyEndedMs + Math.max(limits.minSurveyRestMs, pauseFactor * this.surveyTookMs);
   }
 
@@ -170,14 +177,14 @@ export class Reclaimer {
   }
 
   private isOver(ratio: number): boolean {
-    const { limits, isShortOfRoom } = this.parts;
-    return this.table.bytes > Math.max(ratio * this.liveBytes, isShortOfRoom() ? 0 : limits.slackBytes);
+    const { limits, isLowOnSpace } = this.parts;
+    return this.table.bytes > Math.max(ratio * this.liveBytes, isLowOnSpace() ? 0 : limits.slackBytes);
   }
 
   private get allowedRatio(): number {
-    const { isFull, isShortOfRoom } = this.parts;
+    const { isFull, isLowOnSpace } = this.parts;
     if (isFull?.() === true) return fullSpaceRatio;
-    return isShortOfRoom() ? tightSpaceRatio : maxSpaceRatio;
+    return isLowOnSpace() ? tightSpaceRatio : maxSpaceRatio;
   }
 
   /**
@@ -185,7 +192,7 @@ export class Reclaimer {
    * is, unless it is still being written.
    */
   private worstFile(): KnownFile | undefined {
-    const { clock, fresh, lasting, hasRoomFor } = this.parts;
+    const { clock, fresh, lasting, hasSpaceFor } = this.parts;
     const nowMs = clock.nowMs();
     const ratio = this.allowedRatio;
     const isOver = this.isOver(ratio);
@@ -197,7 +204,7 @@ export class Reclaimer {
         : file.liveBytes === 0 && !fresh.isWriting(file) && !lasting.isWriting(file);
       if (!isWorthIt || file.restsUntilMs > nowMs) continue;
       // A file whose live values do not fit on the disk is considered again later.
-      if (file.liveBytes > 0 && !hasRoomFor(file.liveBytes)) this.hasChanged = true;
+      if (file.liveBytes > 0 && !hasSpaceFor(file.liveBytes)) this.hasChanged = true;
       else if (worst === undefined || liveShare(file) < liveShare(worst)) worst = file;
     }
     return worst;
@@ -233,7 +240,7 @@ export class Reclaimer {
     }
     file.liveKeyStarts = starts;
     // Bytes that were just appended are live, but not in the file's record yet.
-    const newBytes = file.isOfThisLife ? Math.max(0, file.bytes - bytes) : 0;
+    const newBytes = file.isOfThisIncarnation ? Math.max(0, file.bytes - bytes) : 0;
     file.liveBytes = Math.round((bytes * weightOf(live)) / Math.max(1, weightOf(samples))) + newBytes;
   }
 }

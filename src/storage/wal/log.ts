@@ -13,7 +13,7 @@
 import {
   assert,
   LatencyCounts,
-  type LatencyFigures,
+  type LatencySnapshot,
   messageOf,
   momentOf,
   type ReplicaId,
@@ -99,7 +99,7 @@ class SegmentedWal implements Wal {
     return { segments: count, bytesOnDisk, ...this.totals };
   }
 
-  get syncLatencies(): LatencyFigures {
+  get syncLatencies(): LatencySnapshot {
     return this.syncTimes.figures;
   }
 
@@ -132,7 +132,7 @@ class SegmentedWal implements Wal {
   }
 
   release(shardId: ShardId, snapshot: SnapshotMetadata): void {
-    // The base never moves back: the entries between an earlier base and the current one are gone.
+    // The position at which a group's log begins (its base) never moves back, because the entries before it are gone.
     if (snapshot.index < this.index.of(shardId).baseIndex) return;
     this.index.noteRelease(shardId, snapshot);
     writeBase(this.batch, shardId, RecordType.Release, this.index.of(shardId).replicaId, snapshot);

@@ -12,8 +12,8 @@ const zeroChunkBytes = 1024 * 1024;
 const maxPieces = 64;
 
 /**
- * Decide which I/O runs on the event loop's thread. Without a placement, that kind of I/O always runs in the thread
- * pool.
+ * The policies that decide which writes and reads run on the event loop's thread. If one is absent, that kind of I/O
+ * always runs in the thread pool.
  */
 type Placements = { readonly writes?: WritePlacement; readonly reads?: ReadPlacement };
 
@@ -85,7 +85,9 @@ class NodeDiskFile implements DiskFile {
     return bytes.subarray(0, filled);
   }
 
-  /** Reads synchronously if the placement allows it. Returns the number of bytes read. */
+  /**
+   * Reads synchronously if `ReadPlacement` allows a read on the event loop's thread. Returns the number of bytes read.
+   */
   private readHere(into: Buffer, length: number, position: number): number {
     const { reads } = this.placements;
     const beganMs = performance.now();

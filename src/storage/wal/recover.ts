@@ -74,11 +74,11 @@ export async function recover(disk: Disk, directory: string): Promise<Recovered>
   for (const [at, { sequence, path, scan }] of used.entries()) {
     const previous = used[at - 1];
     if (previous !== undefined && previous.sequence + 1 !== sequence) {
-      notes.push(`segments between ${previous.sequence} and ${sequence} are missing`);
+      notes.push(`log segments between ${previous.sequence} and ${sequence} are missing`);
       replay.damaged(`segments of the log between ${previous.sequence} and ${sequence} are missing`);
     }
     if (scan.followsGap) {
-      notes.push(`batches before ${path} are missing`);
+      notes.push(`log batches before ${path} are missing`);
       replay.damaged(`batches of the log before segment ${sequence} are missing`);
     }
     for (const { records } of scan.batches) {
@@ -91,18 +91,18 @@ export async function recover(disk: Disk, directory: string): Promise<Recovered>
     if (scan.tail === 'torn' && isLast && scan.batches.length === 0) {
       // If only truncated, the segment would be empty, and the next start would delete it and leave a gap in the
       // numbers.
-      notes.push(`deleted ${path}, which holds one unfinished write`);
+      notes.push(`deleted ${path}, which contained only a torn write`);
       await disk.remove(path);
       used.pop();
       break;
     }
     if (scan.tail === 'torn' && isLast && scan.headerReadable) {
-      notes.push(`cut an unfinished write off ${path} at ${scan.validEnd}`);
+      notes.push(`truncated a torn write in ${path} at byte ${scan.validEnd}`);
       const file = await disk.open(path);
       await file.truncate(scan.validEnd);
       await file.close();
     } else if (scan.tail !== 'clean') {
-      notes.push(`${path} does not read from ${scan.validEnd} on; it is kept as it is`);
+      notes.push(`${path} is unreadable from byte ${scan.validEnd}; the file is left unchanged`);
       replay.damaged(`the log does not read in segment ${sequence} from byte ${scan.validEnd} on`);
     }
     const isDamaged = scan.tail !== 'clean' && !(scan.tail === 'torn' && isLast);

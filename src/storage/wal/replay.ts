@@ -113,12 +113,6 @@ export class Replay {
     for (const group of this.groups.values()) group.damage ??= what;
   }
 
-  /** The highest index of the group known to be committed, from records read so far. */
-  knownCommit(shardId: ShardId): number {
-    const group = this.groups.get(shardId);
-    return group === undefined ? 0 : knownCommitOf(group);
-  }
-
   result(): ReadonlyMap<ShardId, RecoveredGroup> {
     const recovered = new Map<ShardId, RecoveredGroup>();
     for (const [shardId, group] of this.groups) {

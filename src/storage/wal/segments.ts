@@ -105,7 +105,8 @@ export class Segments {
         this.reusable.delete(sequence);
       }
     } catch {
-      // The remaining segments hold no live data. The next collection tries again.
+      // A failed removal is harmless: the segments that are left hold no live data, and the next collection tries
+      // again.
     }
     this.collecting = false;
   }

@@ -1,4 +1,4 @@
-import type { Clock, LatencyFigures, ReplicaId, ShardId } from '../../base/index.js';
+import type { Clock, LatencySnapshot, ReplicaId, ShardId } from '../../base/index.js';
 import type { Entry, HardState, SnapshotMetadata } from '../../raft/index.js';
 
 /** The state of one Raft group, as recovered when the log is opened. */
@@ -57,7 +57,7 @@ export type WalStatistics = {
  */
 export type Wal = {
   /** The latencies of synced writes since the log was opened. */
-  readonly syncLatencies: LatencyFigures;
+  readonly syncLatencies: LatencySnapshot;
   readonly recovered: ReadonlyMap<ShardId, RecoveredGroup>;
   /** Describes unreadable parts of the log, if any. A group that is absent from `recovered` may have been in them. */
   readonly damage: string | undefined;

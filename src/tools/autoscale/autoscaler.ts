@@ -189,7 +189,7 @@ export class Autoscaler {
   private needFor(node: NodeView, seen: Seen): string | undefined {
     const others = upNodes(seen.view).length;
     const isTooFew = others < minNodesOf(seen, this.policy);
-    // Keeping a dead node helps only in that it ends this step, so that another node can be added.
+    // Cancelling the removal of a dead node helps only in that it ends this step, so that another node can be added.
     if (node.liveness !== 'alive')
       return isTooFew && node.condition === 'draining' ? 'too few others are up' : undefined;
     if (node.condition === 'down') return undefined;

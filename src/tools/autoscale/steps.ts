@@ -103,7 +103,7 @@ export function nextStep(seen: Seen, policy: Policy, { nodes, wantedNodes }: Adv
   const { view } = seen;
   const minNodes = minNodesOf(seen, policy);
   const there = `${counted(nodes, 'node')} up`;
-  // This check comes first, because pending moves may be waiting for the missing node.
+  // The minimum is checked first, because pending replica moves may be waiting for the missing node.
   if (nodes < minNodes) return { step: addition(view, policy), why: `${there}, and ${minNodes} is the minimum` };
   if (movesLeft(view) > 0 || view.nodes.some(({ condition }) => condition === 'draining'))
     return { why: `${there}; replicas are being moved` };

@@ -9,7 +9,7 @@ import { isRepositoryLike, isUrlLike } from './url-like.js';
 export { isSealed, NotSealed, sealKeyIn, WrongKey } from './encrypted-storage.js';
 export { MemoryStorage } from './memory-storage.js';
 export { isS3Url } from './s3-place.js';
-export { isName, maxFileBytes, type Sizes, type Storage } from './storage.js';
+export { isName, type Sizes, type Storage } from './storage.js';
 export { isUrlLike } from './url-like.js';
 
 export type StorageOptions = {

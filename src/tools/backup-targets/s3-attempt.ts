@@ -33,7 +33,10 @@ export type AttemptLimits = {
 
 type Watcher = { onProgress(): void; onResponse(response: S3Response): void };
 
-/** The SDK fails on a date that is not in AWS's format. No date of an object is used. */
+/**
+ * Removes the dates from a response. The SDK fails on a date that is not in AWS's format, and Ringraft uses no date of
+ * an object.
+ */
 function withoutDates(response: HttpResponse, body: Buffer, isListing: boolean): HttpResponse {
   const { 'last-modified': _modified, expires: _expires, ...headers } = response.headers;
   const kept = isListing ? Buffer.from(body.toString().replace(/<LastModified>[^<]*<\/LastModified>/g, '')) : body;

@@ -97,7 +97,7 @@ export class S3Connection {
     return this.currentRegion;
   }
 
-  /** Keys in the environment cannot change while the process runs. */
+  /** Credentials from environment variables cannot change while the process runs. */
   get canRenewCredentials(): boolean {
     return this.place.keys === undefined;
   }
@@ -128,7 +128,7 @@ export class S3Connection {
     return `no credentials for S3${source}: ${reason}${/from any providers/.test(reason ?? '') ? `; ${advice}` : ''}`;
   }
 
-  /** Keys in the environment come first, as in the AWS CLI. The SDK would prefer AWS_PROFILE. */
+  /** Credentials from environment variables come first, as in the AWS CLI. The SDK would prefer AWS_PROFILE. */
   private newCredentials(): S3Keys | ReturnType<typeof defaultProvider> {
     const { keys } = this.place;
     return keys === undefined ? defaultProvider({ ignoreCache: true }) : { ...keys };

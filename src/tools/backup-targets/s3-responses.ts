@@ -80,7 +80,10 @@ export const isOfStaleCredentials = (refusal: S3Refusal): boolean =>
 export const isNoSuchKey = ({ status, code }: S3Refusal): boolean =>
   status === 404 && code !== undefined && code !== 'NoSuchBucket';
 
-/** CONFIG and DENIED stop an archive. It retries after the other codes. */
+/**
+ * The error code for a refused request. CONFIG and DENIED stop a continuous archive, which retries after any other
+ * code.
+ */
 export function errorCodeOf(refusal: S3Refusal): ErrorCode {
   const { status, code } = refusal;
   if (status === 401 || status === 403 || isOfStaleCredentials(refusal)) return 'DENIED';

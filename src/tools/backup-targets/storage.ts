@@ -1,13 +1,10 @@
 /**
  * The interface of a backup target: whole files with names such as `2026/manifest.json`. A file is never modified in
- * place, and is small enough to fit in memory.
+ * place. It has at most 64 MiB, which every target accepts in one request; callers split larger data.
  *
  * Invariant: writes are atomic. A reader never sees a partial file, even if the writer crashed.
  */
 import { assert } from '../../base/index.js';
-
-/** The maximum size of a file; callers split larger data. Every target accepts this size in one request. */
-export const maxFileBytes = 64 * 1024 * 1024;
 
 /** The length in bytes of each file, sorted by name. A length is undefined if the server did not report it. */
 export type Sizes = ReadonlyMap<string, number | undefined>;

@@ -1,6 +1,6 @@
 /**
- * Checks that every file that an archive's next point builds on still exists. Each check lists the archive's current
- * backup and, round-robin, one of that backup's bases, so its cost does not grow with the chain.
+ * Checks that every file that a continuous archive's next recovery point builds on still exists. Each check lists the
+ * archive's current backup and, round-robin, one of that backup's bases, so its cost does not grow with the chain.
  */
 import { isRingraftError, RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';

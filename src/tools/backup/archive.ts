@@ -20,7 +20,7 @@ import { type CreateParts, createBackup } from './create.js';
 import { type Cut, mapWithFeature } from './cut.js';
 import { foldPoints } from './fold-points.js';
 import type { Manifest } from './manifest.js';
-import { type Base, letGo, takeMoment } from './moment.js';
+import { type Base, releaseCut, takeMoment } from './moment.js';
 import { movePoints, type TakenPoint } from './moved-points.js';
 import { refusePlaintext } from './plaintext.js';
 import { encodePoint, type Point, pointName, pointsIn, readPoint, timeInName } from './points.js';
@@ -32,8 +32,11 @@ const defaultRenewMs = 3_600_000;
 const maxPointBytes = 48 * 1024 * 1024;
 const retryMs = 2000;
 /** The timeout for an unresponsive node. It is short, because the next point includes the changes of a failed one. */
-const patienceMs = 3000;
-/** A last point older than this is looked up in the storage again. `prune` spares only the points of the last hour. */
+const retryTimeoutMs = 3000;
+/**
+ * After a failure, the archive looks up its last recovery point in the storage again if the point is older than this,
+ * because `prune` spares only the points of the last hour.
+ */
 const staleMs = 1_800_000;
 /** The error codes that stop the archive, because a retry cannot help. */
 const permanentErrors = ['CONFIG', 'DENIED', 'BAD_REQUEST'] as const;
@@ -53,7 +56,7 @@ export type ArchiveParts = Omit<CreateParts, 'onProgress' | 'isFull' | 'over'> &
 
 export type ArchivedPoint = {
   readonly takenAtMs: number;
-  /** The time from the point's cut until its file was stored. */
+  /** The time from the moment that the recovery point captures until its file was stored. */
   readonly lagMs: number;
   readonly records: number;
   readonly bytes: number;
@@ -77,16 +80,22 @@ export class Archive {
   private head: Head | undefined;
   private renewing: Promise<void> | undefined;
   private needsRenewal = false;
-  /** Superseded cuts that the shards still remember, and will be told to forget. */
+  /**
+   * The cuts (named points in time) of superseded backups and recovery points, which the shards still remember and will
+   * be told to forget.
+   */
   private over: string[] = [];
-  /** The cut of the backup that is being folded from points. The shards must not forget it. */
+  /**
+   * The cut (named point in time) of the backup that is being merged from recovery points. The shards must not forget
+   * it.
+   */
   private pinned: string | undefined;
   /**
    * The points taken since the new backup was started. Undefined if no backup is in progress, or if not all of those
    * points are known.
    */
   private taken: TakenPoint[] | undefined;
-  /** The cut of the new backup. Undefined if that backup is folded from points. */
+  /** The cut (named point in time) of the new backup. Undefined if that backup is merged from recovery points. */
   private newCut: Cut | undefined;
   private failure: unknown;
   private readonly check: ArchiveCheck;
@@ -241,7 +250,7 @@ export class Archive {
     const takenAtMs = Math.max(moment.manifest.takenAtMs, last.takenAtMs + 1);
     const { bases, whole } = moment.manifest;
     if (bases === undefined || (whole?.arcs.length ?? 0) > 0) {
-      letGo(client, cut);
+      releaseCut(client, cut);
       throw new LostTrack();
     }
     const id = timeInName(takenAtMs);
@@ -249,11 +258,11 @@ export class Archive {
     const about = { ...moment.manifest, id, takenAtMs, bases: [last.id], isLedAlone: true };
     const unfinished = await Unfinished.begin(memory, about, cut);
     const contents = {
-      ...{ client, clock, signal, store: memory, patienceMs, isLedAlone: true },
+      ...{ client, clock, signal, store: memory, retryTimeoutMs, isLedAlone: true },
       onRecords: () => {},
       onShard: () => {},
     };
-    await copyContents(contents, unfinished).finally(() => letGo(client, cut));
+    await copyContents(contents, unfinished).finally(() => releaseCut(client, cut));
     const { manifest } = unfinished;
     const bytes = await encodePoint(memory, manifest);
     const name = pointName({ backup: backup.id, takenAtMs, afterMs: last.takenAtMs });

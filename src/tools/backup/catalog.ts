@@ -220,5 +220,3 @@ export class Catalog {
     return undefined;
   }
 }
-
-export const listBackups = async (store: Storage): Promise<readonly KnownBackup[]> => (await Catalog.open(store)).all();

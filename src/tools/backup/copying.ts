@@ -5,11 +5,11 @@
 import { gunzipSync } from 'node:zlib';
 import { type Clock, highest, isRingraftError, pause, RingraftError, type TokenBucket } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
-import type { CopyPart, CopyPieceHead, DecidedAttempt } from '../../protocol/wire/index.js';
+import type { CheckpointPart, CheckpointPieceHead, DecidedAttempt } from '../../protocol/wire/index.js';
 import type { Storage } from '../backup-targets/index.js';
-import type { ShardCopy } from './cut.js';
+import type { ShardCheckpoint } from './cut.js';
 import { FileWriter } from './file-writer.js';
-import type { Holds } from './manifest.js';
+import type { FileContent } from './manifest.js';
 import type { StreamName, Unfinished } from './unfinished.js';
 
 const workers = 4;
@@ -28,16 +28,16 @@ export type CopyingParts = {
   readonly signal: AbortSignal;
   readonly onRecords: (records: number, bytes: number) => void;
   /** How long a node may be unresponsive. The default is a minute. */
-  readonly patienceMs?: number;
+  readonly retryTimeoutMs?: number;
   /** The rate limit, in uncompressed bytes. If absent, there is none. */
   readonly pace?: TokenBucket | undefined;
 };
 
-type FetchParts = Pick<CopyingParts, 'client' | 'clock' | 'signal' | 'patienceMs'>;
+type FetchParts = Pick<CopyingParts, 'client' | 'clock' | 'signal' | 'retryTimeoutMs'>;
 
 type Piece = { readonly lines: Buffer; readonly records: number; readonly next: string | undefined };
 
-export const pieceIn = ({ records, next, isPacked = false }: CopyPieceHead, lines: Buffer): Piece => ({
+export const pieceIn = ({ records, next, isPacked = false }: CheckpointPieceHead, lines: Buffer): Piece => ({
   lines: isPacked ? gunzipSync(lines) : lines,
   records,
   next,
@@ -50,7 +50,7 @@ export type Stream = {
 };
 
 /** A node has lost its checkpoint or stays unreachable, so the backup has to start again. */
-export class LostCopy extends RingraftError {
+export class LostCheckpoint extends RingraftError {
   constructor(nodeId: string, cause: unknown) {
     super('UNREACHABLE', `node ${nodeId} has no copies for the backup any more`, { cause });
   }
@@ -60,7 +60,7 @@ export class LostCopy extends RingraftError {
  * A node cannot read its checkpoint. That replica makes no further checkpoints, so the next cut is copied from another
  * replica.
  */
-export class DamagedCopy extends RingraftError {
+export class DamagedCheckpoint extends RingraftError {
   constructor(cause: RingraftError) {
     super('CORRUPT', cause.message, { fields: cause.fields, cause });
   }
@@ -74,12 +74,13 @@ export class Copying {
     private readonly parts: CopyingParts,
     private readonly unfinished: Unfinished,
   ) {
-    // Numbering continues after the highest number. There may be gaps, where a file got its name but was never written.
+    // File numbers continue after the highest one in the manifest. Numbers may be missing, where a file was named but
+    // never written.
     this.files = highest([0, ...unfinished.manifest.files.map(({ name }) => Number(/\d+/.exec(name)))]);
   }
 
   /** Writes the remaining lines of all streams to files. */
-  async copy(holds: Holds, streams: readonly Stream[], onStream: () => void = () => {}): Promise<void> {
+  async copy(holds: FileContent, streams: readonly Stream[], onStream: () => void = () => {}): Promise<void> {
     const { store } = this.parts;
     const left = [...streams];
     const work = async (): Promise<void> => {
@@ -107,7 +108,7 @@ export class Copying {
     }
   }
 
-  private nextName(holds: Holds): string {
+  private nextName(holds: FileContent): string {
     return `${holds}-${String(++this.files).padStart(5, '0')}.ndjson.gz`;
   }
 
@@ -140,8 +141,8 @@ type Wanted = {
 export const streamOf = (
   parts: FetchParts,
   cut: string,
-  copy: ShardCopy,
-  part: CopyPart,
+  copy: ShardCheckpoint,
+  part: CheckpointPart,
   { decided = [], whole = [], buckets }: Wanted = {},
 ): Stream => {
   const { nodeId, shardId, since } = copy;
@@ -158,7 +159,7 @@ export const streamOf = (
 type PartRequest = {
   readonly cut: string;
   readonly shardId: number;
-  readonly part: CopyPart;
+  readonly part: CheckpointPart;
   readonly after: string | undefined;
   readonly decided: readonly DecidedAttempt[];
   readonly since?: number;
@@ -167,7 +168,7 @@ type PartRequest = {
 };
 
 async function fetchPiece(
-  { client, clock, signal, patienceMs = defaultTimeoutMs }: FetchParts,
+  { client, clock, signal, retryTimeoutMs = defaultTimeoutMs }: FetchParts,
   nodeId: string,
   { after, decided, ...question }: PartRequest,
 ): Promise<Piece> {
@@ -177,18 +178,18 @@ async function fetchPiece(
     ...(after === undefined ? {} : { after }),
     ...(decided.length === 0 ? {} : { decided }),
   } as const;
-  const untilMs = clock.nowMs() + patienceMs;
+  const untilMs = clock.nowMs() + retryTimeoutMs;
   for (;;) {
     try {
       const answer = await client.askForBackup(nodeId, request, requestTimeoutMs);
       if (!('lines' in answer)) throw new RingraftError('BAD_REQUEST', `node ${nodeId} gave an answer of another kind`);
       return pieceIn(answer.piece, answer.lines);
     } catch (error) {
-      if (isRingraftError(error, 'NOT_FOUND')) throw new LostCopy(nodeId, error);
-      if (isRingraftError(error, 'CORRUPT')) throw new DamagedCopy(error);
+      if (isRingraftError(error, 'NOT_FOUND')) throw new LostCheckpoint(nodeId, error);
+      if (isRingraftError(error, 'CORRUPT')) throw new DamagedCheckpoint(error);
       const isPassing = isRingraftError(error, 'TIMEOUT') || isRingraftError(error, 'UNREACHABLE');
       if (!isPassing || signal.aborted) throw error;
-      if (clock.nowMs() >= untilMs) throw new LostCopy(nodeId, error);
+      if (clock.nowMs() >= untilMs) throw new LostCheckpoint(nodeId, error);
       await pause(clock, retryMs);
     }
   }

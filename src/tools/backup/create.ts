@@ -14,10 +14,10 @@ import type { RingraftClient } from '../../client/direct/index.js';
 import { Catalog } from './catalog.js';
 import { chooseBase, noBase } from './choose-base.js';
 import { type ContentsParts, copyContents } from './contents.js';
-import { DamagedCopy, LostCopy } from './copying.js';
+import { DamagedCheckpoint, LostCheckpoint } from './copying.js';
 import type { Cut } from './cut.js';
 import { encodeJson, idsIn, type Manifest, manifestOf, unfinishedIn } from './manifest.js';
-import { letGo, type MomentParts, takeMoment } from './moment.js';
+import { type MomentParts, releaseCut, takeMoment } from './moment.js';
 import { type PlaintextParts, refusePlaintext } from './plaintext.js';
 import { ignoreDenied, removeBackup, Unfinished } from './unfinished.js';
 
@@ -60,7 +60,7 @@ export async function createBackup(parts: CreateParts): Promise<Manifest> {
     } catch (error) {
       await unfinished.leave();
       if (beginnings >= maxAttempts || !(await isWorthRestarting(parts, error))) throw error;
-      letGo(parts.client, unfinished.cut);
+      releaseCut(parts.client, unfinished.cut);
       await removeBackup(parts.store, unfinished.id).catch(ignoreDenied);
       unfinished = undefined;
     }
@@ -68,8 +68,8 @@ export async function createBackup(parts: CreateParts): Promise<Manifest> {
 }
 
 async function isWorthRestarting({ client }: CreateParts, error: unknown): Promise<boolean> {
-  if (error instanceof LostCopy || error instanceof LostFile) return true;
-  if (!(error instanceof DamagedCopy)) return false;
+  if (error instanceof LostCheckpoint || error instanceof LostFile) return true;
+  if (!(error instanceof DamagedCheckpoint)) return false;
   return client.map().then(
     ({ map }) => map.replication > 1,
     () => false,
@@ -77,8 +77,8 @@ async function isWorthRestarting({ client }: CreateParts, error: unknown): Promi
 }
 
 /**
- * Finds an interrupted backup that can be resumed because the nodes still have its checkpoints. Removes this cluster's
- * interrupted backups that are passed over.
+ * Finds an interrupted backup that can be resumed because the nodes still have its checkpoints. On the way, it removes
+ * this cluster's interrupted backups that cannot be resumed, or that are incremental although a full backup is wanted.
  */
 async function findUnfinished({
   store,
@@ -176,7 +176,7 @@ async function finish(parts: CreateParts, unfinished: Unfinished, isGoneOnWith: 
     },
   };
   const silentNodes = await copyContents(contents, unfinished);
-  letGo(client, unfinished.cut);
+  releaseCut(client, unfinished.cut);
   const manifest = { ...unfinished.manifest, ...(silentNodes.length === 0 ? {} : { silentNodes }) };
   // A resumed backup is checked more thoroughly, because the files of the interrupted run may have changed since.
   const depth = isGoneOnWith ? 'contents-if-small' : 'sizes';

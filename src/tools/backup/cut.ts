@@ -10,6 +10,7 @@
  *    so the attempt fails.
  */
 import {
+  Backoff,
   type Clock,
   type Feature,
   isRingraftError,
@@ -25,8 +26,8 @@ import type { RingraftClient } from '../../client/direct/index.js';
 import {
   type BackupAnswer,
   type BackupRequest,
+  type CheckpointFacts,
   type ClusterMap,
-  type CopyFacts,
   type CutShard,
   levelOf,
   type MapShard,
@@ -43,8 +44,11 @@ export type CutParts = {
   readonly over?: readonly string[] | undefined;
 };
 
-export type ShardCopy = CopyFacts & { readonly nodeId: string; readonly arc: readonly [start: number, end: number] };
-export type Cut = { readonly name: string; readonly takenAtMs: number; readonly copies: readonly ShardCopy[] };
+export type ShardCheckpoint = CheckpointFacts & {
+  readonly nodeId: string;
+  readonly arc: readonly [start: number, end: number];
+};
+export type Cut = { readonly name: string; readonly takenAtMs: number; readonly copies: readonly ShardCheckpoint[] };
 
 const minHoldMs = 50;
 const maxHoldMs = 1000;
@@ -55,6 +59,7 @@ const requestTimeoutMs = 1000;
  */
 const maxCopyMs = 5000;
 const lookEveryMs = 50;
+const backoff = new Backoff(50, 1600);
 /** The time to wait for a feature level. A new cluster reaches its level shortly after it accepts writes. */
 const maxLevelWaitMs = 3000;
 
@@ -100,7 +105,7 @@ export async function takeCut(parts: CutParts): Promise<Cut> {
       attempt.giveUp();
       over.push(attempt.cut);
     }
-    await pause(clock, lookEveryMs * 2 ** Math.min(tries, 5));
+    await pause(clock, backoff.delayMs(tries));
   }
   if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
   throw new RingraftError('BUSY', `the shards could not be held at one moment: ${messageOf(failure)}`, {
@@ -136,7 +141,7 @@ class Attempt {
     const askedMs = clock.nowMs();
     await this.askAll(this.nodes, () => ({ op: 'copies', cut }));
     const tripMs = clock.nowMs() - askedMs;
-    const forMs = Math.ceil(Math.min(maxHoldMs, (minHoldMs + 3 * Math.min(tripMs, 300)) * 2 ** this.tries));
+    const forMs = Math.ceil(new Backoff(minHoldMs + 3 * Math.min(tripMs, 300), maxHoldMs).delayMs(this.tries));
     const held = await this.hold(forMs);
     const takenAtMs = clock.wallMs();
     const byNode = new Map<string, { shardId: number; term: number; nodeId?: string }[]>();
@@ -187,14 +192,14 @@ class Attempt {
   }
 
   /** Waits until every shard has a checkpoint at its barrier, and returns their descriptions. */
-  private async copiesAfter(barriers: readonly CutShard[]): Promise<readonly ShardCopy[]> {
+  private async copiesAfter(barriers: readonly CutShard[]): Promise<readonly ShardCheckpoint[]> {
     const { cut } = this;
     const { clock, base } = this.parts;
     const question = { op: 'copies', cut, ...(this.knowsCuts && base !== undefined ? { base } : {}) } as const;
     const keepers = [...new Set<string>(barriers.map(({ nodeId }) => nodeId))];
     const untilMs = clock.nowMs() + maxCopyMs;
     for (;;) {
-      const found: Omit<ShardCopy, 'arc'>[] = [];
+      const found: Omit<ShardCheckpoint, 'arc'>[] = [];
       for (const [nodeId, answer] of await this.askAll(keepers, () => question)) {
         for (const copy of 'copies' in answer ? answer.copies : []) found.push({ ...copy, nodeId });
       }
@@ -210,7 +215,7 @@ class Attempt {
     }
   }
 
-  private arcOf({ shardId, arcEnd }: CopyFacts): ShardCopy['arc'] {
+  private arcOf({ shardId, arcEnd }: CheckpointFacts): ShardCheckpoint['arc'] {
     const shard = this.map.shards.find(({ id }) => id === shardId) as MapShard;
     if (arcEnd !== undefined && arcEnd !== shard.arcEnd) throw new RingraftError('BUSY', `shard ${shardId} was split`);
     return [shard.arcStart, shard.arcEnd];

@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import type { Storage } from '../backup-targets/index.js';
 import { gzip } from './gzip.js';
-import { type BackupFile, fileOf, type Holds } from './manifest.js';
+import { type BackupFile, type FileContent, fileOf } from './manifest.js';
 
 /** The uncompressed size at which a file is closed. */
 const fileBytes = 8 * 1024 * 1024;
@@ -34,7 +34,7 @@ export class FileWriter {
   constructor(
     private readonly files: Storage,
     private readonly id: string,
-    private readonly holds: Holds,
+    private readonly holds: FileContent,
     /** Returns a file name that no other writer uses. */
     private readonly nextName: () => string,
   ) {}

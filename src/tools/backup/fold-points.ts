@@ -1,6 +1,6 @@
 /**
- * Folds the points of an archive into one incremental backup on top of their backup. The nodes read no data of Raft
- * buckets for it; only leaderless buckets are copied again.
+ * Merges ("folds") the restore points of an archive into one incremental backup, on top of the backup that they build
+ * on. The nodes read no data of Raft buckets for it; only leaderless buckets are copied again.
  *
  * Invariant: restoring the folded backup gives the same keys as restoring its last point. It has the latest line of
  * each key, and `gone` lists the other keys that any of the points names.
@@ -16,8 +16,8 @@ import { LatestLines } from './latest-lines.js';
 import {
   type BackupFile,
   encodeJson,
+  type FileContent,
   formatVersion,
-  type Holds,
   type Layer,
   type Manifest,
   manifestOf,
@@ -27,21 +27,24 @@ import { readLines } from './reading.js';
 import type { Line } from './records.js';
 import { removeBackup, startHeartbeat, Unfinished } from './unfinished.js';
 
-/** The capacity of the in-memory storage for the progress file of the leaderless copy, which is never read. */
+/**
+ * The capacity of an in-memory storage. Copying leaderless buckets writes a progress file, which a fold never reads and
+ * so keeps there.
+ */
 const notesBytes = 64 * 1024 * 1024;
 
 export type FoldParts = Omit<CopyingParts, 'client' | 'onRecords'> & { readonly client: RingraftClient };
 
 class Files {
   readonly all: BackupFile[] = [];
-  private readonly writers = new Map<Holds, FileWriter>();
+  private readonly writers = new Map<FileContent, FileWriter>();
 
   constructor(
     private readonly parts: Pick<FoldParts, 'store'>,
     private readonly id: string,
   ) {}
 
-  async add(holds: Holds, lines: readonly Line[]): Promise<void> {
+  async add(holds: FileContent, lines: readonly Line[]): Promise<void> {
     const writer =
       this.writers.get(holds) ??
       new FileWriter(this.parts.store, this.id, holds, () => `${holds}-${this.all.length + 1}.ndjson.gz`);
@@ -60,7 +63,7 @@ class Files {
   }
 }
 
-/** `chain` is the chain of the last point to include. */
+/** `chain` has the last restore point to fold, and the points and backups that it builds on. */
 export async function foldPoints(parts: FoldParts, chain: Chain, base: Manifest): Promise<Manifest> {
   const { store } = parts;
   const { isLedAlone: _, ...last } = chain.newest.manifest;
@@ -106,7 +109,12 @@ async function foldInto(parts: FoldParts, chain: Chain, base: Manifest, last: Ma
   return manifest;
 }
 
-async function addAll(files: Files, layer: Layer, holds: Holds, isWanted: (line: Line) => boolean): Promise<void> {
+async function addAll(
+  files: Files,
+  layer: Layer,
+  holds: FileContent,
+  isWanted: (line: Line) => boolean,
+): Promise<void> {
   for (const file of layer.manifest.files) {
     if (file.holds === holds) await files.add(holds, [...(await readLines(layer, file))].filter(isWanted));
   }

@@ -1,4 +1,4 @@
-/** Finds gaps in an archive from its file names alone. */
+/** Finds the periods in which an archive has no restore points, from its file names alone. */
 import { idsIn } from './manifest.js';
 import { timeOfId } from './moments.js';
 import { pointsIn } from './points.js';
@@ -6,7 +6,7 @@ import { pointsIn } from './points.js';
 export type Gap = { readonly fromMs: number; readonly toMs: number };
 
 /** The slack added to the threshold: a delay shorter than this is never a gap. */
-const patienceMs = 5000;
+const slackMs = 5000;
 const gapFactor = 3;
 
 /**
@@ -27,6 +27,6 @@ export function gapsIn(names: readonly string[]): readonly Gap[] {
     .sort((one, other) => one.atMs - other.atMs);
   return moments.slice(1).flatMap(({ atMs: toMs }, at): readonly Gap[] => {
     const { atMs: fromMs, isArchived } = moments[at] as (typeof moments)[number];
-    return isArchived && toMs - fromMs > gapFactor * medianMs + patienceMs ? [{ fromMs, toMs }] : [];
+    return isArchived && toMs - fromMs > gapFactor * medianMs + slackMs ? [{ fromMs, toMs }] : [];
   });
 }

@@ -1,5 +1,5 @@
 export { Archive, type ArchivedPoint } from './archive.js';
-export { Catalog, type Fault, type KnownBackup, listBackups } from './catalog.js';
+export { Catalog, type Fault, type KnownBackup } from './catalog.js';
 export { type Chain, openChain } from './chain.js';
 export { type BackupProgress, createBackup } from './create.js';
 export { type Gap, gapsIn } from './gaps.js';

@@ -31,7 +31,10 @@ export type SurvivingReplicas = {
   readonly map: ClusterMap;
   /** The nodes that respond. */
   readonly nodes: readonly string[];
-  /** The ranges without a replica that `check` and `scan` have found, unless they throw for such a range. */
+  /**
+   * The ranges for which `check` and `scan` have found no replica. An implementation may throw for such a range
+   * instead.
+   */
   readonly missing: readonly MissingRange[];
   check(buckets: readonly ShownBucket[]): void;
   scan(bucket: ShownBucket): AsyncIterable<ScanItem>;
@@ -39,7 +42,7 @@ export type SurvivingReplicas = {
 
 export type LevelOneParts = Pick<CreateParts, 'client' | 'clock' | 'signal' | 'store' | 'cluster'> & {
   readonly survivors: SurvivingReplicas;
-  /** Called with the size of each piece, and may delay the next one. */
+  /** The rate limiter. It is called with the size of each chunk of lines, and may delay the next chunk. */
   readonly pace?: ((bytes: number) => Promise<unknown>) | undefined;
 };
 

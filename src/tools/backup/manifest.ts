@@ -23,11 +23,11 @@ export const levelOneFormatVersion = 3;
  * - `merging`: keys of leaderless buckets.
  * - `gone`: keys whose lines in older backups no longer apply.
  */
-export type Holds = 'keys' | 'leases' | 'merging' | 'gone';
+export type FileContent = 'keys' | 'leases' | 'merging' | 'gone';
 
 export type BackupFile = {
   readonly name: string;
-  readonly holds: Holds;
+  readonly holds: FileContent;
   readonly records: number;
   readonly bytes: number;
   readonly sha256: string;
@@ -51,7 +51,8 @@ export type MissingRange = {
   /** The nodes that had its replicas. */
   readonly nodes: readonly string[];
   /**
-   * If true, only leaderless buckets lack the whole range. They keep the range that the shard had before it was split.
+   * True if this is the range that the shard had before it was split, which leaderless buckets still use. Only those
+   * buckets lack the whole of it.
    */
   readonly isLeaderless?: boolean;
 };
@@ -122,7 +123,7 @@ export async function readManifest(files: Storage, id: string): Promise<Manifest
   );
 }
 
-const holdings: readonly unknown[] = ['keys', 'leases', 'merging', 'gone'] satisfies Holds[];
+const holdings: readonly unknown[] = ['keys', 'leases', 'merging', 'gone'] satisfies FileContent[];
 
 const isDirectoryName = (id: unknown): boolean => typeof id === 'string' && isName(manifestOf(id));
 

@@ -1,6 +1,6 @@
 /**
- * Takes the cut for a backup or point, and builds its manifest: which base it builds on, and what has to be copied in
- * full.
+ * Takes the consistent cut for a backup or restore point, and builds its manifest: which base it builds on, and what
+ * has to be copied in full.
  */
 import { highest } from '../../base/index.js';
 import { fetchBuckets, type ShownBucket, shownBucket } from '../../client/admin/index.js';
@@ -39,7 +39,7 @@ export async function takeMoment(parts: MomentParts, chosen: ChosenBase): Promis
     const after = await fetchBuckets(client, managerMs);
     // A bucket that was created or removed during the cut may be in some checkpoints and not in others.
     if (JSON.stringify(before.buckets) !== JSON.stringify(after.buckets) && tries < maxTries) {
-      letGo(client, cut);
+      releaseCut(client, cut);
       continue;
     }
     const { takenAtMs, copies } = cut;
@@ -60,8 +60,8 @@ export async function takeMoment(parts: MomentParts, chosen: ChosenBase): Promis
 }
 
 /**
- * No backup builds on one from before a forced recovery, even where a shard remembers its cut. That backup may have the writes of a
- * transaction whose decision was lost, and the shard has no change to report for those keys.
+ * Drops a base that was taken before a forced recovery, even if the shards remember its cut. Such a base may have the
+ * writes of a transaction whose commit decision was lost, and the shards would report no change for those keys.
  */
 function inGeneration(chosen: ChosenBase, generation: number | undefined): ChosenBase {
   const { base } = chosen;
@@ -98,7 +98,7 @@ export function wholeBuckets(base: Pick<Base, 'buckets'>, buckets: readonly Show
 }
 
 /** Tells the nodes to release the checkpoints of a cut. */
-export function letGo(client: RingraftClient, { name: cut, copies }: Cut): void {
+export function releaseCut(client: RingraftClient, { name: cut, copies }: Cut): void {
   for (const node of new Set(copies.map(({ nodeId }) => nodeId))) {
     client.askForBackup(node, { op: 'letGo', cut }).catch(() => {});
   }

@@ -1,6 +1,6 @@
 /**
- * Finds the newest backup or point at or before a given time. It goes by file names, because reading many files from
- * storage such as S3 is slow.
+ * Finds the newest backup or restore point at or before a given time. It goes by file names, because reading many files
+ * from storage such as S3 is slow.
  */
 import { isRingraftError, RingraftError } from '../../base/index.js';
 import type { Storage } from '../backup-targets/index.js';

@@ -1,10 +1,10 @@
 /**
- * Copies onto a new backup the points that were taken on the old one while the new one was being made. The next point
- * then need not fetch all changes since the new backup's cut.
+ * Copies restore points to a new backup: those that were taken on the previous backup while the new one was being made.
+ * The next point then need not fetch all changes since the new backup's cut.
  *
  * Invariants:
- * 1. A point is put on a backup only if its cut is later on every shard. The first such point may repeat changes that
- *    the backup has too. That is harmless, because it holds each key as of its own cut.
+ * 1. A point is copied only if its cut is later than the new backup's on every shard. The first such point may repeat
+ *    changes that the backup has too. That is harmless, because the point holds each key as of its own cut.
  * 2. Each point builds on the previous one: `taken` has all points since the new backup was started, in order.
  */
 import type { Storage } from '../backup-targets/index.js';
@@ -14,15 +14,18 @@ import { pointName } from './points.js';
 
 export type TakenPoint = { readonly name: string; readonly manifest: Manifest; readonly copies: Cut['copies'] };
 
-/** Terms count too: after a forced recovery a shard's log may be shorter than it was, in a higher term. */
+/**
+ * Whether the checkpoints in `copies` are later than `cut` on every shard. Terms are compared too: after a forced
+ * recovery a shard's log may be shorter than it was, in a higher term.
+ */
 const isAfter = (copies: Cut['copies'], cut: Cut): boolean =>
   cut.copies.every(({ shardId, term, index }) =>
     copies.some((copy) => copy.shardId === shardId && copy.term >= term && copy.index > index),
   );
 
 /**
- * Returns the last point that is now on the backup, or undefined if there is none. `cut` is the backup's cut; if it is
- * undefined, all points are known to be later. `taken` may grow during the call.
+ * Returns the last point that was copied to `backup`, or undefined if there is none. `cut` is the backup's cut; if it
+ * is undefined, all points are known to be later. `taken` may grow during the call.
  */
 export async function movePoints(
   store: Storage,

@@ -1,7 +1,7 @@
 /**
- * The files for point-in-time recovery. A point holds the changes of a few seconds, as one file in the directory of the
- * backup that it builds on. Its name has its time and the interval since the previous point, so a listing is enough to
- * find a time or a gap.
+ * The files for point-in-time recovery. A restore point ("point") holds the changes of a few seconds, as one file in
+ * the directory of the backup that it builds on. Its name has its time and the interval since the previous point, so a
+ * listing is enough to find a time or a gap.
  *
  *   name = BACKUP/point-TIME-MILLISECONDS
  *   file = length:u32, the gzipped manifest, then the files that it names, concatenated

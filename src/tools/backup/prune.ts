@@ -114,7 +114,7 @@ export type Pruned = Removed & {
   readonly faulty: readonly KnownBackup[];
 };
 
-/** The minimum retention of points. A running archive needs its recent ones. */
+/** The minimum retention of restore points, because a running `backup archive` needs its recent points. */
 const minPointRetentionMs = 3_600_000;
 
 export type PruneOptions = {

@@ -5,12 +5,15 @@ import { sha256Of } from './file-writer.js';
 import { gzip } from './gzip.js';
 import { inOrder } from './in-order.js';
 import { LatestLines } from './latest-lines.js';
-import type { BackupFile, Holds, Layer, Manifest } from './manifest.js';
+import type { BackupFile, FileContent, Layer, Manifest } from './manifest.js';
 import { keyIn, type Line, linesIn } from './records.js';
 
 /** Returns the files of one kind that have lines of any of the buckets. */
-export const filesWith = ({ files }: Manifest, holds: Holds, buckets: ReadonlySet<number>): readonly BackupFile[] =>
-  files.filter((file) => file.holds === holds && file.buckets.some((id) => buckets.has(id)));
+export const filesWith = (
+  { files }: Manifest,
+  holds: FileContent,
+  buckets: ReadonlySet<number>,
+): readonly BackupFile[] => files.filter((file) => file.holds === holds && file.buckets.some((id) => buckets.has(id)));
 
 /** Throws CORRUPT if the file is missing or its checksum is wrong. */
 async function readFile({ manifest: { id }, read }: Layer, file: BackupFile): Promise<Buffer> {
@@ -32,7 +35,7 @@ type OnFile = (file: BackupFile) => void;
 export async function checkFiles(chain: Chain, buckets: ReadonlySet<number>, onFile: OnFile): Promise<void> {
   let lacksMerging = true;
   for await (const layer of chain.layers()) {
-    const needed: Holds[] = ['keys', 'gone'];
+    const needed: FileContent[] = ['keys', 'gone'];
     if (layer === chain.newest) needed.push('leases');
     if (lacksMerging && layer.manifest.isLedAlone !== true) {
       needed.push('merging');

@@ -5,7 +5,7 @@ import { changeOfWord, KeyChange, type RestoredKey, type Version } from '../../p
 type VersionLine = {
   readonly revision?: number;
   readonly writtenAtMs?: number;
-  /** The kind of change, if this version has no value. */
+  /** The kind of change, such as a deletion, if this version of the key has no value. */
   readonly op?: string;
   readonly value?: string;
   readonly valueB64?: string;

@@ -13,12 +13,12 @@ import { isRingraftError, messageOf, type Random, RingraftError, randomId } from
 import { createUniqueIndex, fetchBuckets, runBucketCommand, type ShownBucket } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import {
-  type BucketWish,
-  boundsOfBucket,
   checkNewBucketName,
   liveBucket,
   type MapBucket,
   mirrorsBucket,
+  type RequestedBucketSettings,
+  storedSettings,
 } from '../../protocol/wire/index.js';
 import type { Chain } from './chain.js';
 import { type BackupFile, interimName, isInterim } from './manifest.js';
@@ -47,12 +47,13 @@ export type Restored = {
   /** The cluster that the bucket mirrored when it was backed up. The restored bucket is not a mirror. */
   readonly followed?: string;
   /**
-   * Unique indexes that refuse new duplicates, but still have those of the original bucket. Absent if there are none.
+   * Unique indexes that refuse new duplicates, but still contain the duplicates that the original bucket had. Absent if
+   * there are none.
    */
   readonly indexesWithDuplicates?: readonly string[];
   /**
-   * Unique indexes that refuse new duplicates, but cannot hold all list elements of some keys. Absent if there are
-   * none.
+   * Unique indexes that refuse new duplicates, but are incomplete: the indexed list of some key has more elements than
+   * the index can hold. Absent if there are none.
    */
   readonly indexesWithLongLists?: readonly string[];
 };
@@ -64,7 +65,10 @@ type Wanted = {
   readonly interim: string;
 };
 
-/** Excludes temporary buckets, and the bucket of mirror positions, which are valid only for the original buckets. */
+/**
+ * Whether a bucket holds user data. Temporary buckets do not. Nor does the bucket with the mirrors' positions, because
+ * those are valid only for the original buckets.
+ */
 const isOfUsers = (name: string): boolean => !isInterim(name) && name !== mirrorsBucket;
 
 const isLeaderless = ({ bucket }: Wanted): boolean => bucket.mode === 'leaderless';
@@ -240,11 +244,9 @@ async function createInterim(
  * The settings for creating the bucket. A leaderless bucket omits those that need a leader, and its quorums are capped,
  * because this cluster may have fewer replicas.
  */
-function settingsOf(bucket: ShownBucket, replication: number): BucketWish {
-  const { mode, ttlMs, maxValueBytes, cacheShare, defaultLevel, history, announce } = bucket;
-  const common = { mode, ttlMs, maxValueBytes, cacheShare, ...boundsOfBucket(bucket) };
-  if (mode !== 'leaderless')
-    return { ...common, defaultLevel, ...(history === undefined ? {} : { history }), announce };
+function settingsOf(bucket: ShownBucket, replication: number): RequestedBucketSettings {
+  const { defaultLevel, history = 1, announce = false, ...common } = storedSettings(bucket);
+  if (common.mode !== 'leaderless') return { ...common, defaultLevel, history, announce };
   const { merge, strict } = bucket;
   const writeQuorum = Math.min(bucket.writeQuorum ?? replication, replication);
   const readQuorum = Math.min(bucket.readQuorum ?? replication, replication);
@@ -278,8 +280,8 @@ async function fill(
 }
 
 /**
- * Recreates the indexes. A unique index may not hold: a mirror may have duplicates, as may a bucket after a forced
- * promotion, and any bucket of release 0.2 may have a list that is too long.
+ * Recreates the indexes. The restored data may violate a unique index: a mirror may have duplicates, as may a former
+ * mirror that was promoted by force, and any bucket of release 0.2 may have an indexed list with too many elements.
  */
 async function addIndexes(
   { client, clock, signal }: RestoringParts,

@@ -156,8 +156,9 @@ export class RestoringKeys {
   private async write(target: string, keys: readonly RestoredKey[]): Promise<readonly Settled<unknown>[]> {
     const { client } = this.parts;
     if (keys[0]?.lease === undefined || this.keepsLeasedRevisions) return client.restoreMany(target, keys, writeMs);
-    // A legacy lease record is stored under the revision of its key, and could overwrite that of a live key. So the
-    // keys get new revisions, in the order of their old ones, which preserves the order of a lock's waiters.
+    // Without the feature `leaseRecords`, a key's lease record is stored under the key's revision, so a restored one
+    // could overwrite that of a live key. The keys therefore get new revisions, in the order of their old ones, which
+    // preserves the order of a lock's waiters.
     const written = this.writtenAnew.then(() => this.putInOrder(target, keys));
     this.writtenAnew = written.catch(() => {});
     return written;

@@ -44,7 +44,7 @@ export async function foreignSealOf(store: Storage, names: readonly string[]): P
     const seal = await sealOf(store, name);
     if (seal === 'ours') return undefined;
     if (seal === 'encrypted' || seal === 'plaintext') return seal;
-    // A damaged file under the right key fails in the same way, so the next file is tried too.
+    // A damaged file fails to decrypt just as one with another key does, so the next file is tried too.
     found ??= seal;
   }
   return found;

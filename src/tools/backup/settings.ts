@@ -7,8 +7,8 @@ import { type ClusterSettings, levelOf } from '../../protocol/wire/index.js';
 const managerMs = 10_000;
 
 /**
- * The settings that a backup keeps. A pinned feature level depends on the software that runs, not on the data.
- * Replication and shard count depend on the cluster's nodes.
+ * The settings that a backup keeps. It omits the pinned feature level, which depends on the running software and not on
+ * the data, and the replication factor and shard count, which depend on the cluster's nodes.
  */
 export type KeptSettings = Omit<ClusterSettings, 'level' | 'replication' | 'minShards'>;
 

@@ -58,7 +58,7 @@ async function readLine(given: readonly string[]): Promise<Line> {
   const { argv, shell } = withoutShell(given);
   const isCompleting = argv[0] === completionOption;
   const place = placeOfCommand(argv);
-  // A word that is being completed may still become another command, so load all of them.
+  // A word that is being completed may still become the name of another command, so load all commands.
   const commands = await loadCommands(isCompleting && place === argv.length - 1 ? undefined : argv[place]);
   const { visible, operands } = isCompleting
     ? { visible: argv, operands: [] }

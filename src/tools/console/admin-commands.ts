@@ -1,29 +1,29 @@
 /** The console's admin commands for nodes, shards and buckets. Destructive ones require the user to type the name. */
 import { order, runBucketCommand } from '../../client/admin/index.js';
 import { checkTyped } from './fields.js';
-import type { Orders } from './messages/requests.js';
+import type { AdminCommands } from './messages/requests.js';
 import type { ConsoleParts } from './parts.js';
 
 /** Transfers leadership. Resolves once the node leads the shard. */
-export async function lead({ client, timeoutMs }: ConsoleParts, { shard, to }: Orders['lead']): Promise<object> {
+export async function lead({ client, timeoutMs }: ConsoleParts, { shard, to }: AdminCommands['lead']): Promise<object> {
   await client.transferLeader(shard, to, timeoutMs);
   return {};
 }
 
 const confirmed =
   (op: 'drain' | 'decommission') =>
-  async ({ client, timeoutMs }: ConsoleParts, { node, typed }: Orders[typeof op]): Promise<object> => {
+  async ({ client, timeoutMs }: ConsoleParts, { node, typed }: AdminCommands[typeof op]): Promise<object> => {
     checkTyped(typed, node);
     return { epoch: await order(client, { op, node }, timeoutMs) };
   };
 
 export const drain = confirmed('drain');
-/** Fails with BUSY while the node still holds replicas. The manager drains it first. */
+/** Fails with BUSY while the node still holds replicas. The manager drains the node first. */
 export const decommission = confirmed('decommission');
 
 export async function recommission(
   { client, timeoutMs }: ConsoleParts,
-  { node }: Orders['recommission'],
+  { node }: AdminCommands['recommission'],
 ): Promise<object> {
   return { epoch: await order(client, { op: 'recommission', node }, timeoutMs) };
 }
@@ -31,7 +31,7 @@ export async function recommission(
 /** Creates a bucket with default settings. The manager validates the request. */
 export async function createBucket(
   { client, timeoutMs }: ConsoleParts,
-  { bucket, mode, merge }: Orders['create-bucket'],
+  { bucket, mode, merge }: AdminCommands['create-bucket'],
 ): Promise<object> {
   const request = { op: 'createBucket', name: bucket, mode, ...(merge === undefined ? {} : { merge }) } as const;
   const { epoch } = await runBucketCommand(client, request, timeoutMs);
@@ -40,7 +40,7 @@ export async function createBucket(
 
 export async function removeBucket(
   { client, timeoutMs }: ConsoleParts,
-  { bucket, typed }: Orders['remove-bucket'],
+  { bucket, typed }: AdminCommands['remove-bucket'],
 ): Promise<object> {
   checkTyped(typed, bucket);
   const { epoch } = await runBucketCommand(client, { op: 'removeBucket', name: bucket }, timeoutMs);

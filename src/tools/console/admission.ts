@@ -17,7 +17,7 @@ export type Admitted = {
   readonly query: URLSearchParams;
 };
 
-export type Asked = {
+export type RequestHead = {
   readonly url: string | undefined;
   readonly host: string | undefined;
   readonly origin: string | undefined;
@@ -33,7 +33,7 @@ const isSame = (given: string, token: string): boolean => timingSafeEqual(digest
 
 const refused = (text: string): Refusal => ({ status: 403, text });
 
-export function admit({ url = '', host = '', origin }: Asked, token: string): Admitted | Refusal {
+export function admit({ url = '', host = '', origin }: RequestHead, token: string): Admitted | Refusal {
   if (!localHost.test(host)) return refused('the console answers to 127.0.0.1 and localhost only');
   if (origin !== undefined && origin !== `http://${host}`) return refused('another page may not ask the console');
   const [, given = '', path = '/', query] = /^\/([^/?]*)(\/[^?]*)?(?:\?(.*))?$/.exec(url) ?? [];

@@ -7,9 +7,9 @@ import { fetchMapHistory, viewIfManaged } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { ClusterMap, ClusterMapAnswer, MapChange } from '../../protocol/wire/index.js';
 import { survey } from '../health/index.js';
-import { clusterNews } from './cluster-news.js';
-import type { ClusterNews, Look, Sample } from './messages/cluster.js';
-import type { BusyKeys, Words } from './parts.js';
+import { clusterNews } from './cluster-summary.js';
+import type { ClusterSummary, PollResult, Sample } from './messages/cluster.js';
+import type { BusyKeys, FormatFinding } from './parts.js';
 import { addCounts, type Counted, msWithin, type Rate, ratesBetween } from './rates.js';
 
 const everyMs = 2000;
@@ -24,7 +24,7 @@ const busyEveryMs = 10_000;
 export type ClusterPollerParts = {
   readonly client: RingraftClient;
   readonly clock: Clock;
-  readonly words: Words;
+  readonly words: FormatFinding;
   readonly busyKeys: () => Promise<BusyKeys>;
 };
 
@@ -41,15 +41,15 @@ const timeOf = (rates: ReadonlyMap<string, Rate>, kind: 'readTimes' | 'writeTime
   msWithin(addCounts(Array.from(rates.values(), (rate) => rate[kind])), latencyQuantile);
 
 type Seen = {
-  readonly news: ClusterNews;
+  readonly news: ClusterSummary;
   readonly rates: ReadonlyMap<string, Rate>;
   readonly counted: Counted;
 };
 
 export class ClusterPoller {
   private readonly kept: Sample[] = [];
-  private readonly listeners = new Set<(look: Look) => void>();
-  private last: Look | undefined;
+  private readonly listeners = new Set<(look: PollResult) => void>();
+  private last: PollResult | undefined;
   private counted: Counted | undefined;
   private probes = 0;
   /** Aborted when a listener is added, which ends the longer idle pause. */
@@ -68,7 +68,7 @@ export class ClusterPoller {
   /**
    * Calls the listener with the last poll result at once, then with each new one. Returns a function that unsubscribes.
    */
-  listen(listener: (look: Look) => void): () => void {
+  listen(listener: (look: PollResult) => void): () => void {
     this.listeners.add(listener);
     this.wake.abort();
     if (this.last !== undefined) listener(this.last);
@@ -86,14 +86,14 @@ export class ClusterPoller {
     }
   }
 
-  private tell(look: Look): void {
+  private tell(look: PollResult): void {
     this.last = look;
     this.kept.push(look.sample);
     while ((this.kept[0] as Sample).atMs < look.sample.atMs - keptMs) this.kept.shift();
     for (const listener of this.listeners) listener(look);
   }
 
-  private async look(): Promise<Look> {
+  private async look(): Promise<PollResult> {
     const atMs = Date.now();
     try {
       const answer = await this.parts.client.map(requestTimeoutMs);

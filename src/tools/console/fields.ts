@@ -4,9 +4,9 @@
  */
 import { knownOptions, RingraftError, unknownName, wrongOption } from '../../base/index.js';
 import {
+  type AdminCommands,
   mergeDescriptions,
   mergeTarget,
-  type Orders,
   orderDescriptions,
   type Queries,
   queryDescriptions,
@@ -29,8 +29,8 @@ function checkFields(fields: Fields, ...descriptions: readonly RequestDescriptio
     ...alternatives,
   ]);
   const known = knownOptions(Object.assign({}, ...groups), 'field');
-  // `wrongOption` ignores names such as `constructor`, which a program's objects may inherit. A request inherits none,
-  // so check here.
+  // `wrongOption` ignores names such as `constructor`, because an options object in a program may inherit them. In a
+  // request they are unknown fields, so check for those here.
   const unknown = Object.keys(fields).find((name) => !known.kinds.has(name));
   if (unknown !== undefined) throw wrongField(unknown, unknownName('field', unknown, [...known.kinds.keys()]));
   const wrong = wrongOption(fields, known);
@@ -55,11 +55,11 @@ export function checkedQuery<Path extends keyof Queries>(path: Path, query: URLS
   return fields as Queries[Path];
 }
 
-export function checkedOrder<Path extends keyof Orders>(
+export function checkedOrder<Path extends keyof AdminCommands>(
   path: Path,
   query: URLSearchParams,
   body: Fields,
-): Orders[Path] {
+): AdminCommands[Path] {
   const [stray] = query.keys();
   if (stray !== undefined) {
     throw wrongField(stray, `${JSON.stringify(stray.slice(0, 80))} is in the query: a POST has its fields in the body`);
@@ -71,10 +71,10 @@ export function checkedOrder<Path extends keyof Orders>(
   } else {
     checkFields(body, orderDescriptions[path as keyof typeof orderDescriptions]);
   }
-  return body as Orders[Path];
+  return body as AdminCommands[Path];
 }
 
-/** A request that cannot be undone repeats the name that the user typed. */
+/** Checks the confirmation of an irreversible request: the user must have typed the name of its target. */
 export function checkTyped(typed: string, name: string): void {
   if (typed !== name) throw wrongField('typed', `type ${JSON.stringify(name)} to say that you mean it`);
 }

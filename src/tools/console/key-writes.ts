@@ -7,11 +7,11 @@ import { parseDuration } from '../../base/text/index.js';
 import type { RingraftClient, WriteOptions } from '../../client/direct/index.js';
 import { checkTyped, wrongField } from './fields.js';
 import { keyOf } from './keys.js';
-import type { Orders } from './messages/requests.js';
+import type { AdminCommands } from './messages/requests.js';
 import type { ConsoleParts } from './parts.js';
 import { keyName } from './shown-keys.js';
 
-type Write = Orders['put' | 'put-back'];
+type Write = AdminCommands['put' | 'put-back'];
 
 /**
  * Builds the write condition. `revision` 0 means that the key did not exist. A leaderless bucket uses the causal
@@ -19,7 +19,7 @@ type Write = Orders['put' | 'put-back'];
  */
 async function conditionOf(
   { client }: ConsoleParts,
-  { bucket, revision, context }: Write | Orders['delete'],
+  { bucket, revision, context }: Write | AdminCommands['delete'],
 ): Promise<WriteOptions> {
   if (typeof context === 'string') {
     if (revision) throw wrongField('revision', 'revision and context exclude each other');
@@ -73,10 +73,10 @@ async function optionsOf(parts: ConsoleParts, fields: Write, key: Buffer): Promi
   return { ...options, ...(await leaseOf(parts, fields, key)) };
 }
 
-const keyIn = (fields: Write | Orders['delete' | 'merge']): Buffer =>
+const keyIn = (fields: Write | AdminCommands['delete' | 'merge']): Buffer =>
   fields.name === undefined ? keyOf(fields.key) : Buffer.from(fields.name);
 
-export async function putKey(parts: ConsoleParts, fields: Orders['put']): Promise<object> {
+export async function putKey(parts: ConsoleParts, fields: AdminCommands['put']): Promise<object> {
   const { client } = parts;
   const key = keyIn(fields);
   const value = fields.base64 === undefined ? Buffer.from(fields.text) : Buffer.from(fields.base64, 'base64');
@@ -86,7 +86,7 @@ export async function putKey(parts: ConsoleParts, fields: Orders['put']): Promis
 }
 
 /** Restores the value that the key had at revision `from`. */
-export async function putBack(parts: ConsoleParts, fields: Orders['put-back']): Promise<object> {
+export async function putBack(parts: ConsoleParts, fields: AdminCommands['put-back']): Promise<object> {
   const { client, timeoutMs } = parts;
   const { bucket, from } = fields;
   const key = keyIn(fields);
@@ -97,7 +97,7 @@ export async function putBack(parts: ConsoleParts, fields: Orders['put-back']): 
   return { id: key.toString('base64url'), revision };
 }
 
-export async function deleteKey(parts: ConsoleParts, fields: Orders['delete']): Promise<object> {
+export async function deleteKey(parts: ConsoleParts, fields: AdminCommands['delete']): Promise<object> {
   const { client, timeoutMs } = parts;
   const key = keyIn(fields);
   checkTyped(fields.typed, keyName(key));
@@ -105,14 +105,22 @@ export async function deleteKey(parts: ConsoleParts, fields: Orders['delete']): 
 }
 
 /** Applies an operation to a CRDT value (counter, set, flag or map), which cannot be replaced with a put. */
-export async function changeMerging({ client, timeoutMs }: ConsoleParts, fields: Orders['merge']): Promise<object> {
+export async function changeMerging(
+  { client, timeoutMs }: ConsoleParts,
+  fields: AdminCommands['merge'],
+): Promise<object> {
   const key = keyIn(fields);
   const { field } = fields;
   await merge(client, key, fields, { timeoutMs, ...(field !== undefined && { field }) });
   return { id: key.toString('base64url') };
 }
 
-function merge(client: RingraftClient, key: Buffer, fields: Orders['merge'], options: WriteOptions): Promise<object> {
+function merge(
+  client: RingraftClient,
+  key: Buffer,
+  fields: AdminCommands['merge'],
+  options: WriteOptions,
+): Promise<object> {
   const { bucket } = fields;
   switch (fields.op) {
     case 'incr':

@@ -5,7 +5,7 @@ import type { RingraftClient } from '../../client/direct/index.js';
 import type { BackupFinding, ClusterFinding, NodeFinding } from '../health/index.js';
 
 /** Formats a health finding as a message. */
-export type Words = (finding: BackupFinding | ClusterFinding | NodeFinding) => string;
+export type FormatFinding = (finding: BackupFinding | ClusterFinding | NodeFinding) => string;
 
 export type BusyKeys = {
   /** The hot keys, busiest first. */
@@ -23,7 +23,7 @@ export type ConsoleParts = {
   readonly clock: Clock;
   /** The timeout of one operation. */
   readonly timeoutMs: number;
-  readonly words: Words;
+  readonly words: FormatFinding;
   /** Watches keys: yields the existing ones, then each change, until the signal is aborted. */
   readonly changes: (watched: Watched, signal: AbortSignal) => AsyncIterable<ChangePage>;
   /** Fetches the hot keys and the advice about them. */

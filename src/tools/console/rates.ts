@@ -24,8 +24,8 @@ export const addCounts = (all: readonly Counts[]): Counts =>
 const sumOf = (counts: Counts): number => counts.reduce((sum, count) => sum + count, 0);
 
 /**
- * Only reads have a consistency level, which distinguishes them from writes. A node of an older release has no
- * histograms and does not count leaderless operations.
+ * Returns a node's cumulative reads and writes. The histograms of reads are those that have a consistency level. A node
+ * of an older release has no histograms and does not count leaderless operations.
  */
 function doneBy({ latencies, counters }: NodeStatus): Done {
   if (latencies === undefined) {

@@ -7,7 +7,7 @@ import { checkedOrder, checkedQuery } from './fields.js';
 import { streamKeyChanges } from './key-changes.js';
 import { changeMerging, deleteKey, putBack, putKey } from './key-writes.js';
 import { sendFile, sendKeys, sendValue, sendVersions } from './keys.js';
-import type { Orders, Queries } from './messages/requests.js';
+import type { AdminCommands, Queries } from './messages/requests.js';
 import type { ConsoleParts } from './parts.js';
 import { EventStream } from './streams.js';
 
@@ -15,7 +15,9 @@ type Parts = ConsoleParts & { readonly poller: ClusterPoller };
 type Reads = {
   readonly [Path in keyof Queries]: (parts: Parts, query: Queries[Path], response: ServerResponse) => Promise<void>;
 };
-type Writes = { readonly [Path in keyof Orders]: (parts: Parts, fields: Orders[Path]) => Promise<object> };
+type Writes = {
+  readonly [Path in keyof AdminCommands]: (parts: Parts, fields: AdminCommands[Path]) => Promise<object>;
+};
 
 /** Sends the retained samples, then the result of each poll. A page that falls behind misses some results. */
 async function streamPolls(poller: ClusterPoller, stream: EventStream): Promise<void> {
@@ -49,7 +51,7 @@ const writes: Writes = {
 };
 
 export const isQuery = (path: string): path is keyof Queries => Object.hasOwn(reads, path);
-export const isOrder = (path: string): path is keyof Orders => Object.hasOwn(writes, path);
+export const isOrder = (path: string): path is keyof AdminCommands => Object.hasOwn(writes, path);
 
 type Exchange = {
   readonly query: URLSearchParams;
@@ -65,7 +67,7 @@ export async function answerQuery<Path extends keyof Queries>(
   await reads[path](parts, checkedQuery(path, query), response);
 }
 
-export async function answerOrder<Path extends keyof Orders>(
+export async function answerOrder<Path extends keyof AdminCommands>(
   parts: Parts,
   path: Path,
   { query, request, response }: Exchange,

@@ -22,7 +22,7 @@ async function readBody(request: IncomingMessage): Promise<unknown> {
     return bytes === 0 ? {} : JSON.parse(Buffer.concat(chunks).toString());
   } catch (cause) {
     if (isRingraftError(cause)) throw cause;
-    // This also covers an aborted request, whose client no longer reads the response.
+    // An aborted request ends up here too. The message does not fit it, but its client no longer reads the response.
     throw new RingraftError('BAD_REQUEST', `this is no JSON: ${messageOf(cause)}`, { cause });
   }
 }

@@ -158,7 +158,7 @@ async function undo(ground: FaultTarget, id: string, spec: FaultSpec): Promise<v
     case 'disk-slow':
     case 'clock-jump':
       if (diskToFill(ground, spec) === undefined) await tellNode(ground, spec.node, id);
-      else diskToFill(ground, spec)?.makeRoom();
+      else diskToFill(ground, spec)?.makeSpace();
       return;
     case 'reset':
       return;
@@ -331,8 +331,8 @@ async function slowConsumerWitness(ground: FaultTarget, node: string): Promise<W
     const { slow, stale, givenUp } = ground.dropsOf(node);
     if (slow > before.slow) return `${brokerOf(node)} dropped ${slow - before.slow} connections of ${node} as too slow`;
     if (stale > before.stale) return `${brokerOf(node)} dropped a connection of ${node} that answers no more`;
-    // If traffic is too low to fill the buffers, the node disconnects first. That counts as evidence only after a
-    // while.
+    // If traffic is too low to fill the buffers, the node disconnects before the broker drops it. That counts as
+    // evidence only after `slowConsumerGraceMs`.
     const isInGracePeriod = ground.nowMs() - startedMs < slowConsumerGraceMs;
     return isInGracePeriod || givenUp === before.givenUp
       ? undefined

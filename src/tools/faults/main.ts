@@ -7,8 +7,8 @@ import { isRingraftError, messageOf, systemClock, systemRandom } from '../../bas
 import { connectNats } from '../../protocol/transport/index.js';
 import { runCommand } from './command-runner.js';
 import { serveFaultControl } from './control-server.js';
-import { FaultBook } from './fault-book.js';
 import type { LinkBackEnd } from './link-back-end.js';
+import { LinkFaults } from './link-faults.js';
 import { openNetnsBackEnd } from './netns-back-end.js';
 import { openProxyBackEnd } from './proxy-back-end.js';
 import { ReachProber } from './reach-prober.js';
@@ -43,7 +43,7 @@ async function start(configPath: string): Promise<void> {
   const config = readFaultServerConfig(configPath);
   const backEnd = await openBackEnd(config);
   const prober = buildProber(config);
-  const server = await serveFaultControl(new FaultBook(backEnd, prober), config.controlSocket);
+  const server = await serveFaultControl(new LinkFaults(backEnd, prober), config.controlSocket);
   prober.start();
   say(`shaping ${backEnd.links.length} links (${config.backEnd}), control socket ${config.controlSocket}`);
   const stop = async (signal: string): Promise<void> => {

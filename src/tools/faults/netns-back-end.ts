@@ -151,7 +151,8 @@ class NetnsBackEnd implements LinkBackEnd {
     const before = this.inForce.get(device) ?? '';
     if (before === lines) return;
     const { router } = this.plan;
-    // The state is unknown during the change, so that the next call repairs a change that fails halfway.
+    // Mark the interface's queues as unknown during the change, so that the next call repairs a change that fails
+    // halfway.
     this.inForce.set(device, 'unknown');
     if (before !== '') await this.run(['tc', '-n', router, 'qdisc', 'delete', 'dev', device, 'root']);
     if (lines !== '') await mustRun(this.run, ['tc', '-n', router, '-batch', '-'], `${lines}\n`);

@@ -2,12 +2,11 @@
  * The timing model of one link in a proxy: computes when bytes that enter the link leave it. All connections on a link
  * share its bandwidth. `Pump` keeps the bytes of each connection in order, as TCP does.
  */
-import type { Random } from '../../base/index.js';
+import { Backoff, type Random } from '../../base/index.js';
 import { isUnshaped, type LinkShape, unshaped } from './shaping.js';
 
 /** TCP's retransmission timeout. It doubles with each further loss, up to the maximum. */
-const firstRetransmissionMs = 200;
-const maxRetransmissionMs = 120_000;
+const retransmission = new Backoff(200, 120_000);
 
 const nextShare = (random: Random): number => random.nextU32() / 0x1_0000_0000;
 
@@ -28,7 +27,7 @@ export class ShapedLink {
     return this.isPlain;
   }
 
-  /** Callers must then reschedule their buffered data, because the rate may have changed. */
+  /** After this call, callers must reschedule their buffered data, because the rate may have changed. */
   setShape(shape: LinkShape): void {
     this.current = shape;
     this.isPlain = isUnshaped(shape);
@@ -56,10 +55,8 @@ export class ShapedLink {
     const { lossShare } = this.current;
     if (lossShare === 0) return 0;
     let waitedMs = 0;
-    let nextMs = firstRetransmissionMs;
-    while (nextShare(this.random) < lossShare && lossShare < 1) {
-      waitedMs += nextMs;
-      nextMs = Math.min(nextMs * 2, maxRetransmissionMs);
+    for (let losses = 0; nextShare(this.random) < lossShare && lossShare < 1; losses++) {
+      waitedMs += retransmission.delayMs(losses);
     }
     return waitedMs;
   }

@@ -3,18 +3,7 @@
  * Requires root on Linux.
  */
 import { spawnSync } from 'node:child_process';
-import {
-  closeSync,
-  cpSync,
-  fstatSync,
-  ftruncateSync,
-  mkdirSync,
-  openSync,
-  renameSync,
-  rmSync,
-  statfsSync,
-  writeSync,
-} from 'node:fs';
+import { closeSync, cpSync, mkdirSync, openSync, renameSync, rmSync, statfsSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 
 const againMs = 200;
@@ -57,20 +46,13 @@ export class SmallDisk {
     }
   }
 
-  /** As `fill`, but it gives space back if less than `bytes` is free. */
-  leaveFree(bytes: number): void {
-    const lackingBytes = bytes - this.freeBytes;
-    if (this.filler === undefined || lackingBytes <= 0) this.fill(bytes);
-    else ftruncateSync(this.filler, Math.max(0, fstatSync(this.filler).size - lackingBytes));
-  }
-
-  /** Fills the file system, and keeps filling any space that is freed, until `makeRoom`. */
+  /** Fills the file system, and keeps filling any space that is freed, until `makeSpace`. */
   keepFull(): void {
     this.fill();
     this.timer ??= setInterval(() => this.fill(), againMs);
   }
 
-  makeRoom(): void {
+  makeSpace(): void {
     clearInterval(this.timer);
     this.timer = undefined;
     if (this.filler !== undefined) closeSync(this.filler);
@@ -80,7 +62,7 @@ export class SmallDisk {
 
   /** Unmounts the file system, and keeps its content in an ordinary directory at the same path. */
   unmountAndKeep(): void {
-    this.makeRoom();
+    this.makeSpace();
     const kept = `${this.path}.kept`;
     cpSync(this.path, kept, { recursive: true });
     this.unmount();
@@ -90,7 +72,7 @@ export class SmallDisk {
 
   /** Unmounts lazily: a process with open files there keeps them until it ends. */
   unmount(): void {
-    this.makeRoom();
+    this.makeSpace();
     spawnSync('umount', ['-l', this.path]);
   }
 }

@@ -28,7 +28,7 @@ export type AllComparisons = Readonly<Record<ComparisonKind, ReportedComparisons
   readonly unaware: readonly NodeId[];
 };
 
-export type ComparisonOrder = Partial<Readonly<Record<ComparisonKind, readonly ShardId[]>>>;
+export type ComparisonSelection = Partial<Readonly<Record<ComparisonKind, readonly ShardId[]>>>;
 
 function gathered(told: readonly (ShardComparisons | undefined)[]): ReportedComparisons {
   const found = new Map<ShardId, ShardComparison>();
@@ -51,7 +51,7 @@ export async function fetchComparisons(
   client: RingraftClient,
   { nodes }: ClusterMap,
   timeoutMs: number,
-  { led = [], leaderless = [] }: ComparisonOrder = {},
+  { led = [], leaderless = [] }: ComparisonSelection = {},
 ): Promise<AllComparisons> {
   const isOrder = led.length + leaderless.length > 0;
   const ask = async (node: NodeId): Promise<NodeComparisons | undefined> => {

@@ -26,7 +26,7 @@ type Found<Type extends string, How extends Severity, Facts extends object = obj
 type OfNode = { node: NodeId };
 
 /** When the node `by` last heard from a given peer. */
-export type Heard = { readonly by: NodeId; readonly heardAgoMs: number | null; readonly isSilent: boolean };
+export type LastContact = { readonly by: NodeId; readonly heardAgoMs: number | null; readonly isSilent: boolean };
 
 export type DiskFinding =
   /** The node refuses writes. `freeBytes` is null if it is unknown. */
@@ -36,12 +36,12 @@ export type DiskFinding =
   | Found<'diskSlow', 'warning', OfNode & { speed: ComparedDiskSpeed }>;
 
 export type LinkFinding =
-  /** A partial partition: some peers hear from the node, and the `deaf` ones have not for clearly longer. */
-  | Found<'heardBySome', 'warning', OfNode & { hearing: readonly NodeId[]; deaf: readonly Heard[] }>
+  /** A partial partition: some peers hear from the node, while those in `deaf` last heard from it clearly earlier. */
+  | Found<'heardBySome', 'warning', OfNode & { hearing: readonly NodeId[]; deaf: readonly LastContact[] }>
   /** The node responds to this client, but no peer hears from it. */
   | Found<'heardByNobody', 'warning', OfNode>;
 
-export type CopiesFinding =
+export type LeaderlessFinding =
   /** The node found that the leaderless replicas of `shards` shards differ. */
   | Found<'copiesDiffer', 'problem', OfNode & { shards: number }>
   /** Leaderless replicas are being filled, and none has finished for `forMs`. */
@@ -61,7 +61,7 @@ export type BackupFinding = Found<'lastBackup', 'warning' | 'notice', { backup: 
 
 export type NodeFinding =
   | CredentialFinding
-  | CopiesFinding
+  | LeaderlessFinding
   | DiskFinding
   | LinkFinding
   /** The node's wall clock is `errorMs` ahead of the cluster's time, or behind if that is negative. */

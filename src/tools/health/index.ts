@@ -8,16 +8,15 @@ export {
   type ReportedComparisons,
   replicasOfBucket,
 } from './comparisons.js';
-export { judgeCopies, type WaitingCopies, waitingCopiesOf } from './copies.js';
 export { type CredentialUser, judgeCredentials } from './credentials.js';
 export { judgeFreeSpace, judgeSpeed } from './disks.js';
 export type {
   BackupFinding,
   ClusterFinding,
-  CopiesFinding,
   CredentialFinding,
   DiskFinding,
-  Heard,
+  LastContact,
+  LeaderlessFinding,
   LinkFinding,
   Member,
   NodeFinding,
@@ -27,10 +26,18 @@ export type {
 } from './finding.js';
 export { type IndexProgress, indexProgress } from './indexes.js';
 export { judgeBackup, lastBackupOf } from './last-backup.js';
+export { judgeCopies, type ReplicaBacklog, waitingCopiesOf } from './leaderless-replicas.js';
 export { mapWithLeaders, reportedLeaders } from './leaders.js';
 export { heardOf } from './links.js';
 export { judgeClock, judgeNodes, judgeRollback, rebuildingOf } from './nodes.js';
 export { judgeMajorities, judgeRecovery } from './recovery.js';
-export { missingOf, type Needed, type NotBack, type ReplicaLack, reasonToKeep, type Situation } from './restart.js';
+export {
+  missingOf,
+  type Needed,
+  type NotReadyReason,
+  type ReplicaLagReason,
+  reasonToKeep,
+  type Situation,
+} from './restart.js';
 export { judgeShard, memberOf, type SeenReplica } from './shard.js';
 export { leaderAmong, type NodeState, replicaOf, type SurveyedNode, survey } from './survey.js';

@@ -1,20 +1,23 @@
 /** Detects network partitions by comparing what the nodes report about each other. Pure. */
 import { lowest, type NodeId } from '../../base/index.js';
-import type { Heard, LinkFinding } from './finding.js';
+import type { LastContact, LinkFinding } from './finding.js';
 import type { SurveyedNode } from './survey.js';
 
-/** The minimum difference that counts as disagreement. Peers notice a node's death at slightly different times. */
+/**
+ * The minimum difference between two peers' last contacts with a node that suggests a partition. Peers notice a node's
+ * death at slightly different times.
+ */
 const clearlyMs = 500;
 
 /** Returns what the responding nodes report about the node `id`. */
-export const heardOf = (id: NodeId, nodes: readonly SurveyedNode[]): readonly Heard[] =>
+export const heardOf = (id: NodeId, nodes: readonly SurveyedNode[]): readonly LastContact[] =>
   nodes.flatMap((node) =>
     (node.status?.peers ?? [])
       .filter((peer) => peer.nodeId === id && node.id !== id)
       .map(({ heardAgoMs, isSilent }) => ({ by: node.id, heardAgoMs, isSilent })),
   );
 
-const age = ({ heardAgoMs }: Heard): number => heardAgoMs ?? Number.POSITIVE_INFINITY;
+const age = ({ heardAgoMs }: LastContact): number => heardAgoMs ?? Number.POSITIVE_INFINITY;
 
 export const judgeLinks = (nodes: readonly SurveyedNode[]): readonly LinkFinding[] =>
   nodes.flatMap(({ id, state }): readonly LinkFinding[] => {

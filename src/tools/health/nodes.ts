@@ -1,10 +1,10 @@
 /** Health checks for nodes, from their own status, their peers' reports and the manager's view. Pure. */
 import type { NodeId } from '../../base/index.js';
 import type { ClusterView, NodeStatus } from '../../protocol/wire/index.js';
-import { judgeCopies, waitingCopiesOf } from './copies.js';
 import { judgeCredentials } from './credentials.js';
 import { judgeFreeSpace, judgeSpeed } from './disks.js';
 import type { NodeFinding } from './finding.js';
+import { judgeCopies, waitingCopiesOf } from './leaderless-replicas.js';
 import { judgeLinks } from './links.js';
 import type { SurveyedNode } from './survey.js';
 

@@ -16,8 +16,8 @@ import {
   type MapShard,
   type ShardStatus,
 } from '../../protocol/wire/index.js';
-import { waitingCopiesOf } from './copies.js';
 import { usualLagEntries } from './finding.js';
+import { waitingCopiesOf } from './leaderless-replicas.js';
 import { leaderAmong, replicaOf, type SurveyedNode } from './survey.js';
 
 export type Situation = {
@@ -27,19 +27,21 @@ export type Situation = {
 };
 
 /** Why a replica does not count as caught up. */
-export type ReplicaLack =
+export type ReplicaLagReason =
   | { readonly type: 'noLeader' | 'untold' | 'damaged' | 'learner' | 'leaderUnknown'; readonly shard: ShardId }
   | { readonly type: 'behind'; readonly shard: ShardId; readonly entries: number }
-  | CopyLack;
+  | LeaderlessLagReason;
 
 /** Why a node's leaderless replicas do not count. A node reports how many are being filled, but not which. */
-type CopyLack = { readonly type: 'silentCopies' } | { readonly type: 'incompleteCopies'; readonly copies: number };
+type LeaderlessLagReason =
+  | { readonly type: 'silentCopies' }
+  | { readonly type: 'incompleteCopies'; readonly copies: number };
 
 /** Why a node does not count as back yet. */
-export type NotBack =
+export type NotReadyReason =
   | { readonly type: 'silent' | 'notInMap' }
   | { readonly type: 'notAlive'; readonly liveness: Liveness }
-  | ReplicaLack;
+  | ReplicaLagReason;
 
 /**
  * A shard that would lose its majority or its leaderless quorum without the node. `others` says why its other replicas
@@ -48,7 +50,7 @@ export type NotBack =
 export type Needed = {
   readonly type: 'majority' | 'copies';
   readonly shard: ShardId;
-  readonly others: readonly { readonly node: NodeId; readonly lack: ReplicaLack }[];
+  readonly others: readonly { readonly node: NodeId; readonly lack: ReplicaLagReason }[];
 };
 
 /** Returns the shards with a replica on the node. The system shard is included only if some node reports it. */
@@ -68,7 +70,7 @@ const leaderOf = (shard: ShardId, { nodes }: Situation): ShardStatus | undefined
   );
 
 /** Returns why the node's replica of a shard does not count as caught up, or undefined if it does. */
-function lackOf(id: string, shard: ShardId, situation: Situation): ReplicaLack | undefined {
+function lackOf(id: string, shard: ShardId, situation: Situation): ReplicaLagReason | undefined {
   const leader = leaderOf(shard, situation);
   if (leader === undefined) return { type: 'noLeader', shard };
   const node = situation.nodes.find((each) => each.id === id);
@@ -83,7 +85,7 @@ function lackOf(id: string, shard: ShardId, situation: Situation): ReplicaLack |
 }
 
 /** Returns why the node does not count as back yet, or undefined if it is back. */
-export function missingOf(id: string, situation: Situation): NotBack | undefined {
+export function missingOf(id: string, situation: Situation): NotReadyReason | undefined {
   const { view, nodes } = situation;
   if (nodes.find((node) => node.id === id)?.state !== 'up') return { type: 'silent' };
   const found = view.nodes.find((node) => node.id === id);
@@ -107,7 +109,7 @@ const copiesAsked = ({ buckets }: ClusterMap): number =>
     0,
   );
 
-function copyLackOf(id: string, { map, nodes }: Situation): CopyLack | undefined {
+function copyLackOf(id: string, { map, nodes }: Situation): LeaderlessLagReason | undefined {
   if (copiesAsked(map) === 0) return undefined;
   const status = nodes.find((node) => node.id === id)?.status;
   if (status === undefined) return { type: 'silentCopies' };
@@ -134,8 +136,8 @@ export function reasonToKeep(id: string, situation: Situation): Needed | undefin
 }
 
 /**
- * The same check for leaderless quorums. If a quorum needs all replicas, any restart breaks it; the check then requires
- * all other replicas to be complete.
+ * Returns a shard whose leaderless quorums need the node, or undefined. If a quorum needs all replicas, any restart
+ * breaks it; the check then requires all other replicas to be complete.
  */
 function copiesNeeding(id: string, situation: Situation): Needed | undefined {
   const asked = copiesAsked(situation.map);

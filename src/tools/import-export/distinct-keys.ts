@@ -16,7 +16,7 @@ const defaultMaxHashes = 1024 * 1024;
 /** The hashes of a run that have not been merged yet, as indexes into the file. */
 type Run = { from: number; readonly to: number };
 
-/** Sorts in place, and returns the part that then holds each hash once. */
+/** Sorts and removes duplicates in place, and returns the part of the array that holds the result. */
 function distinct(hashes: BigUint64Array): BigUint64Array {
   hashes.sort();
   let count = 0;

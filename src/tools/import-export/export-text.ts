@@ -23,8 +23,8 @@ export type ExportedRecord = {
   readonly siblings?: readonly Buffer[] | undefined;
   readonly expiresAtMs?: number | undefined;
   /**
-   * The expiry times of set members or map fields. They go into `expiresAtMs`, so that a table has the same columns
-   * with and without them.
+   * The expiry times of set members or map fields. They are written to the `expiresAtMs` field, so that a table has the
+   * same columns with and without them.
    */
   readonly memberExpiries?: MemberExpiries | undefined;
 };

@@ -50,7 +50,7 @@ const ownFields = [
 type OwnField = (typeof ownFields)[number];
 /** The fields whose surrounding whitespace is data and is not trimmed. */
 const texts: ReadonlySet<string> = new Set(['key', 'value']);
-/** Read metadata in the output of kvctl and the NATS API. An import cannot store these fields and ignores them. */
+/** The metadata fields that kvctl and the NATS API return with a read. An import cannot store them and ignores them. */
 const factsOfReads = ['revision', 'consistency', 'maybeStale', 'stale', 'stalenessMs'] as const;
 /** The field that marks the first and last record of an export. */
 export const exportMark = 'export';
@@ -99,7 +99,7 @@ function ownRows(options: ColumnOptions): RowReader {
     const plain = written.trim().toLowerCase();
     const found = [...ownFields, ...unused].find((name) => name.toLowerCase() === plain);
     if (found === undefined) throw atLine(row.line, withHint(unknownName('field', written, ownFields), row, plain));
-    // Padded names are not cached: a file could fill the cache with endless variants.
+    // Names with surrounding whitespace are not cached: a file could fill the cache with endless variants.
     if (written.length === plain.length) names.set(written, found);
     return found;
   };

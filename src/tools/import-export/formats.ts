@@ -73,8 +73,8 @@ export async function openRecords(input: AsyncIterable<Uint8Array>, options: Imp
   }
   const opened = await openText(textOf(all, encoding), start, format, options);
   if (encoding === 'utf-8') return opened;
-  // The rejects file is written in UTF-8. A byte-order mark overrides --encoding, so that it can be imported with the
-  // same options.
+  // The rejects file is written in UTF-8. It starts with a byte-order mark, which overrides --encoding, so that the
+  // file can be imported with the same options.
   const mark = options.encoding === undefined ? '' : '\ufeff';
   const frame = { ...opened.frame, opening: `${mark}${opened.frame?.opening ?? ''}` };
   return { ...opened, what: `${opened.what} in ${encoding}`, frame };

@@ -13,9 +13,9 @@ const plainNumber = new RegExp(`^${negativeNumber}$`);
 /** Spreadsheets can trim whitespace and control characters before the sign. */
 const atStart = new RegExp(`^(?:[\\t\\r\\0]|[\\s\\p{Cc}]*${sign})`, 'u');
 /**
- * A spreadsheet that expects another delimiter, such as the semicolon of European locales, splits an exported cell into
- * several. It also starts a new row at a line break inside the cell. A negative number in a JSON array is harmless even
- * then.
+ * Matches a formula that starts inside a cell, after a delimiter or line break. A spreadsheet that expects another
+ * delimiter, such as the semicolon of European locales, splits an exported cell into several, and starts a new row at a
+ * line break inside it. A negative number in a JSON array is harmless even then.
  */
 const afterDelimiter = new RegExp(
   `(?:,(?!${negativeNumber}[\\]}]*(?:[,\\r\\n]|$))|[;\\t\\r\\n]"*(?!${negativeNumber}(?:[;\\r\\n]|$)))${sign}`,

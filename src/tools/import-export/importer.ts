@@ -29,7 +29,7 @@ const recordsPerBatch = 512;
 /** The maximum number of rows in a batch, including those with a duplicate key. */
 const maxRowsPerBatch = 8 * recordsPerBatch;
 const bytesPerBatch = 4 * 1024 * 1024;
-/** Earlier batches are written while the next ones are read. */
+/** The maximum number of batches being written while the next ones are read. */
 const batchesInFlight = 4;
 
 /** Whether the input itself is at fault, so that a retry would fail in the same way. */

@@ -147,7 +147,8 @@ function firstWrong(bytes: Buffer): number {
     if (isUtf8(bytes.subarray(0, end))) good = middle;
     else bad = middle;
   }
-  // The error can show only after the faulty byte, if that looked like the start of a multi-byte sequence.
+  // If the faulty byte looks like the start of a multi-byte sequence, the search stops after it, so step back to that
+  // byte.
   return wholeCharacters(bytes.subarray(0, good));
 }
 

@@ -39,8 +39,8 @@ export function refuseColumns(
 }
 
 /**
- * Whether the first line is longer than `head`, so that its key field may still follow. Rows under `data` rule that
- * out.
+ * Whether the first line is longer than `head`, so that it may be a row whose key field is still to come. False if it
+ * has rows in a member `data`, which marks it as a wrapper.
  */
 const mayHaveKeyLater = (head: string, key: string | undefined): boolean =>
   !/[\r\n]/.test(head.trimStart()) &&
@@ -68,8 +68,8 @@ function withMongoKey(head: string, format: JsonFormat | undefined, options: Jso
 }
 
 /**
- * Suggests `--rows` if the only object was taken for a row but contains an array of rows. A wrapper can have a field
- * named like the key, such as a request id.
+ * Suggests `--rows` if the file's only object was taken for a row but contains an array of rows. That happens if a
+ * wrapper object has a field named like the key column, such as a request id.
  */
 function noteInnerRows(head: string, { key, note }: JsonOptions): void {
   const [path] = hasSecondValue(head) ? [] : pathsOfRows(membersIn(head), key);

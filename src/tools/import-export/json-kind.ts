@@ -41,8 +41,8 @@ function isBase64(written: string): boolean {
 }
 
 /**
- * Whether a string is an ordinary word. `dark`, `1024`, `darkMode` and `/usr/bin` are valid base64, but do not decode
- * to text.
+ * Whether a string is an ordinary word rather than a base64 key from etcd. `dark`, `1024`, `darkMode` and `/usr/bin`
+ * are valid base64, but do not decode to text.
  */
 const isPlainWord = (written: string): boolean =>
   /^"(?:[A-Z]+|(?:[A-Z/](?=[a-z]{2})|[a-z\d])+)"$/.test(written) &&

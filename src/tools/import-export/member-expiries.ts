@@ -11,8 +11,8 @@ export function parsedJson(text: Buffer | string | undefined): unknown {
 }
 
 /**
- * Formats the times for a table cell. Characters that start a formula can occur only in field names, where JSON can
- * escape them.
+ * Formats the times for a table cell, and escapes the characters that start a spreadsheet formula. Those can occur only
+ * in field names, where JSON allows escapes.
  */
 export const expiriesText = (expiries: MemberExpiries): string =>
   JSON.stringify(expiries).replace(

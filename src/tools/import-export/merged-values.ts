@@ -122,8 +122,8 @@ function asEdits(all: readonly Change[], { key, options }: MergedRecord): readon
 }
 
 /**
- * The fallback without edits: one operation per member or field. Each costs a node as much work as writing the whole
- * key.
+ * The fallback for a cluster that does not support `edit`: one operation per member or field. Each costs a node as much
+ * work as writing the whole key.
  */
 const oneByOne = (changes: readonly Change[], { key, options: shared }: MergedRecord): readonly BatchOperation[] =>
   changes.flatMap((whole): readonly BatchOperation[] => {

@@ -24,7 +24,7 @@ export const isDump = (head: Buffer): boolean =>
 
 /** The opcodes of the RDB records that are not keys. */
 const Opcode = {
-  /** Redis only. */
+  /** Only Redis writes this opcode; Valkey does not. */
   HashTemplate: 242,
   /** In Redis, module metadata for the next key. In Valkey, the slots that a node is importing. */
   KeyMetadataOrSlotImport: 243,

@@ -44,7 +44,7 @@ export async function* readRedis(chunks: Chunks, options: RedisOptions): Groups 
   try {
     let verified = 0;
     for await (const _ of new Dump(passes.first).keys()) {
-      // An empty group lets the caller see an interruption.
+      // Yield an empty group now and then, so that the caller can notice Ctrl-C during the verification.
       if (++verified % keysBetweenPauses === 0) yield [];
     }
     yield* inGroups(strings(new Dump(passes.second), options));

@@ -14,7 +14,10 @@ import type { Reports } from './record.js';
 import type { DumpKey } from './redis-dump.js';
 
 const maxShownKeys = 20;
-/** The reasons are limited, because each database is one and a dump can have any number of databases. */
+/**
+ * The limit on distinct reasons in the report. Each skipped database is a reason of its own, and a dump can have any
+ * number of databases.
+ */
 const maxReasons = 1000;
 const maxShownKeyBytes = 100;
 

@@ -42,7 +42,7 @@ const streamIds: Skip = async (rdb) => rdb.skip(streamIdBytes * (await rdb.lengt
 
 const scoreAsText: Skip = async (rdb) => {
   const length = await rdb.byte();
-  // 253 to 255 stand for NaN and the two infinities, which have no digits.
+  // The lengths 253 to 255 stand for NaN and the two infinities, and no digits follow them.
   if (length < 253) await rdb.skip(length);
 };
 
@@ -50,7 +50,7 @@ function stream(version: 1 | 2 | 3 | 4 | 5): Skip {
   const since = (first: number, ...parts: readonly Skip[]): readonly Skip[] => (version >= first ? parts : []);
   const pendingEntries = listOf(bytes(streamIdBytes), time, numbers(1));
   const consumers = listOf(string, time, ...since(3, time), streamIds);
-  // From version 5 on a group ends with the entries that XNACK released.
+  // From version 5 of the stream encoding on, a consumer group ends with the entries that XNACK released.
   const groups = listOf(string, numbers(2), ...since(2, numbers(1)), pendingEntries, consumers, ...since(5, streamIds));
   const idempotentProducers = inOrder(numbers(2), listOf(string, listOf(string, numbers(2))), numbers(2));
   return inOrder(listOf(string, string), numbers(3), ...since(2, numbers(5)), groups, ...since(4, idempotentProducers));

@@ -25,7 +25,10 @@ export type Style = {
 
 const isQuoted = (cell: string): boolean => cell.startsWith('"');
 
-/** Every cell is quoted, or every cell but numbers and NULL. One quoted cell in a row can also be a title or a JSON string. */
+/**
+ * The style that quotes every cell, or every cell but numbers and NULL. It needs two quoted cells in a row, because a
+ * single one may be a title or a JSON string.
+ */
 const allText: Style = {
   fits: (cell) => isQuoted(cell) || /^(|[+-]?[\d.]+(e[+-]?\d+)?|\\N|NULL|NA|true|false)$/i.test(cell),
   minQuotedCells: 2,
@@ -70,7 +73,7 @@ export function quotingEvidence(
       const verdict = verdictOn(text.slice(at, quoted.end), literal, quoted, width);
       evidence[verdict]++;
       if (verdict !== 'none') row = quoted;
-      // A style is too weak as evidence to justify joining lines that may be separate rows.
+      // A consistent quoting style is too weak as evidence to justify joining lines that may be separate rows.
       if (verdict === 'either' && quoted.lines > 1) styles = [];
       maxQuotedCells = Math.max(maxQuotedCells, row.quotedCells ?? 0);
     }

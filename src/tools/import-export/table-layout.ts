@@ -204,7 +204,8 @@ function headingAmong(rows: readonly TopRow[], options: LayoutOptions): TopRow {
   if (isByPosition) return checked(likeliest, rows);
   const [first] = matching;
   if (first === undefined) return likeliest;
-  // A comment or a title can mention the columns too, and so can a row of data.
+  // A comment, a title or a data row can contain the wanted column names too. So if the first match cannot be the
+  // header, prefer the likeliest row, provided that it also matches.
   return checked(matching.includes(likeliest) && !headsTable(first, rows) ? likeliest : first, rows);
 }
 

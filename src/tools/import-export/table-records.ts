@@ -27,8 +27,8 @@ import { TextWindow } from './text-window.js';
 type Options = TableOptions & ColumnOptions & Reports;
 
 /**
- * The length of text that is searched for evidence of quoting at a time. The look-ahead is longer, because a cell that
- * begins in it may be as long as a value.
+ * The length of text that is searched for evidence of quoting at a time. `evidenceLookAheadLength` is greater, because
+ * a cell that begins in this text may be as long as a value.
  */
 const evidenceLength = 256 * 1024;
 const evidenceLookAheadLength = evidenceLength + 1024 * 1024;
@@ -114,7 +114,8 @@ class TableReader {
     try {
       while (window.length > 0 || !window.isLast) {
         const row = window.length === 0 ? undefined : rowAt(window, window.at, this.dialect);
-        // The rows of a group are slices of one window, so the group is passed on before more is read.
+        // The rows of a group are slices of the window's text and keep it in memory, so the group is yielded before
+        // more is read.
         const readsOn = row === undefined || row.fault !== undefined || this.needsEvidence(row);
         if (readsOn || group.length >= maxGroupRows) yield group.splice(0);
         if (row === undefined && window.length <= maxWindowLength) await window.extend();
@@ -148,7 +149,8 @@ class TableReader {
       this.options.onLeftOut?.(isComment ? 'comment' : 'repeated heading', 1);
       return;
     }
-    // An export is exempt: it may have any key, and its `end` marker shows whether it is complete.
+    // Refuse a row that looks like a web page, except in an export: that may have any key, and its `end` marker shows
+    // whether it is complete.
     if (columns.keyAt === 0 && !columns.isExport && isWholeWebPage(source)) throw webPageAt(line);
     this.styles = stylesAfter(this.styles, row);
     try {

@@ -158,7 +158,10 @@ export function balancedLines(source: Text, from: number): Extent | undefined {
   }
 }
 
-/** The escapes that `COPY TO`, `SELECT INTO OUTFILE` and `mysql --batch` write. MySQL also escapes a tab or line feed by itself. */
+/**
+ * The escapes that `COPY TO`, `SELECT INTO OUTFILE` and `mysql --batch` write. MySQL also writes a backslash followed
+ * by a literal tab or line feed.
+ */
 const escapes: Readonly<Record<string, string>> = {
   ...{ b: '\b', f: '\f', n: '\n', r: '\r', t: '\t', v: '\v', 0: '\0' },
   ...{ '\\': '\\', '\n': '\n', '\t': '\t' },

@@ -12,7 +12,7 @@ import { engineOfFiles, RingraftError } from '../../base/index.js';
 import { counted } from '../../base/text/index.js';
 import { type ClusterConfig, loadConfig } from '../../protocol/config/index.js';
 import { memberIds } from './nodes.js';
-import { dataPathOf, effectiveConfigOf } from './places.js';
+import { dataPathOf, effectiveConfigOf } from './paths.js';
 
 /** The raw content of a configuration file. */
 type Settings = Readonly<Record<string, unknown>>;

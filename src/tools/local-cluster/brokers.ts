@@ -1,6 +1,6 @@
 /** Starts the nats-servers of a local cluster, and waits until they accept connections. */
 import { pause, RingraftError } from '../../base/index.js';
-import { logPathOf, logTail } from './places.js';
+import { logPathOf, logTail } from './paths.js';
 import { accepts } from './ports.js';
 import { type LocalPorts, type LocalProcesses, startCommand } from './processes.js';
 import { changeState, type LocalBroker, type LocalState } from './state.js';

@@ -13,7 +13,7 @@ import {
 } from '../faults/index.js';
 import { startBroker, untilAccepts } from './brokers.js';
 import { memberIds, startNode } from './nodes.js';
-import { faultFileOf, logPathOf } from './places.js';
+import { faultFileOf, logPathOf } from './paths.js';
 import { isPaused } from './process-facts.js';
 import type { LocalPorts } from './processes.js';
 import { type LocalBroker, type LocalNode, type LocalState, readState } from './state.js';

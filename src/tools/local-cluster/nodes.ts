@@ -3,7 +3,7 @@ import { existsSync, mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { loadConfig } from '../../protocol/config/index.js';
 import { readMembership } from './membership.js';
-import { dataPathOf, faultFileOf, logPathOf } from './places.js';
+import { dataPathOf, faultFileOf, logPathOf } from './paths.js';
 import { type LocalProcesses, startCommand, systemProcesses } from './processes.js';
 import { kvdPath } from './programs.js';
 import { changeState, type LocalNode, type LocalState, readState, serverText } from './state.js';

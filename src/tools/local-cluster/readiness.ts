@@ -7,7 +7,7 @@ import { counted } from '../../base/text/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { NodeStatus } from '../../protocol/wire/index.js';
 import { mapWithLeaders } from '../health/index.js';
-import { logPathOf, logTail } from './places.js';
+import { logPathOf, logTail } from './paths.js';
 import { statOf } from './process-facts.js';
 import { type LocalPorts, systemPorts } from './processes.js';
 import type { LocalNode, LocalState } from './state.js';
@@ -15,7 +15,7 @@ import type { LocalNode, LocalState } from './state.js';
 export type Connect = (state: LocalState, timeoutMs: number) => Promise<RingraftClient>;
 
 /** The timeout without any progress. */
-const patienceMs = 60_000;
+const stallTimeoutMs = 60_000;
 const pollMs = 50;
 const requestTimeoutMs = 2000;
 /** The CPU time, in ticks of 10 ms, that counts as progress. An idle node uses less than this within the timeout. */
@@ -114,8 +114,8 @@ export async function untilReady(
   for (let progressMs = clock.nowMs(); ; await pause(clock, pollMs)) {
     const dead = state.nodes.find((node) => !processes.isRunning(node));
     if (dead !== undefined) throw stopped(stateDirectory, `node ${dead.id}`, dead.id);
-    // The broker's port may have been taken before it started. The server that responds there is then not this
-    // cluster's.
+    // Check that a broker is still running. Another server may have taken its port before it started, and would then
+    // respond in its place.
     const [broker] = state.brokers;
     if (broker !== undefined && !state.brokers.some((each) => processes.isRunning(each))) {
       throw stopped(stateDirectory, broker.name, broker.name);
@@ -129,8 +129,8 @@ export async function untilReady(
       best[name] = value;
       progressMs = clock.nowMs();
     }
-    if (clock.nowMs() - progressMs < patienceMs) continue;
-    const message = `the cluster is not ready, and nothing has changed for ${patienceMs / 1000} s: ${text}`;
+    if (clock.nowMs() - progressMs < stallTimeoutMs) continue;
+    const message = `the cluster is not ready, and nothing has changed for ${stallTimeoutMs / 1000} s: ${text}`;
     throw new RingraftError('UNREACHABLE', message);
   }
 }

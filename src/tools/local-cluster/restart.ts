@@ -5,10 +5,10 @@
 import { pause, RingraftError } from '../../base/index.js';
 import { fetchView, type Waiter, waitUntil } from '../../client/admin/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
-import { missingOf, type Needed, type NotBack, reasonToKeep, type Situation, survey } from '../health/index.js';
+import { missingOf, type Needed, type NotReadyReason, reasonToKeep, type Situation, survey } from '../health/index.js';
 import { readMembership } from './membership.js';
 import { memberIds, startNode } from './nodes.js';
-import { logPathOf, logTail } from './places.js';
+import { logPathOf, logTail } from './paths.js';
 import type { LocalPorts } from './processes.js';
 import type { LocalNode, LocalState } from './state.js';
 
@@ -70,7 +70,7 @@ export function startLocalNode(control: LocalControl, id: string): LocalNode {
 /** What a restart is currently waiting for. */
 export type Obstacle =
   | { readonly type: 'needed'; readonly reason: Needed }
-  | { readonly type: 'notBack'; readonly reason: NotBack }
+  | { readonly type: 'notBack'; readonly reason: NotReadyReason }
   /** The cluster does not respond. */
   | { readonly type: 'unanswered'; readonly why: string };
 

@@ -25,7 +25,10 @@ export type LocalBroker = LocalProcess & {
 /** A topology with one nats-server per node, connected by links that faults can be injected into. */
 export type LocalTopology = {
   readonly backend: Backend;
-  /** The process that shapes the links; proxied links end with it. Undefined if it is not started yet. */
+  /**
+   * The process that injects the link faults. It also runs the proxies, so proxied links close when it exits. Undefined
+   * if it is not started yet.
+   */
   readonly faultServer: LocalProcess | undefined;
   readonly command: readonly string[];
   readonly socketPath: string;

@@ -17,7 +17,7 @@ import { startBroker, untilAccepts } from './brokers.js';
 import { forgetMembership } from './membership.js';
 import { findNatsServer } from './nats-server.js';
 import { isClusterRunning, memberIds, startNode } from './nodes.js';
-import { effectiveConfigOf } from './places.js';
+import { effectiveConfigOf } from './paths.js';
 import { accepts, freePorts } from './ports.js';
 import { isPaused } from './process-facts.js';
 import { type LocalPorts, systemPorts, untilStopped } from './processes.js';

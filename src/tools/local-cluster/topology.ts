@@ -26,7 +26,7 @@ import {
   tearDownNetns,
 } from '../faults/index.js';
 import { natsServerVersion } from './nats-server.js';
-import { logPathOf, logTail } from './places.js';
+import { logPathOf, logTail } from './paths.js';
 import { freePorts } from './ports.js';
 import { type LocalPorts, startCommand, untilStopped } from './processes.js';
 import type { Backend, LocalBroker, LocalState, LocalTopology } from './state.js';
@@ -35,8 +35,8 @@ const listenTimeoutMs = 10_000;
 const stopTimeoutMs = 5000;
 const pollMs = 20;
 /**
- * The ping settings for a nats-server that pings only idle routes. The interval must fit between the messages that a
- * node sends to unreachable peers.
+ * The ping settings for a nats-server version that pings only idle routes. The interval must be shorter than the pauses
+ * between the messages that a node sends to unreachable peers, or the route would never be pinged.
  */
 const densePings = { pingIntervalMs: 20, pingsOutMax: 125 };
 const loopback = '127.0.0.1';
@@ -67,7 +67,7 @@ type Host = FaultHost & {
   readonly prefix: readonly string[];
 };
 
-type Ground = { readonly hosts: readonly Host[]; readonly config: FaultServerConfig };
+type NetworkLayout = { readonly hosts: readonly Host[]; readonly config: FaultServerConfig };
 
 /** Chooses the ports and writes the configuration files. It starts nothing. */
 export async function planTopology(
@@ -116,7 +116,7 @@ export async function planTopology(
 }
 
 /** Plans a proxy for every pair of brokers, and between every node and its broker. */
-async function proxyGround(nodes: readonly string[], controlSocket: string): Promise<Ground> {
+async function proxyGround(nodes: readonly string[], controlSocket: string): Promise<NetworkLayout> {
   const pairCount = (nodes.length * (nodes.length - 1)) / 2;
   const ports = [...(await freePorts(3 * nodes.length + pairCount))];
   const next = (): number => ports.pop() as number;
@@ -140,7 +140,7 @@ async function proxyGround(nodes: readonly string[], controlSocket: string): Pro
 }
 
 /** Plans a network namespace for every host. */
-async function netnsGround(nodes: readonly string[], controlSocket: string): Promise<Ground> {
+async function netnsGround(nodes: readonly string[], controlSocket: string): Promise<NetworkLayout> {
   const netns = await prepareNetns(nodes, systemRandom);
   const places = nodes.map((node) => ({ node, address: addressOf(netns, node), ...netnsPorts }));
   const hosts = places.map((place, at) => ({

@@ -64,14 +64,16 @@ export class NextMap {
       nodes: old.nodes.filter(({ id }) => survivors.includes(id)).map((node) => ({ ...node, condition: 'up' })),
       system: next(old.system),
       shards: old.shards.map(next),
-      // A new branch starts here: maps that the lost nodes made after the old one belong to another history.
+      // Start a new branch of the map's history: any maps that the lost nodes made after `old` belong to another
+      // branch.
       branches: withBranch(old.branches, [old.epoch + 1, random.nextU32() || 1]),
       recovery: {
         ...{ generation: generationOf(old) + 1, atMs: wallMs, fromEpoch: old.epoch, survivors },
         lost: [...new Set([...(old.recovery?.lost ?? []), ...plan.lost])],
         revision: this.firstRevision(),
         shardCount: old.shards.length,
-        // The time of the last write counts too, because the operator's clock may be behind.
+        // No lock is granted for `lockHoldMs` from now or from the last write, whichever is later, because the
+        // operator's clock may be behind.
         locksHeldUntilMs:
           this.replicas.reduce((max, { lastWriteMs }) => Math.max(max, lastWriteMs), wallMs) + lockHoldMs,
       },
@@ -79,8 +81,8 @@ export class NextMap {
   }
 
   /**
-   * The first revision of the new generation. It is also above the jump of an earlier recovery, which the chosen
-   * replica may not have applied.
+   * The first revision of the new generation. It is also above the first revision after an earlier recovery, which the
+   * chosen replica may not have applied.
    */
   firstRevision(): number {
     const before = this.old.recovery?.revision ?? 0;
@@ -133,9 +135,10 @@ export class NextMap {
   }
 
   /**
-   * Forces the shard onto `source`. The other survivors stay assigned to the shard, so each keeps its old state until
-   * the chosen replica leads, and then gets its data at once. A replica that has to repeat a split stays alone, because
-   * its halves inherit its voters. So does that of the system shard, because every node has the map.
+   * Makes `source` the shard's sole voter. The other survivors stay assigned to the shard, so each keeps its old state
+   * until `source` leads, and then gets the data from it at once. No other survivor is assigned if `source` has to
+   * repeat a split, because both halves inherit its voters. Nor is one assigned to the system shard, because every node
+   * has the map.
    */
   private forcedOn(shard: MapShard, source: Source): MapShard {
     const { nodeId, replicaId, arcEnd } = source;

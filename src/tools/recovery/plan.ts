@@ -142,8 +142,8 @@ export class Planner {
     }
     const { voters, nodes = {} } = source.configuration;
     const voting = all.filter(({ replicaId, nodeId }) => voters.includes(replicaId) && nodes[replicaId] === nodeId);
-    // A replica without a log whose state is newer than every log has committed entries that an elected leader would
-    // lack.
+    // If the source has no log, its state is newer than every surviving log. It then has committed entries that an
+    // elected leader would lack, so the shard must be forced.
     const isElectable = hasLog(source) && canElect(candidates, all);
     const isSound = isElectable && cover?.outcome !== 'forced' && !hasLostSplit(all, this.survey.map);
     return isSound

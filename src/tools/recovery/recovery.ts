@@ -47,7 +47,10 @@ export class Recovery {
     return new Planner({ map, survivors }, mayEmpty).plan(lost);
   }
 
-  /** Retries while an interrupted recovery is still spreading among the survivors, which it does by itself. */
+  /**
+   * Finds the survivors. Retries while an interrupted recovery has reached only some of them; it reaches the others by
+   * itself.
+   */
   private async settledSurvivors(): ReturnType<typeof findSurvivors> {
     const { clock, timeoutMs, lost } = this.options;
     for (const deadlineMs = clock.nowMs() + timeoutMs; ; await pause(clock, retryMs)) {

@@ -1,5 +1,6 @@
 /** Collects the maps and replicas of the surviving nodes. It needs no manager and no leader. */
 import {
+  Backoff,
   type Clock,
   isRingraftError,
   levelFor,
@@ -51,10 +52,10 @@ export async function askSurvivor(
   request: RecoveryRequest,
 ): Promise<RecoveryAnswer> {
   const deadlineMs = clock.nowMs() + timeoutMs;
-  for (let waitMs = attemptMs; ; waitMs *= 2) {
+  for (let retries = 0; ; retries++) {
     if (signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
     try {
-      return await client.askForRecovery(nodeId, request, Math.min(waitMs, timeoutMs));
+      return await client.askForRecovery(nodeId, request, new Backoff(attemptMs, timeoutMs).delayMs(retries));
     } catch (error) {
       const isPassing = isSilence(error) || isRingraftError(error, 'BUSY') || isRingraftError(error, 'NO_LEADER');
       if (!isPassing) throw error;

@@ -25,7 +25,10 @@ export type SubjectRoots = {
 
 const inboxes = '_INBOX';
 
-/** Operations with the key in the subject. `scan`, `count`, `find`, `watch`, `watch-at` and `txn` take only keys that begin with it. */
+/**
+ * Operations with the key in the subject. `scan`, `count`, `find`, `watch`, `watch-at` and `txn` reach only keys that
+ * begin with the subject's key.
+ */
 export const keyOperations: readonly string[] = [
   ...operationNames,
   'scan',
@@ -105,7 +108,8 @@ function grantInDomain({ bucket, keyTokens }: Grant): readonly string[] {
       ...['INFO', 'CREATE', 'UPDATE', 'MSG.GET'].map((verb) => `STREAM.${verb}.${stream}`),
       ...withAllBelow(`DIRECT.GET.${stream}`),
       `$KV.${bucket}.>`,
-      // Nodes refuse these with a message that names the alternative. A client that NATS refuses would only time out.
+      // These subjects are allowed so that a node can refuse the request with a message that names the alternative. If
+      // NATS denied them, the client would only time out.
       ...['DELETE', 'PURGE'].map((verb) => `STREAM.${verb}.${stream}`),
       ...withAllBelow(`CONSUMER.CREATE.${stream}`),
       ...['INFO', 'DELETE'].map((verb) => `CONSUMER.${verb}.${stream}.>`),

@@ -48,7 +48,7 @@ function guarded(terminal: Stream): Stream {
     const text = typeof data === 'string' ? data : decoder.write(data);
     return terminal.write(withoutMarks(betweenTrusted(text, onTerminal)), ...rest);
   };
-  // A proxy has no buffer of its own, so standard output and standard error stay in order.
+  // A `Proxy`, unlike a second stream, has no buffer of its own, so standard output and standard error stay in order.
   const stream = new Proxy(terminal, {
     get(target, name) {
       const member: unknown = name === 'write' ? write : Reflect.get(target, name);
@@ -69,7 +69,8 @@ function isTerminalPath(path: string): boolean {
     closeSync(descriptor);
     return isTerminal;
   } catch {
-    // The writer creates a missing file, and reports one that it cannot open.
+    // The error is left to the code that writes the file: it creates a missing file, and reports one that it cannot
+    // open.
     return false;
   }
 }

@@ -167,7 +167,7 @@ test(
     await s.run(300);
     life?.run(() => store?.damage.note(first, 'it applies nothing'));
     await s.until(
-      () => s.logged('asking to begin a replica') + s.logged('will be rebuilt') > 0,
+      () => s.logged('requesting to join a shard as a new replica') + s.logged('will be rebuilt') > 0,
       10_000,
       'it gives way',
     );

@@ -13,6 +13,7 @@ import { leaseMutants } from '../../simulation/lease-mutants.js';
 import { LockLoad, lockRounds, underFaults } from '../../simulation/lock-load.js';
 import { seedTimeoutMs } from '../../simulation/samples.js';
 import { Scenario } from '../../simulation/scenario.js';
+import { assertNotStale } from '../../simulation/stale-mutant.js';
 import { maxSeeds } from './mutant-search.js';
 
 await initHash();
@@ -22,11 +23,17 @@ const allSeeds = Array.from({ length: maxSeeds }, (_, at) => at + 1);
 const boundSeeds = allSeeds.filter((seed) => seed % 2 === 0 && ['lru', 'fifo'].includes(policyOf(seed)));
 
 /** `failureOf` resolves with the error of a run, if there was one. */
-async function search(t: ExecutionContext, seeds: readonly number[], failureOf: (seed: number) => Promise<unknown>) {
+async function search(
+  t: ExecutionContext,
+  mutant: string,
+  seeds: readonly number[],
+  failureOf: (seed: number) => Promise<unknown>,
+) {
   for (const seed of seeds) {
     t.timeout(seedTimeoutMs);
     const failure = await failureOf(seed);
     if (failure === undefined) continue;
+    assertNotStale(mutant, seed, failure);
     t.true(failure instanceof Violation, String(failure));
     t.log(`seed ${seed}: ${(failure as Error).message}`);
     return;
@@ -37,7 +44,7 @@ async function search(t: ExecutionContext, seeds: readonly number[], failureOf: 
 for (const [mutant, apply] of Object.entries(leaseMutants)) {
   test.serial(`the bug "${mutant}" is found`, async (t) => {
     t.teardown(apply());
-    await search(t, allSeeds, async (seed) => {
+    await search(t, mutant, allSeeds, async (seed) => {
       const s = new Scenario(seed, { level: newestFeatureLevel, timeoutMs: 1000 });
       await s.begin();
       return underFaults(s, new LockLoad(s), lockRounds).catch((error: unknown) => error);
@@ -48,7 +55,7 @@ for (const [mutant, apply] of Object.entries(leaseMutants)) {
 for (const [mutant, apply] of Object.entries(boundMutants)) {
   test.serial(`the bug "${mutant}" is found`, async (t) => {
     t.teardown(apply());
-    await search(t, boundSeeds, async (seed) => {
+    await search(t, mutant, boundSeeds, async (seed) => {
       const s = new ClusterScenario(seed, boundScenario);
       await s.begin();
       return new BoundLoad(s).run(boundRounds).catch((error: unknown) => error);

@@ -63,7 +63,7 @@ test(
       for (const node of s.nodes) node.start();
       await s.wait(filled);
     }
-    t.is(s.logged('a replica cannot go on and will be rebuilt from its leader'), 0);
+    t.is(s.logged('a replica is unusable and will be rebuilt from its leader'), 0);
   }),
 );
 

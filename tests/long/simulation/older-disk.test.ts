@@ -117,7 +117,7 @@ test(
     await s.run(2000);
     for (const each of nodes) each.start();
     await s.rest('the node has caught up');
-    t.is(s.logged('a replica from before it was moved away'), 1);
+    t.is(s.logged('found a stale replica'), 1);
     await s.expectFilled(t, keys);
   }),
 );
@@ -135,7 +135,7 @@ test(
     forget();
     await restart(s, node);
     t.deepEqual([rollbacksFound(node), replicasOf(node)], [1, old]);
-    t.is(s.logged('they go on from the older copy'), 1);
+    t.is(s.logged('they continue from the older copy'), 1);
   }),
 );
 

@@ -133,7 +133,7 @@ test(
     t.true(written > 50, `${written} written`);
     await untilCaughtUp(s, node);
     t.is(s.logged('sent a snapshot'), 1);
-    t.is(s.logged('a snapshot did not arrive'), 0);
+    t.is(s.logged('a snapshot transfer failed'), 0);
     t.is(installed(s), 1);
   }),
 );
@@ -160,7 +160,7 @@ for (const [what, isIt] of Object.entries(losses)) {
       await untilCaughtUp(s, node);
       t.true(lost > 0);
       t.is(installed(s), 1);
-      t.is(s.logged('a snapshot did not arrive'), 0);
+      t.is(s.logged('a snapshot transfer failed'), 0);
     }),
   );
 }
@@ -241,7 +241,7 @@ test(
     s.network.weather.damage = 0;
     t.true(s.network.counts.damaged > 10, `${s.network.counts.damaged} damaged`);
     t.true(s.logged('dropped a malformed envelope') > 0);
-    t.true(s.logged('dropped a damaged step of a snapshot') > 0);
+    t.true(s.logged('dropped a damaged snapshot message') > 0);
     t.true(installed(s) >= 1);
     t.true(node.isUp);
   }),
@@ -265,7 +265,7 @@ test(
     await untilCaughtUp(s, node, 60_000);
     t.is(changed, 1);
     t.is(s.logged('a snapshot could not be staged'), 1);
-    t.is(s.logged('a snapshot did not arrive'), 1);
+    t.is(s.logged('a snapshot transfer failed'), 1);
     t.is(installed(s), 1);
     t.true(node.isUp);
   }),
@@ -384,6 +384,9 @@ test(
       node.crash(s.world.chance(0.5));
       node.start();
       await s.until(() => node.isServing && hasCaughtUp(s, node), 20_000, 'it catches up');
+      // The node may catch up from its own disk. Until the leader hears of that, it keeps the log for the transfer.
+      const { raft } = s.group(s.leader(), s.shard);
+      await s.until(() => raft.heldByAll === raft.lastIndex, 20_000, 'the leader hears of it');
     }
     t.true(survived > 0 && survived < 25, `installed in time: ${survived}`);
   }),

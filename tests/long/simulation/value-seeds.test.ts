@@ -2,6 +2,7 @@
 import test from '#ava';
 import { loadCompression } from '../../../src/storage/value-files/index.js';
 import { seedTimeoutMs, valueSample } from '../../simulation/samples.js';
+import { assertNotStale } from '../../simulation/stale-mutant.js';
 import { valueMutants } from '../../simulation/value-mutants.js';
 import { noValueCounts, runValueSeed } from '../../simulation/value-simulation.js';
 import { maxSeeds } from './mutant-search.js';
@@ -24,6 +25,7 @@ for (const [name, switchOn] of Object.entries(valueMutants)) {
       t.timeout(seedTimeoutMs);
       const { failure } = await runValueSeed(seed, compression);
       if (failure === undefined) continue;
+      assertNotStale(name, seed, failure);
       t.log(`seed ${seed}: ${failure.message}`);
       t.true(['value', 'prefix', 'space'].includes(failure.check), failure.message);
       return;

@@ -11,13 +11,13 @@ import {
   createBackup,
   findMoment,
   keysIn,
-  listBackups,
   openChain,
   restoreBackup,
   verifyLayer,
 } from '../../../src/tools/backup/index.js';
 import { openStorage, type Storage } from '../../../src/tools/backup-targets/index.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
+import { listBackups } from '../../support/list-backups.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 
 t.setTimeout(hangGuardMs);

@@ -7,11 +7,12 @@ import { join } from 'node:path';
 import t from 'tap';
 import { systemClock, systemRandom } from '../../../src/base/index.js';
 import type { RingraftClient } from '../../../src/client/direct/index.js';
-import type { CopyFacts } from '../../../src/protocol/wire/index.js';
-import { createBackup, findBackup, listBackups, type Manifest, pruneBackups } from '../../../src/tools/backup/index.js';
+import type { CheckpointFacts } from '../../../src/protocol/wire/index.js';
+import { createBackup, findBackup, type Manifest, pruneBackups } from '../../../src/tools/backup/index.js';
 import { openStorage } from '../../../src/tools/backup-targets/index.js';
 import type { TestCluster } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
+import { listBackups } from '../../support/list-backups.js';
 import { openAccounts, whileMoneyMoves } from '../../support/moving-money.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 
@@ -108,7 +109,7 @@ t.test('a shard that has forgotten its removals is copied in full, and its older
   const asked: RingraftClient['askForBackup'] = async (node, request, timeoutMs) => {
     const answer = await client.askForBackup(node, request, timeoutMs);
     if (!('copies' in answer)) return answer;
-    const forget = ({ since: _, ...copy }: CopyFacts): CopyFacts => copy;
+    const forget = ({ since: _, ...copy }: CheckpointFacts): CheckpointFacts => copy;
     return { copies: answer.copies.map((copy) => (copy.shardId % 2 === 0 ? forget(copy) : copy)) };
   };
   const forgetful = Object.create(client, { askForBackup: { value: asked } }) as RingraftClient;

@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
-import { maxFileBytes, openStorage } from '../../../src/tools/backup-targets/index.js';
+import { openStorage } from '../../../src/tools/backup-targets/index.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
 import { freePort } from '../../support/nats-server.js';
 import { checkS3Backups } from '../../support/s3-backup-checks.js';
@@ -69,6 +69,7 @@ t.test('rclone takes folders of any name, and a file of the maximum size', { ski
     t.equal(await files.get('a/1'), undefined);
   }
   const files = openStorage('s3://backups', { env });
+  const maxFileBytes = 64 * 1024 * 1024;
   const large = Buffer.alloc(maxFileBytes, 'large');
   await files.put('large', large);
   t.ok((await files.get('large'))?.equals(large));

@@ -15,7 +15,7 @@ import t from 'tap';
 
 const kvctlPath = join(import.meta.dirname, '..', '..', '..', 'bin', 'kvctl.js');
 const hangGuardMs = 600_000;
-const patienceMs = 60_000;
+const hangTimeoutMs = 60_000;
 
 function findBrowser(): string | undefined {
   const names = ['chromium', 'chromium-browser', 'google-chrome', 'google-chrome-stable'];
@@ -71,7 +71,7 @@ async function test(): Promise<void> {
   const browser = await chromium.launch({ executablePath: executablePath as string, args });
   t.teardown(() => browser.close());
   const context = await browser.newContext({ viewport: { width: 1280, height: 900 } });
-  context.setDefaultTimeout(patienceMs);
+  context.setDefaultTimeout(hangTimeoutMs);
 
   const complaints: string[] = [];
   const open = async (hash: string, on: BrowserContext = context): Promise<Page> => {
@@ -185,7 +185,7 @@ async function test(): Promise<void> {
 
   await t.test('on a phone in dark mode, one pane shows at a time and nothing is wider than the screen', async (t) => {
     const phone = await browser.newContext({ viewport: { width: 390, height: 800 }, colorScheme: 'dark' });
-    phone.setDefaultTimeout(patienceMs);
+    phone.setDefaultTimeout(hangTimeoutMs);
     const page = await open('#keys?bucket=tags', phone);
     await page.getByRole('link', { name: 'post' }).click();
     await page.getByLabel('New member').fill('blue');

@@ -36,7 +36,7 @@ async function start(t: Teardown, engine: string, disk = {}): Promise<Started> {
   if (small === undefined) throw new Error('it could be mounted a moment ago');
   t.teardown(async () => {
     if (!t.passing()) t.comment(cluster.logOf('n1'));
-    small.makeRoom();
+    small.makeSpace();
     await cluster.signal('n1', 'SIGKILL').catch(() => {});
     small.unmount();
     await cluster.stop();
@@ -82,8 +82,8 @@ for (const engine of ['rocksdb', 'classic-level']) {
         return stdout.toString().includes('problem: the disk of n1 is full');
       });
 
-      disk.makeRoom();
-      await until('writes are taken again', async () => (await codeOf(client.put(bucket, 'more', 'value'))) === 'done');
+      disk.makeSpace();
+      await until('accepting writes again', async () => (await codeOf(client.put(bucket, 'more', 'value'))) === 'done');
       t.equal(await textOf(client, 'kept'), 'value');
       t.equal(cluster.pidOf('n1'), pid, 'it is the same process');
       t.notMatch(cluster.logOf('n1'), /CORRUPT|damaged/);
@@ -111,7 +111,7 @@ for (const engine of ['rocksdb', 'classic-level']) {
     const engineIsFull = (): boolean => cluster.logOf('n1').includes('the engine found the disk full');
     // Sometimes the log alone takes all remaining space.
     for (let tries = 0; !engineIsFull() && tries < 5; tries++) {
-      disk.makeRoom();
+      disk.makeSpace();
       disk.fill(15 * mebibyte);
       for (let before = -1; values.size > before; ) {
         before = values.size;
@@ -121,9 +121,9 @@ for (const engine of ['rocksdb', 'classic-level']) {
     }
     t.ok(engineIsFull(), 'the engine has met the end');
     t.ok((await client.get(bucket, 'key-0'))?.value.equals(values.get('key-0') as Buffer), 'it is read meanwhile');
-    disk.makeRoom();
+    disk.makeSpace();
     await until('the node has begun anew', async () => cluster.logOf('n1').split('"serving"').length === 3);
-    await until('writes are taken', async () => (await codeOf(client.put(bucket, 'more', 'value'))) === 'done');
+    await until('accepting writes', async () => (await codeOf(client.put(bucket, 'more', 'value'))) === 'done');
     const wrong: string[] = [];
     for (const [key, value] of values) if (!(await client.get(bucket, key))?.value.equals(value)) wrong.push(key);
     t.same(wrong, []);
@@ -144,7 +144,7 @@ for (const engine of ['rocksdb', 'classic-level']) {
 
     rmSync(join(disk.path, 'delete-reserve'));
     disk.keepFull();
-    const saysSo = async (): Promise<boolean> => cluster.logOf('n1').includes('waiting for room on the disk');
+    const saysSo = async (): Promise<boolean> => cluster.logOf('n1').includes('waiting for free disk space');
     for (let start = 0; start < 4; start++) {
       cluster.startNode('n1');
       await until('it says so', saysSo);
@@ -152,7 +152,7 @@ for (const engine of ['rocksdb', 'classic-level']) {
     }
     cluster.startNode('n1');
     await until('it says so', saysSo);
-    disk.makeRoom();
+    disk.makeSpace();
     await cluster.untilLed();
     t.equal(await textOf(client, 'kept'), 'value');
     t.notMatch(cluster.logOf('n1'), /CORRUPT|damaged/);

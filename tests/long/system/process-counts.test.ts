@@ -2,7 +2,7 @@
 import t from 'tap';
 import { kvdPath, runProgram } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
-import { keys, patienceMs, untilSpread, valuesIn } from '../../support/process-fixture.js';
+import { hangTimeoutMs, keys, untilSpread, valuesIn } from '../../support/process-fixture.js';
 import { readyCluster } from '../../support/ready-cluster.js';
 import { until } from '../../support/until.js';
 
@@ -10,7 +10,7 @@ t.setTimeout(hangGuardMs);
 
 t.test('one node grows to three, and shrinks to one again', async (t) => {
   const cluster = await readyCluster(t, { nodes: 1, shards: 6 });
-  const client = await cluster.client(patienceMs);
+  const client = await cluster.client(hangTimeoutMs);
   await Promise.all(keys.map((key) => client.put('default', key, key)));
   t.equal(await cluster.signal('n1', 'SIGTERM'), 0);
 
@@ -26,7 +26,7 @@ t.test('one node grows to three, and shrinks to one again', async (t) => {
   });
 
   const pidOf = async (id: string): Promise<number> => (await client.nodeStatus(id, 2000)).pid;
-  const { pid } = await client.nodeStatus('n1-p2', patienceMs);
+  const { pid } = await client.nodeStatus('n1-p2', hangTimeoutMs);
   process.kill(pid, 'SIGKILL');
   await until('n1-p2 is back', async () => (await pidOf('n1-p2')) !== pid && (await isReady()));
   const second = await runProgram(kvdPath, ['--config', cluster.configPath, '--node', 'n1', '--processes', '4']);

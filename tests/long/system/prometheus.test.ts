@@ -134,7 +134,7 @@ t.test('metrics, alerts and dashboard on a failing cluster', { skip }, async (t)
   else {
     disk.fill(leftBytes);
     await untilFired('RingraftDiskFull', 'RingraftDiskNearlyFull');
-    disk.makeRoom();
+    disk.makeSpace();
   }
   await works('fault', 'disk-slow', 'n1', '--delay', '1s', '--detach');
   const writes = new AbortController();

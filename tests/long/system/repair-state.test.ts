@@ -154,7 +154,7 @@ t.test('a node that finds damage while serving lets other replicas respond, and 
     t.same(await missingKeys(client, written), [], 'clients get every value');
   }
   await untilStatus(cluster, client, 'n3', (status) => existsSync(`${state}.damaged`) && areRebuilt(new Set())(status));
-  t.match(cluster.logOf('n3'), /stopping for a moment, to renew it/);
+  t.match(cluster.logOf('n3'), /restarting briefly to renew it/);
   t.ok((await stop()) > 0, 'writes went on');
   await cluster.signal('n1', 'SIGKILL');
   t.same(await missingKeys(client, written), [], 'n2 and the renewed n3 are a majority');

@@ -26,10 +26,10 @@ async function forgottenBy(cluster: TestCluster, client: RingraftClient): Promis
 
 t.test('what was deleted while a site was away stays deleted', async (t) => {
   const { kvd, remove } = hastyBuild({
-    'node/leaderless/nodes/hybrid-clock.ts': { parcelPatienceMs: 4000, maxSkewMs: 1000 },
+    'node/leaderless/nodes/hybrid-clock.ts': { maxUpdateAgeMs: 4000, maxSkewMs: 1000 },
     'node/leaderless/anti-entropy/sites.ts': { everyMs: 1000 },
     'client/mirror/site-tombstone-collector.ts': { everyMs: 1000 },
-    'client/mirror/site-follower.ts': { pagePatienceMs: 3000 },
+    'client/mirror/site-follower.ts': { sitePageTimeoutMs: 3000 },
   });
   t.teardown(remove);
   const link = await Link.open();

@@ -18,19 +18,19 @@ import { type CaseResult, type Row, summarize } from './summary.js';
 
 const usage = `npm run sim:placement -- [options]
 
-Plans the placement of clusters of many sizes as they change, on the real planner, with 3 replicas a shard, 1, 3, 5
+Plans the placement of clusters of many sizes as they change, on the real planner, with 3 replicas per shard, 1, 3, 5
 and 20 zones, equal weights and weights of 1, 2 and 4: bootstrap, a node joins, a node leaves, a zone leaves, weights
-change, 10 random joins and leaves, shards split. Further clusters have hosts of 4 or 8 nodes and 2, 3 or 5 regions:
+change, 10 random joins and leaves, shards split. Other clusters have hosts of 4 or 8 nodes and 2, 3 or 5 regions:
 there a host leaves as well, and a region leaves and returns. Checks all placement guarantees after each step.
 
   --nodes N     nodes of the largest clusters           [default: 1000]
   --shards N    shards of the largest clusters          [default: 100000]
-  --seed N                                              [default: 1]
+  --seed N      seed of the random choices              [default: 1]
   --chart FILE  draw the results as SVG
-  -o json       every step of every case, as one object
+  -o json       print every step of every case as one JSON object
   --help
 
-Exit codes: 0 all checks held; 1 one did not; 2 usage; 130 interrupted.
+Exit codes: 0 all checks passed; 1 a check failed; 2 usage; 130 interrupted.
 `;
 
 const zoneCounts = [1, 3, 5, 20];

@@ -21,7 +21,7 @@ import { orderTimeoutMs, type Site } from './site.js';
 import { judgeTables, judgeTallies } from './tables.js';
 import { isLeased } from './truth.js';
 
-const patienceMs = 120_000;
+const hangTimeoutMs = 120_000;
 const maxFilledBytes = 6000;
 
 export class AtRest {
@@ -31,7 +31,7 @@ export class AtRest {
   ) {}
 
   /** Waits until `whatIsLeft` returns undefined. */
-  async until(whatIsLeft: () => string | undefined, withinMs = patienceMs, check = 'liveness'): Promise<void> {
+  async until(whatIsLeft: () => string | undefined, withinMs = hangTimeoutMs, check = 'liveness'): Promise<void> {
     const { world } = this.run;
     const endMs = world.nowMs + withinMs;
     for (let left = whatIsLeft(); left !== undefined; left = whatIsLeft()) {

@@ -13,7 +13,7 @@ import { recoveryMutants } from '../recovery-mutants.js';
 
 /** A lock holder renews its lease but never checks its key. */
 function holderIgnoresItsKey(): void {
-  Reflect.set(KeptLease.prototype, 'confirmKeys', async () => {});
+  KeptLease.prototype['confirmKeys'] = async () => {};
   KeptLease.prototype.checkOnChange = () => {};
 }
 

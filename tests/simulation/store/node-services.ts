@@ -55,7 +55,7 @@ export async function startServices(site: Site, node: SimNode): Promise<void> {
     return;
   }
   const map = (): ClusterMap => host.maps.current;
-  host.transactionDoor = client.homeDoor;
+  host.transactionClient = client.homeDoor;
   const watches = new Watches({
     ...{ bus, clock, cluster, nodeId, client, recentBytes: site.recentBytes },
     ...{ own: host.changes, map: host.homes, copies: host.watchedCopies },

@@ -3,7 +3,7 @@
 import { isRingraftError, messageOf, pause } from '../../../src/base/index.js';
 import { createUniqueIndex, runBucketCommand } from '../../../src/client/admin/index.js';
 import type { RingraftClient } from '../../../src/client/direct/index.js';
-import { type BucketWish, evictionPolicies } from '../../../src/protocol/wire/index.js';
+import { evictionPolicies, type RequestedBucketSettings } from '../../../src/protocol/wire/index.js';
 import { createBackup, findChain, type RestoreOptions, restoreBackup } from '../../../src/tools/backup/index.js';
 import { MemoryStorage } from '../../../src/tools/backup-targets/index.js';
 import type { ActionKind } from '../faults.js';
@@ -18,7 +18,7 @@ import { mainBuckets, type Run, setBucket } from './run.js';
 import { orderTimeoutMs, type Site } from './site.js';
 
 /** The operator interrupts a command that takes longer. */
-const patienceMs = 12_000;
+const hangTimeoutMs = 12_000;
 const bulkKeys = 1500;
 
 type Command = { readonly client: RingraftClient; readonly clock: Life['clock']; readonly signal: AbortSignal };
@@ -27,7 +27,7 @@ type Command = { readonly client: RingraftClient; readonly clock: Life['clock'];
 export function command<T>(site: Site, work: (command: Command) => Promise<T>): Promise<T> {
   return site.asAdministrator((client, { clock }) => {
     const control = new AbortController();
-    clock.after(patienceMs, () => control.abort());
+    clock.after(hangTimeoutMs, () => control.abort());
     return work({ client, clock, signal: control.signal });
   });
 }
@@ -119,7 +119,7 @@ export class Operator {
     }
   }
 
-  private drawSettings(): BucketWish {
+  private drawSettings(): RequestedBucketSettings {
     const { run } = this;
     const { world } = run;
     const isOn = (feature: 'ttl' | 'history' | 'quota' | 'eviction'): boolean => run.has(feature) && world.chance(0.8);
@@ -150,7 +150,8 @@ export class Operator {
 
   private async create(parts: Command, name: string): Promise<void> {
     const { run } = this;
-    const wish: BucketWish = name === setBucket ? { mode: 'leaderless', merge: 'set' } : this.drawSettings();
+    const wish: RequestedBucketSettings =
+      name === setBucket ? { mode: 'leaderless', merge: 'set' } : this.drawSettings();
     await runBucketCommand(parts.client, { op: 'createBucket', name, ...wish }, orderTimeoutMs);
     if (name === setBucket) return;
     if (run.has('index')) await this.createIndex(parts, name, 'group');

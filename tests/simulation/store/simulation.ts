@@ -178,7 +178,7 @@ class StoreSimulation {
     run.isLoaded = false;
     // A rollback may have returned to the time between a bucket's removal and its recreation.
     operator.setUp();
-    for (const site of sites) site.makeRoom();
+    for (const site of sites) site.makeSpace();
     await atRest.until(() => (operator.isIdle && workloads.isIdle ? undefined : 'clients get their responses'));
     await atRest.untilClustersRest();
     await atRest.untilTransactionsEnd();

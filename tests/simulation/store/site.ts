@@ -219,8 +219,8 @@ export class Site {
     this.injection.heal();
   }
 
-  makeRoom(): void {
-    this.orders.makeRoom();
+  makeSpace(): void {
+    this.orders.makeSpace();
   }
 
   /** Destroys every machine, and starts an empty cluster of another shape under the same name. */

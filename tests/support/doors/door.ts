@@ -48,7 +48,7 @@ export type Door = {
 };
 
 /** A timeout so long that no verdict depends on the machine's speed. */
-export const patienceMs = 600_000;
+export const hangTimeoutMs = 600_000;
 
 const takenByDoor = new WeakMap<Door, Partial<Record<Op, readonly Option[]>>>();
 

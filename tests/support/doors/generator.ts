@@ -3,7 +3,7 @@
  * hit what earlier ones wrote.
  */
 import { type Random, randomBetween } from '../../../src/base/index.js';
-import { type Door, optionsTaken, patienceMs } from './door.js';
+import { type Door, hangTimeoutMs, optionsTaken } from './door.js';
 import { contextPrefix, fieldFor, malformedContext } from './model-merging.js';
 import { type Bucket, current, isLeaderless, type State } from './state.js';
 import {
@@ -67,8 +67,8 @@ const choices: Partial<Record<Option, readonly unknown[]>> = {
   readQuorum: [1, 1, 2],
   writeQuorum: [1, 1, 2],
   maxStalenessMs: [600_000],
-  timeoutMs: [patienceMs - 1],
-  stallTimeoutMs: [patienceMs - 1],
+  timeoutMs: [hangTimeoutMs - 1],
+  stallTimeoutMs: [hangTimeoutMs - 1],
   signal: ['live', 'live', 'live', 'live', 'aborted'],
   onLevel: [true],
   onMore: [true],

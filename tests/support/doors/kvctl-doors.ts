@@ -7,10 +7,10 @@ import {
   byName,
   bytesOf,
   type Door,
+  hangTimeoutMs,
   isPlainText,
   isPositional,
   type Names,
-  patienceMs,
   plain,
   sameNames,
   spelt,
@@ -268,7 +268,7 @@ const omits = (op: Op): readonly string[] => ['error.revision', ...(queryOps.inc
 export function kvctlDoors(config: string, directory: string): Record<'kvctl' | 'kvctlJson', Door> {
   const run = (call: Call, words: readonly string[], operands: readonly unknown[], input = ''): Promise<RunResult> => {
     const always = ['-c', config, '-o', 'json', ...(adminOps.includes(call.op) ? [] : ['-b', call.bucket])];
-    const timeout = words.some((word) => word.startsWith('--timeout=')) ? [] : [`--timeout=${patienceMs}ms`];
+    const timeout = words.some((word) => word.startsWith('--timeout=')) ? [] : [`--timeout=${hangTimeoutMs}ms`];
     const last = operands.length === 0 ? [] : ['--', ...operands.map(String)];
     return kvctl([...commandOf(call.op), ...always, ...timeout, ...words, ...last], { input });
   };

@@ -9,9 +9,9 @@ import {
   bytesOf,
   comparisonNames,
   type Door,
+  hangTimeoutMs,
   isPlainText,
   type Names,
-  patienceMs,
   plain,
   sameNames,
   spelt,
@@ -55,7 +55,7 @@ const takesMember = (op: Op): boolean => ['add', 'remove', 'contains'].includes(
 function request(nats: NatsConnection, subject: string, body: Uint8Array | string, given: Fields): Promise<Msg> {
   const sent = headers();
   for (const [name, value] of Object.entries(given)) sent.set(name, String(value));
-  return nats.request(subject, body, { headers: sent, timeout: 2 * patienceMs });
+  return nats.request(subject, body, { headers: sent, timeout: 2 * hangTimeoutMs });
 }
 
 /** These operations report a missing key as an error; the rest report `found: false`. */
@@ -153,7 +153,7 @@ function rawDoor({ application }: Logins, toss: () => boolean): Door {
   async function send(call: Call): Promise<Outcome> {
     const { op, bucket, key, value } = call;
     const { '(prefix)': prefix = '', [unknownOption]: unknown, ...options } = spelt(call, names(op));
-    const given: Record<string, unknown> = { 'Kv-Timeout': patienceMs, ...options };
+    const given: Record<string, unknown> = { 'Kv-Timeout': hangTimeoutMs, ...options };
     if (unknown !== undefined) given[`Kv-${unknownOption}`] = unknown;
     if (op === 'findCount') given['Kv-Count'] = true;
     if (op === 'findRank') given['Kv-Rank'] = key;
@@ -293,11 +293,11 @@ const jsonExchange =
 async function alone(exchange: Exchange, logins: Logins, call: Call): Promise<Outcome> {
   const { op, bucket, parts = [] } = call;
   if (!parts.some(({ options }) => options.inBucket !== undefined)) {
-    const fields = { timeoutMs: patienceMs, ...fieldsOf(call) };
+    const fields = { timeoutMs: hangTimeoutMs, ...fieldsOf(call) };
     return resultOf(op, await exchange(logins.application, `kv.${endpointOf(op)}.${bucket}`, op, fields));
   }
   const named = parts.map((part) => ({ ...part, options: { inBucket: bucket, ...part.options } }));
-  const fields = { timeoutMs: patienceMs, ...fieldsOf({ ...call, parts: named }) };
+  const fields = { timeoutMs: hangTimeoutMs, ...fieldsOf({ ...call, parts: named }) };
   return resultOf(op, await exchange(logins.administrator, 'kv.txn', op, fields));
 }
 
@@ -305,7 +305,7 @@ async function alone(exchange: Exchange, logins: Logins, call: Call): Promise<Ou
 async function inBatch(exchange: Exchange, { application }: Logins, call: Call): Promise<Outcome> {
   const op = singleOps[call.op] ?? call.op;
   const ops = (call.keys ?? [call.key]).map((key) => ({ op, ...fieldsOf({ ...call, op, key }) }));
-  const fields = { timeoutMs: patienceMs, ops: [...ops, { op: 'nothing' }] };
+  const fields = { timeoutMs: hangTimeoutMs, ops: [...ops, { op: 'nothing' }] };
   const { error, results = [] } = await exchange(application, `kv.batch.${call.bucket}`, 'batch', fields);
   if (error !== undefined && error !== null) return { error: error as Fields };
   const items = (results as Fields[]).map(({ siblings, ...result }) =>

@@ -7,7 +7,7 @@ import { SecureCluster } from '../secure-cluster.js';
 import { until } from '../until.js';
 import { type Case, Cases } from './cases.js';
 import { clientDoors } from './client-doors.js';
-import { patienceMs } from './door.js';
+import { hangTimeoutMs } from './door.js';
 import { dataBuckets, Generator, keys, lastingIndexes, missingBucket } from './generator.js';
 import { kvctlDoors } from './kvctl-doors.js';
 import { readsOfKey } from './model.js';
@@ -25,9 +25,9 @@ export async function openCluster(seed: number) {
   const cluster = await SecureCluster.start(init, ['--shards', '4']);
   const { nats, cluster: name } = loadConfig(cluster.configOf('admin'));
   const bus = await connectNats({ ...nats, name: 'doors' }, ['client']);
-  const client = await connectClient(bus, { cluster: name, timeoutMs: patienceMs, ownsBus: true });
-  const administrator = await connect({ config: cluster.configOf('admin'), timeout: patienceMs });
-  const application = await connect({ config: cluster.configOf('app-test'), timeout: patienceMs });
+  const client = await connectClient(bus, { cluster: name, timeoutMs: hangTimeoutMs, ownsBus: true });
+  const administrator = await connect({ config: cluster.configOf('admin'), timeout: hangTimeoutMs });
+  const application = await connect({ config: cluster.configOf('app-test'), timeout: hangTimeoutMs });
   const logins = { application: await cluster.connectAs('app-test'), administrator: await cluster.connectAs('admin') };
   const random = seededRandom(seed);
   const doors = {

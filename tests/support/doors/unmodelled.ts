@@ -2,7 +2,7 @@
 import { headers } from 'nats';
 import { Kvm } from '../../../src/client/nats-kv/index.js';
 import { connect, connectClient, connectNats, isRingraftError } from '../../../src/index.js';
-import { knownIn, misspelt, patienceMs, unknownOption } from './door.js';
+import { hangTimeoutMs, knownIn, misspelt, unknownOption } from './door.js';
 import type { Opened } from './run.js';
 
 export const watchFields = [
@@ -88,7 +88,7 @@ async function callsOf({
   const ask = async (subject: string, body: string, given: object = {}): Promise<void> => {
     const sent = headers();
     for (const [name, value] of Object.entries(given)) sent.set(name.replace(/^(?!Kv-)/, 'Kv-'), String(value));
-    const { error } = (await nats.request(subject, body, { headers: sent, timeout: patienceMs })).json<{
+    const { error } = (await nats.request(subject, body, { headers: sent, timeout: hangTimeoutMs })).json<{
       error?: object;
     }>();
     if (error !== undefined) throw error;

@@ -1,6 +1,6 @@
 /** The limits of watches, leases, indexes, leaderless buckets, the cluster and imports. */
 import { until } from '../until.js';
-import { patienceMs, type Request } from './node.js';
+import { hangTimeoutMs, type Request } from './node.js';
 import { type LimitCases, type Probe, times } from './probe.js';
 
 const dayMs = 86_400_000;
@@ -42,7 +42,7 @@ export const featureCases: LimitCases = {
     async run(p) {
       for (let at = 0; at < 20; at++) await p.done(p.subject('put', `${at}`), Buffer.alloc(400_000, 'v'));
       // No machine produces this many full pages in the 3 s that a request waits.
-      const requests = times(3000, (): Request => [p.subject('watch'), { timeoutMs: patienceMs }]);
+      const requests = times(3000, (): Request => [p.subject('watch'), { timeoutMs: hangTimeoutMs }]);
       p.checkBusy(await Promise.all(await p.node.sendTogether(requests)), /too many watchers are catching up/);
       const updates = await p.json<object>(p.subject('watch'), {}, { 'Ringraft-Updates-Only': 'true' });
       p.t.match(updates, { events: { length: 0 }, caughtUp: true }, 'a watch of updates needs no backfill');
@@ -69,7 +69,7 @@ export const featureCases: LimitCases = {
       const nameOf = (at: number): string => `{${at}}`.padEnd(4000, '.');
       const grant = (at: number): Request => [
         p.subject('grant'),
-        { key: nameOf(at), ttlMs: dayMs, timeoutMs: patienceMs },
+        { key: nameOf(at), ttlMs: dayMs, timeoutMs: hangTimeoutMs },
       ];
       let [asked, granted] = [0, 0];
       for (; granted === asked && asked < 20_000; asked += 100) {
@@ -227,7 +227,10 @@ export const featureCases: LimitCases = {
         return metrics.get('leaderless_refused_total') && metrics.get('leaderless_dropped_total');
       });
       p.t.same(wrong.slice(0, 3), [], 'every request is done, BUSY or timed out');
-      p.t.equal(await p.done(p.subject('contains', 'k'), Buffer.from('m1'), { 'Kv-Timeout': `${patienceMs}` }), 'true');
+      p.t.equal(
+        await p.done(p.subject('contains', 'k'), Buffer.from('m1'), { 'Kv-Timeout': `${hangTimeoutMs}` }),
+        'true',
+      );
     },
   },
   buckets: { file: 'tests/unit/node/cluster/bucket-commands.test.ts', title: '1000 buckets at a time' },

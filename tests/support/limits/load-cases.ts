@@ -1,6 +1,6 @@
 /** The limits on a node's load. */
 import { until } from '../until.js';
-import { type Failure, maxInflightOperations, patienceMs, type Request } from './node.js';
+import { type Failure, hangTimeoutMs, maxInflightOperations, type Request } from './node.js';
 import { type LimitCases, type Probe, times } from './probe.js';
 
 const largeValue = Buffer.alloc(500_000, 'v');
@@ -33,7 +33,7 @@ export const loadCases: LimitCases = {
       // A node that stalls may end a watch early, or refuse its reads. A watcher then retries.
       const hearsOfWrite = async (): Promise<boolean> => {
         for (;;) {
-          const { body, error } = await p.node.ask(p.subject('watch'), { since, timeoutMs: patienceMs / 2 });
+          const { body, error } = await p.node.ask(p.subject('watch'), { since, timeoutMs: hangTimeoutMs / 2 });
           if (error === undefined && body.includes('"key":"k"')) return true;
           if (error === undefined || error.message.includes('catching up')) continue;
           refusals.push(error);
@@ -47,7 +47,7 @@ export const loadCases: LimitCases = {
       }
       await until('a watch is refused', () => refusals.length > 0);
       p.checkRefusal(refusals[0], 'BUSY', /^20000 requests are under way/);
-      await p.done(p.subject('put', 'k'), 'v', { 'Kv-Timeout': `${patienceMs}` });
+      await p.done(p.subject('put', 'k'), 'v', { 'Kv-Timeout': `${hangTimeoutMs}` });
       p.t.equal((await Promise.all(watchers)).filter(Boolean).length, count, 'all others hear of the next write');
     },
   },

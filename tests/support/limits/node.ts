@@ -9,7 +9,7 @@ export const boundBytes = 256 * 2 ** 20;
 /** Lower than the default, which the limit on the bytes of writes in flight would hide. */
 export const maxInflightOperations = 4096;
 /** A timeout that only guards against a hang. */
-export const patienceMs = 120_000;
+export const hangTimeoutMs = 120_000;
 
 export type Failure = { readonly code: string; readonly message: string; readonly happened: string };
 export type Response = { readonly body: Buffer; readonly error: Failure | undefined };
@@ -29,7 +29,7 @@ export class LimitedNode {
       shards: 2,
       settings: { limits: { maxInflightOperations } },
       environment: allocatorSettings,
-      timeoutMs: patienceMs,
+      timeoutMs: hangTimeoutMs,
     });
     try {
       const { pid = 0 } = cluster.startNode('n1', ['--memory', `${boundBytes / 2 ** 20}MiB`]).child;
@@ -46,7 +46,7 @@ export class LimitedNode {
     const headers = natsHeaders();
     for (const [name, value] of Object.entries(given ?? {})) headers.set(name, value);
     const payload = typeof body === 'string' || Buffer.isBuffer(body) ? body : JSON.stringify(body);
-    const response = await this.nats.request(subject, payload, { timeout: patienceMs, ...(given && { headers }) });
+    const response = await this.nats.request(subject, payload, { timeout: hangTimeoutMs, ...(given && { headers }) });
     const bytes = Buffer.from(response.data.buffer, response.data.byteOffset, response.data.length);
     const isError = response.headers?.has('Nats-Service-Error') === true;
     return { body: bytes, error: isError ? (JSON.parse(bytes.toString()) as { error: Failure }).error : undefined };

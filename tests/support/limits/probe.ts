@@ -2,11 +2,11 @@
 import { createHash } from 'node:crypto';
 import type { Test } from 'tap';
 import { isRingraftError } from '../../../src/base/index.js';
-import type { BucketWish } from '../../../src/protocol/wire/index.js';
-import { type Failure, type LimitedNode, patienceMs, type Request, type Response } from './node.js';
+import type { RequestedBucketSettings } from '../../../src/protocol/wire/index.js';
+import { type Failure, hangTimeoutMs, type LimitedNode, type Request, type Response } from './node.js';
 import type { LimitRow } from './page.js';
 
-export type RealCase = { readonly bucket?: BucketWish; readonly run: (probe: Probe) => Promise<void> };
+export type RealCase = { readonly bucket?: RequestedBucketSettings; readonly run: (probe: Probe) => Promise<void> };
 /** Names the test that exceeds the limit, for limits that would take too long to reach on a real node. */
 export type OtherTest = { readonly file: string; readonly title: string };
 /** By the first cell of the row in docs/limits.md. */
@@ -84,7 +84,7 @@ export class Probe {
 
   /** Puts `count` new keys at once. Exactly those that were not refused must exist afterwards. */
   async floodWithPuts(count: number, value: Buffer, message: RegExp): Promise<void> {
-    const headers = { 'Kv-Timeout': `${patienceMs}` };
+    const headers = { 'Kv-Timeout': `${hangTimeoutMs}` };
     const responses: Response[] = [];
     await this.untilCounted(async () => {
       const puts = times(count, (at): Request => [this.subject('put', `${responses.length + at}`), value, headers]);

@@ -1,5 +1,5 @@
 /** The limits of one request. */
-import { type Failure, patienceMs } from './node.js';
+import { type Failure, hangTimeoutMs } from './node.js';
 import { type LimitCases, type Probe, times } from './probe.js';
 
 const mebibyte = 2 ** 20;
@@ -67,7 +67,7 @@ export const requestCases: LimitCases = {
         p.subject('batch'),
         { ops: times(300_000, () => ({})) },
       ]);
-      await p.done(p.subject('batch'), { ops: puts(count), timeoutMs: patienceMs });
+      await p.done(p.subject('batch'), { ops: puts(count), timeoutMs: hangTimeoutMs });
       p.t.equal((await p.keys()).length, count);
     },
   },
@@ -88,7 +88,7 @@ export const requestCases: LimitCases = {
         const longer = { ...full, [name]: name === 'if' ? absent(count + 1) : puts(count + 1) };
         await p.refused('TOO_LARGE', /at most 128 .*, not 129/, [p.subject('txn'), longer]);
       }
-      await p.done(p.subject('txn'), { ...full, timeoutMs: patienceMs });
+      await p.done(p.subject('txn'), { ...full, timeoutMs: hangTimeoutMs });
       p.t.equal((await p.keys()).length, count);
     },
   },

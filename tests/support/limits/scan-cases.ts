@@ -10,7 +10,7 @@ import {
   type ScanRequest,
   scanSubject,
 } from '../../../src/protocol/wire/index.js';
-import { type Failure, patienceMs, type Request } from './node.js';
+import { type Failure, hangTimeoutMs, type Request } from './node.js';
 import { type LimitCases, type Probe, times } from './probe.js';
 
 /** Sends `count` page requests to the node's own subject, as direct clients do. */
@@ -33,7 +33,7 @@ async function putNumbered({ node, bucket }: Probe, count: number): Promise<void
 
 async function flood(p: Probe, count: number, request: Request, message: RegExp): Promise<void> {
   await putNumbered(p, 1000);
-  const get: Request = [p.subject('get', 'k1'), '', { 'Kv-Timeout': `${patienceMs}` }];
+  const get: Request = [p.subject('get', 'k1'), '', { 'Kv-Timeout': `${hangTimeoutMs}` }];
   const responses = await p.node.sendTogether([...times(count, () => request), get]);
   const answered = await Promise.all(responses);
   p.t.equal(answered.pop()?.body.toString(), '{"n":1}', 'a point read behind them is served');
@@ -46,7 +46,7 @@ export const scanCases: LimitCases = {
       flood(
         p,
         4 * p.stated(512),
-        [p.subject('scan'), { limit: 10, timeoutMs: patienceMs }],
+        [p.subject('scan'), { limit: 10, timeoutMs: hangTimeoutMs }],
         /^too many scans are waiting/,
       ),
   },
@@ -101,7 +101,7 @@ export const scanCases: LimitCases = {
       ]);
       t.notOk((await Promise.all(reads)).includes(false), 'the client repeats what is BUSY');
       for (const op of ['get', 'history']) {
-        const batch = { ops: keys.map((key) => ({ op, key })), timeoutMs: patienceMs };
+        const batch = { ops: keys.map((key) => ({ op, key })), timeoutMs: hangTimeoutMs };
         const { results } = await p.json<{ results: { error?: Failure }[] }>(p.subject('batch'), batch);
         t.same([...new Set(results.map(({ error }) => error?.code))], [undefined, 'TOO_LARGE'], `a batch of ${op}`);
       }

@@ -1,6 +1,7 @@
 /**
- * The components that run transactions and unique writes. They hold bucket ids over many rounds, so each set is bound
- * to one history of the cluster and sends nothing once the client has a map of another history.
+ * The components that run transactions and unique writes. They hold bucket ids over many rounds, and a rollback or a
+ * new bootstrap of the cluster reuses those ids. So each set of components is bound to one history of the cluster, and
+ * sends nothing once the client has a map of another history.
  */
 import type { Clock, Random } from '../../../base/index.js';
 import type { BucketScans } from '../bucket-scans.js';
@@ -9,7 +10,7 @@ import type { MapSource } from '../map-source.js';
 import { errorOfLostHistory } from '../outcome.js';
 import type { RoutingTable } from '../routing-table.js';
 import { UniqueChecks } from '../unique/checks.js';
-import { ValueLookUps } from '../unique/look-ups.js';
+import { ValueLookups } from '../unique/value-lookups.js';
 import { UniqueWrites } from '../unique/writes.js';
 import { Coordinator } from './coordinator.js';
 import type { Submit } from './steps.js';
@@ -40,7 +41,7 @@ export function bindSteps(parts: BoundStepsParts): BoundSteps {
     return lead(operation, timeoutMs);
   });
   const coordinator = new Coordinator({ clock, random, routes, submit, newIdentity });
-  const checks = new UniqueChecks({ routes, lookUps: new ValueLookUps({ clock, routes, scans, submit }), submit });
+  const checks = new UniqueChecks({ routes, lookUps: new ValueLookups({ clock, routes, scans, submit }), submit });
   const unique = new UniqueWrites({ clock, random, maps, checks, coordinator, checkHistory, checkOpen });
   return { submit, coordinator, unique };
 }

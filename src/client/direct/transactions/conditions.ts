@@ -43,8 +43,9 @@ export async function failedConditions(
 }
 
 /**
- * The comparison that holds while the condition fails. It avoids the revision found, so that frequent writes do not
- * invalidate it. A missing key is the exception, because value comparisons on it are always false.
+ * The comparison that holds while the condition fails. It does not test for the revision that was found, so that
+ * frequent writes of the key do not invalidate it. For a missing key it tests for revision 0, because value comparisons
+ * on a missing key are always false.
  */
 const negationOf = (failed: FailedCondition): Comparison =>
   failed.foundRevision === 0

@@ -53,7 +53,10 @@ const maxAttemptMs = 1_800_000;
 const maxSkewMs = 200;
 /** Timeout of the steps after the decision. If they fail, the shards resolve the locks themselves. */
 const finishTimeoutMs = 5000;
-/** Forget steps are batched, because each takes an entry in the primary shard's log. */
+/**
+ * Forget steps, which let the primary shard discard its decisions, are batched because each takes an entry in that
+ * shard's log.
+ */
 const forgetAfterMs = 1000;
 const forgottenTogether = 32;
 
@@ -113,8 +116,9 @@ export class Coordinator {
   }
 
   /**
-   * Limits change and values grow, so a request that is too large now may have succeeded before. The primary shard
-   * returns the request's first outcome if it has one, and otherwise records this refusal as the outcome.
+   * Handles a TOO_LARGE error of a transaction with a request id. Limits change and values grow, so the same request
+   * may have succeeded before. The primary shard returns the request's first outcome if it has one, and otherwise
+   * records this refusal as the outcome.
    */
   private async recordRefusal(
     home: KeyName,
@@ -306,8 +310,9 @@ export class Coordinator {
 }
 
 /**
- * Whether a transaction in one shard needs a Decide step. A Transact step carries no refusals and no receipt, and its outcome is always
- * recorded under the request id, even if a needed comparison has only become outdated.
+ * Whether a single-shard transaction must run as a Decide step instead of a Transact step. A Transact step carries no
+ * refusals and no receipt, and its outcome is always recorded under the request id, even if it is only that a required
+ * (`isNeeded`) comparison is outdated.
  */
 function needsDecision(transaction: RefusableTransaction, request: Identity | undefined): boolean {
   const { comparisons, thenRefusals = [], elseRefusals = [] } = transaction;
@@ -332,8 +337,8 @@ const hasValues = ({ thenOutcomes, elseOutcomes }: OthersOutcomes): boolean =>
   [thenOutcomes, elseOutcomes].some((outcomes) => outcomes.some(({ value }) => value.length > 0));
 
 /**
- * Keeps only the failures, which the primary shard needs to decide. It would merely return the other outcomes and store
- * them on every replica, which only a transaction with a request id needs.
+ * Keeps only the failed outcomes of the other shards, which the primary shard needs for its decision. It would merely
+ * store the successful ones on every replica and return them, which only a transaction with a request id needs.
  */
 const onlyImpossible = ({ thenOutcomes, elseOutcomes }: OthersOutcomes): OthersOutcomes => ({
   thenOutcomes: thenOutcomes.filter(({ code }) => code !== okCode),

@@ -10,7 +10,10 @@ import { type Clock, mapKey, type Timer } from '../../../base/index.js';
 import { gatesBucketId, type KeyName } from '../../../protocol/wire/index.js';
 
 const maxWaitMs = 50;
-/** Once this many gates wait, they are released with the next Prepare steps and share their log entries. */
+/**
+ * Once this many gate keys wait to be unlocked, their Finish steps are sent with the next Prepare steps, so that they
+ * share log entries.
+ */
 const enoughGates = 32;
 
 const isGate = ({ bucketId }: KeyName): boolean => bucketId === gatesBucketId;
@@ -41,7 +44,8 @@ export class GateReleases {
   }
 
   /**
-   * Called before these keys are locked. Releases the waiting gates if there are enough, or if one of them is needed.
+   * Called before these keys are locked. Unlocks the waiting gate keys if there are enough of them, or if `keys`
+   * includes one.
    */
   onPrepare(keys: readonly KeyName[]): void {
     const gates = this.waiting?.gates;

@@ -29,7 +29,10 @@ export const recordedRefusal = (place: number, { code, message, fields }: Ringra
   expiresAtMs: 0,
 });
 
-/** Throws the refusal that the response records, if any. A shard's own refusals have no value. */
+/**
+ * Throws the coordinator's refusal that the response records, if any. A shard's own refusal has an empty `value`, and
+ * is returned.
+ */
 export function unlessRefused(answer: TransactionAnswer): TransactionAnswer {
   const [outcome] = answer.outcomes;
   if (answer.status !== TransactionStatus.Impossible || outcome === undefined || outcome.value.length === 0)

@@ -26,7 +26,10 @@ import type {
   TransactionWork,
 } from './types.js';
 
-/** The position of a receipt among the outcomes, after those of operations and gates. */
+/**
+ * The position of a `TransactionReceipt` among the outcomes, after those of the operations and of the internal writes
+ * for unique indexes.
+ */
 export const receiptPlace = 2 ** 20;
 
 const badRequest = (message: string): RingraftError => new RingraftError('BAD_REQUEST', message);

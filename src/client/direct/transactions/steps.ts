@@ -13,8 +13,8 @@ import {
   type TransactionAnswer,
   type TransactionStep,
 } from '../../../protocol/wire/index.js';
+import { noOptions } from '../accepted-options.js';
 import { writeOperation } from '../operation-builder.js';
-import { noOptions } from '../options-taken.js';
 import type { RoutingTable } from '../routing-table.js';
 import type { KnownTransaction } from './request.js';
 

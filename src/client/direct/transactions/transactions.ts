@@ -17,10 +17,10 @@ import {
   type TransactionAnswer,
   TransactionStatus,
 } from '../../../protocol/wire/index.js';
+import { transactionOptions } from '../accepted-options.js';
 import { type BucketNames, isGone } from '../bucket-names.js';
 import { type LevelWait, lacksLevel } from '../feature-gates.js';
 import { identityOf, readOperation } from '../operation-builder.js';
-import { transactionOptions } from '../options-taken.js';
 import { contentionBackoff } from '../retry-policy.js';
 import type { RoutingTable } from '../routing-table.js';
 import { isUnlookedForIn } from '../unique/writes.js';
@@ -46,7 +46,10 @@ export type TransactionsParts = {
   readonly levels: LevelWait;
   readonly routes: RoutingTable;
   readonly buckets: BucketNames;
-  /** Returns the components for the cluster's current history. */
+  /**
+   * Returns the coordinator and the other components that run transactions. They are replaced after a rollback or a new
+   * bootstrap of the cluster.
+   */
   readonly steps: () => BoundSteps;
   readonly timeoutMs: number;
 };
@@ -142,8 +145,8 @@ export class Transactions {
       const assumed = failed;
       await pause(clock, contentionBackoff.fullJitterMs(random, retries));
       failed = await failedConditions(conditions, read);
-      // With a receipt, the caller's comparisons are required too. If the assumptions still hold, one of those has
-      // failed.
+      // With a receipt, the caller's own comparisons are required too. If the assumptions about the conditions still
+      // hold, one of the caller's comparisons has failed.
       if (transaction.receipt !== undefined && areSame(assumed, failed)) return answer;
     }
   }
@@ -164,7 +167,8 @@ export class Transactions {
     for (const parts of [request.if, request.do, request.else, request.receipt && [request.receipt]]) {
       for (const { bucket: name = bucket } of parts ?? []) {
         if (found.has(name)) continue;
-        // A refused transaction reaches no node, so no node would report that the bucket was recreated.
+        // The client refuses a transaction on a leaderless bucket itself, so no node would report that the bucket was
+        // recreated with another mode.
         if (buckets.known(name)?.merging !== undefined) await buckets.renew();
         const known = buckets.known(name) ?? (await buckets.find(name));
         if (known.merging !== undefined) {

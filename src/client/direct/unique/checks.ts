@@ -35,7 +35,7 @@ import type { RoutingTable } from '../routing-table.js';
 import { maxTransactionSteps } from '../transactions/fields.js';
 import { type RefusableTransaction, recordedRefusal } from '../transactions/recorded-refusals.js';
 import type { Submit } from '../transactions/steps.js';
-import type { ValueHolders, ValueLookUps } from './look-ups.js';
+import type { ValueHolders, ValueLookups } from './value-lookups.js';
 
 /** The unique indexes of a bucket in one cluster map. */
 type Rules = {
@@ -49,7 +49,7 @@ type Rules = {
 type Value = ValueHolders & { readonly index: BucketIndex };
 
 /** An operation with the unique values that its key has afterwards. */
-type Brought = {
+type OperationWithValues = {
   readonly operation: TransactionOperation;
   readonly rules?: Rules;
   readonly values: readonly Value[];
@@ -71,7 +71,7 @@ export type CheckOptions = { readonly timeoutMs: number; readonly mayBeStale: bo
 
 export type UniqueChecksParts = {
   readonly routes: RoutingTable;
-  readonly lookUps: Pick<ValueLookUps, 'lookUp'>;
+  readonly lookUps: Pick<ValueLookups, 'lookUp'>;
   readonly submit: Submit;
 };
 
@@ -101,7 +101,8 @@ export class UniqueChecks {
   async check(asked: RefusableTransaction, options: CheckOptions): Promise<CheckedTransaction> {
     const needed: Comparison[] = [];
     const { thenDo, elseDo } = asked;
-    // Each operation can free at most one holder, so finding one holder more is enough to refuse the value.
+    // Each operation can remove a value from at most one key. If more keys hold the value than a branch has operations,
+    // it is a duplicate, so the look-up can stop there.
     const maxHolders = Math.max(thenDo.length, elseDo.length) + 1;
     const brought = await Promise.all(
       [...thenDo, ...elseDo].map((operation) => this.broughtBy(operation, needed, maxHolders, options)),
@@ -134,7 +135,7 @@ export class UniqueChecks {
     needed: Comparison[],
     maxHolders: number,
     { timeoutMs, mayBeStale }: CheckOptions,
-  ): Promise<Brought> {
+  ): Promise<OperationWithValues> {
     const rules = isValued(operation) ? this.rulesOf(operation) : undefined;
     if (rules === undefined) return { operation, values: [] };
     const { bucket, indexes, sources } = rules;
@@ -182,7 +183,10 @@ function rulesIn({ buckets }: ClusterMap): ReadonlyMap<BucketId, Rules> {
   return rules;
 }
 
-/** Two look-ups may have read one gate. The earlier read counts, since it precedes both. */
+/**
+ * The comparisons that no gate key has been written since it was read. If two look-ups read the same gate, the lower
+ * revision counts, since that read precedes both look-ups.
+ */
 function gateComparisons(values: readonly Value[]): readonly Comparison[] {
   const earliest = new Map<string, Value>();
   for (const value of values) {
@@ -195,7 +199,7 @@ function gateComparisons(values: readonly Value[]): readonly Comparison[] {
 }
 
 /** The operations of a branch, flagged as checked, followed by a put of the gate of each of their values. */
-function checkedBranch(branch: readonly Brought[]): CheckedBranch {
+function checkedBranch(branch: readonly OperationWithValues[]): CheckedBranch {
   const isTaken = takenIn(branch);
   const operations: TransactionOperation[] = [];
   const refusals: OperationOutcome[] = [];
@@ -219,7 +223,7 @@ const nameOfValue = ({ index, entry }: Value): string => `${index.id} ${mapKey(e
  * Returns a test of whether another key holds a value or gets it in the same branch. A key that the branch overwrites
  * or deletes releases its values.
  */
-function takenIn(branch: readonly Brought[]): (value: Value, name: KeyName) => boolean {
+function takenIn(branch: readonly OperationWithValues[]): (value: Value, name: KeyName) => boolean {
   const released = new Set(branch.filter(({ operation }) => releases(operation)).map((one) => nameOf(one.operation)));
   const seen = new Set<string>();
   // A branch writes each key once, so a value that occurs twice belongs to two keys.

@@ -1,7 +1,7 @@
 /**
- * Predicts whether a put adds a new unique value, from the recent puts in its bucket. A right prediction saves one
- * command, and a wrong one wastes a look-up, which costs about three. So a new value is predicted only if more than
- * three of four puts have one.
+ * Predicts whether a put adds a new unique value, from the recent puts in its bucket. A right prediction saves the
+ * command that the shard would refuse, and a wrong one wastes an index look-up, which costs about three commands. So a
+ * new value is predicted only if more than three of four puts have one.
  */
 import type { BucketId } from '../../../base/index.js';
 

@@ -47,7 +47,7 @@ export type UniqueWritesParts = {
   readonly maps: MapSource;
   readonly checks: UniqueChecks;
   readonly coordinator: Pick<Coordinator, 'run'>;
-  /** Throws once the client has a map of another history. */
+  /** Throws once the client learns that the cluster was rolled back or bootstrapped again. */
   readonly checkHistory: () => void;
   readonly checkOpen: () => void;
 };
@@ -70,9 +70,9 @@ export class UniqueWrites {
   constructor(private readonly parts: UniqueWritesParts) {}
 
   /**
-   * Runs a transaction that a shard has refused, with uniqueness checks. The refusal is recorded under `identity`, so
-   * this continues under the next one. The outcome always comes from the primary shard, never from the current index
-   * contents, so a repeated request gets its first response.
+   * Runs, with uniqueness checks, a transaction that a shard has refused for lack of them. The shard has recorded that
+   * refusal under `identity`, so this uses `nextIdentity`. The outcome always comes from the primary shard, never from
+   * the current index contents, so a repeated request gets its first response.
    */
   async run(
     asked: RefusableTransaction,
@@ -89,14 +89,16 @@ export class UniqueWrites {
     };
     if (!this.knowsUniqueIndex(asked)) await maps.fetch(leftMs());
     let name = identity && nextIdentity(identity);
-    // An outdated comparison may be one of the caller's, which only the caller can renew.
+    // If the caller has required comparisons of its own, an Outdated response may be about one of those. Only the
+    // caller can update them, so this loop does not retry it.
     const hasNeeds = asked.comparisons.some(({ isNeeded }) => isNeeded);
     for (let retries = 0; ; retries++) {
       this.parts.checkHistory();
       const checked = await this.check(asked, { timeoutMs: leftMs(), mayBeStale: retries === 0 && !hasNeeds });
       const answer = checked && (await coordinator.run(checked, name, leftMs()));
       if (answer === undefined || isUnlookedForIn(answer)) {
-        // The shards and the cached map disagree about the indexes. A shard's refusal uses up the identity.
+        // The shards and the cached map disagree about the indexes. A shard records its refusal under the identity, so
+        // the retry needs the next identity.
         obstacle = 'the unique indexes of the bucket are being changed';
         if (answer !== undefined) name &&= nextIdentity(name);
         await maps.fetch(leftMs());
@@ -169,8 +171,8 @@ export class UniqueWrites {
     const name = nameOf(operation);
     this.checking.set(name, pending);
     const options = { timeoutMs: aheadPart * (deadlineMs - this.parts.clock.nowMs()), mayBeStale: true };
-    // A check changes nothing, so its error is ignored. If the put needs a check, the next one reports a lasting
-    // failure.
+    // The speculative check changes nothing, so its error is ignored. If the put needs a check, the shard refuses it,
+    // and the regular check reports a lasting failure.
     const checked = await this.parts.checks.check(transactionOf(operation), options).catch(() => undefined);
     if (checked?.hasNewValues !== true) this.forecast.noteMiss(operation.bucketId);
     if (this.checking.get(name) !== pending) return;
@@ -219,7 +221,7 @@ function resultOf({ status, branch, outcomes }: TransactionAnswer): OperationRes
     const refusal = codeOf(code) ?? 'BAD_REQUEST';
     throw new RingraftError(refusal, `nothing was written: ${refusalWords(code) ?? refusal}`);
   }
-  // The other outcomes are those of gates.
+  // Skip the outcomes of the writes to the unique values' gate keys.
   const { revision = 0, number = 0 } = outcomes.find(({ place }) => place <= readPlace) ?? {};
   if (branch !== Branch.Then) throw conflictAt(revision);
   return { ...blankResult(), found: true, revision, number };

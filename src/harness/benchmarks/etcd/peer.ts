@@ -18,7 +18,7 @@ export class EtcdPeer implements Peer {
   readonly name = 'etcd';
   readonly title = 'etcd';
   readonly deployment =
-    'three members with default settings but a larger quota; a write is answered when a majority has synced it to disk';
+    'three members with default settings but a larger quota; a write is acknowledged when a majority has synced it to disk';
   readonly client = 'its gRPC protocol over a connection to each member, HTTP/2 frames written by hand';
   private processes: ServerProcesses | undefined;
 
@@ -36,7 +36,7 @@ export class EtcdPeer implements Peer {
 
   remark(workload: Workload): string | undefined {
     const isBatch = kindsOf(workload).some((kind) => kind.startsWith('batch'));
-    return isBatch ? 'a batch is one transaction, all of it or nothing' : undefined;
+    return isBatch ? 'a batch is one atomic transaction' : undefined;
   }
 
   async start({ directory }: StartRequest): Promise<Target> {

@@ -27,7 +27,7 @@ export class JetStreamPeer implements Peer {
   readonly name: PeerName;
   readonly title: string;
   readonly deployment: string;
-  readonly client = 'NATS messages over a connection to each server, one subscription for all answers';
+  readonly client = 'NATS messages over a connection to each server, one subscription for all responses';
   private processes: ServerProcesses | undefined;
 
   constructor(
@@ -38,8 +38,8 @@ export class JetStreamPeer implements Peer {
     this.name = syncsAlways ? 'jetstream-sync' : 'jetstream';
     this.title = syncsAlways ? 'JetStream KV, sync always' : 'JetStream KV as shipped';
     this.deployment = syncsAlways
-      ? 'three nats-servers, as shipped but for `sync_interval: always`; a write is answered when a majority has synced it to disk'
-      : 'three nats-servers as shipped; a write is answered when a majority has it in its page cache, synced every 2 minutes';
+      ? 'three nats-servers, as shipped but for `sync_interval: always`; a write is acknowledged when a majority has synced it to disk'
+      : 'three nats-servers as shipped; a write is acknowledged when a majority has it in its page cache, synced every 2 minutes';
   }
 
   missing(): string | undefined {
@@ -62,7 +62,7 @@ export class JetStreamPeer implements Peer {
     const reads = kindsOf(workload).some((kind) => kind.startsWith('read') || kind === 'batch-get');
     if (!reads || workload.level === 'stale') return undefined;
     return this.syncsAlways
-      ? 'reads are answered by the leader of the stream, which does not ask a majority whether it still leads'
+      ? 'the leader of the stream serves reads without confirming its leadership with a majority'
       : 'reads are direct gets, which may be stale';
   }
 

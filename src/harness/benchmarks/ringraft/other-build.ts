@@ -26,7 +26,10 @@ export function otherBuildAt(kvd: string): OtherBuild {
   throw new RingraftError('BAD_REQUEST', `--before: ${kvd} --version prints no version (${ending})\n${stderr}`.trim());
 }
 
-/** Release 0.2 loads RocksDB with RTLD_DEEPBIND, under which this build's copy aborts. This module drops the flags of `dlopen`. */
+/**
+ * A module to preload that drops the flags of `dlopen`. Release 0.2 loads RocksDB with RTLD_DEEPBIND, under which this
+ * build's copy of RocksDB aborts.
+ */
 const plainDlopen = 'const { dlopen } = process; process.dlopen = (module, file) => dlopen(module, file);';
 
 /**

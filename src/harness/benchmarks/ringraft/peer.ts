@@ -6,8 +6,10 @@ import { packageRoot } from '../../../base/index.js';
 import { connect } from '../../../client/connection/index.js';
 import {
   allocatorSettings,
+  freePorts,
   kvdPath,
   type LocalState,
+  localConfig,
   serversOf,
   startDetached,
   startLocalCluster,
@@ -15,19 +17,27 @@ import {
   systemPorts,
   untilReady,
 } from '../../../tools/local-cluster/index.js';
-import type { Peer, PeerName, StartRequest, Target } from '../peer.js';
+import {
+  applicationUser,
+  configFileOf,
+  createSecureDirectory,
+  fileNames,
+  parseApplications,
+} from '../../../tools/security/index.js';
+import type { Peer, StartRequest, Target } from '../peer.js';
 import { environmentAsShipped, type ServerProcess } from '../server-processes.js';
 import type { ServerProgram } from '../server-programs.js';
 import type { Workload } from '../workload.js';
 import { bucketName, clusterName } from './deployment.js';
 import { argumentsFor, lackOf, type OtherBuild, rocksdbEnvironment } from './other-build.js';
+import { lackOfSingleKeys } from './single-keys.js';
 
 const root = packageRoot();
 const nodes = ['n1', 'n2', 'n3'] as const;
 
 /**
- * Starts nodes as `kvctl up` does, with its allocator settings. Its nats-server setting, which leaves the cores to the
- * nodes, is omitted because the other systems' servers are not tuned either.
+ * Starts nodes as `kvctl up` does, with the same allocator settings. `kvctl up` also tunes nats-server to leave the
+ * cores to the nodes. That is omitted here, because the other systems' servers are not tuned either.
  */
 const portsFor = (other: OtherBuild | undefined) => ({
   ...systemPorts,
@@ -61,27 +71,55 @@ function commitOf(directory: string): string {
   }
 }
 
+const applicationName = 'bench';
+const plainClient = 'one NATS request for each operation, sent by the same code as for JetStream';
+
+/** The ways in which Ringraft is measured. */
+const clients = {
+  plain: { title: 'Ringraft, plain requests', client: plainClient },
+  application: {
+    title: 'Ringraft, application',
+    client: "its TypeScript client with an application's login, over TLS",
+  },
+  ringraft: { title: 'Ringraft, direct client', client: 'its direct client' },
+  'before-plain': { title: 'Other build, plain requests', client: plainClient },
+  before: { title: 'Other build, direct client', client: 'the direct client of this build' },
+} as const;
+
+/** Writes what `kvctl init --secure` writes, with one application that may use the bucket. */
+async function secure(directory: string, config: object): Promise<string> {
+  const secureDirectory = join(directory, 'secure');
+  const [port = 0] = await freePorts(1);
+  const applications = parseApplications([`${applicationName}:${bucketName}`]);
+  const state = { cluster: clusterName, subjectPrefix: 'kv', hosts: [], port, applications };
+  await createSecureDirectory(secureDirectory, state, config, { nowMs: Date.now(), force: false });
+  return secureDirectory;
+}
+
 export class RingraftPeer implements Peer {
-  readonly name: PeerName;
   readonly title: string;
   readonly deployment: string;
-  readonly client = 'its own TypeScript client';
+  readonly client: string;
+  private readonly brokers: number;
   private state: LocalState | undefined;
   private isOnLevelDb = false;
   private directory: string | undefined;
   private starting: Promise<unknown> = Promise.resolve();
 
   constructor(
-    private readonly brokers: number,
+    readonly name: keyof typeof clients,
+    brokers: number,
     private readonly natsServer: ServerProgram | undefined,
     /** Another build to run. The client still comes from this build. */
     private readonly other?: OtherBuild,
   ) {
-    this.name = other === undefined ? 'ringraft' : 'before';
-    this.title = other === undefined ? 'Ringraft' : 'Other build';
+    ({ title: this.title, client: this.client } = clients[name]);
+    // A secured local cluster has one nats-server.
+    this.brokers = name === 'application' ? 1 : brokers;
     const version = natsServer?.version ?? '';
-    const shared = brokers === 1 ? `one nats-server ${version}` : `a cluster of ${brokers} nats-servers ${version}`;
-    this.deployment = `three kvd processes, started as \`kvctl up\` does, and ${shared}; a write is answered when a majority has synced it to disk`;
+    const shared =
+      this.brokers === 1 ? `one nats-server ${version}` : `a cluster of ${brokers} nats-servers ${version}`;
+    this.deployment = `three kvd processes, started as \`kvctl up\` does, and ${shared}; a write is acknowledged when a majority has synced it to disk`;
   }
 
   missing(): string | undefined {
@@ -95,6 +133,7 @@ export class RingraftPeer implements Peer {
   }
 
   lacks(workload: Workload): string | undefined {
+    if (this.name !== 'ringraft' && this.name !== 'before') return lackOfSingleKeys(workload);
     return this.other === undefined ? undefined : lackOf(this.other, workload);
   }
 
@@ -103,7 +142,6 @@ export class RingraftPeer implements Peer {
   }
 
   async start({ directory, shards }: StartRequest): Promise<Target> {
-    const configPath = join(directory, 'compare.config.json');
     const config = {
       cluster: clusterName,
       shards,
@@ -111,10 +149,12 @@ export class RingraftPeer implements Peer {
       nodes: nodes.map((id, at) => ({ id, zone: `z${at + 1}` })),
       buckets: [{ name: bucketName, id: 1 }],
     };
-    writeFileSync(configPath, `${JSON.stringify(config)}\n`);
+    const secureDirectory = this.name === 'application' ? await secure(directory, config) : undefined;
+    const configPath = join(secureDirectory ?? directory, secureDirectory ? fileNames.nodes : 'compare.config.json');
+    if (secureDirectory === undefined) writeFileSync(configPath, `${JSON.stringify(config)}\n`);
     this.directory = directory;
     const starting = startLocalCluster(
-      { configPath, stateDirectory: directory, port: 0, fresh: true, brokers: this.brokers },
+      { configPath, secureDirectory, stateDirectory: directory, port: 0, fresh: true, brokers: this.brokers },
       { ...process.env, NATS_SERVER: this.natsServer?.path },
       portsFor(this.other),
     );
@@ -123,11 +163,12 @@ export class RingraftPeer implements Peer {
     this.state = state;
     const { cluster } = state;
     const statuses = await untilReady(directory, state, (now, timeoutMs) =>
-      connect({ config: undefined, servers: serversOf(now), cluster, timeoutMs }),
+      connect({ config: localConfig(now), servers: serversOf(now), cluster, timeoutMs }),
     );
     // Release 0.1 does not report its engine, and has no fallback.
     this.isOnLevelDb = statuses.some(({ engine }) => engine === 'classic-level');
-    return { peer: this.name, servers: serversOf(state) };
+    const configFile = secureDirectory && join(secureDirectory, configFileOf(applicationUser(applicationName)));
+    return { peer: this.name, servers: serversOf(state), ...(configFile && { configFile }) };
   }
 
   servers(): readonly ServerProcess[] {

@@ -1,7 +1,7 @@
 /** Checks individual responses, and that a key stays unchanged after its last write. */
 import type { Consistency } from '../../../client/direct/index.js';
 import { inOrder, type Operation, revisionOf, seenOf, type Violation } from '../operation.js';
-import { callInWords, keyName, short } from '../words.js';
+import { callInWords, keyName, short } from '../operation-text.js';
 
 const strength: Readonly<Record<Consistency, number>> = { linearizable: 3, lease: 2, quorum: 1, one: 0 };
 

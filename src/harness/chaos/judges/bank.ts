@@ -5,7 +5,7 @@
  */
 import { Ended, type Ranked } from '../ended.js';
 import { inOrder, isAcknowledged, isFreshRead, merged, type Operation, seenOf, type Violation } from '../operation.js';
-import { keyName } from '../words.js';
+import { keyName } from '../operation-text.js';
 
 export type Bank = {
   /** Incremented by every transfer. */

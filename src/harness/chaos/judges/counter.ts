@@ -15,7 +15,7 @@ import {
   settledMs,
   type Violation,
 } from '../operation.js';
-import { keyName } from '../words.js';
+import { keyName } from '../operation-text.js';
 import { judgeRepeats } from './repeats.js';
 
 /** Checks the operations on one key. */

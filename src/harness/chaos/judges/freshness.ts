@@ -20,7 +20,7 @@ import {
   seenOf,
   type Violation,
 } from '../operation.js';
-import { callInWords, inWords, keyName, short } from '../words.js';
+import { callInWords, inWords, keyName, short } from '../operation-text.js';
 
 /** The tolerance between the clocks of two processes that measure the same interval. */
 const clockSlackMs = 2;

@@ -2,11 +2,11 @@
 import { append } from '../../../base/index.js';
 import {
   byKey,
-  type Hearing,
   isLocking,
   isWrite,
   type LockOperation,
   type Operation,
+  type ReceivedWatchEvent,
   type Violation,
   type WorkloadName,
 } from '../operation.js';
@@ -42,7 +42,7 @@ const judges: Readonly<
  */
 export function judgeHistory(
   operations: readonly Operation[],
-  heard: readonly Hearing[] = [],
+  heard: readonly ReceivedWatchEvent[] = [],
   held: readonly LockOperation[] = [],
 ): Violation[] {
   const violations = operations.flatMap(judgeAnswer);

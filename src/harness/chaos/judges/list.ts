@@ -14,7 +14,7 @@ import {
   settledMs,
   type Violation,
 } from '../operation.js';
-import { count, keyName, short } from '../words.js';
+import { count, keyName, short } from '../operation-text.js';
 import { judgeRepeats } from './repeats.js';
 
 const terminator = ',';

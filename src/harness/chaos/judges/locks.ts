@@ -10,7 +10,7 @@
  * 4. After the last fault, a client acquires the lock within its timeout.
  */
 import { byKey, type Locking, type LockOperation, type Violation } from '../operation.js';
-import { keyName, seconds } from '../words.js';
+import { keyName, seconds } from '../operation-text.js';
 
 type Of<Op extends Locking['op']> = LockOperation & { readonly call: Extract<Locking, { op: Op }> };
 

@@ -2,7 +2,7 @@
 import { highest } from '../../../base/index.js';
 import { checkHistory, type OperationInput, type OperationOutput, type OperationRecord } from '../../checker/index.js';
 import { inOrder, isFreshRead, isWrite, type Operation, seenOf, settledMs, type Violation } from '../operation.js';
-import { callInWords, keyName, outcomeInWords, short } from '../words.js';
+import { callInWords, keyName, outcomeInWords, short } from '../operation-text.js';
 
 export type RegisterVerdict = {
   readonly violations: readonly Violation[];

@@ -1,6 +1,6 @@
 /** Checks idempotency: every call with the same request id gets the first response, whichever client sends it. */
 import { inOrder, isAnswered, type Operation, requestIdOf, type Violation } from '../operation.js';
-import { callInWords, keyName, outcomeInWords } from '../words.js';
+import { callInWords, keyName, outcomeInWords } from '../operation-text.js';
 
 /** Checks the operations on one key. */
 export function judgeRepeats(operations: readonly Operation[]): Violation[] {

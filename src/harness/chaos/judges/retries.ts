@@ -5,7 +5,7 @@
  */
 import { highest } from '../../../base/index.js';
 import { inOrder, isFreshRead, merged, type Operation, seenOf, type Violation } from '../operation.js';
-import { inWords, keyName, short } from '../words.js';
+import { inWords, keyName, short } from '../operation-text.js';
 import { judgeRepeats } from './repeats.js';
 
 /** Checks the operations on one key. */

@@ -12,7 +12,7 @@ import {
   settledMs,
   type Violation,
 } from '../operation.js';
-import { count, keyName, short } from '../words.js';
+import { count, keyName, short } from '../operation-text.js';
 
 /** Checks the operations on one key: the put of one element, and its reads. */
 export function judgeSet(operations: readonly Operation[]): Violation[] {

@@ -11,19 +11,26 @@
  * A change is *known* if its write was acknowledged or any watcher received it. A write with an unknown outcome may
  * have taken effect, or may do so later.
  */
-import { type Hearing, inOrder, isAcknowledged, type Operation, revisionOf, type Violation } from '../operation.js';
-import { count, inWords, keyName } from '../words.js';
+import {
+  inOrder,
+  isAcknowledged,
+  type Operation,
+  type ReceivedWatchEvent,
+  revisionOf,
+  type Violation,
+} from '../operation.js';
+import { count, inWords, keyName } from '../operation-text.js';
 
 /** The name of a pseudo-watcher that holds the result of the final scan. */
 export const scanName = 'scan';
 
 /** A watcher's local copy, built from its events. */
-export class Copy {
+export class WatcherState {
   /** The last event of each key, including removed keys. */
-  readonly last = new Map<string, Hearing>();
-  private selection: Pick<Hearing['call'], 'prefix' | 'isExact'> = {};
+  readonly last = new Map<string, ReceivedWatchEvent>();
+  private selection: Pick<ReceivedWatchEvent['call'], 'prefix' | 'isExact'> = {};
 
-  take(hearing: Hearing): void {
+  take(hearing: ReceivedWatchEvent): void {
     const { call, key } = hearing;
     if (call.what === 'begin') this.selection = call;
     if (call.what === 'begin' || call.what === 'reset') this.last.clear();
@@ -42,13 +49,14 @@ export class Copy {
   }
 
   /** The watched keys that differ from `whole`, a copy of the entire bucket. */
-  differingFrom(whole: Copy): readonly string[] {
+  differingFrom(whole: WatcherState): readonly string[] {
     const keys = new Set([...this.last.keys(), ...whole.last.keys()]);
     return [...keys].filter((key) => this.watches(key) && this.revisionOf(key) !== whole.revisionOf(key));
   }
 }
 
-const isEvent = ({ call: { what } }: Hearing): boolean => what === 'put' || what === 'del' || what === 'expire';
+const isEvent = ({ call: { what } }: ReceivedWatchEvent): boolean =>
+  what === 'put' || what === 'del' || what === 'expire';
 const isPut = ({ call }: Operation): boolean => call.op === 'put' || (call.op === 'hear' && call.what === 'put');
 const mayHaveHappened = ({ outcome }: Operation): boolean =>
   outcome.kind === 'unknown' || (outcome.kind === 'ok' && outcome.found !== false);
@@ -75,7 +83,7 @@ class Known {
 
   constructor(
     writes: readonly Operation[],
-    heard: readonly Hearing[],
+    heard: readonly ReceivedWatchEvent[],
     private readonly expiry: Expiry | undefined,
   ) {
     for (const write of writes) {
@@ -112,7 +120,7 @@ class Known {
   }
 
   /** Whether a scan found a value whose TTL had run out. After a clock jump, a shard's time may lag for the rest of the run. */
-  isOverdue({ call, startMs }: Hearing): boolean {
+  isOverdue({ call, startMs }: ReceivedWatchEvent): boolean {
     const { expiry } = this;
     const put = this.byValue.get(call.value ?? '');
     if (expiry === undefined || expiry.clockJumps.length > 0 || put?.outcome.kind !== 'ok') return false;
@@ -120,7 +128,7 @@ class Known {
   }
 
   /** Returns undefined if a write explains the event. Otherwise it describes what is wrong with the event. */
-  originOf({ key, call, outcome, endMs }: Hearing): string | undefined {
+  originOf({ key, call, outcome, endMs }: ReceivedWatchEvent): string | undefined {
     const revision = 'revision' in outcome ? outcome.revision : 0;
     const before = this.writesOf(key).filter(({ startMs }) => startMs <= endMs);
     const isOf = (write: Operation): boolean =>
@@ -159,7 +167,7 @@ class Known {
 }
 
 class WatcherJudge {
-  readonly copy = new Copy();
+  readonly copy = new WatcherState();
   private readonly violations: Violation[] = [];
   /** The newest revision received from each shard. */
   private newest = new Map<number, number>();
@@ -172,7 +180,7 @@ class WatcherJudge {
     private readonly name: string,
   ) {}
 
-  judge(heard: readonly Hearing[], scanned: Copy): readonly Violation[] {
+  judge(heard: readonly ReceivedWatchEvent[], scanned: WatcherState): readonly Violation[] {
     for (const hearing of heard) {
       if (isEvent(hearing)) this.judgeEvent(hearing);
       this.copy.take(hearing);
@@ -195,7 +203,7 @@ class WatcherJudge {
     this.violations.push({ workload: 'watch', key, what, operations: shown, culprit });
   }
 
-  private judgeEvent(event: Hearing): void {
+  private judgeEvent(event: ReceivedWatchEvent): void {
     const { key, shard } = event;
     const revision = revisionOf(event);
     // A scan is not one snapshot: each page is read at its own time.
@@ -213,7 +221,7 @@ class WatcherJudge {
     if (wrong !== undefined) this.report(key, `${told}, ${wrong}.`, this.known.writesOf(key), event);
   }
 
-  private judgeWhole(mark: Hearing): void {
+  private judgeWhole(mark: ReceivedWatchEvent): void {
     for (const [shard, newest] of this.newest) {
       const changes = this.known.changes.get(shard) ?? [];
       let at = this.looked.get(shard) ?? 0;
@@ -231,7 +239,7 @@ class WatcherJudge {
     }
   }
 
-  private lookFor(change: Operation, mark: Hearing): void {
+  private lookFor(change: Operation, mark: ReceivedWatchEvent): void {
     const { key } = change;
     if (!this.copy.watches(key)) return;
     const held = this.copy.last.get(key);
@@ -243,7 +251,7 @@ class WatcherJudge {
     this.report(key, what, [held, change], mark);
   }
 
-  private judgeLast(mark: Hearing, scanned: Copy): void {
+  private judgeLast(mark: ReceivedWatchEvent, scanned: WatcherState): void {
     const [key, ...others] = this.copy.differingFrom(scanned);
     if (key === undefined) return;
     const text = (revision: number | undefined): string =>
@@ -260,9 +268,13 @@ class WatcherJudge {
  * Checks all writes to the watched bucket against all events of its watchers. Each watcher's events must be in the
  * order received.
  */
-export function judgeWatches(writes: readonly Operation[], heard: readonly Hearing[], expiry?: Expiry): Violation[] {
+export function judgeWatches(
+  writes: readonly Operation[],
+  heard: readonly ReceivedWatchEvent[],
+  expiry?: Expiry,
+): Violation[] {
   const known = new Known(writes, heard, expiry);
-  const scanned = new Copy();
+  const scanned = new WatcherState();
   for (const hearing of heard) if (hearing.client === scanName) scanned.take(hearing);
   const names = new Set(heard.map(({ client }) => client));
   return [...names].flatMap((name) => {

@@ -10,7 +10,7 @@
 import { type Clock, isRingraftError, pause, type Random, randomBetween } from '../../../base/index.js';
 import type { Locking, Outcome } from '../operation.js';
 import { chance, Pacer, pick } from '../workload.js';
-import type { ContenderWork, Deed, Use, UseAnswer } from './work.js';
+import type { ContenderWork, LockEvent, Use, UseAnswer } from './work.js';
 
 /** The public view of `Held` in src/client/locks. */
 export type HeldLock = {
@@ -26,7 +26,7 @@ export type ContenderParts = ContenderWork & {
   readonly nowMs: () => number;
   readonly lock: (name: string, ttlMs: number, waitMs: number) => Promise<HeldLock>;
   readonly use: (lock: string, use: Use) => Promise<UseAnswer>;
-  readonly tell: (deed: Deed) => void;
+  readonly tell: (deed: LockEvent) => void;
   /** Pauses the client. No timer fires and no response is handled during the pause. */
   readonly standStill: (ms: number) => Promise<void>;
 };
@@ -36,7 +36,10 @@ const lastTtlMs = 3000;
 const waitMs = 15_000;
 const maxUses = 5;
 const betweenUsesMs = [5, 120] as const;
-/** Long enough that the holder must renew its lease. `longPercent` of the holds use these intervals. */
+/**
+ * The range of pauses between a holder's accesses to the guarded resource, long enough that it must renew its lease.
+ * `longPercent` of the lock acquisitions use this range.
+ */
 const longBetweenUsesMs = [200, 900] as const;
 const longPercent = 30;
 /** The probability of a pause, in percent, per access and per wait for a lock. */

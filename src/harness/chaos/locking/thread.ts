@@ -3,7 +3,7 @@
  * `done`.
  */
 import { Worker } from 'node:worker_threads';
-import type { ContenderPorts, ContenderWork, Contending, Deed, Use, UseAnswer } from './work.js';
+import type { ContenderPorts, ContenderWork, Contending, LockEvent, Use, UseAnswer } from './work.js';
 
 /** The cluster and bucket that the contender connects to. */
 export type ContenderAddress = {
@@ -23,7 +23,7 @@ export type ToThread =
 
 export type FromThread =
   | { readonly type: 'use'; readonly id: number; readonly lock: string; readonly use: Use }
-  | { readonly type: 'deed'; readonly deed: Deed }
+  | { readonly type: 'deed'; readonly deed: LockEvent }
   | { readonly type: 'failed'; readonly what: string }
   | { readonly type: 'done' };
 

@@ -16,7 +16,7 @@ export type Use = Extract<Locking, { op: 'guard' }>;
 export type UseAnswer = { readonly isAccepted: boolean; readonly number: number };
 
 /** A lock request or a hold, as a contender reports it. Timestamps are on the run's clock. */
-export type Deed = {
+export type LockEvent = {
   readonly key: string;
   readonly call: Exclude<Locking, { op: 'guard' }>;
   readonly startMs: number;
@@ -34,7 +34,7 @@ export type ContenderWork = {
 export type ContenderPorts = {
   /** The run's clock. */
   readonly nowMs: () => number;
-  readonly tell: (deed: Deed) => void;
+  readonly tell: (deed: LockEvent) => void;
   readonly use: (lock: string, use: Use) => UseAnswer;
   /** Called if the contender fails unexpectedly. */
   readonly onFailure: (what: string) => void;

@@ -25,16 +25,16 @@ export const mergeKindOf: Readonly<Record<MergingName, MergeKind>> = {
 };
 
 /** The values and the causal context that a response returned. */
-export type Sight = {
+export type Observation = {
   readonly values: readonly string[];
   readonly context: string;
   /** The bucket's quorum was met by the key's own replicas, without fallback replicas. */
   readonly isMet: boolean;
 };
 
-type Told = { readonly context?: string; readonly quorum?: 'met' | 'missed' };
+type ResponseFacts = { readonly context?: string; readonly quorum?: 'met' | 'missed' };
 
-const sightOf = ({ context = '', quorum }: Told, values: readonly string[]): Sight => ({
+const sightOf = ({ context = '', quorum }: ResponseFacts, values: readonly string[]): Observation => ({
   values,
   context,
   isMet: quorum === 'met',
@@ -48,13 +48,13 @@ export type Effect = Pick<MergeWrite, 'value' | 'seen' | 'mayReplace'> & {
 
 export type Write = MergeWrite & Effect & { readonly client: string; readonly what: string };
 
-export type Act = {
+export type Action = {
   /** A human-readable description. */
   readonly what: string;
   /** Undefined for a read. */
   readonly effect: Effect | undefined;
   /** Rejects with the client's error. */
-  run(client: RingraftClient, bucket: string, key: string, timeoutMs: number): Promise<Sight>;
+  run(client: RingraftClient, bucket: string, key: string, timeoutMs: number): Promise<Observation>;
 };
 
 /** The apparent clock skew that is tolerated between processes on one machine. */
@@ -69,7 +69,7 @@ export async function look(
   key: string,
   timeoutMs: number,
   isOfOne = false,
-): Promise<Sight> {
+): Promise<Observation> {
   const options = { timeoutMs, ...(isOfOne ? { consistency: 'one' as const } : {}) };
   if (bucket === 'tags') {
     const told = await client.members(bucket, key, options);
@@ -80,20 +80,20 @@ export async function look(
   return sightOf(told, item === undefined ? none : (item.siblings ?? [item.value]).map(String));
 }
 
-const reading = (bucket: MergingName, isOfOne: boolean): Act => ({
+const reading = (bucket: MergingName, isOfOne: boolean): Action => ({
   what: isOfOne ? 'get from one node' : 'get',
   effect: undefined,
   run: (client, _, key, timeoutMs) => look(client, bucket, key, timeoutMs, isOfOne),
 });
 
-const having = (sight: Sight | undefined): string =>
+const having = (sight: Observation | undefined): string =>
   sight === undefined ? '' : ` having seen ${sight.values.join(', ') || 'nothing'}`;
 
-const contextIn = (sight: Sight | undefined): { readonly context?: string } =>
+const contextIn = (sight: Observation | undefined): { readonly context?: string } =>
   sight === undefined ? {} : { context: sight.context };
 
 /** A put without a context replaces the values that its coordinator knows. */
-function putting(value: string, sight: Sight | undefined): Act {
+function putting(value: string, sight: Observation | undefined): Action {
   const seen = sight?.values ?? none;
   return {
     what: `put ${value}${having(sight)}`,
@@ -104,7 +104,7 @@ function putting(value: string, sight: Sight | undefined): Act {
   };
 }
 
-function deleting(sight: Sight | undefined): Act {
+function deleting(sight: Observation | undefined): Action {
   const seen = sight?.values ?? none;
   return {
     what: `del${having(sight)}`,
@@ -115,7 +115,7 @@ function deleting(sight: Sight | undefined): Act {
   };
 }
 
-const adding = (member: string): Act => ({
+const adding = (member: string): Action => ({
   what: `add ${member}`,
   effect: { value: member, seen: none, mayReplace: none, by: 0 },
   async run(client, bucket, key, timeoutMs) {
@@ -123,7 +123,7 @@ const adding = (member: string): Act => ({
   },
 });
 
-function removing(member: string, sight: Sight | undefined): Act {
+function removing(member: string, sight: Observation | undefined): Action {
   const seen = sight?.values.includes(member) === true ? [member] : none;
   return {
     what: `remove ${member}${having(sight)}`,
@@ -134,7 +134,7 @@ function removing(member: string, sight: Sight | undefined): Act {
   };
 }
 
-const incrementing = (by: number): Act => ({
+const incrementing = (by: number): Action => ({
   what: `incr ${by}`,
   effect: { value: null, seen: none, mayReplace: none, by },
   async run(client, bucket, key, timeoutMs) {
@@ -143,7 +143,7 @@ const incrementing = (by: number): Act => ({
 });
 
 /** A write without a context. */
-export function plainWrite(bucket: MergingName, value: string): Act {
+export function plainWrite(bucket: MergingName, value: string): Action {
   if (bucket === 'likes') return incrementing(1);
   return bucket === 'tags' ? adding(value) : putting(value, undefined);
 }
@@ -152,7 +152,7 @@ export function plainWrite(bucket: MergingName, value: string): Act {
  * Draws the next operation. `sight` is the latest response that any client received for this key. `fresh` is a value
  * that has never been written.
  */
-export function nextAct(random: Random, bucket: MergingName, sight: Sight | undefined, fresh: string): Act {
+export function nextAct(random: Random, bucket: MergingName, sight: Observation | undefined, fresh: string): Action {
   if (chance(random, 40)) return reading(bucket, chance(random, 25));
   const given = chance(random, 75) ? sight : undefined;
   switch (bucket) {

@@ -7,13 +7,22 @@
  */
 import { type Clock, isRingraftError, messageOf, pause, type Random, RingraftError } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
-import { beat } from '../beat.js';
 import type { Limits } from '../limits.js';
+import { beat } from '../open-loop.js';
 import type { Shards } from '../shards.js';
 import { pick } from '../workload.js';
-import { Answered, inTimeMs, isEnough, type Share } from './answered.js';
-import { type Act, faultsIn, look, type MergingName, nextAct, plainWrite, type Sight, type Write } from './buckets.js';
-import { type Agreed, Copies, differenceText } from './copies.js';
+import { inTimeMs, isEnough, LeaderlessAvailability, type Share } from './availability.js';
+import {
+  type Action,
+  faultsIn,
+  look,
+  type MergingName,
+  nextAct,
+  type Observation,
+  plainWrite,
+  type Write,
+} from './buckets.js';
+import { type Agreed, ConvergenceCheck, differenceText } from './convergence.js';
 
 export type MergingParts = {
   readonly clock: Clock;
@@ -74,12 +83,12 @@ type Key = {
   /** Values that were read but never written. Each is reported once. */
   readonly strange: Set<string>;
   /** The latest response that any client received for this key. */
-  sight: Sight | undefined;
+  sight: Observation | undefined;
 };
 
 type Outcome = {
   readonly kind: 'ok' | 'refused' | 'failed' | 'unknown';
-  readonly sight?: Sight;
+  readonly sight?: Observation;
   readonly why?: string;
 };
 
@@ -109,7 +118,7 @@ export class MergingRun {
   private readonly counts: ReadonlyMap<MergingName, Counts>;
   private readonly onsets: Onset[] = [];
   private readonly underWay = new Set<Promise<void>>();
-  private readonly answered = new Answered();
+  private readonly answered = new LeaderlessAvailability();
   private startedMs = 0;
   private isRunning = false;
   private values = 0;
@@ -246,7 +255,7 @@ export class MergingRun {
     this.parts.record({ ...told, seen: sight?.values });
   }
 
-  private async outcomeOf(act: Act, host: string, key: Key): Promise<Outcome> {
+  private async outcomeOf(act: Action, host: string, key: Key): Promise<Outcome> {
     const { bucket, name } = key;
     try {
       const sight = await act.run(this.clients.get(host) as RingraftClient, bucket, name, inTimeMs);
@@ -261,7 +270,7 @@ export class MergingRun {
     }
   }
 
-  private checkRead({ bucket, name, writes, strange }: Key, host: string, { values }: Sight): void {
+  private checkRead({ bucket, name, writes, strange }: Key, host: string, { values }: Observation): void {
     const written = new Set([...writes].map(({ value }) => value));
     for (const value of values) {
       if (written.has(value) || strange.has(value)) continue;
@@ -282,7 +291,7 @@ export class MergingRun {
     const startedMs = clock.nowMs();
     const clients = new Map<string, RingraftClient>();
     for (const node of hosts) clients.set(node, await connect(node, node));
-    const copies = new Copies(clock, clients, (key) => shards.of(key), limits.copiesMs);
+    const copies = new ConvergenceCheck(clock, clients, (key) => shards.of(key), limits.copiesMs);
     const workloads: MergingReport[] = [];
     for (const name of names) workloads.push(await this.judgeAll(name, copies));
     const equalAfterMs = Math.round(clock.nowMs() - startedMs);
@@ -300,7 +309,7 @@ export class MergingRun {
     };
   }
 
-  private async judgeAll(workload: MergingName, copies: Copies): Promise<MergingReport> {
+  private async judgeAll(workload: MergingName, copies: ConvergenceCheck): Promise<MergingReport> {
     const keys = this.keys.filter(({ bucket, writes }) => bucket === workload && writes.size > 0);
     const held = await copies.untilEqual(
       workload,

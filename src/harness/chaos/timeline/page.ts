@@ -1,6 +1,6 @@
 /** A self-contained HTML page with a violation's timeline and every operation as it was recorded. */
 import type { Operation, Violation } from '../operation.js';
-import { callInWords, count, outcomeInWords, seconds } from '../words.js';
+import { callInWords, count, outcomeInWords, seconds } from '../operation-text.js';
 import { element, escaped } from './markup.js';
 
 const style = `

@@ -6,7 +6,7 @@
 import { highest, lowest } from '../../../base/index.js';
 import type { Fault } from '../availability.js';
 import { inOrder, type Operation, type Violation } from '../operation.js';
-import { inWords, keyName, seconds } from '../words.js';
+import { inWords, keyName, seconds } from '../operation-text.js';
 import { type Axis, axisOf } from './axis.js';
 import { type Extent, lanesOf } from './lanes.js';
 import { element, textAt, wrapped } from './markup.js';

@@ -1,7 +1,7 @@
 /** Measures watcher lag: the time from a write's acknowledgement until a watcher receives it. */
 import type { Fault } from '../availability.js';
-import { Copy } from '../judges/index.js';
-import { byKey, type Hearing, type Operation, revisionOf } from '../operation.js';
+import { WatcherState } from '../judges/index.js';
+import { byKey, type Operation, type ReceivedWatchEvent, revisionOf } from '../operation.js';
 import { type Spread, spread } from '../unavailability.js';
 
 /** An interval in which a watcher had received neither a write nor a newer change of its key. */
@@ -11,11 +11,11 @@ export type Delay = { readonly fromMs: number; readonly toMs: number; readonly h
  * Computes the delays of one watcher from all its events. Time spent disconnected or restarting from scratch is not
  * counted.
  */
-export function delaysOf(writes: readonly Operation[], heard: readonly Hearing[]): Delay[] {
+export function delaysOf(writes: readonly Operation[], heard: readonly ReceivedWatchEvent[]): Delay[] {
   const delays: Delay[] = [];
   const waiting = byKey(writes.filter(({ outcome }) => outcome.kind === 'ok' && outcome.found !== false));
   for (const ofKey of waiting.values()) ofKey.sort((a, b) => revisionOf(b) - revisionOf(a));
-  const copy = new Copy();
+  const copy = new WatcherState();
   let isWhole = false;
   let listensMs = 0;
   for (const hearing of heard) {

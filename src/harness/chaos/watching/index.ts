@@ -1,2 +1,2 @@
 export { type Delay, delaysByKind, delaysOf } from './delays.js';
-export { type WatchedBucket, Watches, type WatchFigures } from './watches.js';
+export { type WatchedBucket, Watches, type WatchStatistics } from './watches.js';

@@ -5,8 +5,8 @@
  */
 import { type Clock, messageOf, pause, type Random, randomBetween, type Timer } from '../../../base/index.js';
 import type { Changes, ChangesConnection, Watched } from '../../../client/connection/index.js';
-import { Copy } from '../judges/index.js';
-import type { Heard, Hearing } from '../operation.js';
+import { WatcherState } from '../judges/index.js';
+import type { ReceivedWatchEvent, RecordedWatchEvent } from '../operation.js';
 import { chance, pick } from '../workload.js';
 
 const stayMs = [5000, 20_000] as const;
@@ -22,24 +22,24 @@ export type ListenerParts = {
   readonly shardOf: (key: string) => number;
   /** The run's clock. */
   readonly nowMs: () => number;
-  readonly record: (hearing: Hearing) => void;
+  readonly record: (hearing: ReceivedWatchEvent) => void;
   /** Called if the watch ends by itself, which is a violation. */
   readonly onEnd: (what: string) => void;
 };
 
-type Question = { readonly number: number; readonly askedMs: number };
+type SyncRequest = { readonly number: number; readonly askedMs: number };
 
 export class Listener {
-  readonly copy = new Copy();
+  readonly copy = new WatcherState();
   private since: string | undefined;
   private host = '';
   private changes: Changes | undefined;
-  private question: Question | undefined;
+  private question: SyncRequest | undefined;
   private timers: Timer[] = [];
   private mayLeave = true;
   /**
-   * Whether this connection requests confirmations. Every other one does, starting with the first, so that short runs
-   * have some too.
+   * Whether this connection asks the store to confirm that the watcher is caught up. Every second connection does,
+   * starting with the first, so that short runs have confirmations too.
    */
   private asks = false;
   private isOver = false;
@@ -116,9 +116,9 @@ export class Listener {
     if (this.changes !== undefined) this.askLater(this.changes);
   }
 
-  private hear(heard: Omit<Heard, 'op'>, key = '', revision = 0, startMs = this.parts.nowMs()): void {
+  private hear(heard: Omit<RecordedWatchEvent, 'op'>, key = '', revision = 0, startMs = this.parts.nowMs()): void {
     const { name: client, nowMs, shardOf, record } = this.parts;
-    const hearing: Hearing = {
+    const hearing: ReceivedWatchEvent = {
       ...{ workload: 'watch', client, host: this.host, shard: key === '' ? 0 : shardOf(key), key },
       ...{ call: { op: 'hear', ...heard }, startMs, endMs: nowMs(), outcome: { kind: 'ok', revision } },
     };
@@ -126,7 +126,7 @@ export class Listener {
     record(hearing);
   }
 
-  /** Stops the disconnects, so that the copy can be compared with a scan. */
+  /** Stops the disconnects, so that the watcher's local copy of the keys can be compared with a scan. */
   stay(): void {
     this.mayLeave = false;
   }

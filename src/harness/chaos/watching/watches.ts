@@ -6,10 +6,10 @@ import { isRingraftError, messageOf, pause, type Random, randomBetween } from '.
 import type { ChangesConnection } from '../../../client/connection/index.js';
 import type { Fault } from '../availability.js';
 import type { Caller } from '../caller.js';
-import { Copy, judgeWatches, scanName } from '../judges/index.js';
-import type { Call, Heard, Hearing, Operation } from '../operation.js';
+import { judgeWatches, scanName, WatcherState } from '../judges/index.js';
+import type { Call, Operation, ReceivedWatchEvent, RecordedWatchEvent } from '../operation.js';
 import { type Spread, spread } from '../unavailability.js';
-import { chance, type Ground, Pacer, pick, type Workload, type WorkloadReport } from '../workload.js';
+import { chance, Pacer, pick, type Workload, type WorkloadContext, type WorkloadReport } from '../workload.js';
 import { type Delay, delaysByKind, delaysOf } from './delays.js';
 import { Listener } from './listener.js';
 
@@ -22,7 +22,7 @@ export type WatchedBucket = {
   readonly connect: (host: string) => Promise<ChangesConnection>;
 };
 
-export type WatchFigures = {
+export type WatchStatistics = {
   readonly watchers: number;
   readonly events: number;
   readonly caughtUp: number;
@@ -40,7 +40,7 @@ export type WatchFigures = {
 };
 
 export type WatchesParts = {
-  readonly ground: Ground;
+  readonly ground: WorkloadContext;
   readonly bucket: string;
   readonly bucketTtlMs: number | undefined;
   readonly faults: () => readonly Fault[];
@@ -49,7 +49,7 @@ export type WatchesParts = {
   /** Writes per second, per client. */
   readonly rate: number;
   readonly nowMs: () => number;
-  readonly record: (hearing: Hearing) => void;
+  readonly record: (hearing: ReceivedWatchEvent) => void;
 };
 
 const generationMs = 10_000;
@@ -63,7 +63,7 @@ export class Watches implements Workload {
   readonly name = 'watch';
   private readonly counts = { ok: 0, failed: 0, unknown: 0 };
   private readonly writes: Operation[] = [];
-  private readonly heard: Hearing[] = [];
+  private readonly heard: ReceivedWatchEvent[] = [];
   private readonly listeners: readonly Listener[];
   private readonly oneKey: string;
   private readonly callers: readonly Caller[];
@@ -98,7 +98,7 @@ export class Watches implements Workload {
     });
   }
 
-  private hear(hearing: Hearing): void {
+  private hear(hearing: ReceivedWatchEvent): void {
     this.heard.push(hearing);
     this.parts.record(hearing);
   }
@@ -179,7 +179,7 @@ export class Watches implements Workload {
     const deadlineMs = clock.nowMs() + limits.watchersMs;
     for (;;) {
       const found = await this.scan();
-      const whole = new Copy();
+      const whole = new WatcherState();
       for (const hearing of found) whole.take(hearing);
       const isLate = clock.nowMs() >= deadlineMs;
       const isEqual = found.length > 0 && this.listeners.every(({ copy }) => copy.differingFrom(whole).length === 0);
@@ -194,12 +194,12 @@ export class Watches implements Workload {
   /**
    * Scans the bucket and returns the items as the events of a pseudo-watcher. Returns an empty list if the scan failed.
    */
-  private async scan(): Promise<readonly Hearing[]> {
+  private async scan(): Promise<readonly ReceivedWatchEvent[]> {
     const { bucket, nowMs, ground } = this.parts;
     const { client, host } = pick(ground.newRandom(), this.callers);
     const startMs = nowMs();
-    const found: Hearing[] = [];
-    const add = (heard: Omit<Heard, 'op'>, key: string, revision: number): void => {
+    const found: ReceivedWatchEvent[] = [];
+    const add = (heard: Omit<RecordedWatchEvent, 'op'>, key: string, revision: number): void => {
       const shard = key === '' ? 0 : ground.shards.of(key);
       const times = { startMs, endMs: nowMs() };
       const call = { op: 'hear', ...heard } as const;
@@ -230,7 +230,7 @@ export class Watches implements Workload {
   }
 
   /** Call this after `finish`. */
-  figures(faults: readonly Fault[]): WatchFigures {
+  figures(faults: readonly Fault[]): WatchStatistics {
     const { writes, heard } = this;
     const names = new Set(heard.map(({ client }) => client));
     names.delete(scanName);
@@ -243,7 +243,7 @@ export class Watches implements Workload {
         delays.push(delay);
     }
     const own = heard.filter(({ client }) => client !== scanName);
-    const numberOf = (is: (heard: Heard) => boolean): number => own.filter(({ call }) => is(call)).length;
+    const numberOf = (is: (heard: RecordedWatchEvent) => boolean): number => own.filter(({ call }) => is(call)).length;
     return {
       watchers: names.size,
       events: numberOf(({ what }) => ['put', 'del', 'expire'].includes(what)),

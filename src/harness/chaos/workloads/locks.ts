@@ -9,17 +9,17 @@ import {
   type ContenderPorts,
   type ContenderWork,
   type Contending,
-  type Deed,
   GuardedFile,
+  type LockEvent,
   lockBucketTtlMs,
   type Use,
 } from '../locking/index.js';
 import type { LockOperation } from '../operation.js';
-import type { Ground, Workload, WorkloadReport } from '../workload.js';
+import type { Workload, WorkloadContext, WorkloadReport } from '../workload.js';
 
 const lockCount = 2;
 
-export type LockFigures = {
+export type LockStatistics = {
   readonly held: number;
   /** The number of holds that lasted until the lease expired. */
   readonly outlasted: number;
@@ -34,7 +34,7 @@ export type LockFigures = {
 export type Contend = (host: string, work: ContenderWork, ports: ContenderPorts) => Promise<Contending>;
 
 export type LocksParts = {
-  readonly ground: Ground;
+  readonly ground: WorkloadContext;
   readonly contend: Contend;
   /** Rounds per second, per client. */
   readonly rate: number;
@@ -72,7 +72,10 @@ export class Locks implements Workload {
 
   private portsOf(client: string, host: string): ContenderPorts {
     const { nowMs, ground, record, note } = this.parts;
-    const operationOf = ({ key, ...deed }: Deed | (Omit<Deed, 'call'> & { readonly call: Use })): LockOperation => {
+    const operationOf = ({
+      key,
+      ...deed
+    }: LockEvent | (Omit<LockEvent, 'call'> & { readonly call: Use })): LockOperation => {
       const operation = { workload: this.name, client, host, shard: ground.shards.of(key), key, ...deed } as const;
       this.operations.push(operation);
       return operation;
@@ -128,7 +131,7 @@ export class Locks implements Workload {
   }
 
   /** Call this after `finish`. */
-  figures(): LockFigures {
+  figures(): LockStatistics {
     const numberOf = (is: (operation: LockOperation) => boolean): number => this.operations.filter(is).length;
     return {
       held: numberOf(({ call }) => call.op === 'hold'),

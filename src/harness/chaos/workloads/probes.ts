@@ -3,11 +3,11 @@
  * a short timeout. Probes do not wait for each other, so an unavailable shard does not hide the others.
  */
 import type { Random } from '../../../base/index.js';
-import { beat } from '../beat.js';
 import type { Caller } from '../caller.js';
 import { judgeFreshness } from '../judges/index.js';
+import { beat } from '../open-loop.js';
 import { byKey, type Call, type Operation } from '../operation.js';
-import type { Ground, Workload, WorkloadReport } from '../workload.js';
+import type { Workload, WorkloadContext, WorkloadReport } from '../workload.js';
 
 export type ProbeRates = {
   /** The rate at which each host writes to each shard. */
@@ -32,7 +32,7 @@ export class Probes implements Workload {
   private numbers = 0;
 
   constructor(
-    private readonly ground: Ground,
+    private readonly ground: WorkloadContext,
     private readonly rates: ProbeRates,
     private readonly timeoutMs: number,
   ) {

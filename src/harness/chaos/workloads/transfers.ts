@@ -6,7 +6,7 @@ import { isRingraftError, type Random, randomBetween } from '../../../base/index
 import type { Caller } from '../caller.js';
 import { Ledger, type Transfer } from '../judges/index.js';
 import { type Answer, type Call, isAnswered, type Joint, type Operation } from '../operation.js';
-import { chance, type Ground, insist, Pacer, pick, type Workload, type WorkloadReport } from '../workload.js';
+import { chance, insist, Pacer, pick, type Workload, type WorkloadContext, type WorkloadReport } from '../workload.js';
 
 const accountsOfLedger = 12;
 
@@ -19,7 +19,7 @@ export class Transfers implements Workload {
   private isFounded = false;
 
   constructor(
-    private readonly ground: Ground,
+    private readonly ground: WorkloadContext,
     private readonly bucket: string,
     /** Rounds per second, per client. */
     private readonly rate: number,

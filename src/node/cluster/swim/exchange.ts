@@ -10,7 +10,7 @@ import type { GossipCounters } from './counters.js';
 import type { GossipSender } from './gossip-sender.js';
 import type { Roster } from './roster.js';
 
-/** How often the hello is repeated until a node responds. */
+/** How often a starting node repeats its `hello` broadcast until another node responds. */
 const helloEveryPeriods = 4;
 /** About this many nodes respond to a hello with their full state. */
 const helloAnswers = 4;

@@ -11,11 +11,11 @@ import type { Bus } from '../../../protocol/transport/index.js';
 import { gossipAllSubject, gossipSubject } from '../../../protocol/wire/index.js';
 import type { GossipCounters } from './counters.js';
 import { encodeHeartbeat, encodeMessage, encodeRecord, type GossipHead } from './message.js';
-import { NewsQueue } from './news-queue.js';
 import { type Settings, timesToSend } from './options.js';
 import type { OwnRecord } from './own-record.js';
 import { compareStanding, isGone, type MemberRecord } from './record.js';
 import type { Roster, Row } from './roster.js';
+import { UpdateQueue } from './update-queue.js';
 
 /** The space in a message that updates leave free for heartbeats. */
 const heartbeatBytes = 400;
@@ -67,8 +67,8 @@ class Load {
 
 export class GossipSender {
   /** Pending updates of member states. */
-  readonly standings = new NewsQueue();
-  readonly facts = new NewsQueue();
+  readonly standings = new UpdateQueue();
+  readonly facts = new UpdateQueue();
 
   constructor(
     private readonly bus: Bus,

@@ -107,15 +107,15 @@ export class Members {
   private took(learned: Learned | undefined, from: GossipType | undefined): void {
     if (learned === undefined) return;
     const { courier, prober, logger } = this.parts;
-    const { row, before, isNewLife } = learned;
+    const { row, before, isNewIncarnation } = learned;
     const { record } = row;
-    // These need no gossip: all nodes receive a hello, many get a full exchange, and heartbeats also show that a member
-    // is alive.
+    // An update from these messages needs no further gossip: all nodes receive a `hello`, many get a full state
+    // exchange, and heartbeats also show that a member is alive.
     const isWidelyKnown = from === 'hello' || from === 'sync' || from === 'state';
     const isPlain = record.state === 'alive' && record.refutation === 0;
     if (learned.isNews && !(isWidelyKnown && isPlain)) courier.standings.add(record.nodeId);
     if (learned.hasNewFacts && !isWidelyKnown) courier.facts.add(record.nodeId);
-    if (record.state === before && !isNewLife) return;
+    if (record.state === before && !isNewIncarnation) return;
     if (!isGone(record.state) && (before === undefined || isGone(before))) prober.add(record.nodeId);
     const fields = { nodeId: record.nodeId, state: record.state, before, life: record.life };
     if (record.state === 'suspect') logger.debug(fields, 'a member is suspected');
@@ -127,7 +127,7 @@ export class Members {
   private handleGossipAboutSelf(news: MemberRecord): void {
     const { own, logger, counters } = this.parts;
     if (news.life > own.record.life) {
-      if (!this.hasRival) logger.error({ life: news.life }, 'another process runs under the name of this node');
+      if (!this.hasRival) logger.error({ life: news.life }, 'another process is using the name of this node');
       this.hasRival = true;
       return;
     }

@@ -5,7 +5,7 @@
  * or while this node's timers fire late. After that, it needs a settling period to catch up on what it missed.
  */
 export class OwnLink {
-  /** The time of the last incoming message, including echoes. */
+  /** The time of the last incoming message, including the `echo` messages that this node sends to itself. */
   lastInputMs = Number.NEGATIVE_INFINITY;
   private awaySinceMs: number | undefined;
   private trustedFromMs = Number.NEGATIVE_INFINITY;

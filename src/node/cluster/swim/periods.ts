@@ -143,8 +143,8 @@ export class Periods {
       // Require an indirect probe: a late timer may have left no time for one.
       else if (probe.isIndirect && link.mayJudge(nowMs)) this.suspect(probe.target, nowMs);
     }
-    // If the probe was acknowledged, or failed while other messages arrived, the link is also proven for expiring
-    // suspicions.
+    // Suspects are declared dead only if this node's own link worked: the probe was acknowledged, or other messages
+    // arrived while it failed.
     if (link.mayJudge(nowMs)) this.endSuspicions(nowMs);
   }
 

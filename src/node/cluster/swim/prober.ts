@@ -105,8 +105,8 @@ export class Prober {
   }
 
   /**
-   * Probes indirectly after the direct probe failed, since other nodes may have a better link. The echo tests this
-   * node's own link.
+   * Probes indirectly after the direct probe failed, since other nodes may have a better link. Also sends this node an
+   * `echo`, to test its own link.
    */
   askOthers(): void {
     const { probe } = this;

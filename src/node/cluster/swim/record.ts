@@ -35,7 +35,7 @@ export type MemberRecord = {
   readonly accusers: readonly NodeId[];
   /** Rises in each of the member's protocol periods. */
   readonly heartbeat: number;
-  /** 0 if there are no facts. */
+  /** The version of the member's `NodeFacts` (such as its zone and weight), or 0 if the record has none. */
   readonly factsVersion: number;
   readonly facts: NodeFacts | undefined;
 };

@@ -36,7 +36,7 @@ export type Row = {
 export type Learned = {
   readonly row: Row;
   readonly before: MemberState | undefined;
-  readonly isNewLife: boolean;
+  readonly isNewIncarnation: boolean;
   /** Something other than the heartbeat and the facts changed. */
   readonly isNews: boolean;
   readonly hasNewFacts: boolean;
@@ -102,19 +102,19 @@ export class Roster {
     const old = row.record;
     const merged = mergeRecords(old, this.believable(row, news));
     if (merged === old) return undefined;
-    const isNewLife = merged.life > old.life;
+    const isNewIncarnation = merged.life > old.life;
     const isNewStanding = compareStanding(merged, old) > 0;
     row.record = merged;
-    if (isNewLife ? merged.state === 'alive' : merged.heartbeat > old.heartbeat) row.lastHeardMs = nowMs;
+    if (isNewIncarnation ? merged.state === 'alive' : merged.heartbeat > old.heartbeat) row.lastHeardMs = nowMs;
     if (isNewStanding) {
-      if (merged.state !== old.state || isNewLife) row.sinceMs = nowMs;
+      if (merged.state !== old.state || isNewIncarnation) row.sinceMs = nowMs;
       row.suspectedMs = nowMs;
       row.isAccusedHere = false;
     }
     return {
       row,
       before: old.state,
-      isNewLife,
+      isNewIncarnation,
       isNews: isNewStanding || merged.accusers !== old.accusers,
       hasNewFacts: merged.facts !== undefined && merged.facts !== old.facts,
     };
@@ -139,7 +139,7 @@ export class Roster {
   private learnOfNewMember(news: MemberRecord, nowMs: number): Learned | undefined {
     const row = this.insert(news, nowMs);
     if (row === undefined) return undefined;
-    return { row, before: undefined, isNewLife: true, isNews: true, hasNewFacts: news.facts !== undefined };
+    return { row, before: undefined, isNewIncarnation: true, isNews: true, hasNewFacts: news.facts !== undefined };
   }
 
   private insert(record: MemberRecord, nowMs: number): Row | undefined {

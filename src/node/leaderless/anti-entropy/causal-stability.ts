@@ -8,7 +8,7 @@
 import type { Clock, ShardId } from '../../../base/index.js';
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { NodeClock } from '../crdt/node-clock.js';
-import { maxSkewMs, parcelPatienceMs } from '../nodes/hybrid-clock.js';
+import { maxSkewMs, maxUpdateAgeMs } from '../nodes/hybrid-clock.js';
 import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { Journal } from '../replicas/journal.js';
@@ -42,7 +42,7 @@ export class CausalStability {
   private tell(shards: readonly ShardId[]): Report {
     const { clock, copies } = this.parts;
     const wallMs = clock.wallMs();
-    const untilUs = Math.max(0, wallMs - parcelPatienceMs) * 1000;
+    const untilUs = Math.max(0, wallMs - maxUpdateAgeMs) * 1000;
     const of = (shardId: ShardId): StabilityReport => {
       const sinceUs = Math.max(0, Math.ceil(wallMs - (clock.nowMs() - copies.sinceMs(shardId))) + maxSkewMs) * 1000;
       return { untilUs, sinceUs, clock: copies.get(shardId)?.copy.clock.copy() };

@@ -13,7 +13,7 @@ export type HandoffBacklogParts = {
 };
 
 /** Measures how long a count has been above 0 without decreasing. */
-class Standstill {
+class StallTimer {
   private last = 0;
   private sinceMs = 0;
 
@@ -28,12 +28,14 @@ class Standstill {
 }
 
 export class HandoffBacklog {
-  private readonly guests = new Standstill();
-  private readonly incomplete = new Standstill();
+  private readonly guests = new StallTimer();
+  private readonly incomplete = new StallTimer();
 
   constructor(private readonly parts: HandoffBacklogParts) {}
 
-  /** Samples both counts. A change between two samples is dated to the later one. */
+  /**
+   * Counts the fallback replicas and the incomplete replicas. A change between two samples is dated to the later one.
+   */
   look(): { readonly guests: number; readonly incomplete: number } {
     const { clock, copies, places } = this.parts;
     let [guests, incomplete] = [0, 0];

@@ -30,7 +30,7 @@ const nameOfEntry = ({ actor, number, kind, field, member }: Entry): string =>
  * Groups the replicas by their version of one entry: its encoded form, or `gone` if the replica has seen the dot and
  * dropped the entry. Replicas that have not seen the dot are left out.
  */
-function showings(wanted: Entry, views: readonly ReplicaView[], nowMs: number): Showings {
+function showings(wanted: Entry, views: readonly ReplicaView[], nowMs: number): ViewsByContent {
   const found = new Map<string, ReplicaView[]>();
   for (const view of views) {
     const held = findEntry(view.object.entries, wanted);
@@ -43,11 +43,11 @@ function showings(wanted: Entry, views: readonly ReplicaView[], nowMs: number): 
   return found;
 }
 
-type Showings = ReadonlyMap<string, readonly ReplicaView[]>;
+type ViewsByContent = ReadonlyMap<string, readonly ReplicaView[]>;
 const gone = 'gone';
 
 /** `before` is the previous read of the same replicas. */
-function isContradiction(now: Showings, before: Showings): boolean {
+function isContradiction(now: ViewsByContent, before: ViewsByContent): boolean {
   const texts = [...now.keys()].filter((text) => text !== gone);
   if (texts.length > 1) return true;
   const holders = now.get(texts[0] ?? gone) ?? [];

@@ -62,7 +62,7 @@ export type PeerDigest = {
   readonly hashes: ReadonlyMap<number, Hashes>;
 };
 
-export type Wish = 'sum' | 'sums' | readonly number[];
+export type DigestDetail = 'sum' | 'sums' | readonly number[];
 
 export type RangeDigestsParts = {
   readonly clock: Clock;
@@ -144,7 +144,7 @@ export class RangeDigests {
    * Requests a digest from a peer. Returns undefined if its replica is incomplete or unreadable, or it does not
    * respond.
    */
-  of(node: NodeId, keyRange: KeyRange, detail: Wish): Promise<PeerDigest | undefined> {
+  of(node: NodeId, keyRange: KeyRange, detail: DigestDetail): Promise<PeerDigest | undefined> {
     const write = (writer: ByteWriter): void => {
       writer.count(keyRange.shardId);
       writer.count(keyRange.bucketId);
@@ -196,14 +196,14 @@ function sumOf(hashes: Iterable<bigint>): bigint {
 
 const details = { sum: 0, sums: 1, keys: 2 } as const;
 
-function writeDetail(writer: ByteWriter, detail: Wish): void {
+function writeDetail(writer: ByteWriter, detail: DigestDetail): void {
   writer.u8(typeof detail === 'string' ? details[detail] : details.keys);
   if (typeof detail === 'string') return;
   writer.count(detail.length);
   for (const group of detail) writer.count(group);
 }
 
-function readDetail(reader: ByteReader): Wish {
+function readDetail(reader: ByteReader): DigestDetail {
   const detail = reader.u8();
   if (detail !== details.keys) return detail === details.sums ? 'sums' : 'sum';
   const groups: number[] = [];
@@ -211,7 +211,12 @@ function readDetail(reader: ByteReader): Wish {
   return groups;
 }
 
-function writeDigest(writer: ByteWriter, { sum, upTo, groups }: RangeDigest, detail: Wish, maxBytes: number): void {
+function writeDigest(
+  writer: ByteWriter,
+  { sum, upTo, groups }: RangeDigest,
+  detail: DigestDetail,
+  maxBytes: number,
+): void {
   writer.hash(sum);
   writer.piece(upTo);
   writer.count(detail === 'sums' ? groups.length : 0);

@@ -7,6 +7,7 @@
  * 2. That replica keeps its objects and discards only its clock, so data that no other replica has is not lost.
  */
 import {
+  Backoff,
   type Clock,
   type Logger,
   type NodeId,
@@ -15,7 +16,7 @@ import {
   type ShardId,
   type Timer,
 } from '../../../base/index.js';
-import type { MapBucket, ShardComparison, ShardComparisons } from '../../../protocol/wire/index.js';
+import type { MapBucket, ShardComparisons } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { ReadCoordinator } from '../coordinator/reads.js';
 import type { HybridClock } from '../nodes/hybrid-clock.js';
@@ -23,19 +24,13 @@ import { type LeaderlessPeers, PeerRequest } from '../nodes/peers.js';
 import type { PreferenceList } from '../nodes/preference-list.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
 import { RangeDigests } from './range-digests.js';
-import { type Compared, Scrub } from './scrub.js';
+import { Scrub } from './scrub.js';
+import { type ScheduledShard, ScrubSchedule, scrubDelays } from './scrub-schedule.js';
 
 const lookEveryMs = 1000;
-const hourMs = 3_600_000;
-/** The interval between two scrubs of a shard. It is the same as for the replicas of Raft groups. */
-const usual = { minMs: 12 * hourMs, maxMs: 24 * hourMs };
-/** The delay before the first scrub, when this node knows of no earlier one. */
-const soon = { minMs: 0, maxMs: hourMs };
-/**
- * The initial interval at which skipped or resyncing replicas are asked whether they are complete. It doubles after
- * each scrub that leaves such a replica, up to an hour.
- */
-const minPollMs = 2000;
+const { usual, soon, retryMs } = scrubDelays;
+/** The interval at which skipped or resyncing replicas are asked whether they are complete. */
+const pollBackoff = new Backoff(2000, retryMs);
 const timeoutMs = 5000;
 /**
  * A contradiction found by reads is reported at most once per `reportAgainMs`, and triggers a scrub no sooner than
@@ -59,28 +54,19 @@ export type ScrubSchedulerParts = {
 };
 
 /** The schedule of a shard that this node scrubs. */
-type Shard = {
-  dueMs: number;
-  isOrdered: boolean;
-  /** When the last scrub began, by the wall clock. `endedMs` is by the monotonic clock. */
-  begunMs: number;
-  endedMs: number;
-  result: Compared | undefined;
-  /**
-   * The replicas that must be complete before another scrub is worthwhile. They are polled next at `askMs`, and then
-   * every `waitMs`.
-   */
+type Shard = ScheduledShard & {
+  /** The replicas that must be complete before another scrub is worthwhile. They are polled next at `askMs`. */
   awaited: readonly NodeId[];
   askMs: number;
-  waitMs: number;
+  /** The number of consecutive scrubs that ended with replicas in `awaited`. */
+  retries: number;
 };
 
 export class ScrubScheduler {
-  private readonly shards = new Map<ShardId, Shard>();
+  private readonly shards = new ScrubSchedule<Shard>();
   private readonly digests: RangeDigests;
   /** When a contradiction in each shard was last reported. */
   private readonly told = new Map<ShardId, number>();
-  private current: ShardId | undefined;
   private timer: Timer | undefined;
   private isStopped = false;
   private readonly totals = { leaderlessCompared: 0, leaderlessDifferences: 0 };
@@ -113,7 +99,7 @@ export class ScrubScheduler {
   /** `leaderlessDiffering` counts the shards whose replicas differed in this node's last scrub. */
   get counters(): Readonly<Record<string, number>> {
     let leaderlessDiffering = 0;
-    for (const { result } of this.shards.values()) if (result?.difference !== undefined) leaderlessDiffering++;
+    for (const { last } of this.shards.values()) if (last?.difference !== undefined) leaderlessDiffering++;
     return { ...this.totals, leaderlessDiffering };
   }
 
@@ -123,17 +109,9 @@ export class ScrubScheduler {
    */
   tell(order: readonly ShardId[]): ShardComparisons {
     this.follow();
-    for (const shardId of order) {
-      const shard = this.shards.get(shardId);
-      if (shard !== undefined) shard.isOrdered = true;
-    }
+    this.shards.order(order);
     if (order.length > 0) this.look();
-    const nowMs = this.parts.clock.nowMs();
-    const all = [...this.shards];
-    return {
-      comparisons: all.flatMap(([shardId, shard]) => comparisonOf(shardId, shard, nowMs) ?? []),
-      underWay: all.flatMap(([shardId, { isOrdered }]) => (isOrdered || shardId === this.current ? [shardId] : [])),
-    };
+    return this.shards.report(this.parts.clock.nowMs());
   }
 
   /** Called when a read has found replicas that contradict each other. */
@@ -150,7 +128,7 @@ export class ScrubScheduler {
   private compareSoon(shardId: ShardId): void {
     const shard = this.shards.get(shardId);
     if (shard === undefined) return;
-    const earliestMs = shard.result === undefined ? 0 : shard.endedMs + suspectMs;
+    const earliestMs = shard.last === undefined ? 0 : shard.last.atMs + suspectMs;
     shard.dueMs = Math.min(shard.dueMs, earliestMs);
   }
 
@@ -174,8 +152,7 @@ export class ScrubScheduler {
     for (const { shardId } of copies) {
       if (this.shards.has(shardId) || !isFirst(shardId)) continue;
       const dueMs = clock.nowMs() + randomBetween(random, soon.minMs, soon.maxMs);
-      const nothing = { isOrdered: false, begunMs: 0, endedMs: 0, result: undefined, awaited: [] };
-      this.shards.set(shardId, { dueMs, ...nothing, askMs: 0, waitMs: minPollMs });
+      this.shards.set(shardId, { dueMs, isOrdered: false, last: undefined, awaited: [], askMs: 0, retries: 0 });
     }
   }
 
@@ -186,14 +163,13 @@ export class ScrubScheduler {
     for (const [shardId, shard] of this.shards) {
       if (shard.awaited.length > 0 && nowMs >= shard.askMs) this.askAwaited(shardId, shard, nowMs);
     }
-    if (this.current !== undefined) return;
-    const due = [...this.shards].filter(([, { isOrdered, dueMs }]) => isOrdered || nowMs >= dueMs);
-    const [next] = due.sort(([, one], [, other]) => Number(other.isOrdered) - Number(one.isOrdered));
+    const { running } = this.shards;
+    const [next] = running.size > 0 ? [] : this.shards.waiting(nowMs);
     if (next === undefined) return;
     const [shardId, shard] = next;
-    this.current = shardId;
+    running.add(shardId);
     const finish = (): void => {
-      this.current = undefined;
+      running.delete(shardId);
       // Starts the next scrub without waiting for the timer.
       if (!this.isStopped) this.look();
     };
@@ -203,7 +179,7 @@ export class ScrubScheduler {
   /** Makes the scrub due again once all awaited replicas are complete. */
   private askAwaited(shardId: ShardId, shard: Shard, nowMs: number): void {
     const { places, peers, onFatal } = this.parts;
-    shard.askMs = nowMs + shard.waitMs;
+    shard.askMs = nowMs + pollBackoff.delayMs(shard.retries);
     const { awaited } = shard;
     if (awaited.some((node) => node !== places.nodeId && peers.isAway(node))) return;
     const note = (answers: readonly boolean[]): void => {
@@ -220,19 +196,18 @@ export class ScrubScheduler {
     const { places, clock, random, logger } = this.parts;
     shard.isOrdered = false;
     // The retry time, in case this scrub ends without a result.
-    shard.dueMs = clock.nowMs() + hourMs;
-    const begunMs = Math.max(clock.wallMs(), shard.begunMs + 1);
+    shard.dueMs = clock.nowMs() + retryMs;
+    const begunMs = Math.max(clock.wallMs(), (shard.last?.index ?? 0) + 1);
     const parts = { ...this.parts, digests: this.digests, isStopped: () => this.isStopped };
     const result = await new Scrub(parts, shardId, places.nodeId, places.replicasOf(shardId)).run();
     if (this.isStopped) return;
     const { missing, odd, difference } = result;
     const nowMs = clock.nowMs();
-    Object.assign(shard, { begunMs, endedMs: nowMs, result });
+    shard.last = { index: begunMs, atMs: nowMs, missing, difference };
     shard.awaited = odd.length > 0 ? odd : missing;
-    shard.waitMs = shard.awaited.length > 0 ? Math.min(2 * shard.waitMs, hourMs) : minPollMs;
-    shard.askMs = nowMs + shard.waitMs;
-    const { minMs, maxMs } = usual;
-    shard.dueMs = nowMs + (difference === undefined ? randomBetween(random, minMs, maxMs) : hourMs);
+    shard.retries = shard.awaited.length > 0 ? shard.retries + 1 : 0;
+    shard.askMs = nowMs + pollBackoff.delayMs(shard.retries);
+    shard.dueMs = nowMs + (difference === undefined ? randomBetween(random, usual.minMs, usual.maxMs) : retryMs);
     this.totals.leaderlessCompared++;
     if (difference === undefined) return;
     this.totals.leaderlessDifferences++;
@@ -248,17 +223,4 @@ export class ScrubScheduler {
     const copy = this.parts.copies.get(shardId);
     if (copy?.isWhole === true) copy.doubt();
   }
-}
-
-function comparisonOf(shardId: ShardId, shard: Shard, nowMs: number): ShardComparison | undefined {
-  const { result, begunMs, endedMs } = shard;
-  if (result === undefined) return undefined;
-  const { missing, difference } = result;
-  return {
-    shardId,
-    index: begunMs,
-    agoMs: Math.round(nowMs - endedMs),
-    ...(missing.length === 0 ? {} : { missing }),
-    ...(difference === undefined ? {} : { difference }),
-  };
 }

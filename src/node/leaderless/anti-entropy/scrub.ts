@@ -10,13 +10,13 @@ import type { HybridClock } from '../nodes/hybrid-clock.js';
 import type { ObjectKey } from '../replicas/object-key.js';
 import { hashOfObject } from './key-digest.js';
 import { judgeKey, type KeyVerdict, lateOnes } from './key-verdict.js';
-import type { KeyRange, PeerDigest, RangeDigest, RangeDigests, Wish } from './range-digests.js';
+import type { DigestDetail, KeyRange, PeerDigest, RangeDigest, RangeDigests } from './range-digests.js';
 
 /** The size of a range: large enough to need few requests, and small enough for a quick response. */
 const maxRangeBytes = 2 * 1024 * 1024;
 /**
- * A peer may read this many times more bytes of a range than the reference. If it has even more, the range is
- * shortened.
+ * A peer may read this many times more bytes of a range than the replica that it is compared with. If it has even more,
+ * the range is shortened.
  */
 const slack = 2;
 /** The number of differing keys that are checked together. Most of them turn out to be equal. */
@@ -37,7 +37,7 @@ export type ScrubParts = {
   readonly isStopped: () => boolean;
 };
 
-export type Compared = {
+type Compared = {
   /** The replicas that could not be compared: unreachable, incomplete or far behind. */
   readonly missing: readonly NodeId[];
   /** The replicas that contradict a majority. */
@@ -122,7 +122,7 @@ export class Scrub {
     const keyRange: KeyRange = { shardId: this.shardId, bucketId, after, upTo: emptyBytes, maxBytes: maxRangeBytes };
     const own = await digests.whole(this.reference, keyRange);
     if (own === undefined) {
-      // Without the reference, no replica has been compared.
+      // Every comparison is against the reference replica, so without it no replica has been compared.
       for (const node of this.replicas) this.missing.add(node);
       return undefined;
     }
@@ -164,7 +164,7 @@ export class Scrub {
   private async askAll(
     nodes: readonly NodeId[],
     keyRange: KeyRange,
-    detail: Wish,
+    detail: DigestDetail,
   ): Promise<ReadonlyMap<NodeId, PeerDigest>> {
     const told = new Map<NodeId, PeerDigest>();
     const ask = async (node: NodeId): Promise<void> => {

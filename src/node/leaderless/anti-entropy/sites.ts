@@ -129,8 +129,8 @@ export class Sites {
   }
 
   /**
-   * Scans the bucket for tombstones that memory does not list: those from before a restart, and those over the list's
-   * limit.
+   * Scans the bucket for tombstones that the replicas do not track in memory: those from before a restart, and those
+   * beyond the limit on tracked keys.
    */
   private async lookThrough(bucketId: BucketId): Promise<void> {
     const { store, clock, copies, places } = this.parts;

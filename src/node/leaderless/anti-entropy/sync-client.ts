@@ -187,8 +187,8 @@ export class SyncClient {
     }
     const isWhole = await this.fillBuckets(node, filled, buckets(), done);
     for (const copy of filled) {
-      // A cleared floor means that more damage was found during the sync. The replica no longer knows which entries its
-      // peers had replaced, so the sync does not count.
+      // `floor`, the state of the full sync, is cleared if more damage is found during the sync. The replica then no
+      // longer knows which entries its peers had replaced, so the sync does not count.
       const isCertain = isWhole && copy.copy.floor !== undefined;
       const isFilled = isCertain && (await this.finish(copy, node, clocks.get(copy.shardId) as NodeClock));
       if (isFilled) this.counters.copiesFilled++;

@@ -40,7 +40,10 @@ type Session = {
   step: number;
   /** The local node clock at the start of the session. */
   readonly clock: NodeClock;
-  /** The objects already sent, by key name. Each reflected all dots of the chunks before the stored index. */
+  /**
+   * The objects already sent, by key name. Each object reflected all chunks of the dot-key map before the index stored
+   * here.
+   */
   readonly sent: Map<string, number>;
 };
 
@@ -205,15 +208,20 @@ export class SyncServer {
   }
 }
 
-/** The dots of one key that the peer lacks, and the index of the first chunk that has one of them. */
+/**
+ * The dots of one key that the peer lacks, and the index of the first chunk of the dot-key map that has one of them.
+ */
 type Wanted = { readonly index: number; readonly events: number[] };
 
-/** An encoded update batch. `next` is the first chunk that still has unsent objects, or undefined if all fitted. */
+/**
+ * An encoded update batch. `next` is the first chunk of the dot-key map that still has unsent objects, or undefined if
+ * all fitted.
+ */
 type Packed = {
   readonly encoded: Buffer;
   readonly sent: readonly string[];
   readonly next: number | undefined;
-  /** The objects reflect the dots of all chunks before this index. */
+  /** The objects reflect all chunks of the dot-key map before this index. */
   readonly openIndex: number;
 };
 

@@ -1,13 +1,13 @@
 /**
  * Admission control for reads and writes of large objects. A request of a few bytes can cost as much as its key holds,
- * so such requests queue for a turn, while requests for small objects pass at once.
+ * so such requests queue for one of a few slots (`turn` in identifiers), while requests for small objects pass at once.
  *
  * Invariants:
  * 1. A request is admitted before its object is decoded. A waiting request holds no value.
  * 2. Requests for one key keep their order: while one waits, later ones queue behind it, whatever the key holds by
  *    then.
  * 3. The size of an object is known only after it is read. So while the engine returns only large objects for a bucket,
- *    a request needs a turn to read any key of that bucket from the engine.
+ *    a request needs a slot to read any key of that bucket from the engine.
  * 4. One pass of the event loop starts about `maxPassCost` of work, or a single request.
  */
 import { type BucketId, type Clock, WorkQueue } from '../../../base/index.js';
@@ -15,7 +15,7 @@ import { OperationKind } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 import { entryCountOf } from '../crdt/crdt-object.js';
 import { nameOf } from '../replicas/object-key.js';
-import { type Asked, refusal } from './asked.js';
+import { type CoordinatedRequest, refusal } from './coordinated-request.js';
 
 const maxSmallBytes = 16 * 1024;
 const maxSmallEntries = 64;
@@ -25,10 +25,13 @@ const minEntryBytes = 16;
 const maxPassCost = 1024 * 1024;
 const costPerMs = 256 * 1024;
 
-/** A turn lasts until the response. A client tries another node after 400 ms of silence, so BUSY comes before that. */
+/**
+ * A request keeps its slot until it is answered. A client tries another node after 400 ms of silence, so a waiting
+ * request gets BUSY before that.
+ */
 export const largeObjectLimits = { maxRunning: 8, maxWaiting: 2048, maxWaitMs: 300 } as const;
 /**
- * A turn ends after this time at the latest, because a request whose replica is removed from this node never gets a
+ * A slot is freed after this time at the latest, because a request whose replica is removed from this node never gets a
  * response.
  */
 const maxTurnMs = 5000;
@@ -48,7 +51,7 @@ export type LargeObjectsParts = {
   readonly memory?: { refusalOf(bytes: number, inflightBytes: number): string | undefined } | undefined;
 };
 
-type Retry = (admitted: Asked) => void;
+type Retry = (admitted: CoordinatedRequest) => void;
 type Start = { readonly cost: number; readonly start: () => void };
 
 export class LargeObjects {
@@ -65,7 +68,7 @@ export class LargeObjects {
     { readonly atMs: number; readonly bytes: number; readonly run: number }
   >();
   /** Requests whose keys are being read from the engine. */
-  private readonly cold = new WeakSet<Asked>();
+  private readonly cold = new WeakSet<CoordinatedRequest>();
   private passCost = 0;
   private smallRequests = 0;
   private lateRequests = 0;
@@ -84,26 +87,26 @@ export class LargeObjects {
    * Returns the reason to refuse a write with BUSY, if any. The check on arrival knew only the size of the request, but
    * the whole object is written.
    */
-  delayOf({ operation, key, leaveQueue }: Asked): string | undefined {
+  delayOf({ operation, key, leaveQueue }: CoordinatedRequest): string | undefined {
     const { store, memory, maxPendingWriteBytes } = this.parts;
     if (store.pendingWriteBytes > maxPendingWriteBytes) return 'the store is behind with its writes';
     if (leaveQueue === undefined || operation.kind === OperationKind.Delete) return undefined;
     const bytes = store.reader.storedBytesNow(key) ?? this.lastLarge.get(key.bucketId)?.bytes ?? 0;
-    // The number of turns already limits how many such writes are in flight.
+    // The number of slots already limits how many large writes are in flight.
     return memory?.refusalOf(bytes, 0);
   }
 
   /** Answers a request that was still waiting at its deadline. */
-  drop({ operation, answer }: Asked): void {
+  drop({ operation, answer }: CoordinatedRequest): void {
     this.lateRequests++;
     answer(refusal(operation.requestId, 'BUSY', 'the request waited on this node until its deadline', false));
   }
 
   /**
-   * Returns false if the request may proceed now. Otherwise `retry` is called in its turn, or the request is refused
-   * with BUSY. `stored` is the encoded object that the request has to decode, if any.
+   * Returns false if the request may proceed now. Otherwise `retry` is called once it has a slot, or the request is
+   * refused with BUSY. `stored` is the encoded object that the request has to decode, if any.
    */
-  defers(asked: Asked, stored: Buffer | undefined, retry: Retry): boolean {
+  defers(asked: CoordinatedRequest, stored: Buffer | undefined, retry: Retry): boolean {
     const entries = stored === undefined ? 0 : entryCountOf(stored);
     const bytes = stored?.length ?? 0;
     const isLarge = this.isLarge(bytes, entries);
@@ -125,7 +128,7 @@ export class LargeObjects {
    * Like `defers`, for a cached object that is known to be large. Reading it would copy it, even for a request that is
    * then refused.
    */
-  defersUnread(asked: Asked, retry: Retry): boolean {
+  defersUnread(asked: CoordinatedRequest, retry: Retry): boolean {
     if (asked.leaveQueue !== undefined) return false;
     const bytes = this.parts.store.reader.storedBytesNow(asked.key) ?? 0;
     if (bytes <= maxSmallBytes) return false;
@@ -137,9 +140,9 @@ export class LargeObjects {
 
   /**
    * Called when a request is next in its replica's queue. Returns an action to run instead of reading the key, if any.
-   * Without `retry` the request needs no turn.
+   * Without `retry` the request needs no slot.
    */
-  insteadOfReading(asked: Asked, retry: Retry | undefined): (() => void) | undefined {
+  insteadOfReading(asked: CoordinatedRequest, retry: Retry | undefined): (() => void) | undefined {
     const nowMs = this.parts.clock.nowMs();
     if (nowMs >= asked.deadlineMs) return () => this.drop(asked);
     if (retry === undefined || this.parts.store.reader.storedBytesNow(asked.key) !== undefined) return undefined;
@@ -150,7 +153,7 @@ export class LargeObjects {
     return undefined;
   }
 
-  private noteSize(asked: Asked, bytes: number): void {
+  private noteSize(asked: CoordinatedRequest, bytes: number): void {
     if (!this.cold.delete(asked)) return;
     const { bucketId } = asked.key;
     const run = (this.lastLarge.get(bucketId)?.run ?? 0) + 1;
@@ -162,7 +165,7 @@ export class LargeObjects {
     return bytes > maxSmallBytes || entries > maxSmallEntries;
   }
 
-  private enqueue(asked: Asked, cost: number, retry: Retry): void {
+  private enqueue(asked: CoordinatedRequest, cost: number, retry: Retry): void {
     const leaveQueue = this.noteQueued(nameOf(asked.key));
     this.queue.add({
       deadlineMs: asked.deadlineMs,
@@ -193,7 +196,7 @@ export class LargeObjects {
     };
   }
 
-  private withTurn(asked: Asked, endTurn: () => void, leaveQueue: () => void): Asked {
+  private withTurn(asked: CoordinatedRequest, endTurn: () => void, leaveQueue: () => void): CoordinatedRequest {
     const end = (): void => {
       timer.cancel();
       leaveQueue();

@@ -25,8 +25,8 @@ import type { ObjectKey } from '../replicas/object-key.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
 import { encodeUpdateBatch, type UpdateBatch } from '../replicas/update-batch.js';
-import { type Asked, nothingInReach, okAnswer, refusal } from './asked.js';
 import { believable } from './contradictions.js';
+import { type CoordinatedRequest, nothingInReach, okAnswer, refusal } from './coordinated-request.js';
 import type { LargeObjects } from './large-objects.js';
 import {
   digestOf,
@@ -63,8 +63,8 @@ type Reading = {
    * The client's request; undefined for an internal read. A client's read queues for a large object, and is dropped at
    * its deadline.
    */
-  readonly asked: Asked | undefined;
-  /** The read returns no value, so peers send outlines of large objects. */
+  readonly asked: CoordinatedRequest | undefined;
+  /** The read returns no value, so peers send only outlines of large objects: their entries without the values. */
   readonly wantsOutlines: boolean;
   /** The local replica's object, once it has been read. */
   own: CrdtObject | undefined;
@@ -93,12 +93,12 @@ export class ReadCoordinator {
     parts.peers.answer(PeerRequest.Read, (_, request, answer) => this.onRequest(request, answer));
   }
 
-  take(asked: Asked): void {
+  take(asked: CoordinatedRequest): void {
     if (asked.leaveQueue === undefined) this.counters.leaderlessReads++;
     const { operation, bucket, request, key } = asked;
     const { requestId } = operation;
     const wrong = misfit(bucket.merging.kind, operation.kind, request.field.toString('latin1'));
-    // Only `contains` is checked, because other reads may omit the field to get a whole map or set.
+    // Only `contains` is refused as invalid here, because other reads may omit the field to get a whole map or set.
     if (wrong !== undefined && operation.kind === OperationKind.Contains) {
       asked.answer(refusal(requestId, wrong.code, wrong.message, false));
       return;
@@ -139,7 +139,7 @@ export class ReadCoordinator {
     );
   }
 
-  private read(key: ObjectKey, wanted: number, done: (reading: Reading) => void, asked?: Asked): void {
+  private read(key: ObjectKey, wanted: number, done: (reading: Reading) => void, asked?: CoordinatedRequest): void {
     const { places, copies, peers, clock } = this.parts;
     const shardId = places.shardOf(key);
     const replicas = places.replicasOf(shardId).filter((node) => node !== places.nodeId);
@@ -177,7 +177,7 @@ export class ReadCoordinator {
     const onStored = (stored: Buffer | undefined): void => {
       reading.open--;
       if (reading.isDone) return;
-      // A deferred read starts again from the beginning when it gets its turn.
+      // A read that has to queue for a large object starts again from the beginning once it is admitted.
       reading.isDone = asked !== undefined && this.parts.large.defers(asked, stored, this.retry);
       if (reading.isDone) return;
       const found = this.foundIn(copy, key, stored);
@@ -188,16 +188,16 @@ export class ReadCoordinator {
     copy.peek(key, onStored, asked && { instead: () => this.insteadOfReading(reading, asked) });
   }
 
-  private insteadOfReading(reading: Reading, asked: Asked): (() => void) | undefined {
+  private insteadOfReading(reading: Reading, asked: CoordinatedRequest): (() => void) | undefined {
     if (reading.isDone) return () => {};
     const instead = this.parts.large.insteadOfReading(asked, this.retry);
     if (instead !== undefined) reading.isDone = true;
     return instead;
   }
 
-  private readonly retry = (admitted: Asked): void => this.take(admitted);
+  private readonly retry = (admitted: CoordinatedRequest): void => this.take(admitted);
 
-  private drop(reading: Reading, asked: Asked): void {
+  private drop(reading: Reading, asked: CoordinatedRequest): void {
     if (reading.isDone) return;
     reading.isDone = true;
     this.parts.large.drop(asked);
@@ -320,7 +320,8 @@ export class ReadCoordinator {
     };
     for (const [at, { key }] of keys.entries()) {
       const shardId = places.shardOf(key);
-      // Only a node that is no replica reports no state. A replica that was never written to reports an empty object.
+      // A node reports no state only if it is not a replica of the shard. A replica that was never written to reports
+      // an empty object.
       if (!places.isReplica(shardId) && copies.get(shardId) === undefined) finishOne();
       else {
         // Keys that no longer fit into the response are not read.
@@ -330,7 +331,7 @@ export class ReadCoordinator {
     }
   }
 
-  private answerTo(asked: Asked, reading: Reading): OperationResult {
+  private answerTo(asked: CoordinatedRequest, reading: Reading): OperationResult {
     const { operation, bucket, request, isStrict } = asked;
     const { requestId, kind, value } = operation;
     const { found } = reading;
@@ -383,8 +384,8 @@ export class ReadCoordinator {
   }
 
   /**
-   * The dots whose effects the merged object fully reflects. A shared bucket returns none, because its dots may be the
-   * other site's, which no clock of this site tracks.
+   * The dots whose effects the merged object fully reflects. Empty for a bucket that two sites write, because its dots
+   * may be the other site's, which no clock of this site tracks.
    */
   private eventsOf(key: ObjectKey, object: CrdtObject, found: readonly Found[]): readonly number[] {
     return this.parts.places.shared.has(key.bucketId) ? [] : eventsOf(object, found);
@@ -393,8 +394,8 @@ export class ReadCoordinator {
   /** Read repair: sends the merged object to the complete replicas that returned a different one. */
   private readRepair(reading: Reading): void {
     const { key, shardId, found } = reading;
-    // Shared buckets get no read repair. Their objects must travel with a dot, or no clock could show when all nodes
-    // have them.
+    // Buckets that two sites write get no read repair. Their objects must travel with a dot, or no clock could show
+    // when all nodes have them.
     if (this.parts.places.shared.has(key.bucketId)) return;
     const lasting = found.filter(({ isLasting }) => isLasting);
     const { object, seen, isCertain } = this.together(reading, lasting);

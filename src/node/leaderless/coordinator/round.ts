@@ -3,11 +3,11 @@
  * once it has its quorum or cannot reach it.
  */
 import { OperationKind, type OperationResult } from '../../../protocol/wire/index.js';
-import { type Asked, okAnswer, refusal } from './asked.js';
+import { type CoordinatedRequest, okAnswer, refusal } from './coordinated-request.js';
 
 /** A write that has been applied locally and waits for its quorum. */
 export type Waiting = {
-  readonly asked: Asked;
+  readonly asked: CoordinatedRequest;
   /** `wasThere` and `total` are the write's result. The decoded object, which can take megabytes, is not kept. */
   readonly wasThere: boolean;
   readonly total: number;

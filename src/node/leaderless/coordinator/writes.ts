@@ -34,7 +34,7 @@ import type { ReplicaSet } from '../replicas/replica-set.js';
 import { isRefusal, type Written } from '../replicas/replica-state.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
 import { encodeUpdateBatch } from '../replicas/update-batch.js';
-import { type Asked, refusal } from './asked.js';
+import { type CoordinatedRequest, refusal } from './coordinated-request.js';
 import type { LargeObjects } from './large-objects.js';
 import type { ReadCoordinator, ReplicaView } from './reads.js';
 import { Round, type Waiting } from './round.js';
@@ -64,15 +64,16 @@ const removals: ReadonlySet<OperationKind> = new Set([
   OperationKind.Touch,
 ]);
 
-const actsOnExisting = ({ operation, edits }: Asked): boolean =>
+const actsOnExisting = ({ operation, edits }: CoordinatedRequest): boolean =>
   edits?.some(({ kind, members }) => removals.has(kind) || [...(members?.values() ?? [])].includes(false)) ??
   removals.has(operation.kind);
 
-/** Such a write normally need not read the key's current object. */
-const isOverwrite = ({ operation, bucket }: Asked, context: CausalContext | undefined): boolean =>
+/** Whether the write replaces the whole key, in which case it normally need not read the key's current object. */
+const isOverwrite = ({ operation, bucket }: CoordinatedRequest, context: CausalContext | undefined): boolean =>
   operation.kind === OperationKind.Put && context === undefined && bucket.merging.kind !== 'map';
 
-const hasRegisters = ({ bucket: { merging } }: Asked): boolean => merging.kind === 'newest' || merging.kind === 'map';
+const hasRegisters = ({ bucket: { merging } }: CoordinatedRequest): boolean =>
+  merging.kind === 'newest' || merging.kind === 'map';
 
 /** How long a coordinator that is no replica waits for a local fallback replica to write to. */
 const maxWaitMs = 1000;
@@ -84,7 +85,7 @@ export class WriteCoordinator {
 
   constructor(private readonly parts: WriteCoordinatorParts) {}
 
-  take(asked: Asked): void {
+  take(asked: CoordinatedRequest): void {
     const { copies, places, poll, time, large } = this.parts;
     if (!poll.check() && this.dependsOnTime(asked)) {
       poll.afterPoll(() => this.take(asked));
@@ -102,8 +103,8 @@ export class WriteCoordinator {
     const begin = this.beginning(asked, context);
     const isReplica = places.isReplica(shardId);
     const run = (copy: StoredReplica): void => {
-      // A coordinator that is no replica needs no turn: it reads from peers first, which send only a few large objects
-      // at a time.
+      // A coordinator that is not a replica skips the queue for large objects: it reads from peers first, which send
+      // only a few large objects at a time.
       if (isReplica && this.waitsForTurn(copy, asked, context)) return;
       // A write supersedes the versions in its causal context or, without one, the key's current versions. If the local
       // replica lacks some of them, peers are read first.
@@ -115,26 +116,26 @@ export class WriteCoordinator {
       if (isHere && !isBlind && !this.readsQuorumFirst(asked, context)) begin(copy);
       else this.lookFirst(asked, context, begin);
     };
-    // On a node that is no replica, `beginning` limits the wait.
+    // On a node that is not a replica, the timer in `beginning` limits the wait.
     const caller = isReplica
       ? { instead: () => large.insteadOfReading(asked, isOverwrite(asked, context) ? undefined : this.retry) }
       : undefined;
     copies.with(shardId, (copy) => copy.do([asked.key], () => run(copy), caller));
   }
 
-  private waitsForTurn(copy: StoredReplica, asked: Asked, context: CausalContext | undefined): boolean {
+  private waitsForTurn(copy: StoredReplica, asked: CoordinatedRequest, context: CausalContext | undefined): boolean {
     const { large } = this.parts;
     if (isOverwrite(asked, context)) return large.defers(asked, undefined, this.retry);
     return large.defersUnread(asked, this.retry) || large.defers(asked, copy.storedOf(asked.key), this.retry);
   }
 
-  private readonly retry = (admitted: Asked): void => this.take(admitted);
+  private readonly retry = (admitted: CoordinatedRequest): void => this.take(admitted);
 
-  protected readsQuorumFirst(asked: Asked, context: CausalContext | undefined): boolean {
+  protected readsQuorumFirst(asked: CoordinatedRequest, context: CausalContext | undefined): boolean {
     return asked.isStrict && context === undefined && actsOnExisting(asked);
   }
 
-  private lookFirst(asked: Asked, context: CausalContext | undefined, begin: Begin): void {
+  private lookFirst(asked: CoordinatedRequest, context: CausalContext | undefined, begin: Begin): void {
     const { copies, places, reads } = this.parts;
     const shardId = this.shardOf(asked);
     const { readQuorum, writeQuorum } = asked.bucket.merging;
@@ -149,17 +150,20 @@ export class WriteCoordinator {
     );
   }
 
-  /** Gated, because nodes of an earlier release would not announce a write that an evicted tombstone had overruled. */
+  /**
+   * Needs a feature level. An evicted tombstone may have superseded a write on only some replicas, and nodes of an
+   * earlier release would not replicate the key again to repair that (`ReplicaState.announce`).
+   */
   protected evictsTombstones(): boolean {
     return this.parts.places.supports('tombstoneEviction');
   }
 
-  private ttlOf({ operation: { kind, ttlMs }, bucket }: Asked): number {
+  private ttlOf({ operation: { kind, ttlMs }, bucket }: CoordinatedRequest): number {
     if (kind === OperationKind.Increment && !this.parts.places.supports('counterExpiry')) return 0;
     return ttlMs || (takesBucketsTtl(kind) ? bucket.ttlMs : 0);
   }
 
-  private dependsOnTime(asked: Asked): boolean {
+  private dependsOnTime(asked: CoordinatedRequest): boolean {
     if (asked.edits?.some(({ ttlsMs }) => ttlsMs !== undefined)) return true;
     return asked.sent === undefined && (hasRegisters(asked) || this.ttlOf(asked) > 0);
   }
@@ -170,7 +174,7 @@ export class WriteCoordinator {
     key,
     operation,
     answer,
-  }: Asked): { readonly context: CausalContext | undefined } | undefined {
+  }: CoordinatedRequest): { readonly context: CausalContext | undefined } | undefined {
     try {
       return { context: request.context === undefined ? undefined : decodeCausalContext(request.context, key) };
     } catch (error) {
@@ -180,16 +184,16 @@ export class WriteCoordinator {
     }
   }
 
-  private shardOf({ key }: Asked): StoredReplica['shardId'] {
+  private shardOf({ key }: CoordinatedRequest): StoredReplica['shardId'] {
     return this.parts.places.shardOf(key);
   }
 
-  private wantedBy({ request, bucket }: Asked): number {
+  private wantedBy({ request, bucket }: CoordinatedRequest): number {
     return request.quorum || bucket.merging.writeQuorum;
   }
 
   /** Returns the refusal if the write must not be attempted. */
-  private obstacleTo(asked: Asked): OperationResult | undefined {
+  private obstacleTo(asked: CoordinatedRequest): OperationResult | undefined {
     const { operation, bucket, isStrict, key } = asked;
     const { time, places, peers } = this.parts;
     const { requestId } = operation;
@@ -222,7 +226,7 @@ export class WriteCoordinator {
    * previous fallback replica, which is slow if that was large or the disk is damaged. It then responds with BUSY, so
    * that the client can try another node.
    */
-  private beginning(asked: Asked, context: CausalContext | undefined): Begin {
+  private beginning(asked: CoordinatedRequest, context: CausalContext | undefined): Begin {
     const { places, clock } = this.parts;
     if (places.isReplica(this.shardOf(asked))) return (copy, read) => this.writeNow(copy, asked, context, read);
     let isOver = false;
@@ -237,7 +241,7 @@ export class WriteCoordinator {
   }
 
   /** Whether the write may miss entries that it should replace, after a read that missed its quorum. */
-  private mayMiss({ copy }: StoredReplica, asked: Asked, context: CausalContext | undefined): boolean {
+  private mayMiss({ copy }: StoredReplica, asked: CoordinatedRequest, context: CausalContext | undefined): boolean {
     const { isStrict, key, bucket, operation } = asked;
     if (context === undefined) return this.readsQuorumFirst(asked, context);
     if (!isStrict) return !copy.knows(key, context);
@@ -245,7 +249,12 @@ export class WriteCoordinator {
     return actsOnExisting(asked) && !copy.reaches(key, bucket.merging.kind, operation.kind, context);
   }
 
-  private writeNow(copy: StoredReplica, asked: Asked, context: CausalContext | undefined, read?: QuorumRead): void {
+  private writeNow(
+    copy: StoredReplica,
+    asked: CoordinatedRequest,
+    context: CausalContext | undefined,
+    read?: QuorumRead,
+  ): void {
     const { time, times } = this.parts;
     const { operation, key, bucket, request } = asked;
     const isPartial = read !== undefined && read.views.length < read.needed && this.mayMiss(copy, asked, context);
@@ -267,7 +276,7 @@ export class WriteCoordinator {
       maxBytes: this.parts.peers.maxBytes / maxSides,
       evictsTombstones: this.evictsTombstones(),
     };
-    // Only `Upkeep` removes expired values, because it checks the wall clocks of the replicas.
+    // Only `ReplicaMaintenance` removes expired values, because it checks the wall clocks of the replicas.
     const written =
       asked.sent !== undefined
         ? this.takeOver(copy, key, asked.sent)
@@ -301,7 +310,12 @@ export class WriteCoordinator {
    * Replicates the key again under a new dot. There was nothing left to remove locally, but the earlier removal may not
    * have reached a quorum.
    */
-  private repeatRemoval(copy: StoredReplica, asked: Asked, object: CrdtObject, { views }: QuorumRead): void {
+  private repeatRemoval(
+    copy: StoredReplica,
+    asked: CoordinatedRequest,
+    object: CrdtObject,
+    { views }: QuorumRead,
+  ): void {
     const having = views.filter((view) => view.isLasting && hasSameEntries(view.object, object));
     if (having.length >= this.wantedBy(asked)) return;
     for (const { key, events } of copy.copy.announce([asked.key])) copy.noteLeaving(key, object, events);

@@ -20,7 +20,7 @@ export type CausalContext = {
    * timestamp.
    */
   readonly newestUs: number;
-  /** The counts as the client saw them. Their actors may have incremented them since. */
+  /** The counter entries (one per actor) as the client saw them. Their actors may have incremented them since. */
   readonly counts: readonly Entry[];
 };
 

@@ -75,7 +75,7 @@ type Work = {
   readonly nowMs: number;
 };
 
-type IsMeant = (entry: Entry, change: Change) => boolean;
+type EntryMatcher = (entry: Entry, change: Change) => boolean;
 
 /** Hot path: a single object literal gives all entries the same V8 shape. */
 const entryOf = ({ change, event }: Work, kind: EntryKind, more: Partial<Entry>): Entry => ({
@@ -197,12 +197,12 @@ function outcomeOf(work: Work): Changed | Refusal {
   }
 }
 
-const isLive: IsMeant = ({ isDeleted }) => !isDeleted;
-const isOfField: IsMeant = ({ isDeleted, field }, change) => !isDeleted && field === change.field;
-const isOn: IsMeant = ({ kind, field }, change) => kind === On && field === change.field;
+const isLive: EntryMatcher = ({ isDeleted }) => !isDeleted;
+const isOfField: EntryMatcher = ({ isDeleted, field }, change) => !isDeleted && field === change.field;
+const isOn: EntryMatcher = ({ kind, field }, change) => kind === On && field === change.field;
 
 /** Removes the entries that `isMeant` selects and the client had seen, and inserts `added`. */
-function replacing(work: Work, isMeant: IsMeant, added: readonly Entry[]): Changed {
+function replacing(work: Work, isMeant: EntryMatcher, added: readonly Entry[]): Changed {
   const { own, known, change, nowMs } = work;
   const { context } = change;
   // Fast path: there is nothing to replace.
@@ -366,7 +366,7 @@ function touch(work: Work): Changed | Refusal {
   return replacing(work, isValue, [merge === 'siblings' ? entryOf(work, Value, more) : registerOf(work, field, more)]);
 }
 
-const isValue: IsMeant = (entry, change) =>
+const isValue: EntryMatcher = (entry, change) =>
   isOfField(entry, change) && (entry.kind === Value || entry.kind === Register);
 
 /**

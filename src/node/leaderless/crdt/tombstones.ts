@@ -27,12 +27,15 @@ export function bytesOf(entries: readonly Entry[]): number {
   return bytes;
 }
 
-/** Leaves tombstones half of the space that the live entries do not need, so that few writes have to evict. */
+/**
+ * Evicts the oldest tombstones of an object that exceeds `maxBytes`. Those that remain take at most half of the space
+ * that the other entries leave, so that few writes have to evict.
+ */
 export function withTombstonesEvicted(object: CrdtObject, maxBytes: number): CrdtObject {
   const { entries } = object;
   const allBytes = bytesOf(entries);
   if (allBytes <= maxBytes) return object;
-  // The tombstone of a count that is still there is part of the counter's value.
+  // A count's tombstone is not evicted while the count exists, because it is part of the counter's value.
   const tombstones = entries.filter(
     (entry) => entry.isDeleted && !(isCountTombstone(entry) && countOf(entry, entries)),
   );

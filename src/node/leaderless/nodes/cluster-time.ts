@@ -27,14 +27,15 @@ const offsetOf = ({ wallMs, atMs }: Reading): number => wallMs - atMs;
 const agree = (oneMs: number, otherMs: number): boolean => Math.abs(oneMs - otherMs) <= toleranceMs;
 
 export class ClusterTime implements Clock {
-  /** Called when the local wall clock is overruled. */
+  /** Called when `wallMs` returns the cluster's time because the local wall clock disagrees with it. */
   onOverruled: () => void = () => {};
   private readonly readings = new Map<NodeId, Reading>();
   /** The offset of the median from the monotonic clock; undefined until two clocks have agreed. */
   private medianMs: number | undefined;
   private hasPeers = false;
   /**
-   * A trusted reading of the local wall clock: the one at the start, and later the last one that passed its probation.
+   * A trusted reading of the local wall clock: the one at the start, and later the last one that had not jumped ahead
+   * or had outlasted `probationMs`.
    */
   private steady: Reading;
   /** A lower bound on the current time, taken from the data that the node had at its start. */
@@ -80,7 +81,10 @@ export class ClusterTime implements Clock {
     return agree(wallMs, latestMs) ? wallMs : Math.round(latestMs);
   }
 
-  /** What a leader adds to a TTL, since its log entries are stamped with `wallMs`. See `ttlStartMs`. */
+  /**
+   * How far `ttlStartMs` is ahead of `wallMs` while the clocks disagree. A leader adds this to a TTL, since its log
+   * entries are stamped with `wallMs`.
+   */
   get disputedMs(): number {
     if (this.isConfirmed) return 0;
     const [wallMs, startMs] = [this.wallMs(), this.ttlStartMs()];

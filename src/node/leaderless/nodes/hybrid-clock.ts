@@ -11,7 +11,7 @@ const maxAheadMs = 60_000;
  * An update batch of new writes that was in flight for longer than this is rejected, because its sender may have lost
  * them since.
  */
-export const parcelPatienceMs = 120_000;
+export const maxUpdateAgeMs = 120_000;
 /** The maximum clock skew that tombstone collection tolerates. */
 export const maxSkewMs = 30_000;
 

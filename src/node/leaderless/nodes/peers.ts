@@ -61,7 +61,7 @@ export type RequestHandler = (
   answer: (write: (writer: ByteWriter) => void) => void,
 ) => void;
 
-type Asked = {
+type OutstandingRequest = {
   readonly node: NodeId;
   readonly askedMs: number;
   readonly dueMs: number;
@@ -100,7 +100,7 @@ type Peer = { usualMs: number; isAway: boolean; heardMs: number };
 
 export class LeaderlessPeers {
   private readonly inbox: string;
-  private readonly asked = new InFlight<Asked>();
+  private readonly asked = new InFlight<OutstandingRequest>();
   private readonly peers = new Map<NodeId, Peer>();
   private readonly answerers = new Map<number, RequestHandler>();
   private subscriptions: readonly BusSubscription[] = [];

@@ -15,10 +15,10 @@ import {
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { ClusterMap, MapBucket, MapShard } from '../../../protocol/wire/index.js';
 import { nothingShared, type SharedBuckets, type Sharing } from '../replicas/shared.js';
-import { parcelPatienceMs } from './hybrid-clock.js';
+import { maxUpdateAgeMs } from './hybrid-clock.js';
 
-/** This long after a bucket became shared, every write from before has arrived or will be rejected. */
-const latelyMs = 2 * parcelPatienceMs;
+/** This long after a second site began to write a bucket, every write from before has arrived or will be rejected. */
+const latelyMs = 2 * maxUpdateAgeMs;
 
 /** This node's copy of the cluster map. */
 export type Maps = {
@@ -36,7 +36,9 @@ export class PreferenceList {
   private sharedBuckets = nothingShared;
   /** When this node learned that each bucket is shared. */
   private readonly heardMs = new Map<BucketId, number>();
-  /** When the next bucket changes from `lately` to `later`, so that `sharedBuckets` must be recomputed. */
+  /**
+   * When the `Sharing` of a bucket next changes from `lately` to `later`, so that `sharedBuckets` must be recomputed.
+   */
   private staleMs = Number.POSITIVE_INFINITY;
 
   constructor(

@@ -26,7 +26,7 @@ const trimEveryBytes = 8 * 1024 * 1024;
 const maxSegmentsBehind = 3;
 
 /** `later` is for an entry that no client waits for. It is synced with the next urgent entry, or after `laterMs`. */
-export type Hurry = 'now' | 'later';
+export type Urgency = 'now' | 'later';
 const laterMs = 10;
 
 export type JournalParts = {
@@ -100,7 +100,7 @@ export class Journal {
   }
 
   /** Returns the entry's index. */
-  append(shardId: ShardId, data: Buffer, hurry: Hurry = 'now'): number {
+  append(shardId: ShardId, data: Buffer, hurry: Urgency = 'now'): number {
     const index = (this.last.get(shardId) ?? 0) + 1;
     this.last.set(shardId, index);
     this.parts.wal.appendEntries(groupOf(shardId), [{ index, term, type: EntryType.Normal, data }]);
@@ -118,12 +118,12 @@ export class Journal {
   }
 
   /** Runs `action` once everything appended by the end of this event loop turn is on disk. */
-  afterDurable(action: () => void, hurry: Hurry = 'now'): void {
+  afterDurable(action: () => void, hurry: Urgency = 'now'): void {
     this.waiting.push(action);
     this.flushIn(hurry);
   }
 
-  private flushIn(hurry: Hurry): void {
+  private flushIn(hurry: Urgency): void {
     if (hurry === 'now') this.flushSoon();
     else this.later ??= this.parts.clock.after(laterMs, () => this.flushSoon());
   }

@@ -7,8 +7,8 @@ import type { ClusterMap } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 import { newActor } from './actors.js';
 import type { Journal } from './journal.js';
-import { LookUps } from './look-ups.js';
 import type { ObjectKey } from './object-key.js';
+import { ReadBatcher } from './read-batcher.js';
 import { decodeReplicaRecord } from './replica-record.js';
 import type { SharedBuckets } from './shared.js';
 import { StoredReplica } from './stored-replica.js';
@@ -27,7 +27,9 @@ export type ReplicaSetParts = {
   readonly isReplica: (shardId: ShardId) => boolean;
   /** The buckets that another site also writes, according to the current cluster map. */
   readonly shared: () => SharedBuckets;
-  /** Whether the cluster's feature level has `objectHeads`. */
+  /**
+   * Whether the feature level allows a stored object's header to record until when its key is visible (`objectHeads`).
+   */
   readonly supportsHeads: () => boolean;
   readonly onFatal: (error: unknown) => void;
 };
@@ -58,16 +60,17 @@ export class ReplicaSet implements Iterable<StoredReplica> {
   /** Called for every write to a key, before its object is updated. */
   onEvent: (shardId: ShardId, key: ObjectKey) => void = () => {};
 
-  private readonly letGoMs = new Map<ShardId, number>();
+  private readonly releasedMs = new Map<ShardId, number>();
   private readonly startedMs: number;
-  private readonly lookUps: LookUps;
+  private readonly lookUps: ReadBatcher;
 
   constructor(private readonly parts: ReplicaSetParts) {
     this.startedMs = parts.clock.nowMs();
-    this.lookUps = new LookUps(parts);
+    this.lookUps = new ReadBatcher(parts);
     const { damage } = parts.store;
     damage.onDamaged = (shardId, reason) => {
-      // The full sync replaces the unreadable value. Clearing the record lets later damage be reported too.
+      // The full sync replaces the unreadable value. The shard's damage record is cleared, so that later damage is
+      // reported too.
       damage.forget(shardId);
       this.noteDamage(shardId, reason);
     };
@@ -86,7 +89,7 @@ export class ReplicaSet implements Iterable<StoredReplica> {
    * process started.
    */
   sinceMs(shardId: ShardId): number {
-    return this.held.get(shardId)?.sinceMs ?? this.letGoMs.get(shardId) ?? this.startedMs;
+    return this.held.get(shardId)?.sinceMs ?? this.releasedMs.get(shardId) ?? this.startedMs;
   }
 
   get(shardId: ShardId): StoredReplica | undefined {
@@ -220,7 +223,7 @@ export class ReplicaSet implements Iterable<StoredReplica> {
     if (copy === undefined || !copy.isIdle) return;
     copy.isGone = true;
     this.held.delete(shardId);
-    this.letGoMs.set(shardId, this.parts.clock.nowMs());
+    this.releasedMs.set(shardId, this.parts.clock.nowMs());
     this.changing.set(shardId, []);
     this.parts.journal.end(shardId);
     void this.change(shardId, () => this.parts.store.removeShard(shardId));

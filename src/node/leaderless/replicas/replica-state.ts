@@ -122,7 +122,7 @@ export class ReplicaState {
    */
   reaches(key: ObjectKey, merge: MergeKind, kind: OperationKind, told: CausalContext): boolean {
     if (kind === OperationKind.Touch) return this.knows(key, told);
-    // These deletions leave a tombstone that is built from the context alone.
+    // In these buckets a deletion leaves a tombstone that is built from the client's context alone.
     if (merge === 'newest' || merge === 'counter') return true;
     const known = this.sharingOf(key) === 'always' ? noContext : this.clock.baseNow;
     return this.hasAll(seenWith(this.objects.find(key), known, merge, told), told);
@@ -149,7 +149,7 @@ export class ReplicaState {
     const isShared = this.sharingOf(key) !== undefined;
     const left = isShared ? context : this.stripped(context);
     const object = { entries, context: left, encoded: left.size === 0 ? encoded : undefined };
-    // Writes to a shared bucket always read the old object, so they need no summary.
+    // Writes to a shared bucket always read the old object, so its dots need not be noted in `mentions`.
     if (!isShared) this.mentions.note(object, this.clock.baseNow);
     return this.objects.keep(key, object);
   }
@@ -255,8 +255,8 @@ export class ReplicaState {
     });
     // The dots are added only after the merge. Otherwise the merge would treat their entries as already replaced.
     for (const { key, events } of items) this.count(key, events);
-    // The sender had seen the dots that replaced the entries missing from its objects. This replica may lack them, so
-    // the contexts keep them.
+    // The sender had seen the dots that replaced the entries missing from its objects. This replica may lack those
+    // dots, so they are added to the stored objects' contexts.
     const news = this.stripped(seen);
     for (const [at, object] of all.entries()) {
       const { key, object: sent } = items[at] as UpdateBatchItem;
@@ -271,9 +271,9 @@ export class ReplicaState {
   }
 
   /**
-   * Whether replicas with the same dots may hold a different object than this merge produced. A tombstone that the
-   * sender evicted may have overruled a local write that the sender has not seen, or has kept. A count may have expired
-   * on one replica while another renewed it.
+   * Whether replicas with the same dots may hold a different object than this merge produced. The sender may have
+   * evicted a tombstone that had superseded a write here, although the sender has not seen that write or still has it.
+   * Or a count may have expired on one replica while another renewed it.
    */
   protected mayDiffer(
     { key, object: sent = noObject }: UpdateBatchItem,
@@ -318,7 +318,8 @@ export class ReplicaState {
   ): readonly ObjectKey[] {
     this.filledSeen = joined(this.filledSeen, seen);
     const differing: ObjectKey[] = [];
-    // Such an entry's dot may have been lost with a disk, and then no peer would ever request it.
+    // An entry whose dot is in neither replica's clock. The dot may have been lost with a disk, and then no peer would
+    // ever request it.
     const isLoose = ({ actor, number }: Entry): boolean =>
       !covers(seen, actor, number) && !this.clock.has(actor, number);
     const fill = (key: ObjectKey, theirs: CrdtObject): void => {

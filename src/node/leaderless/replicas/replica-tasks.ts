@@ -6,8 +6,8 @@
  * 2. No key is read from the engine for a request that has timed out, or that has to queue for admission first.
  */
 import type { ReadValue, StateMachine } from '../../../storage/state-machine/index.js';
-import type { LookUps } from './look-ups.js';
 import { nameOf, type ObjectKey } from './object-key.js';
+import type { ReadBatcher } from './read-batcher.js';
 
 /** The request that a task serves. */
 export type Caller = {
@@ -20,7 +20,7 @@ export type Caller = {
 
 type Task = { readonly keys: readonly ObjectKey[]; readonly run: () => void; readonly caller?: Caller | undefined };
 
-export type ReplicaTasksParts = { readonly store: StateMachine; readonly lookUps: LookUps };
+export type ReplicaTasksParts = { readonly store: StateMachine; readonly lookUps: ReadBatcher };
 
 /** Thrown when a key's object is not in memory. It is not an Error, so throwing it is cheap. */
 const unknownKey = Object.freeze({ isUnknownKey: true });

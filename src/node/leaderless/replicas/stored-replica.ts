@@ -16,9 +16,9 @@ import { beforeAnyExpiryMs, lastExpiryMs, nextExpiryMs } from '../crdt/expiry.js
 import type { NodeClock } from '../crdt/node-clock.js';
 import { newActor } from './actors.js';
 import { DotChunk, DotKeyMap, type IsKnownToAll } from './dot-key-map.js';
-import type { Hurry, Journal } from './journal.js';
-import type { LookUps } from './look-ups.js';
+import type { Journal, Urgency } from './journal.js';
 import { nameOf, type ObjectKey } from './object-key.js';
+import type { ReadBatcher } from './read-batcher.js';
 import { decodeReplicaRecord, encodeReplicaRecord, type ReplicaRecord } from './replica-record.js';
 import { ReplicaState } from './replica-state.js';
 import { type Caller, ReplicaTasks } from './replica-tasks.js';
@@ -46,7 +46,7 @@ function visibleUntilMs({ entries }: CrdtObject): number {
 
 export type StoredReplicaParts = {
   readonly store: StateMachine;
-  readonly lookUps: LookUps;
+  readonly lookUps: ReadBatcher;
   readonly journal: Journal;
   readonly clock: Clock;
   readonly random: Random;
@@ -234,7 +234,7 @@ export class StoredReplica {
   }
 
   /** Appends an entry that has already been applied to the log. The buffer is not copied. */
-  log(updateBatch: Buffer, hurry?: Hurry): void {
+  log(updateBatch: Buffer, hurry?: Urgency): void {
     this.lastCommit = this.parts.journal.nextCommit;
     const index = this.parts.journal.append(this.shardId, updateBatch, hurry);
     // During a replay, earlier entries of the log may not be applied yet.
@@ -258,7 +258,7 @@ export class StoredReplica {
    * Applies and logs an update batch from a peer. `done` is called once it is appended to the log, which may be before
    * it is durable.
    */
-  receive(updateBatch: UpdateBatch, encoded: Buffer, done: () => void, hurry?: Hurry): void {
+  receive(updateBatch: UpdateBatch, encoded: Buffer, done: () => void, hurry?: Urgency): void {
     this.do(
       updateBatch.items.map(({ key }) => key),
       () => {

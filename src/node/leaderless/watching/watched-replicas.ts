@@ -74,7 +74,7 @@ const nothing: Found = { keys: [], shards: [], last: undefined };
  * A watcher's position: its version vector for each shard. `after` is set during a full listing, and is the last key
  * that the watcher has received.
  */
-export type Asked = {
+export type WatcherPosition = {
   readonly keys: WatchedKeys;
   readonly shards: readonly { readonly shardId: ShardId; readonly seen: VersionVector }[];
   readonly after: Buffer | undefined;
@@ -115,8 +115,8 @@ export class WatchedReplicas {
   }
 
   /** `admit` is awaited before changed keys are read on this node, and may reject. */
-  async find({ keys, shards, after }: Asked, admit?: () => Promise<void>): Promise<Found> {
-    const byNode = new Map<NodeId, Asked['shards'][number][]>();
+  async find({ keys, shards, after }: WatcherPosition, admit?: () => Promise<void>): Promise<Found> {
+    const byNode = new Map<NodeId, WatcherPosition['shards'][number][]>();
     for (const shard of shards) {
       const node = this.nodeFor(shard.shardId);
       const others = byNode.get(node);
@@ -136,7 +136,7 @@ export class WatchedReplicas {
    * Asks other replicas for the shards whose changes were forgotten. A node that has just restarted remembers few dots,
    * but a peer may have them.
    */
-  private async recalled(keys: WatchedKeys, shards: Asked['shards'], found: Found): Promise<Found> {
+  private async recalled(keys: WatchedKeys, shards: WatcherPosition['shards'], found: Found): Promise<Found> {
     const { places, peers } = this.parts;
     const forgotten = new Set(found.shards.flatMap(({ shardId, isForgotten }) => (isForgotten ? shardId : [])));
     if (forgotten.size === 0) return found;
@@ -164,7 +164,7 @@ export class WatchedReplicas {
     return others.find((node) => !peers.isAway(node)) ?? others[0] ?? places.nodeId;
   }
 
-  private ask(node: NodeId, asked: Asked): Promise<Found> {
+  private ask(node: NodeId, asked: WatcherPosition): Promise<Found> {
     return new Promise((resolve) =>
       this.parts.peers.ask(
         node,
@@ -180,7 +180,7 @@ export class WatchedReplicas {
    * Serves the request from the local replicas. `capacityBytes` is the capacity of the response message, if a peer is
    * asking.
    */
-  private async here(asked: Asked, capacityBytes?: number, admit?: () => Promise<void>): Promise<Found> {
+  private async here(asked: WatcherPosition, capacityBytes?: number, admit?: () => Promise<void>): Promise<Found> {
     const shards = asked.shards.filter(({ shardId }) => this.isHere(shardId));
     const found = await (asked.after === undefined
       ? this.changes(asked.keys, shards, capacityBytes, admit)
@@ -196,7 +196,7 @@ export class WatchedReplicas {
    */
   private async changes(
     keys: WatchedKeys,
-    asked: Asked['shards'],
+    asked: WatcherPosition['shards'],
     capacityBytes: number | undefined,
     admit?: () => Promise<void>,
   ): Promise<Found> {
@@ -231,7 +231,7 @@ export class WatchedReplicas {
     keys: { bucketId, prefix, isExact },
     shards: asked,
     after = emptyBytes,
-  }: Asked): Promise<Found> {
+  }: WatcherPosition): Promise<Found> {
     const { copies, places, store } = this.parts;
     const shards = asked.map(({ shardId }) => {
       const seen: VersionVector = copies.get(shardId)?.copy.clock.base ?? new Map();
@@ -251,14 +251,14 @@ export class WatchedReplicas {
   }
 }
 
-type News = { readonly keys: readonly ObjectKey[]; readonly seen: VersionVector; readonly isForgotten: boolean };
+type ChangedKeys = { readonly keys: readonly ObjectKey[]; readonly seen: VersionVector; readonly isForgotten: boolean };
 
 /** Finds the watched keys that were written by dots beyond `known`. */
 function newsOf(
   { copy, events }: StoredReplica,
   { bucketId, prefix, isExact }: WatchedKeys,
   known: VersionVector,
-): News {
+): ChangedKeys {
   const seen = copy.clock.base;
   let missing = 0;
   for (const [actor, number] of seen) missing += Math.max(0, number - (known.get(actor) ?? 0));
@@ -315,7 +315,7 @@ function mergedPages(all: readonly Found[]): Found {
   return { keys: told, shards: all.flatMap(({ shards }) => shards), last };
 }
 
-function writeAsked(writer: ByteWriter, { keys, shards, after }: Asked): void {
+function writeAsked(writer: ByteWriter, { keys, shards, after }: WatcherPosition): void {
   writer.count(keys.bucketId);
   writer.piece(keys.prefix);
   writer.u8(keys.isExact ? 1 : 0);
@@ -328,7 +328,7 @@ function writeAsked(writer: ByteWriter, { keys, shards, after }: Asked): void {
   }
 }
 
-function readAsked(reader: ByteReader): Asked {
+function readAsked(reader: ByteReader): WatcherPosition {
   const bucketId = reader.count() as BucketId;
   const keys = { bucketId, prefix: Buffer.from(reader.piece()), isExact: reader.u8() === 1 };
   const isPage = reader.u8() === 1;

@@ -35,7 +35,7 @@ import {
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { BackupServer } from '../backups/backup-server.js';
 import type { Comparisons } from '../digests/comparisons.js';
-import { digestAnswer } from '../digests/digest-answers.js';
+import { digestAnswer } from '../digests/digest-responses.js';
 import type { SlowDiskOf } from '../disks/slow-disk.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';

@@ -116,7 +116,7 @@ export type StatusParts = {
   readonly damaged: Iterable<DamagedReplica>;
   readonly wal: Wal;
   readonly diskSpeed: ComparedDiskSpeed;
-  readonly room: DiskSpaceMonitor | undefined;
+  readonly diskSpace: DiskSpaceMonitor | undefined;
   readonly startedAtMs: number;
   readonly uptimeMs: number;
   readonly peers: readonly PeerStatus[];
@@ -128,7 +128,7 @@ export type StatusParts = {
 
 /** With `only`, the status lists that shard alone, in detail. */
 export function nodeStatus(parts: StatusParts, only?: ShardId): NodeStatus {
-  const { options, program, wal, room } = parts;
+  const { options, program, wal, diskSpace } = parts;
   const isWanted = ({ shardId }: { readonly shardId: ShardId }): boolean => only === undefined || shardId === only;
   const silentNodes = new Set(parts.peers.filter(({ isSilent }) => isSilent).map(({ nodeId }) => nodeId));
   const groups = [...parts.groups].filter(isWanted).map((group) => {
@@ -147,9 +147,9 @@ export function nodeStatus(parts: StatusParts, only?: ShardId): NodeStatus {
     peers: parts.peers,
     wal: { ...wal.statistics, isFull: wal.isFull },
     diskSpeed: parts.diskSpeed,
-    ...(room === undefined || !Number.isFinite(room.freeBytes)
+    ...(diskSpace === undefined || !Number.isFinite(diskSpace.freeBytes)
       ? {}
-      : { disk: { state: room.state, freeBytes: room.freeBytes, reserveBytes: room.reserveBytes } }),
+      : { disk: { state: diskSpace.state, freeBytes: diskSpace.freeBytes, reserveBytes: diskSpace.reserveBytes } }),
     ...(options.engine === undefined ? {} : { engine: options.engine }),
     memory: program.memory,
     ...(parts.indexes.length === 0 ? {} : { indexes: parts.indexes }),

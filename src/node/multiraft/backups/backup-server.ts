@@ -3,15 +3,16 @@
  * node's checkpoints.
  */
 import { gzipSync } from 'node:zlib';
-import { assertNever, levelFor, RingraftError, type ShardId, supports } from '../../../base/index.js';
+import { assertNever, emptyBytes, levelFor, RingraftError, type ShardId, supports } from '../../../base/index.js';
 import type { Bus } from '../../../protocol/transport/index.js';
 import {
   type BackupAnswer,
   type BackupRequest,
+  type CheckpointPart,
+  type CheckpointPieceHead,
   type ClusterMap,
-  type CopyPart,
-  type CopyPieceHead,
   copyParts,
+  encodeCopyPiece,
   levelOf,
   type MapBucket,
 } from '../../../protocol/wire/index.js';
@@ -24,7 +25,7 @@ const pieceBytes = 256 * 1024;
 /** The space reserved for the header of a response chunk. */
 const headBytes = 8 * 1024;
 
-type CopyPartRequest = Extract<BackupRequest, { readonly op: 'copyPart' }>;
+type CheckpointPartRequest = Extract<BackupRequest, { readonly op: 'copyPart' }>;
 
 export type BackupServerParts = WriteBarrierParts & {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
@@ -66,7 +67,7 @@ export class BackupServer {
       case 'mergedKeys':
         return this.merged(request);
       case 'letGo':
-        copies.letGo(request.cut);
+        copies.release(request.cut);
         return { done: true };
       default:
         return assertNever(request, 'request of a backup');
@@ -94,7 +95,7 @@ export class BackupServer {
     since,
     whole = [],
     buckets,
-  }: CopyPartRequest): Promise<BackupAnswer> {
+  }: CheckpointPartRequest): Promise<BackupAnswer> {
     const { store } = this.parts;
     const question = { part: partNamed(part), after, decided, since, whole, buckets };
     const piece = await store.copies.read(cut, shardId as ShardId, question, this.usualBytes);
@@ -122,9 +123,10 @@ export class BackupServer {
     });
   }
 
-  private pieceOf(text: string, head: CopyPieceHead): BackupAnswer {
+  private pieceOf(text: string, head: CheckpointPieceHead): BackupAnswer {
     const { bus } = this.parts;
-    const maxBytes = bus.maxPayloadBytes - headBytes;
+    // The header holds the last key, which can be longer than the usual reserve.
+    const maxBytes = bus.maxPayloadBytes - encodeCopyPiece({ ...head, isPacked: true }, emptyBytes).length;
     const lines = Buffer.from(text);
     if (lines.length <= maxBytes) return { piece: head, lines };
     // A single long record may not fit, because binary data grows by a third as base64 in JSON.
@@ -135,7 +137,7 @@ export class BackupServer {
   }
 }
 
-function partNamed(name: string): CopyPart {
+function partNamed(name: string): CheckpointPart {
   const part = copyParts.find((each) => each === name);
   if (part !== undefined) return part;
   throw new RingraftError('BAD_REQUEST', `a copy has ${copyParts.join(', ')}, and no ${JSON.stringify(name)}`);

@@ -12,6 +12,7 @@
  * 4. A leader without contact to a quorum responds that it is not the leader. Silence would be read as "nothing has
  *    changed".
  * 5. A request that the node has no capacity for gets a response without shards. The sender retries after a pause.
+ * 6. A response fits into one message. The shards that do not fit are omitted, and the sender requests them again.
  */
 import {
   type BucketId,
@@ -52,9 +53,9 @@ const quorumCheckEveryMs = 100;
 const maxRemovalsPerResponse = 1000;
 /** The maximum number of changes per shard in one response. */
 export const maxChangesPerResponse = 4096;
-/** Each node has one request here for each watched bucket. */
+/** The maximum number of waiting long polls. Each node has one here for each watched bucket. */
 export const maxWaitingRequests = 65_536;
-/** How long another node waits for the response to a request for removals. */
+/** How long another node waits for the response when it asks which keys were removed. */
 const removalsTimeoutMs = 500;
 /** How long the values of changes are still kept in memory after the last request, in case a watcher returns. */
 const watchedMs = 60_000;
@@ -62,6 +63,13 @@ const watchedMs = 60_000;
 const maxValueBytes = 64 * 1024;
 /** The encoded size of a change without its key and value. */
 const changeOverheadBytes = 40;
+/** The encoded size of a shard in a response, without its changes and its failover log. */
+const shardOverheadBytes = 24;
+/** The encoded size of a shard that another node leads, without that node's name. */
+const notLedBytes = 5;
+/** The limit of the leaders' names in one response. They are only hints, so further ones are left empty. */
+const maxHintBytes = 4 * 1024;
+/** Reserved for the hints, and for the first change without its value, which is always sent with its failover log. */
 const answerOverheadBytes = 16 * 1024;
 const resetCounters = {
   expired: 'watchResetsExpired',
@@ -291,22 +299,33 @@ export class ChangeServer {
     const { request } = question;
     const answer: ChangesAnswer = { shards: [], notLed: [], leaders: [] };
     const { since, isFresh } = request;
-    let room = this.roomFor(request);
-    for (const [at, shard] of (request.shards as ShardId[]).entries()) {
+    let bytesLeft = this.capacityFor(request);
+    let hintBytes = 0;
+    let isFull = false;
+    const first = firstShardOf(request);
+    for (let step = 0; step < request.shards.length; step++) {
+      const at = (first + step) % request.shards.length;
+      const shard = request.shards[at] as ShardId;
       if (!isLed(shard) || !this.hasRequestedRange(shard, request)) {
         question.hasNews = true;
         answer.notLed.push(shard);
-        answer.leaders.push(this.parts.groups.get(shard)?.leaderNode ?? '');
+        const leader = this.parts.groups.get(shard)?.leaderNode ?? '';
+        hintBytes += leader.length;
+        answer.leaders.push(hintBytes <= maxHintBytes ? leader : '');
         continue;
       }
+      if (isFull) continue;
       const known = this.quiet.knownOf(question, shard);
-      const told = this.changesOf(shard, known, request, room);
-      question.hasNews ||= told.changes.length > 0 || told.isForgotten || told.hasMore === true || known < 0;
       const failoverLog = this.failoverLogFor(shard, request.failoverNumbers?.[at]);
+      const headBytes = shardOverheadBytes + (failoverLog?.length ?? 0);
+      const told = this.changesOf(shard, known, request, bytesLeft - headBytes);
+      question.hasNews ||= told.changes.length > 0 || told.isForgotten || told.hasMore === true || known < 0;
       if (!isFresh && told.revision + 1 === since[at] && failoverLog === undefined) continue;
-      room -= bytesOf(told.changes) + (failoverLog?.length ?? 0);
+      bytesLeft -= headBytes + bytesOf(told.changes);
+      isFull = bytesLeft < 0;
+      question.hasNews ||= isFull;
+      if (isFull && answer.shards.length > 0) continue;
       answer.shards.push(failoverLog === undefined ? told : { ...told, failoverLog });
-      if (room <= 0) break;
     }
     return answer;
   }
@@ -319,11 +338,15 @@ export class ChangeServer {
     return log.numberAt(store.revisionOf(shardId)) === known ? undefined : log.bytes;
   }
 
-  private roomFor({ maxBytes }: ChangesRequest): number {
-    return Math.min(this.parts.bus.maxPayloadBytes - answerOverheadBytes, maxBytes || Number.POSITIVE_INFINITY);
+  private capacityFor(request: ChangesRequest): number {
+    return Math.min(this.messageCapacityFor(request), request.maxBytes || Number.POSITIVE_INFINITY);
   }
 
-  private changesOf(shard: ShardId, known: number, request: ChangesRequest, room: number): ShardChanges {
+  private messageCapacityFor({ shards }: ChangesRequest): number {
+    return this.parts.bus.maxPayloadBytes - answerOverheadBytes - notLedBytes * shards.length;
+  }
+
+  private changesOf(shard: ShardId, known: number, request: ChangesRequest, bytesLeft: number): ShardChanges {
     const { store } = this.parts;
     const { bucketId, prefix = emptyBytes, isExact = false } = request;
     const revision = store.revisionOf(shard);
@@ -331,7 +354,9 @@ export class ChangeServer {
     const changes = known < 0 ? [] : store.changesSince(shard, known, bucketId as BucketId, { prefix, isExact });
     if (changes === undefined) return { shard, revision, isForgotten: true, changes: [] };
     const head = { shard, revision, isForgotten: false };
-    return fitting(head, this.ownOf(shard, changes), (change) => this.told(change), room, maxCount);
+    const capacity = this.messageCapacityFor(request);
+    const convert = (change: Change): ShardChange => withValueUpTo(capacity, this.told(change));
+    return fitting(head, this.ownOf(shard, changes), convert, bytesLeft, maxCount);
   }
 
   /**
@@ -377,7 +402,7 @@ export class ChangeServer {
       const revision = (removals?.length ?? 0) < maxRemovalsPerResponse ? Math.max(newest, last) : last;
       const wanted = [...this.ownOf(shardId, removals ?? [])].filter((removal) => removal.bucketId === bucketId);
       const head = { shard: shardId, revision, isForgotten: removals === undefined };
-      done({ shards: [fitting(head, wanted, wireRemoval, this.roomFor(request))], notLed: [], leaders: [] });
+      done({ shards: [fitting(head, wanted, wireRemoval, this.capacityFor(request))], notLed: [], leaders: [] });
     } catch (error) {
       // If the state is unreadable here, another replica will lead soon.
       this.parts.logger.warn({ shardId, error: String(error) }, 'could not read which keys were removed');
@@ -387,11 +412,20 @@ export class ChangeServer {
 }
 
 /**
- * A node of release 0.2 sends neither field. It treats every response as complete and tells its watchers that they have
- * caught up.
+ * Whether the requester understands `hasMore`. A node of release 0.2, which sends neither of these fields, treats every
+ * response as complete and tells its watchers that they have caught up.
  */
 const heedsHasMore = ({ maxBytes = 0, failoverNumbers = [] }: ChangesRequest): boolean =>
   maxBytes > 0 || failoverNumbers.length > 0;
+
+/**
+ * The position of the shard that comes first in a response. It is a hash of the requester's revisions, so it varies with
+ * every response, and a shard that fills each message cannot starve those after it.
+ */
+function firstShardOf({ shards, since }: ChangesRequest): number {
+  const hash = since.reduce((sum, revision) => Math.imul((sum ^ (sum >>> 15)) + revision, 0x9e3779b1), 0);
+  return Math.floor(((hash >>> 0) / 2 ** 32) * shards.length);
+}
 
 const pollOf = (request: ChangesRequest, dueMs: number, done: Done): Poll => ({
   ...{ request, dueMs, done, bucketId: request.bucketId as BucketId },
@@ -406,13 +440,13 @@ const bytesOf = (changes: readonly ShardChange[]): number => {
 };
 
 /**
- * Takes as many changes as fit into `room` bytes, and at least one. The values of the remaining changes are not read.
+ * Takes as many changes as fit into `bytesLeft` bytes, and at least one. The values of the remaining changes are not read.
  */
 function fitting<Kind>(
   head: Omit<ShardChanges, 'changes'>,
   all: Iterable<Kind>,
   told: (change: Kind) => ShardChange,
-  room: number,
+  bytesLeft: number,
   maxCount = Number.POSITIVE_INFINITY,
 ): ShardChanges {
   const changes: ShardChange[] = [];
@@ -421,7 +455,7 @@ function fitting<Kind>(
     const change = told(one);
     const last = changes.at(-1);
     bytes += bytesOf([change]);
-    const isFull = bytes > room || changes.length === maxCount;
+    const isFull = bytes > bytesLeft || changes.length === maxCount;
     if (isFull && last !== undefined) return { ...head, changes, revision: last.revision, hasMore: true };
     changes.push(change);
   }
@@ -438,5 +472,11 @@ const wireChange = ({ revision, kind, bucketId, key, value, expiresAtMs, isLease
   expiresAtMs,
   ...(isLeased && { isLeased }),
 });
+
+/** Leaves out a value that no message could carry. The requester then reads it separately. */
+const withValueUpTo = (maxBytes: number, change: ShardChange): ShardChange =>
+  change.value.length > Math.max(0, maxBytes - change.key.length)
+    ? { ...change, value: emptyBytes, lacksValue: true }
+    : change;
 
 const wireRemoval = (removal: Removal): ShardChange => wireChange({ ...removal, value: undefined, expiresAtMs: 0 });

@@ -22,11 +22,12 @@ import {
   type ShardComparisons,
 } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
+import { ScrubSchedule } from '../../leaderless/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
-import { digestAnswer } from './digest-answers.js';
+import { digestAnswer } from './digest-responses.js';
 import { LedShard } from './led-shard.js';
 
 /** The maximum number of concurrent comparisons. Each one pins an engine snapshot from when it began. */
@@ -48,8 +49,7 @@ export type ComparisonsParts = {
 };
 
 export class Comparisons {
-  private readonly led = new Map<ShardId, LedShard>();
-  private readonly underWay = new Set<ShardId>();
+  private readonly led = new ScrubSchedule<LedShard>();
   private readonly inbox: string;
   private subscription: BusSubscription | undefined;
   private lookMs = 0;
@@ -73,19 +73,14 @@ export class Comparisons {
     // of it.
     if (!maps.isFounded || nowMs < this.lookMs || groups.isParting || !supports(maps.featureLevel, 'digests')) return;
     this.noteLed(nowMs);
-    const waiting: LedShard[] = [];
+    const { running } = this.led;
     for (const [id, shard] of this.led) {
-      if (shard.advance(nowMs)) this.underWay.add(id);
-      else {
-        this.underWay.delete(id);
-        if (shard.isOrdered || nowMs >= shard.dueMs) waiting.push(shard);
-      }
+      if (shard.advance(nowMs)) running.add(id);
+      else running.delete(id);
     }
-    const next = waiting.sort(
-      (one, other) => Number(other.isOrdered) - Number(one.isOrdered) || one.dueMs - other.dueMs,
-    );
-    for (const shard of next.slice(0, Math.max(0, maxAtOnce - this.underWay.size))) shard.begin(nowMs);
-    this.lookMs = nowMs + (this.underWay.size + waiting.length > 0 ? busyCheckIntervalMs : checkIntervalMs);
+    const waiting = this.led.waiting(nowMs, ({ dueMs }) => dueMs);
+    for (const [, shard] of waiting.slice(0, Math.max(0, maxAtOnce - running.size))) shard.begin(nowMs);
+    this.lookMs = nowMs + (running.size + waiting.length > 0 ? busyCheckIntervalMs : checkIntervalMs);
   }
 
   /** Updates `led` to the shards that this node leads now. */
@@ -96,7 +91,7 @@ export class Comparisons {
       if (isLed) continue;
       group.difference = undefined;
       this.led.delete(id);
-      this.underWay.delete(id);
+      this.led.running.delete(id);
     }
     for (const group of groups) {
       if (group.raft.isLeader && !this.led.has(group.shardId)) this.led.set(group.shardId, this.ledShard(group, nowMs));
@@ -166,15 +161,8 @@ export class Comparisons {
     }
     const nowMs = clock.nowMs();
     this.noteLed(nowMs);
-    for (const id of order) {
-      const shard = this.led.get(id);
-      if (shard !== undefined) shard.isOrdered = true;
-    }
+    this.led.order(order);
     if (order.length > 0) this.lookMs = nowMs;
-    const led = [...this.led];
-    return {
-      comparisons: led.flatMap(([, shard]) => shard.comparison(nowMs) ?? []),
-      underWay: led.flatMap(([id, { isOrdered }]) => (isOrdered || this.underWay.has(id) ? [id] : [])),
-    };
+    return this.led.report(nowMs);
   }
 }

@@ -9,14 +9,9 @@
  * each of them has just confirmed its digest, and no other replica is being added.
  */
 import { type Clock, emptyBytes, type ReplicaId, systemBucketId } from '../../../base/index.js';
-import {
-  CommandKind,
-  type DigestAnswer,
-  ownCommand,
-  type ReplicaDifference,
-  type ShardComparison,
-} from '../../../protocol/wire/index.js';
+import { CommandKind, type DigestAnswer, ownCommand, type ReplicaDifference } from '../../../protocol/wire/index.js';
 import type { ShardDigest, StateMachine } from '../../../storage/state-machine/index.js';
+import { type ScheduledShard, scrubDelays } from '../../leaderless/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import { proposeOwn } from '../groups/own-entries.js';
@@ -25,11 +20,7 @@ import { DigestRound } from './digest-round.js';
 import { differenceOf, judgeReplicas, type Verdict } from './verdict.js';
 
 const minuteMs = 60_000;
-const hourMs = 60 * minuteMs;
-/** The interval between comparisons. Each shard has its own fixed point in this range, which spreads the load. */
-const usual = { leastMs: 12 * hourMs, mostMs: 24 * hourMs };
-/** The delay used if no earlier comparison is known here, or if the last one was incomplete. */
-const soon = { leastMs: 0, mostMs: hourMs };
+const { usual, soon, retryMs } = scrubDelays;
 /** The interval at which the digests are requested again while an outvoted replica awaits replacement. */
 const lookAgainMs = 2000;
 
@@ -55,10 +46,8 @@ type Result = {
 /** Maps a shard to a point in [0, 1) that is far from the points of neighbouring shard ids. */
 const placeOf = (shardId: number): number => (shardId * 0.618_033_988_75) % 1;
 
-export class LedShard {
-  /** When the next comparison is due. */
+export class LedShard implements ScheduledShard {
   dueMs: number;
-  /** Whether an admin command has requested a new comparison. */
   isOrdered = false;
   readonly term: number;
   private proposedIndex = 0;
@@ -75,22 +64,19 @@ export class LedShard {
     this.dueMs = this.within(soon, nowMs);
   }
 
-  private within({ leastMs, mostMs }: typeof usual, fromMs: number): number {
-    return fromMs + leastMs + placeOf(this.group.shardId) * (mostMs - leastMs);
+  /**
+   * Picks a due time between `minMs` and `maxMs` after `fromMs`. Each shard has its own fixed point in that interval,
+   * which spreads the load.
+   */
+  private within({ minMs, maxMs }: typeof usual, fromMs: number): number {
+    return fromMs + minMs + placeOf(this.group.shardId) * (maxMs - minMs);
   }
 
-  comparison(nowMs: number): ShardComparison | undefined {
+  get last(): ScheduledShard['last'] {
     if (this.result === undefined) return undefined;
     const { index, appliedMs, verdict } = this.result;
-    const { shardId, difference } = this.group;
     const missing = verdict.missing.flatMap(({ node }) => node ?? []);
-    return {
-      shardId,
-      index,
-      agoMs: Math.round(nowMs - appliedMs),
-      ...(missing.length === 0 ? {} : { missing }),
-      ...(difference === undefined ? {} : { difference }),
-    };
+    return { index, atMs: appliedMs, missing, difference: this.group.difference };
   }
 
   /** Proposes the digest entry. Does nothing while the group accepts no proposals. */
@@ -101,7 +87,7 @@ export class LedShard {
     this.proposedIndex = proposed.index;
     this.isOrdered = false;
     // The retry time in case this comparison yields no result.
-    this.dueMs = nowMs + hourMs;
+    this.dueMs = nowMs + retryMs;
     this.parts.groups.mark(this.group);
   }
 
@@ -179,7 +165,7 @@ export class LedShard {
   }
 
   private dueAfter({ sides }: Verdict, hasMissed: boolean, appliedMs: number, nowMs: number): number {
-    if (sides.length > 1) return nowMs + hourMs;
+    if (sides.length > 1) return nowMs + retryMs;
     return hasMissed ? this.within(soon, nowMs) : this.within(usual, appliedMs);
   }
 

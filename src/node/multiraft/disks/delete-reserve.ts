@@ -1,11 +1,12 @@
 /**
- * Disk space that the node holds in a file, so that it can log and apply deletes, move live values and restart on a disk without any
- * free space. Another program may take whatever becomes free, so the file is never released as a whole: it shrinks by what one write
- * needs, just before that write, and grows again afterwards.
+ * Disk space that the node holds in a file, so that it can log and apply deletes, copy live values out of value files
+ * and restart on a disk without any free space. Another program may take whatever becomes free, so the file is never
+ * released as a whole: it shrinks by what one write needs, just before that write, and grows again afterwards.
  *
  * Invariants:
  * 1. The file changes its size in one operation at a time. The writes themselves may overlap and nest.
- * 2. While little is free, the node takes back only what it released or freed itself: the rest may be another node's loan.
+ * 2. While little is free, the node takes back only what it released or freed itself. Another node on the same file
+ *    system may have released the rest for a write of its own.
  */
 
 export type ReserveFile = {
@@ -15,7 +16,7 @@ export type ReserveFile = {
 };
 
 const mebibyte = 1024 * 1024;
-/** Added to each loan for partial blocks, metadata and errors of the estimate. */
+/** Added to the space released for each write, for partial blocks, metadata and errors of the estimate. */
 const slackBytes = 256 * 1024;
 /** Free space up to this amount may have been released by other nodes on the same file system. */
 const sharedBytes = 8 * mebibyte;

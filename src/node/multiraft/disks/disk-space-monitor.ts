@@ -11,7 +11,7 @@
  * 3. Reads never wait for disk space.
  */
 import { type Clock, type Logger, messageOf, type Timer } from '../../../base/index.js';
-import type { RoomState } from '../../../protocol/wire/index.js';
+import type { FreeSpaceState } from '../../../protocol/wire/index.js';
 import { type DeleteReserve, deleteReserveBytes, type ValueFileSizes } from './delete-reserve.js';
 
 export type DiskSpace = { readonly freeBytes: number; readonly sizeBytes: number };
@@ -29,7 +29,7 @@ export type DiskSpaceMonitorParts = {
   readonly logger: Logger;
   readonly space: () => Promise<DiskSpace>;
   readonly ballast: Ballast;
-  /** Without it, the engine waits while free space is low. */
+  /** Without a delete reserve, the engine waits while free space is low. */
   readonly deleteReserve?: DeleteReserve;
   /** If undefined, the reserve is derived from the size of the file system. With 0, only the delete reserve is kept. */
   readonly reserveBytes: number | undefined;
@@ -39,7 +39,7 @@ const mebibyte = 1024 * 1024;
 const maxBallastBytes = 16 * mebibyte;
 /** The space that one engine write may need to flush a full memtable and start a log. A small file system gets less. */
 const maxEngineBytes = 24 * mebibyte;
-/** Moving live values leaves this much of the delete reserve for the log and for deletes. */
+/** Copying live values out of a value file leaves this much of the delete reserve for the log and for deletes. */
 const keptFromMovesBytes = 2 * mebibyte;
 /** An upper estimate of how fast a disk fills. The next check is scheduled for when the spare space could be gone. */
 const fillBytesPerMs = 1024 * mebibyte * 0.001;
@@ -54,7 +54,7 @@ export class DiskSpaceMonitor {
   /** The free space, not counting the ballast and the delete reserve. Infinity if unknown. */
   freeBytes = Number.POSITIVE_INFINITY;
   reserveBytes = 0;
-  state: RoomState = 'roomy';
+  state: FreeSpaceState = 'roomy';
   /** Undefined until the engine is open. Until then the delete reserve keeps its previous size. */
   valueFiles: (() => ValueFileSizes) | undefined;
   /** Accepted writes that the engine has yet to store. Deletes reach the engine only after them, so their space counts as used. */
@@ -91,12 +91,15 @@ export class DiskSpaceMonitor {
     return freeBytes - bytes >= this.engineBytes;
   }
 
-  /** Whether this many bytes of live values can be moved. */
-  hasRoomFor(bytes: number): boolean {
+  /** Whether there is space to copy this many bytes of live values out of a value file. */
+  hasSpaceFor(bytes: number): boolean {
     return this.hasSpare(bytes) || this.canLend(bytes + keptFromMovesBytes);
   }
 
-  /** A compaction's estimate includes a margin for other writes of the engine, which the delete reserve covers. */
+  /**
+   * The space available to a compaction. Part of the delete reserve counts as free, because a compaction's estimate
+   * includes a margin for other writes of the engine, which that reserve covers.
+   */
   get compactionBytes(): number {
     return this.freeBytes + Math.min(this.deleteReserveBytes, maxEngineBytes);
   }
@@ -208,6 +211,6 @@ export class DiskSpaceMonitor {
     if (!isFull) this.fruitlessStarts = 0;
     if (isFull === wasFull) return;
     if (isFull) logger.error({ freeBytes, reserveBytes }, 'the disk is full: writes are refused until space is freed');
-    else logger.warn({ freeBytes, reserveBytes }, 'the disk has room again: writes are taken');
+    else logger.warn({ freeBytes, reserveBytes }, 'the disk has free space again: accepting writes');
   }
 }

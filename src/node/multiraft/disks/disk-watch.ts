@@ -22,7 +22,7 @@ export class DiskWatch {
 
   check(nowMs: number): void {
     this.checkAnswers(nowMs);
-    this.checkRoom(nowMs);
+    this.checkFreeSpace(nowMs);
   }
 
   /**
@@ -41,7 +41,10 @@ export class DiskWatch {
       return;
     }
     this.stalls++;
-    logger.error({ waitingMs: Math.round(nowMs - writingSinceMs) }, 'the disk does not answer: handing over');
+    logger.error(
+      { waitingMs: Math.round(nowMs - writingSinceMs) },
+      'the disk is unresponsive: transferring leaderships',
+    );
     this.handOver([...this.parts.groups], nowMs);
   }
 
@@ -50,7 +53,7 @@ export class DiskWatch {
    * what they have committed, so its shards would be blocked while it leads. If all disks are full, it stays leader to
    * serve reads.
    */
-  private checkRoom(nowMs: number): void {
+  private checkFreeSpace(nowMs: number): void {
     const { wal, stallMs, groups } = this.parts;
     const { fullSinceMs } = wal;
     if (fullSinceMs === undefined || nowMs - fullSinceMs <= stallMs) return;

@@ -7,7 +7,7 @@ import type { ComparedDiskSpeed } from '../../../protocol/wire/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
 import type { Fitness } from '../event-loop/group-inbox.js';
 import type { RaftPeers } from '../event-loop/peers.js';
-import type { Duty } from '../event-loop/ticker.js';
+import type { TickTask } from '../event-loop/ticker.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { DiskSpaceMonitor } from './disk-space-monitor.js';
@@ -19,13 +19,13 @@ export type DisksParts = {
   readonly logger: Logger;
   readonly wal: Wal;
   /** If absent, the disk never counts as full. */
-  readonly room?: DiskSpaceMonitor;
+  readonly diskSpace?: DiskSpaceMonitor;
   readonly groups: RaftGroups;
   readonly peers: RaftPeers;
   readonly options: HostOptions;
 };
 
-export class Disks implements Fitness, Duty {
+export class Disks implements Fitness, TickTask {
   private readonly watch: DiskWatch;
   private readonly slow: SlowDisk;
   private readonly full: FullDisk;

@@ -6,12 +6,12 @@ import type { NodeId, ReplicaId } from '../../../base/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
-import { StandIns } from '../groups/stand-ins.js';
+import { TakeoverCandidates } from '../groups/takeover-candidates.js';
 import type { DiskSpaceMonitor } from './disk-space-monitor.js';
 
 export type FullDiskParts = {
   /** If absent, the disk never counts as full. */
-  readonly room?: Pick<DiskSpaceMonitor, 'isFull'>;
+  readonly diskSpace?: Pick<DiskSpaceMonitor, 'isFull'>;
   readonly groups: RaftGroups;
   readonly options: Pick<HostOptions, 'raft'>;
 };
@@ -25,7 +25,7 @@ export class FullDisk {
 
   /** Whether this node's disk is full. The node then declines leadership transfers. */
   get isFull(): boolean {
-    return this.parts.room?.isFull === true;
+    return this.parts.diskSpace?.isFull === true;
   }
 
   check(nowMs: number): void {
@@ -40,17 +40,17 @@ export class FullDisk {
 
   private welcome(group: Group): void {
     group.whileFull = 'taken';
-    group.roomier = new StandIns();
+    group.roomier = new TakeoverCandidates();
   }
 
   private relieve(group: Group, nowMs: number): void {
     const { raft, roomier, nodes } = group;
     if (roomier.isNew(raft.currentTerm)) group.whileFull = 'elsewhere';
     if (!roomier.isDue(nowMs)) return;
-    const hasRoom = (id: ReplicaId): boolean => !this.isFullOn(nodes.get(id) as NodeId);
-    const next = roomier.candidates(group).find(hasRoom);
+    const hasSpace = (id: ReplicaId): boolean => !this.isFullOn(nodes.get(id) as NodeId);
+    const next = roomier.candidates(group).find(hasSpace);
     if (next === undefined) {
-      group.whileFull = roomier.expected(group).some(hasRoom) ? 'elsewhere' : 'refused';
+      group.whileFull = roomier.expected(group).some(hasSpace) ? 'elsewhere' : 'refused';
       roomier.lookAgain(nowMs);
       return;
     }

@@ -70,8 +70,8 @@ export class SlowDisk {
   }
 
   /**
-   * Whether to decline a leadership transfer from `by`. A node that knows this disk is slow has a reason to transfer
-   * anyway. A node of an older release does not know, and would transfer again and again.
+   * Whether to decline a leadership transfer from `by`. Only a node of an older release is declined: it does not know
+   * that this disk is slow, and would transfer again and again. A node that knows has a reason to transfer anyway.
    */
   isPushedToLead(by: NodeId): boolean {
     return this.isSlow && this.parts.peers.isDiskSlow(by) === undefined;

@@ -22,7 +22,10 @@ export type Fitness = {
 export type RollbackPort = PeersMemory & {
   /** Whether the replica may process the message. */
   admits(group: Group, message: Message, nowMs: number): boolean;
-  /** Called when the replica's Raft core has found a contradiction and stopped accepting messages. */
+  /**
+   * Called when the replica's Raft core has found proof that some member lost synced writes, and has stopped accepting
+   * messages.
+   */
   onContradiction(group: Group, contradiction: Contradiction): void;
 };
 

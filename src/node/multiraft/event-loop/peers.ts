@@ -29,7 +29,7 @@ import {
   type Envelope,
   envelopeItemBytes,
   envelopePieces,
-  type LogMarks,
+  type LogCounters,
   levelOf,
   type PeerStatus,
   raftPartSubject,
@@ -60,8 +60,8 @@ type PeerLink = {
   diskReportDueMs: number;
   /** The disk speed that the peer reported. Undefined if it reported none, as an older release does. */
   disk: DiskSpeed | undefined;
-  /** The log marks to send in the next envelope, for rollback detection. */
-  readonly marks: { -readonly [Field in keyof LogMarks]: number };
+  /** The log write counters to send in the next envelope, by which nodes detect a disk that was rolled back. */
+  readonly marks: { -readonly [Field in keyof LogCounters]: number };
   /** Whether the peer has addressed this node's current incarnation. */
   knowsThisIncarnation: boolean;
   /** Whether the peer has reported what it remembers of this node, or NATS has reported it absent. */
@@ -72,9 +72,9 @@ type PeerLink = {
 export type PeersMemory = {
   readonly logMark: number;
   /** Called for every envelope addressed to this incarnation, before its messages are delivered. */
-  onMarks(from: NodeId, marks: LogMarks): void;
+  onMarks(from: NodeId, marks: LogCounters): void;
   /** Called when the peer knows a greater incarnation of this node, and so drops everything that this one sends. */
-  onGreaterLife(from: NodeId, incarnation: number): void;
+  onHigherIncarnation(from: NodeId, incarnation: number): void;
 };
 
 export type PeersOptions = Pick<HostOptions, 'cluster' | 'nodeId' | 'incarnation'> & {
@@ -95,7 +95,10 @@ export type PeersEvents = {
 
 export class RaftPeers {
   private readonly links = new Map<NodeId, PeerLink>();
-  /** Nodes that a forced recovery has removed get no link. They would learn the new terms, and elect a leader in a greater one. */
+  /**
+   * Nodes that a forced recovery has removed get no link. Otherwise they would learn the recovered groups' terms, and
+   * elect a leader in a higher term.
+   */
   private lost: ReadonlySet<NodeId> = new Set();
   private events: PeersEvents | undefined;
   private memory: PeersMemory | undefined;
@@ -369,10 +372,10 @@ export class RaftPeers {
     if (logMark > marks.heardLogMark) marks.heardLogMark = logMark;
     const { incarnation } = this.options;
     if (toIncarnation === incarnation) link.knowsThisIncarnation = true;
-    // If the peer knew this incarnation, the greater one is a second process with this node's name, which must not be
-    // outbid.
+    // If the peer has already addressed this incarnation, the higher one is a second process with this node's name.
+    // This node must not restart with a still higher incarnation to displace it.
     else if (toIncarnation > incarnation && !link.knowsThisIncarnation)
-      this.memory?.onGreaterLife(link.nodeId, toIncarnation);
+      this.memory?.onHigherIncarnation(link.nodeId, toIncarnation);
     return toIncarnation === 0 || toIncarnation === incarnation;
   }
 }

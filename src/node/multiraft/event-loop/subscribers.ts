@@ -19,7 +19,7 @@ export type Proposer = {
 };
 
 /** Issues a group's ReadIndex requests and receives their results. */
-export type ReadAsker = {
+export type ReadIndexRequester = {
   ask(group: Group, nowMs: number): void;
   /** `dropped` holds the contexts of requests that will never be answered. */
   onReadStates(group: Group, readStates: readonly ReadState[], dropped: readonly unknown[]): void;
@@ -55,7 +55,7 @@ export type TurnSubscribers = {
    * There is only one, so that all of a group's reads in a turn share one ReadIndex round. Other components go through
    * it.
    */
-  readonly readAsker: ReadAsker;
+  readonly readAsker: ReadIndexRequester;
   readonly appliedFollowers: readonly AppliedFollower[];
   readonly roleFollowers: readonly RoleFollower[];
   readonly leaderFollowers: readonly LeaderFollower[];

@@ -2,18 +2,18 @@
  * The node's periodic tick. It drives the Raft timers of all groups, periodic checks, and keepalives to other nodes. It
  * slows down while every group is quiescent.
  */
-import { type Clock, LatencyCounts, type LatencyFigures, momentOf, type Timer } from '../../../base/index.js';
+import { type Clock, LatencyCounts, type LatencySnapshot, momentOf, type Timer } from '../../../base/index.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { RaftPeers } from './peers.js';
 
 /** A check that runs on every tick. A duty that needs to run less often tests `nowMs` first. */
-export type Duty = { check(nowMs: number): void };
+export type TickTask = { check(nowMs: number): void };
 
 export type TickerParts = {
   readonly clock: Clock;
   readonly groups: RaftGroups;
   readonly peers: RaftPeers;
-  readonly duties: readonly Duty[];
+  readonly duties: readonly TickTask[];
 };
 
 /** The timer resolution of elections, heartbeats and leases. */
@@ -45,7 +45,7 @@ export class Ticker {
   }
 
   /** The event loop lag: how late each tick ran. */
-  get delays(): LatencyFigures {
+  get delays(): LatencySnapshot {
     return this.lateness.figures;
   }
 

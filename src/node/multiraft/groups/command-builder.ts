@@ -158,7 +158,10 @@ export class CommandBuilder {
     current.oldBytes += oldBytes;
   }
 
-  /** Commands may have waited for the disk or for a backup's hold. Their TTLs count from now, so that none begins before its request. */
+  /**
+   * Stamps the commands with the current time, since they may have waited for the disk or for a backup's pause of
+   * writes. Their TTLs count from now, so that none begins before its request.
+   */
   restamp(nowMs: number): void {
     for (const { batch } of this.building) {
       const lateMs = nowMs - batch.timeStampMs;

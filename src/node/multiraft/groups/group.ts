@@ -14,9 +14,9 @@ import type { AppliedEntry } from '../../../storage/state-machine/index.js';
 import { CommandBuilder } from './command-builder.js';
 import type { Confirmation, LockedWrite, PendingOperation, PendingProposal, WaitingReads } from './pending.js';
 import type { SpanOpener } from './span-opener.js';
-import { StandIns } from './stand-ins.js';
+import { TakeoverCandidates } from './takeover-candidates.js';
 import { TransferBackoff } from './transfer-backoff.js';
-import { TransferTurns } from './transfer-turns.js';
+import { TransferTargets } from './transfer-targets.js';
 
 export class Group {
   readonly builder: CommandBuilder;
@@ -24,6 +24,9 @@ export class Group {
   newReads: PendingOperation[] = [];
   newLeaseReads: PendingOperation[] = [];
   newConfirmations: Confirmation[] = [];
+  newFollowerReads: PendingOperation[] = [];
+  /** When this follower last failed to serve gets (`follower-reads.ts`). Undefined if that was not recently. */
+  laggedMs: number | undefined = undefined;
   readonly proposals: PendingProposal[] = [];
   readonly waitingReads: WaitingReads[] = [];
   /** Writes that had no effect because a transaction had locked their keys (`locked-writes.ts`). */
@@ -55,7 +58,7 @@ export class Group {
   /** The leader as last seen by the event loop. */
   noticedLeader: ReplicaId = noReplica;
   readonly handOverTries = new TransferBackoff();
-  readonly transferTurns = new TransferTurns();
+  readonly transferTurns = new TransferTargets();
   /** Why the local state is damaged (`state-damage.ts`). Undefined if no damage is known. */
   damage: string | undefined;
   /**
@@ -67,15 +70,15 @@ export class Group {
    * On a leader, the difference found by the last comparison of replicas. Undefined if they were equal or not compared.
    */
   difference: ReplicaDifference | undefined;
-  /** On a damaged replica, whether another replica leads or may still take over. */
+  /** On a damaged replica, whether another replica of the shard leads or may still take over the leadership. */
   hasStandIn = false;
   /** Whether the next entry cannot be applied because it needs unreadable data. */
   isStuck = false;
-  standIns = new StandIns();
+  takeoverCandidates = new TakeoverCandidates();
   /** Whether a write that needs disk space is accepted, redirected or refused (`full-disk.ts`). */
   whileFull: 'taken' | 'elsewhere' | 'refused' = 'taken';
-  /** The replicas asked to take over because their disks may have free space. */
-  roomier = new StandIns();
+  /** The replicas that were asked to take over the leadership because their disks may have free space. */
+  roomier = new TakeoverCandidates();
   /** Followers that are being sent a snapshot. */
   readonly sendingSnapshots = new Set<ReplicaId>();
   /** The event loop's callback for applied entries, cached to avoid a closure per turn. */
@@ -92,7 +95,10 @@ export class Group {
     public preferredNode: NodeId,
     readonly raft: Raft,
     maxEntryBytes: number,
-    /** Entries that may assign revisions must be proposed through it. */
+    /**
+     * Adds the failover number to a leader's first entry. Entries that may assign revisions must be proposed through
+     * it.
+     */
     readonly spans: SpanOpener,
   ) {
     this.builder = new CommandBuilder(maxEntryBytes);

@@ -62,7 +62,7 @@ export class RaftGroups implements Iterable<Group> {
     return marked;
   }
 
-  /** Makes sure that a turn follows. */
+  /** Schedules a turn of the event loop, unless one is already scheduled. */
   schedule(): void {
     if (this.isTurnDue || this.ended) return;
     this.isTurnDue = true;

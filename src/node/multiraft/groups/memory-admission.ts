@@ -4,7 +4,7 @@ import type { Entry } from '../../../raft/index.js';
 export type MemoryAdmission = {
   /** Returns why a write is refused now, given the bytes already in flight, or undefined if it is accepted. */
   refusalOf(bytes: number, inflightBytes: number): string | undefined;
-  /** If this returns false, the entries are dropped and the leader resends them. */
+  /** Whether a follower may accept these entries. If not, it drops them and the leader resends them. */
   takesEntries(entries: readonly Pick<Entry, 'data'>[]): boolean;
   readonly counters: Readonly<Record<string, number>>;
 };

@@ -19,7 +19,10 @@ export type HostLimits = {
   readonly maxPageReadBytes?: number;
   /** The log bytes that a group keeps in memory for lagging members. A member further behind gets a snapshot. */
   readonly retainedLogBytes: number;
-  /** The bytes kept of entries that all members seem to have. The next leader may still find a member that lags. */
+  /**
+   * The log bytes kept of entries that all members seem to have, because the next leader may still find a member that
+   * lags.
+   */
   readonly trailingLogBytes: number;
   /**
    * The log bytes that all groups together keep for members that are receiving a snapshot or have just installed one.

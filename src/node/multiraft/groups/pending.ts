@@ -31,12 +31,22 @@ export type WriteSteps = {
 
 /** When the reads of one ReadIndex round reached each step. Undefined for a step not yet reached. */
 export type ReadSteps = {
-  /** When this replica was confirmed to have been the leader at their arrival. */
+  /** When it was confirmed that this replica was the leader when the reads arrived. */
   readonly confirmedAt: Moment;
   /** When the local state had reached the read index. */
   appliedAt: Moment | undefined;
   /** Only for a large value: when it was found and queued for sending. */
   readonly foundAt?: Moment;
+  /** Present if a follower serves the reads. */
+  readonly asFollower?: FollowerRound;
+};
+
+/** What a follower needs to validate the results of the gets that share one read index. */
+export type FollowerRound = {
+  /** The number of snapshot installations that the replica had started when it asked for the index. */
+  readonly installations: number;
+  /** Added to the monotonic clock, it gives an upper bound of the leader's wall clock. */
+  readonly leaderAheadMs: number;
 };
 
 /** A write that had no effect when it was applied, because a transaction had locked its key. */
@@ -74,8 +84,8 @@ export type WaitingReads = {
 };
 
 /**
- * Called with the read index once it is applied, so that an earlier read of the whole shard may be served. Called with
- * undefined if leadership could not be confirmed.
+ * Called with the read index once it is applied. A read of the whole shard that arrived before the index was requested
+ * may then be served. Called with undefined if leadership could not be confirmed.
  */
 export type Confirmation = (index: number | undefined) => void;
 

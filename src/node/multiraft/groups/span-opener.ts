@@ -12,7 +12,7 @@ import type { Raft } from '../../../raft/index.js';
 export type SpanOpenerParts = { readonly random: Random; readonly clock: Pick<Clock, 'wallMs'> };
 
 export class SpanOpener {
-  /** The term whose number is in the log. With 0, the next entry carries a new number. */
+  /** The term whose failover number is in the log. With 0, the next entry carries a new number. */
   private openedTerm = 0;
 
   constructor(private readonly parts: SpanOpenerParts) {}
@@ -26,8 +26,8 @@ export class SpanOpener {
   }
 
   /**
-   * Forces a new number. A machine resumed from a memory snapshot may keep leading in the same term, but has lost its
-   * connections.
+   * Makes the next entry carry a new failover number. A lost connection may mean that the machine was resumed from a
+   * memory snapshot, and so keeps leading in the same term with an older history.
    */
   onConnectionLost(): void {
     this.openedTerm = 0;

@@ -62,7 +62,7 @@ export type LeaseKeeperParts = {
 
 export class LeaseKeeper implements AppliedFollower, RoleFollower {
   private readonly led = new Map<Group, LedLeases>();
-  /** The lease clock: the time for which this node has been running, without pauses. */
+  /** The clock on which lease TTLs run: the time for which this node has been running, excluding process pauses. */
   private awakeMs = 0;
   private lookedMs: number | undefined;
   private nextMs = Number.NEGATIVE_INFINITY;
@@ -143,7 +143,8 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
       const bucket = maps.bucket(bucketId);
       for (const { key, revision } of lease.keys) {
         if (commands.length >= maxCommands) break;
-        // Otherwise every acquisition of a lock would leave versions behind, and fill the bucket's quota.
+        // Single-use keys keep no version history. Otherwise every acquisition of a lock would leave versions behind,
+        // and fill the bucket's quota.
         const kept = keptVersions(isSingleUse(key, name) ? undefined : bucket);
         commands.push(ownCommand(CommandKind.ExpireLeased, bucketId, key, { ...kept, expectedRevision: revision }));
       }
@@ -180,7 +181,9 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
     this.giveUp(group, led);
   }
 
-  /** Resets the state after a split. Leases that moved to the other half must not be reported as ended. */
+  /**
+   * Resets the shard's lease tracking after a split. Leases that moved to the other half must not be reported as ended.
+   */
   onCut(group: Group): void {
     this.onRemoved(group);
   }
@@ -223,8 +226,8 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
     } else if (kind === OperationKind.ShowLease) {
       this.show(led, pending, lease);
     } else if (areLocksHeld(maps.current, clock.wallMs()) && lineOf(key) !== undefined) {
-      // A waiter from before the forced recovery renews its lease before it takes the lock, so refusing the renewal
-      // holds it back.
+      // No lock is granted for a while after a forced recovery. A client that was already waiting renews its lease
+      // before it takes the lock, so refusing the renewal stops it.
       answers.answer(pending, errorResult(requestId, 'BUSY', locksHeldWords));
     } else if (led.isEnding(lease)) {
       answers.answer(pending, errorResult(requestId, 'BUSY', 'the lease is about to end'));
@@ -236,7 +239,7 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
   }
 
   /**
-   * Finds a lease of this name that has ended but still has keys, or an orphan lease of a bucket that this bucket
+   * Finds a lease of this name that has ended but still has keys, or one left over from a bucket that this bucket
    * replaced.
    */
   private formerLease(leases: LeaseTable, { bucketId, key }: Operation, revision: number): Lease | undefined {

@@ -1,6 +1,7 @@
 /**
- * Builds the commands that migrate a shard's legacy lease records. No separate flag tracks progress: the migration runs
- * whenever a leader finds such a record, as after an upgrade, a split or a snapshot.
+ * Builds the commands that migrate a shard's legacy lease records to the format of feature level 15. No separate flag
+ * tracks progress: the migration runs whenever a leader finds such a record, as after an upgrade, a split or a
+ * snapshot.
  *
  * Legacy records of keys with the same revision overwrote each other. Two kinds of keys that lost their record this way
  * are attached again: the same key in another bucket that has a lease of the same name, and the key of a lock whose
@@ -21,7 +22,8 @@ export function migrationOf(leases: LeaseTable, buckets: readonly MigratedBucket
   const withTtl = new Set(buckets.filter(({ ttlMs }) => ttlMs > 0).map(({ id }) => id));
   const commands: Command[] = [];
   const add = (lease: Lease, key: Buffer, expectedRevision: number): void => {
-    // A stored expiry does not record whether it came from the bucket's TTL or from the writer.
+    // If the bucket has a TTL, the key's expiry is removed whatever its origin: a stored expiry does not record whether
+    // it came from that TTL or from the writer.
     const value = withTtl.has(lease.bucketId) ? removesExpiry : emptyBytes;
     const command = ownCommand(CommandKind.MigrateLeased, lease.bucketId, key, { value, expectedRevision });
     commands.push({ ...command, lease: encodeLease(lease) });

@@ -36,7 +36,7 @@ export type ExpirySweeperParts = {
   readonly store: StateMachine;
   readonly maps: LocalMap;
   readonly groups: RaftGroups;
-  /** Identifies the shards that a split is about to create here from the keys of another shard. */
+  /** Tells whether a split is about to create a shard's local replica from the keys of another shard. */
   readonly halves: { isExpected(shardId: ShardId): boolean };
 };
 
@@ -48,7 +48,10 @@ export class ExpirySweeper {
   private roundEndsMs = 0;
   /** Only one check of hints reads values at a time. A later round finds skipped hints again. */
   private isCheckingHints = false;
-  /** The cursor for the next round. It moves past hints that leaders on other nodes have not reclaimed yet. */
+  /**
+   * The position at which the next round continues to read expiry hints. It moves past hints that leaders on other
+   * nodes have not reclaimed yet.
+   */
   private after: Buffer | undefined;
   readonly counters = { expiredReclaimed: 0 };
 

@@ -8,8 +8,8 @@
  * 2. Enough of the log stays in memory for members that lag a little. A member further behind gets a snapshot. If none
  *    lags, little is kept. The entries after a snapshot stay until its receiver has them, or it would need another
  *    snapshot.
- * 3. Retained entries that every member has are soon packed. As objects with a medium lifetime, they would be the most
- *    expensive kind for V8 to collect.
+ * 3. Retained entries that every member has are soon packed, that is, copied into a ring buffer. As objects with a
+ *    medium lifetime, they would be the most expensive kind for V8 to collect.
  */
 import type { Clock, Timer } from '../../../base/index.js';
 import type { Raft } from '../../../raft/index.js';
@@ -43,8 +43,8 @@ export class LogTrimmer {
   constructor(private readonly parts: LogTrimmerParts) {}
 
   start(): void {
-    // The log of earlier incarnations counts too. Every start opens a new segment, so frequent restarts would only grow
-    // the log.
+    // The bytes logged by earlier incarnations count towards the next trim. Every start opens a new segment, so a node
+    // that restarts often would otherwise never trim its log.
     const { segments, bytesOnDisk } = this.parts.wal.statistics;
     this.bytesAtLastTrim = segments > maxSegmentsBehind ? Number.NEGATIVE_INFINITY : -bytesOnDisk;
     this.schedule();
@@ -88,7 +88,10 @@ export class LogTrimmer {
     if (bytesWritten - this.bytesAtLastPack >= this.parts.options.limits.packEveryBytes) this.pack(bytesWritten);
   }
 
-  /** Discards unneeded entries from memory, and packs those that are kept but unlikely to be read. */
+  /**
+   * Discards unneeded entries from memory, and copies those that are kept but unlikely to be read into a compact
+   * buffer.
+   */
   private pack(bytesWritten: number): void {
     this.bytesAtLastPack = bytesWritten;
     this.restoringGroups = 0;

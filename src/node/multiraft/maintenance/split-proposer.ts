@@ -30,8 +30,8 @@ export class SplitProposer extends MapChangeProposer {
   protected newsFor({ shardId, raft }: Group): Command[] {
     const { maps, store } = this.parts;
     const end = store.places.positionOf(shardId).keptArc?.end ?? Number.POSITIVE_INFINITY;
-    // After a forced recovery the log may lack several splits. The earliest one cut off the end of the range, and comes
-    // first.
+    // After a forced recovery the log may lack several splits. The earliest one is proposed first: it is the one that
+    // cut off the end of the range.
     const half = maps.halvesOf(shardId).findLast(({ split, arcStart }) => split?.from === shardId && arcStart < end);
     // A split waits for joint consensus to end, because both halves start with the current voters.
     if (half === undefined || isJoint(raft.configuration)) return [];
@@ -42,8 +42,8 @@ export class SplitProposer extends MapChangeProposer {
 }
 
 /**
- * Repeats a split lost in a forced recovery. The chosen replica may lack a split whose upper half survived, and which
- * the map therefore does not show as in progress.
+ * Repeats a split that was lost in a forced recovery. The replica that the recovery chose may lack a split whose upper
+ * half survived, and which the map therefore does not show as in progress.
  */
 export class LostSplitProposer extends SplitProposer {
   constructor(parts: SplitProposerParts) {

@@ -1,5 +1,6 @@
 /**
- * Rejects requests made under a cluster map from a diverged history. Their bucket ids may denote other buckets here.
+ * Rejects requests whose sender has a cluster map from another history, as after a rollback or a new bootstrap. Their
+ * bucket ids may denote other buckets here.
  */
 import { emptyBytes } from '../../../base/index.js';
 import {
@@ -17,6 +18,7 @@ export class HistoryCheck {
   private ownBranches = emptyBytes;
 
   /**
+   * Whether the sender's map, identified by its epoch and branches (`map-branches.ts`), shares this map's history.
    * Called once per message. A request without branches comes from a client of an earlier release and cannot be
    * checked.
    */

@@ -150,7 +150,7 @@ export class LocalMap {
    * keys differently.
    */
   adopt(map: ClusterMap): boolean {
-    // A node enters another recovery generation only by restarting.
+    // A map from another forced recovery than the current map's is ignored. A node adopts it only by restarting.
     if (map.epoch <= this.map.epoch || map.recovery?.atMs !== this.map.recovery?.atMs) return false;
     const places = placesOf(map);
     const isSame =
@@ -229,7 +229,9 @@ const bucketsById = (map: ClusterMap): ReadonlyMap<BucketId, MapBucket> =>
 const byId = (map: ClusterMap): ReadonlyMap<ShardId, MapShard> =>
   new Map(allShards(map).map((shard) => [shard.id, shard]));
 
-/** Whether the map places, or still tolerates, a replica of the shard on the node. */
+/**
+ * Whether the map places a replica of the shard on the node, or still allows one there while it is being moved away.
+ */
 export const isPlacedOn = ({ replicas, leaving }: MapShard, node: NodeId): boolean =>
   leaving.includes(node) || replicas.some(({ nodeId }) => nodeId === node);
 

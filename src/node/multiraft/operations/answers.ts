@@ -104,6 +104,12 @@ export class Answers {
     this.answerAll(operations, (id) => this.notLeader(id, group.leaderNode, false));
   }
 
+  /** Sends a read that a follower has accepted on to the leader, where it is counted and timed. */
+  redirect(pending: PendingOperation, group: Group): void {
+    this.end(pending);
+    this.parts.outbox.add(pending.replyTo, this.notLeader(pending.operation.requestId, group.leaderNode, false));
+  }
+
   /** Responds to an operation that was not accepted. */
   refuse(replyTo: ReplyTo, result: OperationResult): void {
     this.refused++;

@@ -59,7 +59,7 @@ function countsIn(
   return undefined;
 }
 
-export class HotKeys {
+export class HotKeys<Answered extends { readonly operation: Operation }> {
   private skipped = 1;
   private random = 1;
   private sinceMs: number;
@@ -72,25 +72,26 @@ export class HotKeys {
   constructor(
     private readonly clock: Pick<Clock, 'nowMs'>,
     private readonly maps: Pick<LocalMap, 'shardAt'>,
-    private readonly onCounted: (operation: Operation, shardId: ShardId, position: number) => void = () => {},
+    private readonly onCounted: (answered: Answered, shardId: ShardId, position: number) => void = () => {},
   ) {
     this.sinceMs = clock.nowMs();
   }
 
   /** Hot path. */
-  note(operation: Operation): void {
+  note(answered: Answered): void {
     if (--this.skipped > 0) return;
     this.random = (Math.imul(this.random, 1664525) + 1013904223) >>> 0;
     this.skipped = 1 + Math.floor((this.random / 2 ** 32) * maxSkipped);
-    this.count(operation);
+    this.count(answered);
   }
 
-  private count(operation: Operation): void {
+  private count(answered: Answered): void {
+    const { operation } = answered;
     if (this.clock.nowMs() - this.sinceMs >= windowMs) this.beginWindow();
     const { bucketId, key } = operation;
     const position = ringHash(key);
     const shardId = this.maps.shardAt(position);
-    this.onCounted(operation, shardId, position);
+    this.onCounted(answered, shardId, position);
     const ofShard = this.shards.get(shardId) ?? { reads: 0, writes: 0 };
     this.shards.set(shardId, ofShard);
     const tag = placementBytes(key);

@@ -16,7 +16,7 @@ import type { LocalMap } from '../map/local-map.js';
 
 export type IndexQueriesParts = { readonly store: StateMachine; readonly maps: LocalMap; readonly groups: RaftGroups };
 
-export type AskedIndex = { readonly index: FieldIndex; readonly query: IndexQuery };
+export type ResolvedIndexQuery = { readonly index: FieldIndex; readonly query: IndexQuery };
 
 export class IndexQueries {
   constructor(private readonly parts: IndexQueriesParts) {}
@@ -25,7 +25,7 @@ export class IndexQueries {
    * Returns the queried index, or undefined for a plain scan. For an unknown index it throws BUSY if the sender has a
    * newer map, and NOT_FOUND otherwise.
    */
-  asked({ bucketId, mapEpoch, query }: ScanRequest): AskedIndex | undefined {
+  asked({ bucketId, mapEpoch, query }: ScanRequest): ResolvedIndexQuery | undefined {
     if (query == null) return undefined;
     if ((query.entries?.length ?? 0) > maxQueriedEntries)
       throw new RingraftError('BAD_REQUEST', `a query names at most ${maxQueriedEntries} entries`);
@@ -37,7 +37,7 @@ export class IndexQueries {
     throw new RingraftError('NOT_FOUND', `an index of bucket ${bucket?.name} was dropped`);
   }
 
-  hasAll(shards: Iterable<Pick<Group, 'shardId'>>, { index }: AskedIndex): boolean {
+  hasAll(shards: Iterable<Pick<Group, 'shardId'>>, { index }: ResolvedIndexQuery): boolean {
     for (const { shardId } of shards) if (this.parts.store.indexes.builtPartOf(shardId, index) !== 1) return false;
     return true;
   }
@@ -46,13 +46,13 @@ export class IndexQueries {
    * Whether this replica has built the index. If the leader has not, there is no other replica to try, so it throws
    * BUSY with the progress.
    */
-  mayAnswer(group: Group, asked: AskedIndex): boolean {
+  mayAnswer(group: Group, asked: ResolvedIndexQuery): boolean {
     if (this.hasAll([group], asked)) return true;
     if (group.raft.isLeader) throw new RingraftError('BUSY', this.progressOf(asked));
     return false;
   }
 
-  private progressOf({ index }: AskedIndex): string {
+  private progressOf({ index }: ResolvedIndexQuery): string {
     const { store, groups, maps } = this.parts;
     const parts = [...groups].flatMap(({ shardId }) => store.indexes.builtPartOf(shardId, index) ?? []);
     const percent = Math.floor((100 * parts.reduce((sum, part) => sum + part, 0)) / Math.max(1, parts.length));
@@ -64,7 +64,7 @@ export class IndexQueries {
   /** The query's parameters beyond those common to all scans. */
   detailsOf(
     request: ScanRequest,
-    { index, query }: AskedIndex,
+    { index, query }: ResolvedIndexQuery,
   ): Pick<ShardQuery, 'index' | 'wanted' | 'gte' | 'lt' | 'counts' | 'everyPlace' | 'entries'> {
     const { gte, lt, counts, everyPlace = false, entries = [] } = query;
     return { index, wanted: { gte, lt }, gte: request.gte, lt: request.lt, counts, everyPlace, entries };

@@ -1,5 +1,5 @@
 /**
- * Serves reads whose leader has been confirmed, once per turn: from the cache if possible, otherwise by engine lookups.
+ * Serves reads whose read index has been applied, once per turn: from the cache if possible, otherwise by engine lookups.
  *
  * Invariant: the bytes copied in one turn are bounded, however many large values are requested at once. Copying a
  * hundred megabytes would block the event loop for seconds, including the heartbeats of other groups. A large value or
@@ -8,7 +8,7 @@
  */
 import { type Clock, emptyBytes, momentOf } from '../../../base/index.js';
 import type { Bus, LargeResponses, ResponseTurn } from '../../../protocol/transport/index.js';
-import { type ConsistencyLevel, OperationKind } from '../../../protocol/wire/index.js';
+import { type ConsistencyLevel, OperationKind, type OperationResult } from '../../../protocol/wire/index.js';
 import type { ReadKey, ReadValue, StateMachine } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
@@ -26,15 +26,17 @@ export type ServableRead = {
 
 export type LeaderReadsParts = {
   readonly bus: Pick<Bus, 'maxPayloadBytes'>;
-  readonly clock: Clock;
+  readonly clock: Pick<Clock, 'nowMs' | 'wallMs'>;
   readonly store: StateMachine;
   readonly largeAnswers: LargeResponses;
-  readonly answers: Pick<Answers, 'answer' | 'unreadable'>;
+  readonly answers: Pick<Answers, 'unreadable'>;
+  /** Receives the result of every read. `isInTurn` is as in `Answers.answer`. */
+  readonly answer: (read: ServableRead, result: OperationResult, isInTurn: boolean) => void;
   readonly groups: RaftGroups;
   readonly bounds?: Pick<BucketQuotas, 'noteRead'>;
   /**
-   * Whether a transaction may have committed a write to the key that is not visible here yet. If so, the callee
-   * requeues or answers the read.
+   * Whether a transaction may have committed a write to the key that is not visible here yet. If so, this function
+   * takes over the read, and requeues or answers it.
    */
   readonly waitsForTransaction: (read: ServableRead) => boolean;
 };
@@ -81,29 +83,31 @@ export class LeaderReads {
     if (missedHeads.length > 0) this.lookUpHeads(missedHeads);
   }
 
-  private answer({ pending, level, group }: ServableRead, value: ReadValue, isInTurn = false): void {
-    const { store, answers } = this.parts;
+  private answer(read: ServableRead, value: ReadValue, isInTurn = false): void {
+    const { store, answer } = this.parts;
+    const { pending, level, group } = read;
     const { operation } = pending;
     if (store.places.hasLost(group.shardId, operation.key)) {
-      answers.answer(pending, elsewhereResult(operation.requestId), isInTurn);
+      answer(read, elsewhereResult(operation.requestId), isInTurn);
       return;
     }
     this.parts.bounds?.noteRead(group, operation, value);
     // The current applied index is reported. The value may reflect entries applied during the lookup, and the client
     // must not read an older state later.
-    answers.answer(pending, readResult(operation, value, level, group.raft.appliedIndex), isInTurn);
+    answer(read, readResult(operation, value, level, group.raft.appliedIndex), isInTurn);
   }
 
-  private answerDecision({ pending, level, group }: ServableRead): void {
+  private answerDecision(read: ServableRead): void {
+    const { pending, level, group } = read;
     const { requestId, key, value } = pending.operation;
     if (this.parts.store.places.hasLost(group.shardId, key)) {
-      this.parts.answers.answer(pending, elsewhereResult(requestId));
+      this.parts.answer(read, elsewhereResult(requestId), false);
       return;
     }
     const decision = this.parts.store.transactionsIn(group.shardId).decisionFor(value);
     const result = okResult(requestId, 0, decision !== undefined, emptyBytes, level);
     result.number = decision?.branch ?? 0;
-    this.parts.answers.answer(pending, result);
+    this.parts.answer(read, result, false);
   }
 
   /**
@@ -111,11 +115,11 @@ export class LeaderReads {
    * unanswered read.
    */
   private serveInTurn(read: ServableRead, bytes: number): void {
-    const { store, clock, largeAnswers, answers } = this.parts;
+    const { store, clock, largeAnswers, answer } = this.parts;
     const { pending, group } = read;
     const { operation, replyTo } = pending;
     pending.steps = { ...(pending.steps as ReadSteps), foundAt: momentOf(clock.nowMs()) };
-    const refuse = (): void => answers.answer(pending, busyResult(operation.requestId), true);
+    const refuse = (): void => answer(read, busyResult(operation.requestId), true);
     const send = (turn: ResponseTurn): void => {
       const hit = group.isReadable ? readNow(store, operation, clock.wallMs(), undefined) : undefined;
       if (typeof hit === 'object') this.answer(read, hit.value, true);
@@ -153,16 +157,19 @@ export class LeaderReads {
     });
   }
 
-  /** Reading a key's head may take several lookups, and a snapshot may clear the replica between them. */
+  /**
+   * Looks up the keys' metadata without their values. That may take several lookups per key, and a snapshot may clear
+   * the replica between them.
+   */
   private lookUpHeads(reads: readonly ServableRead[]): void {
-    const { store, clock, answers, groups } = this.parts;
+    const { store, clock, answer, groups } = this.parts;
     const installations = reads.map(({ group }) => group.installations);
     store.reader.getHeads(this.keysOf(reads), clock.wallMs(), (_, values, damaged) => {
       for (const [at, read] of reads.entries()) {
         const { pending, group } = read;
         const isWhole = group.isReadable && group.installations === installations[at];
         if (isWhole || damaged.has(at)) this.answerLookedUp(read, damaged.get(at), values[at]);
-        else answers.answer(pending, replacedResult(pending.operation.requestId));
+        else answer(read, replacedResult(pending.operation.requestId), false);
       }
       groups.schedule();
     });
@@ -173,10 +180,10 @@ export class LeaderReads {
   }
 
   private answerLookedUp(read: ServableRead, damage: Error | undefined, value: ReadValue, isInTurn = false): void {
-    const { answers, groups } = this.parts;
+    const { answer, answers, groups } = this.parts;
     const { pending, group } = read;
     if (damage === undefined) this.answer(read, value, isInTurn);
-    else answers.answer(pending, answers.unreadable(pending.operation.requestId, group, damage.message));
+    else answer(read, answers.unreadable(pending.operation.requestId, group, damage.message), false);
     // This response is produced outside a turn, so a turn is needed to send it.
     groups.schedule();
   }

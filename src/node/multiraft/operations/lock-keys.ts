@@ -3,8 +3,8 @@ const queueEntry = /^(.*\/(?:lock|election|semaphore)\/)[^/]+$/s;
 const clientQueueEntry = /\/(?:lock|election|semaphore)\/(q?[0-9a-f]{16})$/;
 
 /**
- * Whether the key is a wait queue entry or an index entry that a client wrote under this lease. Its name ends in a
- * random ID and is never reused.
+ * Whether the key is an entry in a lock's wait queue, or an index entry, that a client wrote under this lease. Such a
+ * key ends in a random ID and is never reused.
  */
 export function isSingleUse(key: Buffer, leaseName: Buffer): boolean {
   const id = clientQueueEntry.exec(leaseName.toString('latin1'))?.[1];

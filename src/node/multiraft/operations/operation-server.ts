@@ -21,6 +21,7 @@ import { HistoryCheck, otherHistoryWords } from '../map/history-check.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { BucketQuotas } from '../quotas/bucket-quotas.js';
 import type { Answers } from './answers.js';
+import type { FollowerReads } from './follower-reads.js';
 import type { ShardReads } from './reads.js';
 import { errorResult } from './results.js';
 import type { StepValidator } from './step-validator.js';
@@ -39,10 +40,11 @@ export type OperationServerParts = {
   readonly answers: Answers;
   readonly writes: ShardWrites;
   readonly reads: ShardReads;
+  readonly followerReads: FollowerReads;
   readonly bounds?: Pick<BucketQuotas, 'delayOf'>;
   /** Returns undefined until leaderless storage has started on this node. */
   readonly leaderless: () => Leaderless | undefined;
-  readonly room?: { readonly isFull: boolean };
+  readonly diskSpace?: { readonly isFull: boolean };
 };
 
 export class OperationServer {
@@ -66,13 +68,14 @@ export class OperationServer {
 
   /** The in-process channel for this node's own client. */
   get door(): LocalChannel {
-    const { groups, options } = this.parts;
+    const { followerReads, groups, options } = this.parts;
     return {
       nodeId: options.nodeId,
       get isOpen() {
         return !groups.hasEnded;
       },
       take: (batch, tell) => this.take(batch, tell),
+      servesAsFollower: (operation, shardId) => followerReads.accepts(operation, shardId),
       followBuckets: (onMap) => void this.bucketFollowers.push(onMap),
     };
   }
@@ -128,14 +131,14 @@ export class OperationServer {
    */
   private acceptLeaderless(pending: PendingOperation, bucket: LeaderlessBucket, leftMs: number): void {
     const { operation, replyTo } = pending;
-    const { groups, maps, answers, judge, leaderless, room } = this.parts;
+    const { groups, maps, answers, judge, leaderless, diskSpace } = this.parts;
     if (leftMs < 0 && !isRead(operation)) {
       answers.refuse(replyTo, tooLate(operation.requestId));
       return;
     }
     // A node that has left the cluster takes no writes, because no other node would fetch them from it.
     const isGone = !isRead(operation) && !maps.hasNode(this.parts.options.nodeId);
-    const lacksSpace = room?.isFull === true && !isRead(operation) && !judge.isTakenWhileFull(operation);
+    const lacksSpace = diskSpace?.isFull === true && !isRead(operation) && !judge.isTakenWhileFull(operation);
     const isElsewhere = groups.isParting || !maps.isFounded || isGone || lacksSpace;
     const here = leaderless();
     if (here === undefined || isElsewhere) {
@@ -148,13 +151,13 @@ export class OperationServer {
       answers.answer(pending, result);
       groups.schedule();
     };
-    // A read that seems late on arrival may come from a client whose clock is wrong.
+    // A read whose deadline has passed on arrival is served anyway, because its client's clock may be wrong.
     here.take(operation, bucket, answer, leftMs < 0 ? undefined : leftMs);
   }
 
   private accept(pending: PendingOperation, batch: OperationBatch, wallMs: number): void {
     const { operation, replyTo } = pending;
-    const { bus, maps, groups, judge, stepJudge, answers, writes, reads } = this.parts;
+    const { bus, maps, groups, judge, stepJudge, answers, writes, reads, followerReads } = this.parts;
     const bucket = maps.bucket(operation.bucketId);
     const refusal = judge.refusalOf(operation, bucket, batch.mapEpoch);
     if (refusal !== undefined) {
@@ -170,7 +173,7 @@ export class OperationServer {
       );
       return;
     }
-    // A transaction step may name a bucket that was removed.
+    // `bucket` is undefined for a transaction step that names a removed bucket.
     const misfit = bucket && judge.misfitOf(operation, bucket);
     if (misfit !== undefined) {
       answers.refuse(replyTo, misfit);
@@ -185,6 +188,11 @@ export class OperationServer {
     const isForAnyReplica = level === ConsistencyLevel.Quorum || level === ConsistencyLevel.One;
     if (isForAnyReplica && isRead(operation) && !isLeaseKind(operation.kind) && reads.takeForReplica(group, pending))
       return;
+    // A client elsewhere gains nothing from a follower, and is told the leader instead.
+    if (typeof replyTo !== 'string' && followerReads.accepts(operation, group.shardId)) {
+      followerReads.take(group, pending);
+      return;
+    }
     const { isParting } = groups;
     if (!group.raft.isLeader || isParting || !maps.isFounded) {
       // A duplicate of a proposed write is answered by the outcome of that proposal.

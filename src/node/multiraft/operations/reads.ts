@@ -3,8 +3,8 @@
  * reads wait until leadership is confirmed and the read index is applied.
  *
  * Invariants:
- * 1. A linearizable or lease read is served only after the Raft core has confirmed an index (by ReadIndex or leader
- *    lease) and that index is applied.
+ * 1. A linearizable or lease read is served only after the Raft core has confirmed an index (by ReadIndex, a term check
+ *    or the leader lease) and that index is applied.
  * 2. It sees every write to its key that was committed before it arrived, including a transaction decided in another
  *    shard.
  */
@@ -13,7 +13,7 @@ import type { Bus, LargeResponses } from '../../../protocol/transport/index.js';
 import { ConsistencyLevel, gatesBucket, isLeaseKind, type KeyLock } from '../../../protocol/wire/index.js';
 import type { ReadState } from '../../../raft/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
-import type { AppliedFollower, ReadAsker, TurnEnder } from '../event-loop/subscribers.js';
+import type { AppliedFollower, ReadIndexRequester, TurnEnder } from '../event-loop/subscribers.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { Confirmation, PendingOperation, ReadRound, ReadSteps } from '../groups/pending.js';
@@ -24,7 +24,9 @@ import type { Answers } from './answers.js';
 import { LeaderReads, type ServableRead } from './leader-reads.js';
 import { LocalReplicaReads } from './replica-reads.js';
 import { errorResult } from './results.js';
+import type { TermChecks } from './term-checks.js';
 
+const nothingDropped: readonly unknown[] = [];
 const unsettled = 'a transaction has the key, and the shard where it is decided does not answer';
 
 /** Serves lease operations for the shards led here. */
@@ -40,7 +42,8 @@ export type ShardReadsParts = {
   readonly maps: Pick<LocalMap, 'bucket'>;
   readonly bounds?: Pick<BucketQuotas, 'noteRead'>;
   readonly answers: Answers;
-  readonly settling: Pick<LockResolver, 'reveal'>;
+  readonly lockResolver: Pick<LockResolver, 'reveal'>;
+  readonly termChecks: Pick<TermChecks, 'begin'>;
 };
 
 /** Creates the shared timestamps for reads that are confirmed to have arrived while this replica led. */
@@ -50,19 +53,23 @@ function confirmedSteps(reads: readonly PendingOperation[], confirmedAt: Moment)
   return steps;
 }
 
-export class ShardReads implements ReadAsker, AppliedFollower, TurnEnder {
+export class ShardReads implements ReadIndexRequester, AppliedFollower, TurnEnder {
   readonly counters = { gets: 0 };
   private readonly replicaReads: LocalReplicaReads;
   private readonly leaderReads: LeaderReads;
   /**
-   * How many times a transaction's primary shard was queried for each read. After a query, earlier decisions are
-   * visible.
+   * For each read of a locked key, how many times the transaction's primary shard was queried. After a query, the
+   * decisions made before it are visible here.
    */
   private readonly informed = new WeakMap<PendingOperation, number>();
 
   constructor(private readonly parts: ShardReadsParts) {
     this.replicaReads = new LocalReplicaReads(parts);
-    this.leaderReads = new LeaderReads({ ...parts, waitsForTransaction: (read) => this.waitsForTransaction(read) });
+    this.leaderReads = new LeaderReads({
+      ...parts,
+      answer: ({ pending }, result, isInTurn) => parts.answers.answer(pending, result, isInTurn),
+      waitsForTransaction: (read) => this.waitsForTransaction(read),
+    });
   }
 
   /** Serves a read at a level that any replica may answer. Returns false if it needs the leader after all. */
@@ -87,16 +94,16 @@ export class ShardReads implements ReadAsker, AppliedFollower, TurnEnder {
   }
 
   private waitsForTransaction({ pending, group }: ServableRead): boolean {
-    const { store, settling, answers } = this.parts;
+    const { store, lockResolver, answers } = this.parts;
     const table = store.transactionsIn(group.shardId);
     if (!table.hasLocks) return false;
     const lock = table.lockOf(pending.operation);
     if (!mayHide(lock)) return false;
     const asked = this.informed.get(pending) ?? 0;
-    // If no value is found, the old one may have expired after the first query, with a new one committed in between. A
-    // second query, made after the expiry, settles it.
+    // One query of the primary shard is enough if the key has a value. If it has none, the old value may have expired
+    // after that query, with a new one committed in between. A second query, made after the expiry, settles it.
     if (asked > 1 || (asked === 1 && this.isThere(pending))) return false;
-    settling.reveal(group, [lock], (isKnown) => {
+    lockResolver.reveal(group, [lock], (isKnown) => {
       pending.freeAt = this.now;
       this.informed.set(pending, asked + 1);
       if (isKnown) this.takeAgain(group, pending);
@@ -125,12 +132,12 @@ export class ShardReads implements ReadAsker, AppliedFollower, TurnEnder {
    * with undefined if this replica does not lead the shard.
    */
   confirm(group: Group, confirmation: Confirmation): void {
-    const { settling } = this.parts;
+    const { lockResolver } = this.parts;
     this.confirmLog(group, (index) => {
       const hiding = index === undefined ? [] : this.hidingLocks(group);
       if (hiding.length === 0) confirmation(index);
       else
-        settling.reveal(group, hiding, (isKnown) => {
+        lockResolver.reveal(group, hiding, (isKnown) => {
           if (isKnown) this.confirmLog(group, confirmation);
           else confirmation(undefined);
         });
@@ -138,8 +145,8 @@ export class ShardReads implements ReadAsker, AppliedFollower, TurnEnder {
   }
 
   /**
-   * The locks that may hide a committed write. Gates of unique indexes are excluded, because no scan, find or watch
-   * shows them.
+   * The locks that may hide a committed write. Locks on gates (the internal keys on which writes of the same unique
+   * value conflict) are excluded, because no scan, find or watch shows those keys.
    */
   private hidingLocks({ shardId }: Group): readonly KeyLock[] {
     const { store, maps } = this.parts;
@@ -161,29 +168,45 @@ export class ShardReads implements ReadAsker, AppliedFollower, TurnEnder {
     groups.mark(group);
   }
 
-  /** Combines this turn's reads into one ReadIndex request. */
+  /** Combines this turn's reads into one term check or, failing that, one ReadIndex round. */
   ask(group: Group, nowMs: number): void {
     const { raft } = group;
-    if (group.newLeaseReads.length > 0) this.askLease(group, nowMs);
+    // Only a round renews the lease, and tells a follower that waits for a confirmation what is committed.
+    const lacksLease = group.newLeaseReads.length > 0 && !this.askLease(group, nowMs);
+    const needsRound = lacksLease || group.newConfirmations.length > 0;
     if (group.newReads.length === 0 && group.newConfirmations.length === 0) return;
     const round: ReadRound = { reads: group.newReads, confirmations: group.newConfirmations };
     group.newReads = [];
     group.newConfirmations = [];
-    if (raft.readIndex(round) === 'notLeader') this.drop(round, group);
+    const onChecked = (index: number): void => this.onChecked(group, round, index);
+    if (needsRound || !raft.isLeader || !this.parts.termChecks.begin(group, onChecked)) this.askRound(group, round);
   }
 
-  /** Serves lease reads under the leader lease. Without a valid lease, they fall back to ReadIndex. */
-  private askLease(group: Group, nowMs: number): void {
+  private askRound(group: Group, round: ReadRound): void {
+    if (group.isRemoved || group.raft.readIndex(round) === 'notLeader') this.drop(round, group);
+  }
+
+  private onChecked(group: Group, round: ReadRound, index: number): void {
+    if (index > 0) this.onReadStates(group, [{ context: round, index }], nothingDropped);
+    else {
+      this.askRound(group, round);
+      this.parts.groups.mark(group);
+    }
+  }
+
+  /** Serves lease reads under the leader lease. Without a valid lease, they fall back to ReadIndex, and it returns false. */
+  private askLease(group: Group, nowMs: number): boolean {
     const { raft, newLeaseReads: reads } = group;
     group.newLeaseReads = [];
     if (!raft.askLease(nowMs)) {
       append(group.newReads, reads);
-      return;
+      return false;
     }
     const now = momentOf(nowMs);
     const steps = confirmedSteps(reads, now);
     group.addWaiting({ index: raft.leaseReadIndex, level: ConsistencyLevel.Lease, reads, confirmations: [], steps });
     this.serveWaiting(group, now);
+    return true;
   }
 
   onReadStates(group: Group, readStates: readonly ReadState[], dropped: readonly unknown[]): void {

@@ -77,12 +77,14 @@ export class LocalReplicaReads {
     const { appliedIndex } = group.raft;
     const ageMs = group.raft.dataAgeMs(clock.nowMs());
     if (level === ConsistencyLevel.One) {
-      // A session that has used this shard may already have seen the transaction's outcome.
+      // A locked key is not served to a session that has used this shard, because that session may already have seen
+      // the transaction's outcome.
       if (appliedIndex < operation.atLeastIndex || (isHidden && operation.atLeastIndex > 0)) {
-        // The index may come from the other half of a split, and this shard may never reach it. The leader has all the
-        // data anyway.
+        // The session's `atLeastIndex` may come from the other half of a split, and this shard may never reach it. The
+        // leader has all the data anyway.
         if (group.raft.isLeader && store.places.positionOf(group.shardId).keptArc !== undefined) return false;
-        // The index may also come from a history that was rolled back. The leader confirms its leadership and answers.
+        // `atLeastIndex` may also come from a history that was rolled back. The leader confirms its leadership and
+        // answers.
         if (group.raft.isLeader && operation.atLeastIndex > group.raft.lastIndex) return false;
         answers.answer(pending, errorResult(requestId, 'BUSY', 'the replica is behind what this session has seen'));
         return true;
@@ -126,7 +128,10 @@ export class LocalReplicaReads {
     return true;
   }
 
-  /** Without `turn`, a large value does not reach `done`. The read is queued, and served again when it can be sent. */
+  /**
+   * Looks up the value. `turn` is set once the read has reached the front of the queue of large responses. Without it,
+   * a large value does not reach `done`: the read is queued, and served again when it can be sent.
+   */
   private lookUp(
     group: Group,
     pending: PendingOperation,

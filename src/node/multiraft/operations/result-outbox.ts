@@ -10,7 +10,7 @@
  * 3. The in-process client gets its responses last, at the end of the turn, so that its callbacks do not delay the
  *    turn's work.
  */
-import type { Bus, LargeResponses, ReplyTo, TellResults } from '../../../protocol/transport/index.js';
+import type { Bus, LargeResponses, ReplyTo, ResultListener } from '../../../protocol/transport/index.js';
 import {
   ConsistencyLevel,
   encodeResultBatch,
@@ -31,6 +31,10 @@ const notRead = ConsistencyLevel.Default;
 /** A leaderless result carries its siblings or members, and its causal context, in addition to the value. */
 const valueBytesOf = ({ value, merged }: OperationResult): number => value.length + merged.length;
 
+/** The result of a quorum read also lists the shard's voters. A replica id takes up to 5 bytes. */
+const replicaBytesOf = ({ replica }: OperationResult): number =>
+  replica ? 24 + 5 * (replica.voters.length + replica.outgoing.length) : 0;
+
 type Mailbox = { readonly replyTo: ReplyTo; readonly isLarge: boolean; results: OperationResult[]; bytes: number };
 
 export class ResultOutbox {
@@ -39,7 +43,7 @@ export class ResultOutbox {
   /** The mailbox used last. It is cached because the responses to one message arrive consecutively. */
   private last: Mailbox | undefined;
   /** The responses for the in-process client, delivered at the end of the turn. */
-  private near: { readonly tell: TellResults; readonly batch: ResultBatch }[] = [];
+  private near: { readonly tell: ResultListener; readonly batch: ResultBatch }[] = [];
   private isFlushing = false;
   /** The number of NATS messages sent. In-process deliveries do not count. */
   private messages = 0;
@@ -61,7 +65,8 @@ export class ResultOutbox {
     const isLarge = valueBytesOf(result) > largeValueBytes;
     const isLast = this.last?.replyTo === replyTo && this.last.isLarge === isLarge;
     const mailbox = isLast && this.last !== undefined ? this.last : this.mailboxOf(replyTo, isLarge);
-    const bytes = valueBytesOf(result) + result.message.length + result.leaderHint.length + resultOverheadBytes;
+    const textBytes = result.message.length + result.leaderHint.length;
+    const bytes = valueBytesOf(result) + replicaBytesOf(result) + textBytes + resultOverheadBytes;
     if (mailbox.bytes + bytes > maxPayloadBytes && mailbox.results.length > 0) this.send(mailbox);
     mailbox.results.push(result);
     mailbox.bytes += bytes;
@@ -96,7 +101,7 @@ export class ResultOutbox {
 
   /** Replaces an oversized result with an error. Appends can grow a value beyond the server's maximum payload. */
   private sendable(result: OperationResult, maxPayloadBytes: number): OperationResult {
-    if (valueBytesOf(result) + 2 * resultOverheadBytes <= maxPayloadBytes) return result;
+    if (valueBytesOf(result) + replicaBytesOf(result) + 2 * resultOverheadBytes <= maxPayloadBytes) return result;
     const message = `the value has ${valueBytesOf(result)} bytes; a message of this NATS server carries ${maxPayloadBytes} (max_payload)`;
     return errorResult(result.requestId, 'TOO_LARGE', message, { maybeHappened: result.servedLevel === notRead });
   }
@@ -111,7 +116,8 @@ export class ResultOutbox {
   private sendGathered(): void {
     if (this.mailboxes.size > 0) {
       for (const mailbox of this.mailboxes.values()) if (mailbox.results.length > 0) this.send(mailbox);
-      // The map is replaced, because a cleared one would retain its next hash table (see the client's NumberedTable).
+      // The `Map` is replaced instead of cleared, because its old backing table would keep the next one alive through
+      // garbage collections (see the client's `NumberedTable`).
       this.mailboxes = new Map();
     }
     if (this.largeMailboxes.size > 0) {
@@ -153,7 +159,8 @@ export class ResultOutbox {
 
   private publish(replyTo: ReplyTo, results: OperationResult[]): void {
     this.results += results.length;
-    // Clients of leaderless buckets state the deadlines of their writes on this clock.
+    // Results from leaderless buckets carry the node's wall clock, because clients state the deadlines of their writes
+    // on it.
     const wallMs = results[0] !== undefined && results[0].merged.length > 0 ? this.wallMs() : 0;
     const batch = { results, mapEpoch: this.mapEpoch(), wallMs };
     if (typeof replyTo === 'string') {

@@ -11,8 +11,8 @@ const pageQueueLimits: WorkLimits = { ...defaultWorkLimits, maxRunningShort: 16 
 const maxShortPageKeys = 128;
 
 /**
- * Lookups of unique values are part of writes, and mostly wait for the engine. They have their own queue, which never
- * pauses.
+ * Lookups of unique values are part of writes, and mostly wait for the engine. They have their own queue, which, unlike
+ * that of scans, never pauses in favour of point operations.
  */
 const lookUpLimits: WorkLimits = { ...defaultWorkLimits, maxRunning: 16 };
 
@@ -56,7 +56,7 @@ export class ScanAdmission {
 
   /**
    * The deadline of a request that has just arrived. Clients that wait 1.6 s or more, as earlier releases do, send no
-   * timeout. They get BUSY before then.
+   * timeout. Their requests need no deadline, because the queue refuses a waiting request with BUSY sooner than that.
    */
   deadlineOf({ timeoutMs = 0 }: ScanRequest): number {
     return timeoutMs > 0 ? this.parts.clock.nowMs() + timeoutMs : Number.POSITIVE_INFINITY;

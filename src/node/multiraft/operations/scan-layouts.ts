@@ -12,7 +12,7 @@ import {
   shardCountAt,
 } from '../../../protocol/wire/index.js';
 
-/** The limit for all clients together. The oldest entries are evicted. */
+/** The maximum number of remembered page ends, for all clients together. The oldest are evicted. */
 const maxRemembered = 4096;
 
 /** A client is identified by its inbox, which is its reply subject without the last token. */

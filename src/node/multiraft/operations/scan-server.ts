@@ -36,7 +36,7 @@ import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import { HistoryCheck, otherHistoryWords } from '../map/history-check.js';
 import type { LocalMap } from '../map/local-map.js';
-import { type AskedIndex, IndexQueries } from './index-queries.js';
+import { IndexQueries, type ResolvedIndexQuery } from './index-queries.js';
 import type { ReadIndexes } from './read-indexes.js';
 import { ScanAdmission } from './scan-admission.js';
 import { ScanLayouts } from './scan-layouts.js';
@@ -266,8 +266,8 @@ export class ScanServer {
 
   private readPage(
     request: ScanRequest,
-    asked: AskedIndex | undefined,
-    { confirmed, notLed, isAsAsked }: Vouched,
+    asked: ResolvedIndexQuery | undefined,
+    { confirmed, notLed, isAsAsked }: ConfirmedRead,
     budget: PageBudget,
     answer: Answer,
   ): void {
@@ -295,7 +295,7 @@ export class ScanServer {
     const readFrom = [...confirmed.values()].map(({ group }) => group);
     const isWhole = (): boolean => asked === undefined || this.queries.hasAll(readFrom, asked);
     const give = (error: Error | undefined, { pairs, more, resumeAfter }: ScanPageResult): void => {
-      // This also covers a key index that this very read found to be damaged.
+      // Checked after the read, because the read itself may have found the key index damaged.
       const isElsewhere = readFrom.some((group) => this.isForOthers(group)) || !isWhole();
       if (!isAsAsked() || isElsewhere) answer({ ...empty, notLed: request.shards });
       else if (error !== undefined) answer(failure('CORRUPT', messageOf(error)));
@@ -316,7 +316,7 @@ export class ScanServer {
 type Confirmed = Map<number, { readonly group: Group; readonly installations: number }>;
 
 /** `isAsAsked` returns true if no shard was split and no state was replaced since the request arrived. */
-type Vouched = { readonly confirmed: Confirmed; readonly notLed: number[]; readonly isAsAsked: () => boolean };
+type ConfirmedRead = { readonly confirmed: Confirmed; readonly notLed: number[]; readonly isAsAsked: () => boolean };
 
 function isUnchanged(confirmed: Confirmed): boolean {
   for (const { group, installations } of confirmed.values()) {

@@ -122,7 +122,8 @@ export class StepValidator {
     }
     const fault = faultOfStep(step, operation);
     if (fault !== undefined) return errorResult(requestId, 'BAD_REQUEST', fault);
-    // The other steps finish a started transaction, and must pass even if a bucket was removed meanwhile.
+    // A step without comparisons and operations finishes a started transaction, and must pass even if a bucket was
+    // removed meanwhile.
     if (!hasWork(step.kind)) return undefined;
     for (const name of keysOfStep(step)) {
       const refusal = this.refusalOfKey(requestId, name, shardId, mapEpoch);
@@ -153,15 +154,15 @@ export class StepValidator {
       this.addBucketSettings(one, bucket, isToldTime);
     }
     if (this.prolong(step)) isChanged = true;
-    // Re-encoding is rarely needed.
+    // The step is re-encoded only if it was changed, which is rare.
     if (isChanged) operation.value = encodeStep(step);
     return undefined;
   }
 
   /**
-   * A client of release 0.2 checks only the list elements that an index holds, and ignores further ones. A key may keep
-   * a list that it already has. That value is cached, because the shard has just read it to refuse the client's first
-   * attempt.
+   * Returns an error if a put has more list elements than a unique index holds, because a client of release 0.2 does
+   * not check the further ones for uniqueness. A key may keep a list that it already has. The key's current value is in
+   * the cache, because the shard has just read it to refuse the client's first attempt.
    */
   private faultOfOldCheck(operation: TransactionOperation, { indexes = [] }: MapBucket): string | undefined {
     const { kind, bucketId, key, value, isUnique, checkedIndexes = emptyBytes } = operation;
@@ -174,8 +175,9 @@ export class StepValidator {
 
   /**
    * Whether the coordinator skipped a unique index, because its map may lack the newest one. Below feature level 15 the
-   * shard cannot detect this, and a client of release 0.2 does not list the indexes it has checked. The step's gates
-   * reveal them, except in a Prepare step, which does not name all gates.
+   * shard cannot detect this, and a client of release 0.2 does not list the indexes it has checked. They are then
+   * inferred from the step's gates (the internal keys on which writes of the same unique value conflict), except in a
+   * Prepare step, which does not name all gates.
    */
   private missesIndex(operation: TransactionOperation, step: TransactionStep, { indexes }: MapBucket): boolean {
     const { kind, key, value, isUnique, checkedIndexes = emptyBytes } = operation;
@@ -220,7 +222,8 @@ export class StepValidator {
       return errorResult(requestId, 'BAD_REQUEST', `bucket ${bucket.name} is leaderless: it has no transactions`);
     }
     if (key.length === 0) return errorResult(requestId, 'BAD_REQUEST', 'the key is empty');
-    // Keys separated by a split are left to the state machine, which may already have applied this step.
+    // Keys are checked against the shards as they were at bootstrap. A key that a split has since moved away is left to
+    // the state machine, which may already have applied this step.
     return maps.founding.shardAt(ringHash(key)) === maps.founding.shardAt(maps.arcOf(shardId).start)
       ? undefined
       : errorResult(requestId, 'WRONG_SHARD', 'a key of the step lies in another shard');

@@ -51,12 +51,12 @@ export class TimedOperations implements TurnEnder {
    */
   private readonly counts = Array.from({ length: 2 * levels }, () => new LatencyCounts());
   readonly work = new WorkMeter(countedPart);
-  private readonly busy: HotKeys;
+  private readonly busy: HotKeys<PendingOperation>;
   private readonly slow: SlowOperations;
 
   constructor(private readonly parts: TimedOperationsParts) {
-    this.busy = new HotKeys(parts.clock, parts.maps, (operation, shardId, position) =>
-      this.noteWork(operation, shardId, position),
+    this.busy = new HotKeys(parts.clock, parts.maps, (pending, shardId, position) =>
+      this.noteWork(pending, shardId, position),
     );
     this.slow = new SlowOperations(parts.clock, parts.maps);
   }
@@ -72,15 +72,16 @@ export class TimedOperations implements TurnEnder {
     const nowMs = this.parts.clock.nowMs();
     const now = momentOf(nowMs);
     (this.counts[(isLeaderless ? levels : 0) + place] as LatencyCounts).note(takenAt, now);
-    this.busy.note(operation);
+    this.busy.note(pending);
     const tookMs = msBetween(takenAt, now);
     this.slow.note(pending, nowMs, tookMs);
     if (operation.trace !== undefined) this.tell(operation, operation.trace, result, tookMs);
   }
 
-  private noteWork(operation: Operation, shardId: ShardId, position: number): void {
+  private noteWork({ operation, steps }: PendingOperation, shardId: ShardId, position: number): void {
     const { level, bucketId } = operation;
-    const isOfAnyReplica = isRead(operation) && (level === ConsistencyLevel.Quorum || level === ConsistencyLevel.One);
+    const isWeak = level === ConsistencyLevel.Quorum || level === ConsistencyLevel.One;
+    const isOfAnyReplica = isRead(operation) && (isWeak || (typeof steps === 'object' && 'asFollower' in steps));
     if (isOfAnyReplica || this.parts.maps.bucket(bucketId)?.merging !== undefined) this.work.noteOfReplica();
     else this.work.noteOfLeader(shardId, position, isRead(operation));
   }

@@ -8,7 +8,7 @@
  * 2. A write whose outcome this node cannot know (it lost leadership after proposing it) gets NOT_LEADER with
  *    `maybeHappened`. Every other refusal means that the write did not and will not take effect.
  * 3. A write whose key is locked by a transaction waits until it is unlocked.
- * 4. While a backup holds the shard, writes accumulate and nothing is proposed.
+ * 4. While a backup pauses the shard's writes, they accumulate and nothing is proposed.
  * 5. A write that arrived twice is answered by the outcome of the duplicate that may take effect. A client would apply
  *    a refusal of one duplicate to both.
  */
@@ -56,7 +56,7 @@ export type ShardWritesParts = {
   readonly groups: RaftGroups;
   readonly maps: LocalMap;
   readonly answers: Answers;
-  readonly bounds?: Pick<BucketQuotas, 'delayOf' | 'admit' | 'makeRoom' | 'onProposed'>;
+  readonly bounds?: Pick<BucketQuotas, 'delayOf' | 'admit' | 'makeSpace' | 'onProposed'>;
 };
 
 export class ShardWrites implements Proposer, AppliedFollower, RoleFollower {
@@ -162,7 +162,7 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower {
   propose(group: Group): void {
     if (group.isHeld) return;
     const { bounds } = this.parts;
-    bounds?.makeRoom(group);
+    bounds?.makeSpace(group);
     if (!group.builder.isEmpty) this.proposeGathered(group);
     bounds?.onProposed(group);
   }
@@ -247,7 +247,8 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower {
     // Proposals of the term that has just begun were made in this same turn, and are kept.
     const orphaned = proposals.findIndex(({ term }) => term === leaderTerm);
     this.giveUp(group, proposals.splice(0, orphaned < 0 ? proposals.length : orphaned));
-    // Writes that were waiting for a log write, which may be stalled, were never proposed and can be refused.
+    // A replica that no longer leads refuses the writes that it has not proposed yet. They were waiting for an earlier
+    // log write, which may be stalled.
     if (leaderTerm > 0) return;
     for (const { operations } of group.builder.take()) this.refuseAsNotLeader(operations, group);
     this.refuseAsNotLeader(this.takeLocked(group), group);

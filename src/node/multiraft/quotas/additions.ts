@@ -11,7 +11,7 @@ export type Addition = {
 };
 
 type Write = Pick<Operation, 'kind' | 'bucketId' | 'key' | 'value'>;
-type Bounded = ReadonlyMap<BucketId, MapBucket>;
+type BucketsWithQuota = ReadonlyMap<BucketId, MapBucket>;
 
 /** The maximum length of a signed integer within 2^53, as text. */
 const maxNumberBytes = 17;
@@ -19,7 +19,7 @@ const maxNumberBytes = 17;
 const maxVersionHeadBytes = 48;
 const none: readonly Addition[] = [];
 
-function additionOf({ kind, bucketId, key, value }: Write, bounded: Bounded): readonly Addition[] {
+function additionOf({ kind, bucketId, key, value }: Write, bounded: BucketsWithQuota): readonly Addition[] {
   const bucket = bounded.get(bucketId);
   if (bucket === undefined) return none;
   const hasVersions = bucket.history !== undefined;
@@ -34,7 +34,7 @@ function additionOf({ kind, bucketId, key, value }: Write, bounded: Bounded): re
  * For a transaction step, which must be well formed, this covers both branches. A restored key adds nothing, since it
  * fitted before.
  */
-export function additionsOf(operation: Operation, bounded: Bounded): readonly Addition[] {
+export function additionsOf(operation: Operation, bounded: BucketsWithQuota): readonly Addition[] {
   if (operation.kind !== OperationKind.Transaction) return additionOf(operation, bounded);
   const { thenDo, elseDo } = decodeStep(operation.value);
   return [...thenDo, ...elseDo].flatMap((write) => additionOf(write, bounded));

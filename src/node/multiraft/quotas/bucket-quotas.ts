@@ -77,7 +77,7 @@ export class BucketQuotas {
 
   private lookAt(group: Group): void {
     for (const bucket of this.bounded.values()) {
-      if (this.ledOf(group, bucket)?.wantsRoom === true) this.parts.groups.mark(group);
+      if (this.ledOf(group, bucket)?.needsSpace === true) this.parts.groups.mark(group);
     }
   }
 
@@ -131,9 +131,9 @@ export class BucketQuotas {
   }
 
   /** Proposes evictions. Called before the accumulated writes are proposed. */
-  makeRoom(group: Group): void {
+  makeSpace(group: Group): void {
     if (this.led.size === 0 || !this.led.has(group) || this.parts.groups.isParting) return;
-    for (const bucket of this.bounded.values()) this.ledOf(group, bucket)?.makeRoom();
+    for (const bucket of this.bounded.values()) this.ledOf(group, bucket)?.makeSpace();
   }
 
   /** Called after the accumulated writes have been proposed. */

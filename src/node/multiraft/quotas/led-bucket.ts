@@ -74,9 +74,11 @@ export class LedBucket {
   readonly term: number;
   private readonly firstIndex: number;
   private order: KeyOrder | undefined;
-  /** Without a policy, the deleted keys that still have versions. Undefined until a write needs their space. */
+  /**
+   * Without an eviction policy, the deleted keys that still have versions. Undefined until a write needs their space.
+   */
   private removed: KeyOrder | undefined;
-  /** The free space that dropping those versions should produce. */
+  /** The free space that dropping the versions of deleted keys should produce. */
   private wantedBytes = 0;
   private gathered: Expected | undefined;
   private readonly proposed: Expected[] = [];
@@ -85,7 +87,7 @@ export class LedBucket {
   /** The sum of `gathered` and `proposed`. */
   private readonly expected = new Expected();
   private readonly evictingIndexes = new Set<number>();
-  /** Victims locked by a transaction. They are set aside while replacements are chosen. */
+  /** Keys chosen for eviction that a transaction has locked. They are set aside while other keys are chosen. */
   private readonly locked: SizedKey[] = [];
   private memoryBytes = 0;
   private searchFrom: Buffer | undefined;
@@ -236,7 +238,7 @@ export class LedBucket {
     return evicted;
   }
 
-  /** Releases the reservations of applied entries, which the tally now includes. */
+  /** Releases the reservations of applied entries, whose bytes the shard's usage now includes. */
   private release(): void {
     const { appliedIndex } = this.group.raft;
     while ((this.proposed[0]?.index ?? Number.POSITIVE_INFINITY) <= appliedIndex) {
@@ -251,7 +253,7 @@ export class LedBucket {
   }
 
   /** Whether more space must be freed, and victims can be chosen now. */
-  get wantsRoom(): boolean {
+  get needsSpace(): boolean {
     if (this.victims === undefined || !this.isReady || this.isSearching) return false;
     const { likelyAddedBytes, leavingBytes, leavingKeys } = this.expected;
     if (leavingKeys >= maxLeavingKeys || leavingBytes >= maxLeavingBytes) return false;
@@ -267,7 +269,7 @@ export class LedBucket {
   }
 
   /** Proposes evictions, ahead of the accumulated writes. */
-  makeRoom(): void {
+  makeSpace(): void {
     const { victims: order, group, parts } = this;
     if (order === undefined) return;
     for (let victims = this.choose(order); victims.length > 0; victims = this.choose(order)) {
@@ -276,7 +278,7 @@ export class LedBucket {
         group,
         victims.map((victim) => this.commandFor(victim)),
       );
-      // If the proposal is refused, the victims are no longer in the order. A later search finds them again.
+      // If the proposal is refused, its keys are missing from the eviction order. A later search finds them again.
       if (proposed === undefined) break;
       this.evictingIndexes.add(proposed.index);
     }
@@ -285,8 +287,8 @@ export class LedBucket {
   }
 
   /**
-   * A `Reclaim` that keeps no versions leaves a live key alone, and does not report the removal to watchers a second
-   * time.
+   * Returns an `Evict` or, without an eviction policy, a `Reclaim` that drops a deleted key's versions. That `Reclaim`
+   * leaves a live key alone, and does not report the removal to watchers a second time.
    */
   private commandFor({ key, revision }: SizedKey): Command {
     const { id } = this.bucket;
@@ -300,7 +302,7 @@ export class LedBucket {
     const { shardId } = this.group;
     const bucketId = this.bucket.id;
     const victims: SizedKey[] = [];
-    for (let keyBytes = 0; keyBytes < maxEntryKeyBytes && this.wantsRoom; ) {
+    for (let keyBytes = 0; keyBytes < maxEntryKeyBytes && this.needsSpace; ) {
       if (order.lacksColdKeys && clock.nowMs() >= this.searchDueMs) {
         this.search(order);
         break;

@@ -31,7 +31,7 @@ export function balanceLeaders(
     if (!mayTakeOver(group, preferredLeader)) continue;
     if (raft.transferLeadership(preferredLeader, nowMs) !== 'started') continue;
     group.handOverTries.note(raft.currentTerm, nowMs);
-    logger.debug({ shardId: group.shardId, to: group.preferredNode }, 'handing leadership over');
+    logger.debug({ shardId: group.shardId, to: group.preferredNode }, 'transferring leadership to the preferred node');
     return group;
   }
   return undefined;

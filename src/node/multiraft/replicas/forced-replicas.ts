@@ -65,15 +65,15 @@ export const isChosen = ({ forced }: MapShard, nodeId: NodeId, replicaId: number
   forced?.nodeId === nodeId && forced.replicaId === replicaId;
 
 /**
- * Whether a replica move has completed since the recovery. That needs a leader, so the chosen replica was already
- * forced once.
+ * Whether a replica move has completed since the forced recovery. A move needs a leader, so the recovery's decision was
+ * already applied to the chosen replica.
  */
 const hasMovedOn = (shard: MapShard, chosen: NodeId): boolean =>
   shard.isSplitting !== true && (shard.replicas.length - (shard.adding ?? 0) > 1 || !isPlacedOn(shard, chosen));
 
 /**
- * Returns the groups in the log, plus the empty replicas that the recovery assigns to this node. The caller commits the
- * log.
+ * Returns the groups in the log, plus the empty replicas that the forced recovery assigns to this node. The caller
+ * commits the log.
  */
 export async function withEmptyReplicas({ wal, store, maps }: ForcingParts, nodeId: NodeId): Promise<Wal['recovered']> {
   const groups = new Map(wal.recovered);
@@ -81,7 +81,8 @@ export async function withEmptyReplicas({ wal, store, maps }: ForcingParts, node
     const { id: shardId, forced } = shard;
     if (forced?.isEmpty !== true || forced.nodeId !== nodeId) continue;
     if (groups.get(shardId)?.replicaId === forced.replicaId) continue;
-    // The log starts after a snapshot, so that later replicas must receive a snapshot, which carries the range.
+    // The log starts after a snapshot. Replicas added later must therefore receive a snapshot, which tells them the
+    // shard's range.
     const snapshot = { index: 1, term: 1, configuration: soleVoter(forced) };
     const isCut = shard.split !== undefined || maps.halvesOf(shardId).length > 0;
     await store.replacer.beginEmpty({ shardId, arc: arcOf(shard) }, snapshot, isCut);
@@ -96,8 +97,8 @@ export const hasUsableState = ({ appliedIndex, needsSnapshot }: ShardPosition): 
   appliedIndex > 0 && !needsSnapshot;
 
 /**
- * Starts a new log after the applied state, if the recovery chose that state and it has not been forced yet. The caller
- * commits the log.
+ * Starts a new log after the applied state of a discarded replica, if the forced recovery chose that state and its
+ * decision has not been applied yet. The caller commits the log.
  */
 export function logOfChosenState(
   { wal }: ForcingParts,

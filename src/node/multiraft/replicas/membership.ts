@@ -18,7 +18,10 @@ import { isJoint } from '../../../raft/index.js';
 import type { Group } from '../groups/group.js';
 import { isPlacedOn } from '../map/local-map.js';
 
-/** The maximum lag of a learner that is promoted. The joint configuration can commit at once without it. */
+/**
+ * The maximum lag at which a learner is promoted. The joint configuration can commit at once, without waiting for that
+ * learner.
+ */
 const nearlyCaughtUpEntries = 16;
 
 /**
@@ -119,7 +122,10 @@ class Step {
     const isElsewhere = (id: ReplicaId): boolean => this.homeOf(id) !== this.homeOf(replicaId);
     const two = this.learners.filter((id) => this.isWanted(id) && isElsewhere(id) && this.hasCaughtUp(id)).slice(0, 2);
     if (two.length < 2) return undefined;
-    this.logger.info({ shardId, to: two.map((id) => this.homeOf(id)), new: two }, 'two new replicas take their places');
+    this.logger.info(
+      { shardId, to: two.map((id) => this.homeOf(id)), new: two },
+      'promoting two new replicas to voters',
+    );
     return this.propose(
       [...this.voters, ...two],
       this.learners.filter((id) => !two.includes(id)),
@@ -146,7 +152,7 @@ class Step {
       const voters =
         old === undefined ? [...this.voters, learner] : this.voters.map((id) => (id === old ? learner : id));
       const from = old === undefined ? undefined : this.homeOf(old);
-      this.logger.info({ shardId, from, to: node, old, new: learner }, 'a new replica takes its place');
+      this.logger.info({ shardId, from, to: node, old, new: learner }, 'promoting a new replica to voter');
       return this.propose(
         voters,
         this.learners.filter((id) => id !== learner),
@@ -191,8 +197,8 @@ class Step {
   }
 
   /**
-   * Picks a wanted node that has no replica, or whose learner never responds. That node may have stopped after the
-   * learner was added but before the replica was created, and then knows nothing of it.
+   * Picks a node that should have a replica but has none, or whose learner never responds. That node may have stopped
+   * after the learner was added but before the replica was created, and then knows nothing of it.
    */
   invite(): MembershipStep {
     for (const node of this.goal) {

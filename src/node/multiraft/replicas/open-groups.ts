@@ -256,7 +256,7 @@ function restore(
   // An empty log behind the state is normal for a split-off half, and needs no warning.
   if (shard.split === undefined || lastIndex > 0) {
     const fields = { shardId: shard.id, appliedIndex: position.appliedIndex, lastIndex };
-    logger.warn(fields, 'the state is ahead of the log: the log begins after it');
+    logger.warn(fields, 'the state is ahead of the log: restarting the log after the applied index');
   }
   const reset = { index: position.appliedIndex, term: position.appliedTerm, configuration: position.configuration };
   wal.appendSnapshot(shard.id, reset);

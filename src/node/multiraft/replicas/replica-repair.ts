@@ -90,9 +90,9 @@ export class ReplicaRepair {
     const { logger } = this.parts;
     this.repairs.set(replica.shardId, { ...replica, newId, isCreating: false });
     const { shardId, replicaId, reason } = replica;
-    if (reason === undefined) logger.info({ shardId, newId }, 'asking to begin a replica');
+    if (reason === undefined) logger.info({ shardId, newId }, 'requesting to join a shard as a new replica');
     else
-      logger.error({ shardId, replicaId, newId, reason }, 'a replica cannot go on and will be rebuilt from its leader');
+      logger.error({ shardId, replicaId, newId, reason }, 'a replica is unusable and will be rebuilt from its leader');
     if (this.subscription !== undefined) this.askSoon();
   }
 
@@ -118,7 +118,10 @@ export class ReplicaRepair {
     this.subscription?.unsubscribe();
   }
 
-  /** Resets the backoff. The first responses only say that the change is in flight, and it rarely takes long. */
+  /**
+   * Resets the backoff and asks the leader at once. Its first responses only say that the membership change is in
+   * flight, which rarely takes long.
+   */
   private askSoon(): void {
     this.retries = 0;
     this.ask();
@@ -154,7 +157,8 @@ export class ReplicaRepair {
     if (repair === undefined || repair.isCreating || !('member' in answer) || answer.member !== repair.newId) return;
     const { maps, groups, create, onCreated } = this.parts;
     const shard = maps.shard(shardId);
-    // A frozen node must keep the old state, which it may have reported to a forced recovery.
+    // A node that a forced recovery has frozen must keep the old state, because it may have reported that state to the
+    // recovery.
     if (shard === undefined || groups.hasEnded) return;
     repair.isCreating = true;
     create(shard, repair.newId, answer.level ?? firstFeatureLevel).then(

@@ -166,7 +166,7 @@ export class Replicas {
   private begin(group: Group): void {
     const { groups, logger } = this.parts;
     groups.add(group);
-    logger.info({ shardId: group.shardId, replicaId: group.replicaId }, 'began a new replica');
+    logger.info({ shardId: group.shardId, replicaId: group.replicaId }, 'started a new replica');
     groups.mark(group);
   }
 
@@ -207,8 +207,8 @@ export class Replicas {
     for (const group of [...groups]) {
       const shard = maps.shard(group.shardId);
       if (shard === undefined || isPlacedOn(shard, this.options.nodeId) || group.installing) continue;
-      // By invariant 1, this leader is deposed. It will notice, and a later step removes it. A sole voter from a
-      // rolled-back disk would never notice.
+      // A leader that the map places elsewhere is already deposed (invariant 1). It is removed by a later step, once it
+      // has noticed. A sole voter from a rolled-back disk would never notice, and is removed now.
       if (group.raft.isLeader && !group.isOfOlderDisk) continue;
       logger.info(
         { shardId: shard.id, replicaId: group.replicaId },
@@ -287,8 +287,8 @@ export class Replicas {
   }
 
   /**
-   * Rebuilds replicas that may have lost entries and votes. Their split-off halves do not inherit their votes. Resolves
-   * once no restart can bring them back.
+   * Rebuilds replicas that may have lost entries and votes. Shards split off from them do not inherit their votes.
+   * Resolves once no restart can bring the old replicas back.
    */
   async condemn(condemned: readonly Group[], isLostHalf: (id: ReplicaId) => boolean, reason: string): Promise<void> {
     const { wal, clock, groups } = this.parts;
@@ -328,7 +328,10 @@ export class Replicas {
     const isMember = voters.includes(replicaId) || learners.includes(replicaId);
     // This is a stale invitation from before the replica was added.
     if (isMember && raft.configurationIndex >= configurationIndex) return;
-    this.parts.logger.info({ shardId, replicaId }, 'a replica from before it was moved away: beginning a new one');
+    this.parts.logger.info(
+      { shardId, replicaId },
+      'found a stale replica of a shard that was moved away: replacing it',
+    );
     this.replace(group, undefined);
   }
 
@@ -375,8 +378,8 @@ export class Replicas {
   }
 
   /**
-   * Invites live nodes whose voter does not respond. Such a node may have the voter's predecessor on a rolled-back
-   * disk.
+   * Invites live nodes whose voter does not respond. Such a node may run on a rolled-back disk that has only an earlier
+   * replica of the shard.
    */
   private inviteSilentVoters(group: Group): void {
     const { raft, nodes } = group;

@@ -1,23 +1,23 @@
 /**
  * Detects that this node runs on a rolled-back disk, such as a restored VM snapshot. Its replicas may have lost entries
- * and votes, so they are rebuilt.
+ * and votes, so they are condemned: discarded and rebuilt.
  *
  * There are two kinds of proof. A shard's leader names an entry that the local replica acknowledged and no longer has
- * (`Audit`). Or a peer has received a greater log mark from this node than the disk has. The log mark grows with every
- * synced log write, and every envelope carries it. Nodes keep each other's marks only in memory, so a rollback of the
- * whole cluster is not detected.
+ * (`Audit`). Or a peer has received a greater log mark from this node than the disk has. The log mark is a counter that
+ * grows with every synced log write, and every envelope carries it. Nodes keep each other's marks only in memory, so a
+ * rollback of the whole cluster is not detected.
  *
  * Invariants:
  * 1. One proof condemns every replica whose id the node had at start. The halves of a split have the id of their
  *    parent.
  * 2. An envelope's marks are checked before its messages, so a peer that has a proof gets no vote from a condemned
  *    replica.
- * 3. The log mark then jumps past all earlier ones. The jump becomes durable only after the tombstones, so a crash in
- *    between repeats the proof.
+ * 3. After a proof, the log mark jumps past all earlier ones. The jump becomes durable only after the condemned
+ *    replicas' tombstones, so a crash in between repeats the proof.
  * 4. A replica without which its shard has no majority is kept, because no leader could add its replacement.
  */
 import { assertNever, type Clock, type Logger, type NodeId, type ReplicaId } from '../../../base/index.js';
-import type { LogMarks } from '../../../protocol/wire/index.js';
+import type { LogCounters } from '../../../protocol/wire/index.js';
 import { type Configuration, type Contradiction, type Message, members } from '../../../raft/index.js';
 import { firstLogMarkOf, logMarksPerIncarnation, type NodeMetadata } from '../../../storage/state-machine/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
@@ -80,7 +80,7 @@ export class RollbackWatch implements RollbackPort {
     return this.base + this.parts.wal.durableBatch;
   }
 
-  onMarks(from: NodeId, { heardLogMark, earlierLogMark }: LogMarks): void {
+  onMarks(from: NodeId, { heardLogMark, earlierLogMark }: LogCounters): void {
     const isOlderStart = earlierLogMark > this.base + this.startBatch;
     if ((!isOlderStart && heardLogMark <= this.logMark) || this.parts.groups.hasEnded) return;
     // If the greater mark is from this very incarnation, the machine may have been resumed with its memory, and every
@@ -89,21 +89,22 @@ export class RollbackWatch implements RollbackPort {
     this.condemn(ids, `${from} has seen writes that its log no longer has`, Math.max(heardLogMark, earlierLogMark));
   }
 
-  onGreaterLife(from: NodeId, incarnation: number): void {
+  onHigherIncarnation(from: NodeId, incarnation: number): void {
     const { logger, notebook, groups, options, restart } = this.parts;
     if (this.isRestarting || groups.hasEnded || restart === undefined) return;
     this.isRestarting = true;
     const fields = { from, known: incarnation, own: options.incarnation };
     logger.warn(
       fields,
-      'another node knows a later incarnation of this node than its disk does: restarting with a greater number',
+      'another node knows a later incarnation of this node than its disk does: restarting with a higher incarnation',
     );
     notebook.noteIncarnation(incarnation).then(restart, (error: unknown) => groups.fail(error));
   }
 
   /** Hot path. */
   admits(group: Group, { type, from }: Message, nowMs: number): boolean {
-    // After a start, elections wait until all peers have reported, because any of them may have a proof.
+    // After a start, elections wait until all peers have reported the log mark that they last received from this node,
+    // because any of them may prove that its disk was rolled back.
     if (type === 'VoteRequest' || type === 'VoteResponse') {
       return nowMs >= this.waitsUntilMs || this.parts.peers.haveAllTestified;
     }
@@ -125,13 +126,14 @@ export class RollbackWatch implements RollbackPort {
         if (!this.kept.has(group) || isReplaceable(group)) {
           this.condemn(this.startIds.has(replicaId) ? this.startIds : replicas.ids, `shard ${shardId}: ${detail}`, 0);
         }
-        // With two voters, the other one has every committed entry and is elected again.
+        // A replica that had to be kept forces a new election. With two voters, the other one has every committed entry
+        // and is elected again.
         if (!group.isRemoved) raft.leaveTerm();
         break;
       case 'twoLeaders':
         logger.error(
           { shardId, detail },
-          'a member has voted twice, as from an older copy of its disk: electing again',
+          'a member has voted twice, probably after starting from an older copy of its disk: forcing a new election',
         );
         raft.leaveTerm();
         break;
@@ -145,7 +147,8 @@ export class RollbackWatch implements RollbackPort {
   }
 
   /**
-   * Sidelines the replica. It may have the last copy of acknowledged writes, so only an operator may have it rebuilt.
+   * Marks the replica as damaged, so that other replicas serve in its place. It may have the last copy of acknowledged
+   * writes, so only an operator may have it rebuilt.
    */
   private setAside(group: Group, detail: string): void {
     const { logger, options } = this.parts;
@@ -155,7 +158,7 @@ export class RollbackWatch implements RollbackPort {
     const advice = `\`kvctl shard rebuild ${shardId} --node ${options.nodeId}\` discards them`;
     group.damage = `it has writes that the other replicas lost: ${detail}. ${advice}`;
     const message =
-      'the other replicas have lost committed writes, as from an older copy of a disk: this replica stops participating';
+      'the other replicas have lost committed writes, probably by starting from an older copy of a disk: this replica stops participating';
     logger.error({ shardId, detail, advice }, message);
   }
 
@@ -167,7 +170,7 @@ export class RollbackWatch implements RollbackPort {
     const replaced = suspects.filter(isReplaceable);
     this.startIds = new Set();
     this.base = Math.max(firstLogMarkOf(options.incarnation), seenMark, this.logMark) + logMarksPerIncarnation;
-    // A node that started without replicas has nothing to distrust. Only its mark must advance.
+    // A node that started without replicas has none to rebuild. Only its log mark must advance.
     if (ids.size > 0) {
       this.counters.rollbacksFound++;
       const shards = replaced.map(({ shardId }) => shardId);
@@ -182,7 +185,7 @@ export class RollbackWatch implements RollbackPort {
       const shards = kept.map(({ shardId }) => shardId);
       logger.error(
         { shards },
-        'these shards have too few other replicas for a rebuild: they go on from the older copy',
+        'these shards have too few other replicas for a rebuild: they continue from the older copy',
       );
     }
     this.giveUp((id) => ids.has(id) && !kept.some(({ replicaId }) => replicaId === id), replaced);

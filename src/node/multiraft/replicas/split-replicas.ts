@@ -11,7 +11,7 @@
  *    half's keys.
  */
 import { type Clock, type Logger, pause, type ReplicaId, type ShardId } from '../../../base/index.js';
-import type { MapShard, SplitOrder } from '../../../protocol/wire/index.js';
+import type { MapShard, SplitRecord } from '../../../protocol/wire/index.js';
 import { type Configuration, decodeConfiguration, EntryType } from '../../../raft/index.js';
 import {
   type ShardPosition,
@@ -102,7 +102,7 @@ export class SplitReplicas implements SplitFollower {
     return this.dormant.has(shardId) || this.changing.has(shardId) || this.parts.claims.isCovered(shardId);
   }
 
-  async prepare(shardId: ShardId, { into }: SplitOrder, voters: Configuration['voters']): Promise<boolean> {
+  async prepare(shardId: ShardId, { into }: SplitRecord, voters: Configuration['voters']): Promise<boolean> {
     const { clock, groups, maps } = this.parts;
     const group = groups.get(shardId);
     const goesOn = (): boolean => group?.isRemoved === false && !groups.hasEnded && !this.isStopped;
@@ -122,8 +122,8 @@ export class SplitReplicas implements SplitFollower {
   }
 
   /**
-   * Called before a replica is removed. Logs the halves of its committed but unapplied splits, because those count on
-   * its vote. The caller commits the log.
+   * Called before a replica is removed. For each of its committed but unapplied splits, logs a replica of the new half,
+   * because that half counts on this node's vote. The caller commits the log.
    */
   leaveVoters(group: Group): void {
     const { maps, store } = this.parts;
@@ -151,7 +151,8 @@ export class SplitReplicas implements SplitFollower {
     for (const half of halves) {
       const isForced = isChosen(half, options.nodeId, replicaId);
       if (!voters.includes(replicaId) && !isForced) continue;
-      // A replica that a recovery created from a state has a new id. Its half replaces a dormant one with the old id.
+      // A replica that a forced recovery created from a discarded replica's state has a new id. Its split-off half
+      // replaces a dormant one with the old id.
       const dormant = this.dormant.get(half.id);
       if (dormant !== undefined && (dormant.replicaId === replicaId || !isForced)) continue;
       if (!isPlacedOn(half, options.nodeId) || !claims.isCovered(half.id)) continue;
@@ -161,7 +162,7 @@ export class SplitReplicas implements SplitFollower {
     }
   }
 
-  onCut(shardId: ShardId, { into }: SplitOrder): void {
+  onCut(shardId: ShardId, { into }: SplitRecord): void {
     const { groups, store, onCut } = this.parts;
     this.changing.add(into);
     this.splitsApplied++;
@@ -171,7 +172,7 @@ export class SplitReplicas implements SplitFollower {
     onCut(group);
   }
 
-  onEnded(shardId: ShardId, { into }: SplitOrder): void {
+  onEnded(shardId: ShardId, { into }: SplitRecord): void {
     this.cutting.delete(shardId);
     if (!this.changing.has(into)) return;
     const { wal, logger } = this.parts;
@@ -182,10 +183,10 @@ export class SplitReplicas implements SplitFollower {
     this.change(into);
   }
 
-  /** Starts the dormant halves that are no longer covered. */
+  /** Starts the split-off halves that were dormant and whose range no ancestor's local state covers any more. */
   wake(): void {
     const { groups, claims } = this.parts;
-    // An installed snapshot reaches the log a few turns after the engine, so the half waits for that.
+    // An ancestor's installed snapshot reaches the log a few turns after the engine. The half waits until it has.
     const isInstalling = (shardId: ShardId): boolean =>
       claims.originsOf(shardId).some((id) => groups.get(id)?.installing);
     for (const shardId of [...this.dormant.keys()].sort((one, other) => one - other)) {

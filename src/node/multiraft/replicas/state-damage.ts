@@ -15,7 +15,7 @@ import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { RaftPeers } from '../event-loop/peers.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
-import { StandIns } from '../groups/stand-ins.js';
+import { TakeoverCandidates } from '../groups/takeover-candidates.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { ShardReads } from '../operations/reads.js';
 import type { Replicas } from './replicas.js';
@@ -78,7 +78,10 @@ export class StateDamage {
     if (damage.index !== undefined) this.noteIndex(damage.index);
   }
 
-  /** No shard has lost data, because a new engine rebuilds the index from it. */
+  /**
+   * Handles a damaged ordered key index. No shard has lost data, because a new engine rebuilds the index from the
+   * shards' data.
+   */
   private noteIndex(reason: string): void {
     this.parts.logger.error(
       { reason },
@@ -89,7 +92,7 @@ export class StateDamage {
 
   private note(shardId: ShardId, reason: string): void {
     const { logger, groups } = this.parts;
-    logger.error({ shardId, reason }, 'the state of a replica is damaged: other replicas will stand in for it');
+    logger.error({ shardId, reason }, 'the state of a replica is damaged: other replicas will take over');
     if (reason === askedBefore) this.hasOutgoing = true;
     else this.reason ??= `shard ${shardId}: ${reason}`;
     const group = groups.get(shardId);
@@ -98,8 +101,8 @@ export class StateDamage {
 
   private mark(group: Group, reason: string): void {
     group.damage = reason;
-    group.standIns = new StandIns();
-    // This is an assumption until the next check.
+    group.takeoverCandidates = new TakeoverCandidates();
+    // Until the next check, assume that another voter can take over if there is one.
     group.hasStandIn = group.raft.configuration.voters.length > 1;
   }
 
@@ -114,7 +117,7 @@ export class StateDamage {
     if (store.damage.reasonOf(shardId) !== undefined || !this.isStillSo(shardId, index)) return;
     if (group.damage === undefined) {
       const reason = `after entry ${index} it held something else than a majority of the replicas`;
-      logger.error({ shardId, index }, 'a replica has diverged from the majority: other replicas will stand in for it');
+      logger.error({ shardId, index }, 'a replica has diverged from the majority: other replicas will take over');
       this.mark(group, reason);
     }
     group.outvoted = { index, mayGoUntilMs: mayGo ? nowMs + mayGoForMs : 0 };
@@ -148,7 +151,8 @@ export class StateDamage {
   }
 
   /**
-   * Resumes replacements that an earlier incarnation started. This one might never read the damaged data and notice it.
+   * Resumes replacements that an earlier incarnation started. The current incarnation might never read the damaged
+   * data, and so never notice the damage.
    */
   private resumeReplacements(nowMs: number): void {
     const { store, groups } = this.parts;
@@ -173,25 +177,25 @@ export class StateDamage {
       return;
     }
     group.isStuck = store.isStuck(shardId);
-    // This includes the reads that were confirmed since the last check.
+    // Repeated at every check, because more reads may have been confirmed since the last one.
     if (group.isStuck && group.waitingReads.length > 0) reads.giveUp(group);
-    const { standIns } = group;
+    const { takeoverCandidates } = group;
     const { electionTimeoutMs } = options.raft;
-    const isLed = standIns.isLed(group, nowMs, electionTimeoutMs);
+    const isLed = takeoverCandidates.isLed(group, nowMs, electionTimeoutMs);
     if (!raft.isLeader) {
       group.hasStandIn = isLed;
       return;
     }
-    if (standIns.isNew(raft.currentTerm)) group.hasStandIn = true;
-    if (!standIns.isDue(nowMs)) return;
-    const [next] = standIns.candidates(group);
+    if (takeoverCandidates.isNew(raft.currentTerm)) group.hasStandIn = true;
+    if (!takeoverCandidates.isDue(nowMs)) return;
+    const [next] = takeoverCandidates.candidates(group);
     if (next === undefined) {
-      group.hasStandIn = standIns.expected(group).length > 0;
-      standIns.lookAgain(nowMs);
+      group.hasStandIn = takeoverCandidates.expected(group).length > 0;
+      takeoverCandidates.lookAgain(nowMs);
       return;
     }
     raft.transferLeadership(next, nowMs);
-    standIns.noteAsked(next, nowMs + electionTimeoutMs);
+    takeoverCandidates.noteAsked(next, nowMs + electionTimeoutMs);
     groups.mark(group);
   }
 
@@ -231,7 +235,7 @@ export class StateDamage {
     const isSound = (group: Group): boolean => !damaged.includes(group) && this.hasOthers(group);
     if (!isReady || !held.every((group) => !isSound(group) || this.canSpare(group, nowMs))) return;
     this.isRenewing = true;
-    logger.warn({ reason }, 'every shard can spare this node for a while: renewing its state');
+    logger.warn({ reason }, 'every shard keeps its quorum without this node: renewing its state');
     renewState(reason);
   }
 

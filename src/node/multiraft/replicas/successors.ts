@@ -1,6 +1,6 @@
 /**
- * Reserves a place for the successor of a damaged replica that still votes and acknowledges. The successor is added as
- * a learner under a new id before the old replica is discarded.
+ * Reserves a membership for the successor (the replacement) of a damaged replica that still votes and acknowledges. The
+ * successor is added as a learner under a new id before the old replica is discarded.
  *
  * Invariant: no two replicas of a group are discarded at once because of state damage. A replica is discarded only when
  * its successor is the first learner and every other voter is known to have that configuration in its log. A voter that

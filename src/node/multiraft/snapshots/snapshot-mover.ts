@@ -43,7 +43,7 @@ export type SnapshotMoverParts = {
   readonly logger: Logger;
   readonly store: StateMachine;
   readonly files: SnapshotFiles;
-  readonly room?: DiskSpaceMonitor;
+  readonly diskSpace?: DiskSpaceMonitor;
   readonly options: HostOptions;
   readonly maps: LocalMap;
   readonly groups: RaftGroups;
@@ -66,9 +66,9 @@ export class SnapshotMover {
       clock: parts.clock,
       logger: parts.logger,
       files: parts.files,
-      ...(parts.room === undefined ? {} : { room: parts.room }),
+      ...(parts.diskSpace === undefined ? {} : { diskSpace: parts.diskSpace }),
       groups: parts.groups,
-      makeRoom: (group, arcEnd) => this.makeRoom(group, arcEnd),
+      makeSpace: (group, arcEnd) => this.makeSpace(group, arcEnd),
       onStaged: (group, request) => {
         if (group.isRemoved) return;
         group.raft.step(request, parts.clock.nowMs());
@@ -81,7 +81,7 @@ export class SnapshotMover {
    * Rejects if the snapshot would clear another local replica's keys, or leave keys to a split-off half that the local
    * map lacks.
    */
-  private async makeRoom(group: Group, keptEnd: number | undefined): Promise<void> {
+  private async makeSpace(group: Group, keptEnd: number | undefined): Promise<void> {
     const { maps, store, halves } = this.parts;
     const { shardId } = group;
     const arcEnd = keptEnd ?? maps.firstArcOf(shardId).end;
@@ -142,9 +142,9 @@ export class SnapshotMover {
     };
     if (group.sendingSnapshots.has(request.to)) return;
     if (this.sending >= maxSending || group.isStoodInFor) {
-      // The core will request it again, and by then a slot may be free or another replica may lead. If none can stand
-      // in, a damaged state is tried anyway. Unreadable data aborts the snapshot, but the readable part may be all that
-      // it needs.
+      // The Raft core will request the snapshot again, and by then fewer transfers may be running or another replica
+      // may lead. If no other replica can take over, a damaged state is sent anyway. Unreadable data aborts the
+      // snapshot, but the snapshot may need only readable data.
       this.parts.clock.after(1000, () => report(false));
       group.sendingSnapshots.add(request.to);
       return;
@@ -164,7 +164,7 @@ export class SnapshotMover {
       (error: unknown) => {
         this.sending--;
         if (!isRingraftError(error)) this.parts.groups.fail(error);
-        this.parts.logger.warn({ ...fields, error: messageOf(error) }, 'a snapshot did not arrive');
+        this.parts.logger.warn({ ...fields, error: messageOf(error) }, 'a snapshot transfer failed');
         this.parts.clock.after(500, () => report(false));
       },
     );

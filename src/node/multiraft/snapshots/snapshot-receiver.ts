@@ -37,10 +37,10 @@ export type SnapshotReceiverParts = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly files: SnapshotFiles;
-  readonly room?: Pick<DiskSpaceMonitor, 'isFull'>;
+  readonly diskSpace?: Pick<DiskSpaceMonitor, 'isFull'>;
   readonly groups: RaftGroups;
   /** Resolves once a snapshot whose range ends at `arcEnd` may be installed. Rejects if it may not. */
-  readonly makeRoom: (group: Group, arcEnd: number | undefined) => Promise<void>;
+  readonly makeSpace: (group: Group, arcEnd: number | undefined) => Promise<void>;
   /** Called when a complete, verified snapshot is staged. The Raft core decides whether to install it. */
   readonly onStaged: (group: Group, request: SnapshotRequest) => void;
 };
@@ -73,7 +73,7 @@ export class SnapshotReceiver {
     const { subject } = message;
     const step = stepOf(message);
     if (step === undefined) {
-      this.parts.logger.warn({ subject }, 'dropped a damaged step of a snapshot');
+      this.parts.logger.warn({ subject }, 'dropped a damaged snapshot message');
       return;
     }
     const { kind, sequence } = step;
@@ -97,7 +97,7 @@ export class SnapshotReceiver {
       answer({ error: `no replica ${request.to} of shard ${shardId} on this node` });
       return;
     }
-    if (this.parts.room?.isFull === true) {
+    if (this.parts.diskSpace?.isFull === true) {
       answer({ error: 'the disk has no room for a snapshot' });
       return;
     }
@@ -110,7 +110,7 @@ export class SnapshotReceiver {
       answer({ ack: current.staged });
       return;
     }
-    await this.parts.makeRoom(group, arcEnd);
+    await this.parts.makeSpace(group, arcEnd);
     if (current !== undefined) await current.file.abandon();
     const earlier = this.take(shardId);
     if (earlier !== undefined) await this.parts.files.remove(earlier.path);
@@ -140,7 +140,7 @@ export class SnapshotReceiver {
       const { group, request } = incoming;
       await this.orGiveUp(incoming, () => incoming.check.end(group.shardId, request.snapshot));
       // The range is checked again, because other local replicas may have been created or removed meanwhile.
-      await this.orGiveUp(incoming, () => this.parts.makeRoom(group, incoming.arcEnd));
+      await this.orGiveUp(incoming, () => this.parts.makeSpace(group, incoming.arcEnd));
       await this.orGiveUp(incoming, async () => {
         this.staged.set(group.shardId, await incoming.file.finish());
       });

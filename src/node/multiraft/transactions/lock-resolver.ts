@@ -37,7 +37,7 @@ export type LockResolverParts = {
   readonly maps: LocalMap;
   readonly groups: RaftGroups;
   /** Returns undefined until the node's client is connected. */
-  readonly door: () => TransactionClient | undefined;
+  readonly client: () => TransactionClient | undefined;
 };
 
 const checkIntervalMs = 100;
@@ -108,7 +108,7 @@ export class LockResolver {
 
   private async queryPrimary(group: Group, lock: KeyLock): Promise<boolean> {
     try {
-      const branch = await this.parts.door()?.decisionFor(lock);
+      const branch = await this.parts.client()?.decisionFor(lock);
       if (branch === undefined) return false;
       return branch === Branch.None || (await this.finish(group, lock, branch));
     } catch {
@@ -148,26 +148,26 @@ export class LockResolver {
   }
 
   private settle(group: Group, lock: KeyLock): void {
-    this.once(group, lock.attempt, async (door) => {
-      const branch = await door.settle(lock);
+    this.once(group, lock.attempt, async (client) => {
+      const branch = await client.settle(lock);
       if (await this.finish(group, lock, branch)) this.counters.locksSettled++;
     });
   }
 
   private finishOthers(group: Group, decision: KnownDecision): void {
-    this.once(group, decision.attempt, async (door) => {
+    this.once(group, decision.attempt, async (client) => {
       const { attempt, home } = decision;
-      await door.finish(decision);
+      await client.finish(decision);
       if (await proposeStep(this.parts, group, home, { kind: StepKind.Forget, attempts: [attempt] }))
         this.counters.transactionsFinished++;
     });
   }
 
   /** Runs at most one task per shard and attempt. A failed one is retried at the next check. */
-  private once({ shardId }: Group, attempt: Buffer, work: (door: TransactionClient) => Promise<void>): void {
-    const { door, logger } = this.parts;
+  private once({ shardId }: Group, attempt: Buffer, work: (client: TransactionClient) => Promise<void>): void {
+    const { client, logger } = this.parts;
     const name = `${shardId} ${mapKey(attempt)}`;
-    const open = door();
+    const open = client();
     if (open === undefined || this.underWay.has(name)) return;
     this.underWay.add(name);
     work(open)

@@ -28,8 +28,8 @@ import {
 } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
-  type CopyFacts,
-  type CopyPart,
+  type CheckpointFacts,
+  type CheckpointPart,
   type DecidedAttempt,
   decodeDecision,
   decodeKeyLock,
@@ -41,6 +41,7 @@ import type { ChangeHead, ChangeRing } from '../changes/change-ring.js';
 import { RememberedCuts } from '../changes/remembered-cuts.js';
 import { decodeRemoval, isForgotten, isKnownSince, removalKey } from '../changes/removals.js';
 import { decodeAttachedKey, decodeLeaseRecord } from '../leases/lease-records.js';
+import { unreadable } from '../records/isolated-reads.js';
 import {
   type Arc,
   bucketOfDataKey,
@@ -54,7 +55,6 @@ import {
 } from '../records/keys.js';
 import { PairCheck } from '../records/pair-check.js';
 import { closed } from '../records/ranges.js';
-import { unreadable } from '../records/sound-reads.js';
 import { decodeValue, isLive, revisionOfValueAt, type StoredValue, versionsIn } from '../records/stored-values.js';
 import { readTransactionKey, transactionRange } from '../records/transaction-records.js';
 import { isRemoved } from '../records/versions.js';
@@ -78,7 +78,7 @@ export type CheckpointPiece = {
 };
 
 export type CheckpointQuery = {
-  readonly part: CopyPart;
+  readonly part: CheckpointPart;
   readonly after: string | undefined;
   readonly decided: readonly DecidedAttempt[];
   /** Restricts the result to changes after this revision, except in the buckets that `whole` lists. */
@@ -93,7 +93,7 @@ export type CheckpointQuery = {
 
 export type CheckpointParts = {
   readonly engine: Engine;
-  readonly facts: CopyFacts;
+  readonly facts: CheckpointFacts;
   readonly arc: Arc;
   readonly bucketIds: readonly BucketId[];
   /** Limits the rate at which data is read. */
@@ -137,7 +137,7 @@ export class Checkpoint {
     this.iterator = parts.engine.iterate(wholeEngine);
   }
 
-  get facts(): CopyFacts {
+  get facts(): CheckpointFacts {
     return this.parts.facts;
   }
 
@@ -160,7 +160,7 @@ export class Checkpoint {
   /**
    * Returns the checkpoint's metadata. It includes `since` if all changes after the backup cut `base` are still known.
    */
-  factsSince(base: string | undefined): Promise<CopyFacts> {
+  factsSince(base: string | undefined): Promise<CheckpointFacts> {
     const { facts } = this.parts;
     if (base === undefined) return Promise.resolve(facts);
     const told = this.reading.then(async () => {
@@ -266,7 +266,8 @@ export class Checkpoint {
       head = some.head;
       await work.rest();
     }
-    // A continuous archive asks every few seconds, and should not have to scan all data each time.
+    // The change ring has lost some of the changes. A continuous archive asks every few seconds and should not have to
+    // scan all data each time, so the ring is enlarged.
     if (head.revision > since && this.isBaseRecent) changes.grow();
     const keys = head.revision > since ? undefined : rangesByBucket([...found.values()].sort(Buffer.compare));
     this.changed = { since, keys };
@@ -274,8 +275,8 @@ export class Checkpoint {
   }
 
   /**
-   * An expired key without history is reported, as gone, only if the backup may have an older value of it
-   * (`mayBeKnown`).
+   * Returns the backup line of a key. An expired key without history gets a `gone` line if an earlier backup may have
+   * an older value of it (`mayBeKnown`), and otherwise no line.
    */
   private lineOfKey(name: KeyName, stored: StoredValue, lease?: LeaseOfLine, mayBeKnown = false): string | undefined {
     const isOver = !isLive(stored, this.parts.facts.timeMs) && !isRemoved(stored);
@@ -292,8 +293,8 @@ export class Checkpoint {
   ): Promise<CheckpointPiece> {
     const { engine, pace, clock, demand } = this.parts;
     const last = after === undefined ? emptyBytes : Buffer.from(after, 'base64');
-    // Single-key ranges are recent changes. Reading them does not yield to foreground load, because an archive must
-    // keep up with the writers.
+    // Single-key ranges are the recently changed keys of an incremental backup. Reading them does not yield to
+    // foreground load, because a continuous archive must keep up with the writers.
     const work = new BackgroundWork(clock, ranges[0]?.isOneKey === true ? undefined : demand);
     const untilMs = clock.nowMs() + maxPieceMs;
     const lines: string[] = [];
@@ -311,7 +312,7 @@ export class Checkpoint {
           const line = await lineOf(pair);
           from = pair[0];
           if (line === undefined) continue;
-          // A long record may need a whole message.
+          // A long record may fill a whole message, so the piece ends before it, and it is sent alone in the next one.
           if (told !== undefined && line.length >= maxBytes) return pieceOf(lines, told);
           told = from;
           lines.push(line);
@@ -450,7 +451,8 @@ function goneIn(pair: EnginePair, branches: ReadonlyMap<string, number>, since: 
   if (!isSystemKey(key)) return settledIn(pair, branches)?.name;
   if (key[3] === SystemKind.Removals) {
     const removal = decodeRemoval(key, record);
-    // History is dropped without a new revision, so a record at revision `since` may be newer than the base.
+    // A removed key's history is dropped without a new revision, so such a record at revision `since` may be newer than
+    // the base backup.
     return removal.revision > since || isForgotten(key) ? removal : undefined;
   }
   const hanging = decodeAttachedKey(key, record);

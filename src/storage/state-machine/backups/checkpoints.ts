@@ -9,10 +9,10 @@
  *    after `maxIdleMs` without a request.
  */
 import { type Clock, messageOf, type ShardId, type Timer, TokenBucket } from '../../../base/index.js';
-import type { Barrier, CopyFacts } from '../../../protocol/wire/index.js';
+import type { Barrier, CheckpointFacts } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
 import type { ChangeRing } from '../changes/change-ring.js';
-import { isUnreadable } from '../records/sound-reads.js';
+import { isUnreadable } from '../records/isolated-reads.js';
 import type { DamagedShards } from '../shards/damaged-shards.js';
 import type { HeldBuckets } from '../shards/held-buckets.js';
 import type { ShardState } from '../shards/shard-state.js';
@@ -79,7 +79,7 @@ export class Checkpoints {
     const known = this.cuts.get(name);
     if (known !== undefined) return known;
     const oldest = [...this.cuts].sort(([, one], [, other]) => one.lastUsedMs - other.lastUsedMs);
-    for (const [other] of oldest.slice(0, Math.max(0, oldest.length + 1 - maxCuts))) this.letGo(other);
+    for (const [other] of oldest.slice(0, Math.max(0, oldest.length + 1 - maxCuts))) this.release(other);
     const cut = { copies: new Map<ShardId, Checkpoint>(), lastUsedMs: this.parts.clock.nowMs() };
     this.cuts.set(name, cut);
     this.schedule();
@@ -91,7 +91,7 @@ export class Checkpoints {
     this.timer = this.parts.clock.after(idleCheckMs, () => {
       this.timer = undefined;
       const sinceMs = this.parts.clock.nowMs() - maxIdleMs;
-      for (const [name, { lastUsedMs }] of [...this.cuts]) if (lastUsedMs < sinceMs) this.letGo(name);
+      for (const [name, { lastUsedMs }] of [...this.cuts]) if (lastUsedMs < sinceMs) this.release(name);
       this.schedule();
     });
   }
@@ -103,7 +103,7 @@ export class Checkpoints {
   }
 
   /** The metadata of the checkpoints of a cut. See `Checkpoint.factsSince` for `base`. */
-  of(cut: string, base?: string): Promise<readonly CopyFacts[]> {
+  of(cut: string, base?: string): Promise<readonly CheckpointFacts[]> {
     return Promise.all(Array.from(this.asked(cut)?.copies.values() ?? [], (copy) => copy.factsSince(base)));
   }
 
@@ -123,7 +123,7 @@ export class Checkpoints {
     }
   }
 
-  letGo(cut: string): void {
+  release(cut: string): void {
     const known = this.cuts.get(cut);
     this.cuts.delete(cut);
     if (this.cuts.size === 0) {

@@ -5,7 +5,7 @@
 import { emptyBytes } from '../../../base/index.js';
 import {
   Branch,
-  type CopyFacts,
+  type CheckpointFacts,
   decodeKeyLock,
   KeyChange,
   type KeyLock,
@@ -42,7 +42,7 @@ export function settledIn(
 export function settledValue(
   { isRemoved: isGone, value, expiresAtMs, maxVersions }: KeyPlan,
   held: StoredValue | undefined,
-  { revision, timeMs }: CopyFacts,
+  { revision, timeMs }: CheckpointFacts,
 ): StoredValue | undefined {
   const keepsVersions = maxVersions > 1;
   const wasRemoved = held !== undefined && isRemoved(held);

@@ -158,7 +158,8 @@ export class ChangeRing {
   ): Generator<Change> {
     for (const at of oldest) yield this.read(at);
     for (const end of later) {
-      // This cannot fail: `endBefore` has walked this range once, and it is newer than one that is kept.
+      // `collect` cannot fail here: `endBefore` has already walked this revision range, and the ring still has an older
+      // one.
       for (const at of this.collect(end, rangeStart(end), select) as readonly number[]) yield this.read(at);
     }
   }

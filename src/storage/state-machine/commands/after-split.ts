@@ -27,8 +27,8 @@ export const isScattered = (shard: ShardState, step: TransactionStep): boolean =
   shard.keptArc !== undefined && keysOfStep(step).some(({ key }) => shard.hasLost(key));
 
 /**
- * The outcome of such a step: the coordinator must regroup the transaction by shard. A retry gets the same result, so
- * the outcome is not remembered under the request id.
+ * The outcome of a transaction step whose keys a split has spread over several shards: the coordinator must regroup the
+ * transaction by shard. A retry gets the same result, so the outcome is not remembered under the request id.
  */
 export const scatteredOutcome: Outcome = {
   code: okCode,
@@ -41,8 +41,9 @@ export const scatteredOutcome: Outcome = {
 };
 
 /**
- * Ignores acknowledgements for a while after a split. Clients of release 0.1 acknowledge writes per shard, so what they
- * send to the new half overlooks writes that they numbered for the old shard and may still retry.
+ * For a while after a split, ignores the clients' acknowledgements (`ackedBelow`), so that their outcomes stay
+ * remembered. Clients of release 0.1 acknowledge writes per shard, so an acknowledgement that they send to the new half
+ * overlooks writes that they sent to the old shard and may still retry.
  */
 export function withoutAcknowledgements(shard: ShardState, callers: readonly SessionTouch[]): readonly SessionTouch[] {
   if (shard.keptArc === undefined || shard.sessionTimeMs >= shard.keptArc.keepsOutcomesUntilMs) return callers;

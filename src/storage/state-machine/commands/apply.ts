@@ -38,7 +38,7 @@ import { ofDroppedBucket, refused } from './effect.js';
 import { EntryDeduplicator } from './entry-deduplicator.js';
 import { overfills } from './full-bucket.js';
 import type { KeyWriter } from './key-writer.js';
-import type { LookedUp } from './prefetch.js';
+import type { Prefetched } from './prefetch.js';
 import type { PreparedEntry } from './prepared-entry.js';
 import { put } from './put.js';
 import { addsUncheckedValue } from './unique-guard.js';
@@ -89,7 +89,7 @@ export class Applier {
   /**
    * `lookedUp` must hold the old values and the remembered outcomes that the entries need and that are not in memory.
    */
-  apply(shard: ShardState, prepared: readonly PreparedEntry[], lookedUp: LookedUp): readonly AppliedEntry[] {
+  apply(shard: ShardState, prepared: readonly PreparedEntry[], lookedUp: Prefetched): readonly AppliedEntry[] {
     const applied = new Array<AppliedEntry>(prepared.length);
     for (let at = 0; at < prepared.length; at++) {
       applied[at] = this.applyEntry(shard, prepared[at] as PreparedEntry, lookedUp);
@@ -99,7 +99,7 @@ export class Applier {
   }
 
   /** The caller must call `pipeline.touch` afterwards, which may start a batch with the new applied position. */
-  applyEntry(shard: ShardState, prepared: PreparedEntry, lookedUp: LookedUp): AppliedEntry {
+  applyEntry(shard: ShardState, prepared: PreparedEntry, lookedUp: Prefetched): AppliedEntry {
     const { entry, sessions } = prepared;
     const revisionBefore = shard.revision;
     assert(entry.index === shard.appliedIndex + 1, () => `${entry.index} is applied after ${shard.appliedIndex}`);
@@ -134,7 +134,7 @@ export class Applier {
     this.pipeline.pendingOf(shard).put(systemKey(shard.shardId, SystemKind.FailoverLog), shard.failoverLog.bytes);
   }
 
-  private applyAll(shard: ShardState, { commands, steps }: PreparedEntry, lookedUp: LookedUp): Outcome[] {
+  private applyAll(shard: ShardState, { commands, steps }: PreparedEntry, lookedUp: Prefetched): Outcome[] {
     return commands.map((command, at) =>
       isElsewhere(shard, command, steps?.[at])
         ? elsewhereOutcome
@@ -146,7 +146,7 @@ export class Applier {
    * Applies an entry with deduplication: a command that may be retried takes effect only the first time, and its
    * outcome is remembered.
    */
-  private applyOnce(shard: ShardState, prepared: PreparedEntry, lookedUp: LookedUp): Outcome[] {
+  private applyOnce(shard: ShardState, prepared: PreparedEntry, lookedUp: Prefetched): Outcome[] {
     const { entry, commands, steps } = prepared;
     const sessions = withoutAcknowledgements(shard, prepared.sessions);
     const memory = new EntryDeduplicator(shard, sessions, commands.length, lookedUp.records, this.pendingOf);
@@ -170,7 +170,7 @@ export class Applier {
   private applyCommand(
     shard: ShardState,
     command: Command,
-    lookedUp: LookedUp,
+    lookedUp: Prefetched,
     step?: TransactionStep,
     memory?: EntryDeduplicator,
   ): Outcome {
@@ -190,14 +190,14 @@ export class Applier {
   }
 
   /** The key's stored value, even if it has expired. */
-  private before({ bucketId, key }: KeyName, lookedUp: LookedUp): StoredValue | undefined {
+  private before({ bucketId, key }: KeyName, lookedUp: Prefetched): StoredValue | undefined {
     const held = lookedUp.values.get(bucketId, key);
     const known = this.reader.peek(bucketId, key, held);
     return known === undefined ? held : (known ?? undefined);
   }
 
   /** Applies a command whose outcome depends on the key's old value. Only at apply time are the two known together. */
-  private applyDecided(shard: ShardState, command: Command, lookedUp: LookedUp): Outcome {
+  private applyDecided(shard: ShardState, command: Command, lookedUp: Prefetched): Outcome {
     const before = this.before(command, lookedUp);
     const current = before !== undefined && isLive(before, shard.timeMs) ? before : undefined;
     if (command.condition !== ConditionKind.None && !holds(command, current)) return refused(conflict, current);

@@ -6,10 +6,10 @@
 import { type BucketId, type IdRanges, levelFor, type ShardId, systemShardId } from '../../../base/index.js';
 import { KeyChange } from '../../../protocol/wire/index.js';
 import type { Engine, EngineBatch } from '../../engine/index.js';
+import { readAllSoundly } from '../records/isolated-reads.js';
 import { SystemKind, systemKey, systemRange } from '../records/keys.js';
 import { PairCheck } from '../records/pair-check.js';
 import { pages, writeBatch } from '../records/ranges.js';
-import { readAllSoundly } from '../records/sound-reads.js';
 import { revisionFieldOf } from '../records/visibility.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
@@ -21,14 +21,14 @@ const indexAt = 4;
 export type DirectKey = { readonly bucketId: BucketId; readonly key: Buffer };
 
 /**
- * Keys of the records that such a shard keeps besides its data: one for the replica's state, and numbered ones for its
- * events.
+ * Keys of the records that a leaderless shard keeps besides its data: one for the replica's state, and numbered event
+ * records, which map dots to the keys that they wrote.
  */
 export const copyKey = (shardId: ShardId): Buffer => systemKey(shardId, SystemKind.Copy);
 export const copyEventsKey = (shardId: ShardId, index: number): Buffer =>
   systemKey(shardId, SystemKind.CopyEvents, index);
 
-export type CopyEvents = { readonly index: number; readonly bytes: Buffer };
+export type ReplicaDots = { readonly index: number; readonly bytes: Buffer };
 
 export class ReplicaRecords {
   constructor(private readonly engine: Engine) {}
@@ -40,7 +40,7 @@ export class ReplicaRecords {
   }
 
   /** Reads up to `count` event records from index `from` on. An empty list means that there are no more. */
-  async events(shardId: ShardId, from: number, count: number): Promise<readonly CopyEvents[]> {
+  async events(shardId: ShardId, from: number, count: number): Promise<readonly ReplicaDots[]> {
     const range = { ...systemRange(shardId, SystemKind.CopyEvents), gte: copyEventsKey(shardId, from) };
     for await (const pairs of pages(this.engine, range, count)) {
       await new PairCheck(this.engine).check(pairs);
@@ -75,8 +75,8 @@ export class DirectShard {
     private readonly writer: KeyWriter,
     private readonly pipeline: WritePipeline,
   ) {
-    // No log entry sets the feature level here, and the cluster may be held below the newest one. So records keep the
-    // format of release 0.2 until `put` is given `visibleUntilMs`.
+    // A leaderless shard has no Raft entries to set its feature level, and the cluster may be held below the newest
+    // level. So records keep the format of release 0.2 until `put` is given `visibleUntilMs`.
     shard.raiseFeatureLevel(levelFor('valueFiles'));
   }
 

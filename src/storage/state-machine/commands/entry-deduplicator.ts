@@ -51,7 +51,7 @@ export class EntryDeduplicator {
     const parked = this.isLasting ? this.parkedSessions() : undefined;
     for (const { clientId, ackedBelow } of this.clients) {
       sessions.touch(clientId, ackedBelow, sessionTimeMs, parked?.get(clientId));
-      if (!this.isLasting) sessions.makeRoom(sessionTimeMs);
+      if (!this.isLasting) sessions.makeSpace(sessionTimeMs);
     }
     if (this.clients.length === 0) return;
     if (parked === undefined) outcomes.begin(sessionTimeMs, this.clients, commands);
@@ -127,8 +127,8 @@ export class EntryDeduplicator {
   }
 
   /**
-   * Returns the remembered outcome of a request id on the command's key. Another attempt may have made the same
-   * request.
+   * Returns the remembered outcome of a request id on the command's key, which an earlier attempt of the same request
+   * may have left.
    */
   recallFor(command: Command, clientId: string, sequence: number): Outcome | undefined {
     const { slot } = this.shard;
@@ -168,7 +168,7 @@ export class EntryDeduplicator {
     const { shard } = this;
     if (this.clients.length > 0) shard.outcomes.finish(index);
     if (!this.isLasting) return;
-    shard.sessions.makeRoom(shard.sessionTimeMs, (session) =>
+    shard.sessions.makeSpace(shard.sessionTimeMs, (session) =>
       this.keep(parkedKey(shard.shardId, session.clientId, shard.slot), encodeParked(session)),
     );
   }

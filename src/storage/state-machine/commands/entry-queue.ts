@@ -6,7 +6,7 @@
  * 2. Nothing is applied on a guess: once an entry needs a value that cannot be read, the shard applies nothing more.
  */
 import { messageOf } from '../../../base/index.js';
-import type { SplitOrder } from '../../../protocol/wire/index.js';
+import type { SplitRecord } from '../../../protocol/wire/index.js';
 import type { Entry } from '../../../raft/index.js';
 import type { Engine } from '../../engine/index.js';
 import type { DamagedShards } from '../shards/damaged-shards.js';
@@ -29,7 +29,7 @@ export type SplitApplier = {
   apply(
     shard: ShardState,
     entry: PreparedEntry,
-    order: SplitOrder,
+    order: SplitRecord,
     done: (applied?: readonly AppliedEntry[]) => void,
   ): void;
 };
@@ -118,8 +118,8 @@ export class EntryQueue {
   }
 
   /**
-   * Applies the entries one by one. A single entry that exceeds the budget waits for its turn, which is exclusive on
-   * the node.
+   * Applies the entries one by one. A single entry that exceeds the memory budget for old values waits in a node-wide
+   * queue, which runs one such entry at a time.
    */
   private applyApart(shard: ShardState, prepared: readonly PreparedEntry[], done: Done): void {
     if (prepared.length === 1) {

@@ -9,9 +9,9 @@ import { endedAtMs, isRemoved, versionsAfter } from '../records/versions.js';
 import type { ShardState } from '../shards/shard-state.js';
 
 /** The history settings of a write. They are absent for writes that keep no history. */
-export type Keeping = Partial<Pick<Command, 'maxVersions' | 'versionsTtlMs'>>;
+export type HistorySettings = Partial<Pick<Command, 'maxVersions' | 'versionsTtlMs'>>;
 
-export const keepsVersions = ({ maxVersions = 0 }: Keeping): boolean => maxVersions > 1;
+export const keepsVersions = ({ maxVersions = 0 }: HistorySettings): boolean => maxVersions > 1;
 
 const isOver = (shard: ShardState, held: StoredValue): boolean => !isRemoved(held) && !isLive(held, shard.timeMs);
 
@@ -21,7 +21,7 @@ const isOver = (shard: ShardState, held: StoredValue): boolean => !isRemoved(hel
  */
 export function versionsWith(
   shard: ShardState,
-  keeping: Keeping,
+  keeping: HistorySettings,
   kind: KeyChange,
   valueBytes: number,
   before: StoredValue | undefined,
@@ -35,7 +35,7 @@ export function versionsWith(
 /** The length of what `versionsWith` would return for a put. It allocates no revision. */
 export function versionBytesAfterPut(
   shard: ShardState,
-  keeping: Keeping,
+  keeping: HistorySettings,
   valueBytes: number,
   before: StoredValue,
 ): number {
@@ -48,7 +48,7 @@ export function versionBytesAfterPut(
  * When the history of a removed key expires. It is 0 (at once) if the bucket no longer keeps history, and infinite
  * (until a purge) if the bucket has no TTL.
  */
-export function versionsEndMs(left: StoredValue, keeping: Keeping): number {
+export function versionsEndMs(left: StoredValue, keeping: HistorySettings): number {
   if (!keepsVersions(keeping)) return 0;
   const { versionsTtlMs = 0 } = keeping;
   return versionsTtlMs === 0 ? Number.POSITIVE_INFINITY : endedAtMs(left) + versionsTtlMs;

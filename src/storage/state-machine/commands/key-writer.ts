@@ -19,13 +19,13 @@ import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
 import type { Reader } from '../values/reader.js';
 import type { ValueTable } from '../values/value-table.js';
-import { type Keeping, versionsEndMs, versionsWith } from './kept-versions.js';
+import { type HistorySettings, versionsEndMs, versionsWith } from './kept-versions.js';
 
 /** An existing key's old value as read from the engine. It is complete if the bucket keeps history. */
 type Known = Pick<StoredValue, 'expiresAtMs'> & Partial<StoredValue>;
 
 /** The key of a command, and its history settings. */
-type KeyOf = Pick<Command, 'bucketId' | 'key'> & Keeping;
+type KeyOf = Pick<Command, 'bucketId' | 'key'> & HistorySettings;
 
 const dataKeyOf = ({ bucketId, key }: KeyOf): Buffer => dataKey(bucketId, ringHash(key), key);
 
@@ -69,7 +69,7 @@ export class KeyWriter {
     if (expiredAtMs > removedAtMs && expiredAtMs !== expiresAtMs) this.removeHint(shard, of, expiredAtMs);
     if (expiresAtMs > 0) this.addHint(shard, of, expiresAtMs);
     reader.noteMutation(bucketId, key);
-    if (shard.leases.keyCount > 0) shard.leases.letGo(pending, bucketId, key);
+    if (shard.leases.keyCount > 0) shard.leases.detach(pending, bucketId, key);
     changes.note(shard, KeyChange.Put, bucketId, key, value, expiresAtMs);
     if (shard.hasIndexOf(bucketId)) this.index(shard, of, before as StoredValue | undefined, { value, expiresAtMs });
     return revision;
@@ -97,7 +97,7 @@ export class KeyWriter {
     if (isAdded) pipeline.noteAdded(bucketId, key);
     if (endMs > 0) this.addHint(shard, of, endMs === removedAtMs ? writtenAtMs : endMs);
     reader.noteMutation(bucketId, key);
-    if (shard.leases.keyCount > 0) shard.leases.letGo(pending, bucketId, key);
+    if (shard.leases.keyCount > 0) shard.leases.detach(pending, bucketId, key);
     if (shard.hasIndexOf(bucketId)) this.index(shard, of, undefined, { value, expiresAtMs: endMs });
   }
 
@@ -150,8 +150,8 @@ export class KeyWriter {
     kept: StoredValue | undefined,
   ): void {
     if (shard.hasIndexOf(of.bucketId)) this.index(shard, of, before, undefined);
-    if (shard.leases.keyCount > 0) shard.leases.letGo(this.parts.pipeline.pendingOf(shard), of.bucketId, of.key);
-    // A hint that is already due is removed by the leader's `Reclaim`.
+    if (shard.leases.keyCount > 0) shard.leases.detach(this.parts.pipeline.pendingOf(shard), of.bucketId, of.key);
+    // An expiry hint that is already due is removed by the leader's `Reclaim` command instead.
     if (before.expiresAtMs > shard.timeMs) this.removeHint(shard, of, before.expiresAtMs);
     const versions = versionsWith(shard, of, kind, 0, kept);
     if (versions.length === 0) {
@@ -165,7 +165,8 @@ export class KeyWriter {
     const { hasChecksums } = shard;
     values.put(gathered, reference, bucketId, key, revision, removedAtMs, emptyBytes, false, hasChecksums, versions);
     reader.noteMutation(bucketId, key);
-    // The hint is due at once. The leader knows how long history is kept, and supplies that TTL when it finds the hint.
+    // The expiry hint for the remaining history is due at once. Only the leader knows how long history is kept, and it
+    // supplies that TTL when it finds the hint.
     this.addHint(shard, of, shard.timeMs);
   }
 
@@ -255,7 +256,7 @@ export class KeyWriter {
 
   /** Replaces the key's lease attachment, if any, with a record in the format of the shard's feature level. */
   reattach(shard: ShardState, lease: Lease, of: KeyOf, revision: number): void {
-    shard.leases.letGo(this.parts.pipeline.pendingOf(shard), of.bucketId, of.key);
+    shard.leases.detach(this.parts.pipeline.pendingOf(shard), of.bucketId, of.key);
     this.hang(shard, lease, of, revision);
   }
 

@@ -1,7 +1,7 @@
 /**
- * Migrate leased: gives a key that was attached to a lease before feature level 15 a record of that level, and clears
- * the expiry time that it had from its bucket. The command names the lease, because replicas that were restarted at
- * different times may know different legacy records.
+ * Migrate leased: for a key that was attached to a lease before feature level 15, rewrites the attachment's record in
+ * the format of that level, and clears the expiry time that the key had from its bucket. The command names the lease,
+ * because replicas that were restarted at different times may know different legacy records.
  */
 import { decodeLease } from '../../../protocol/wire/index.js';
 import { type Effect, notFound } from './effect.js';

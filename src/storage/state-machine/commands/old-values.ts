@@ -113,13 +113,18 @@ export class OldValues {
     this.sharedBytes -= bytes;
   }
 
-  /** Runs `apply` after all earlier turns have ended. `apply` must call `endTurn`. */
+  /**
+   * Queues an entry that exceeds the budget. `apply` runs once all earlier queued entries have finished, and must call
+   * `endTurn`.
+   */
   inTurn(apply: () => void): void {
     this.counters.entriesAppliedAlone++;
     if (this.turns.push(apply) === 1) apply();
   }
 
-  /** If the shard has a full batch pending, the next turn starts only once that is written. */
+  /**
+   * Starts the next queued entry. If the shard has a full batch pending, that happens only once the batch is written.
+   */
   endTurn(shard: ShardState): void {
     const next = (): void => {
       this.turns.shift();

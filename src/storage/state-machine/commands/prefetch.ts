@@ -34,13 +34,13 @@ import type { KnownRecords } from './entry-deduplicator.js';
 import { type PreparedEntry, stepsIn } from './prepared-entry.js';
 
 /** The prefetched old values and deduplication records. */
-export type LookedUp = {
+export type Prefetched = {
   /** A key that did not exist maps to undefined. */
   readonly values: Pick<KeyMap<StoredValue | undefined>, 'get'>;
   readonly records: KnownRecords;
 };
 
-export const nothingKnown: LookedUp = { values: new KeyMap<undefined>(), records: new Map() };
+export const nothingKnown: Prefetched = { values: new KeyMap<undefined>(), records: new Map() };
 
 /** Old values are read in portions of this size. */
 export const maxReadBytes = 8 * 1024 * 1024;
@@ -50,10 +50,10 @@ export const unsizedBytes = 512 * 1024;
 export const dataKeyOf = ({ bucketId, key }: KeyName): Buffer => dataKey(bucketId, ringHash(key), key);
 
 /** Tells whether a put in a bucket needs the key's old value. */
-type KnowsNeeds = Pick<ShardState, 'needsBefore'>;
+type NeedsOldValue = Pick<ShardState, 'needsBefore'>;
 
 /** `needsBytes` tells whether an index reads the bucket's old values. */
-type Needs = KnowsNeeds & { needsBytes(bucketId: BucketId): boolean };
+type Needs = NeedsOldValue & { needsBytes(bucketId: BucketId): boolean };
 
 /** Called for each key whose old value is needed. `needsBytes` means that its `ValueOutline` is not enough. */
 type Note = (name: KeyName, needsBytes: boolean) => void;
@@ -102,12 +102,12 @@ export function needsLookUps(shard: ShardState, prepared: readonly PreparedEntry
 
 /** Whether an operation of a transaction needs the key's old value. A put needs it only where a single put would. */
 export const dependsOnOld = (
-  shard: KnowsNeeds,
+  shard: NeedsOldValue,
   { kind, bucketId, maxVersions }: Pick<TransactionOperation, 'kind' | 'bucketId' | 'maxVersions'>,
 ): boolean => kind !== OperationKind.Put || maxVersions > 1 || shard.needsBefore(bucketId);
 
 /** Whether the planned change of a locked key needs its old value. */
-export const planDependsOnOld = (shard: KnowsNeeds, { bucketId }: KeyName, plan: KeyPlan | null): boolean =>
+export const planDependsOnOld = (shard: NeedsOldValue, { bucketId }: KeyName, plan: KeyPlan | null): boolean =>
   plan !== null && (plan.isRemoved || plan.maxVersions > 1 || shard.needsBefore(bucketId));
 
 const operationNeedsBytes = (needs: Needs, { kind, bucketId, maxVersions }: TransactionOperation): boolean =>
@@ -125,8 +125,8 @@ function noteKeysOfStep({ transactions }: ShardState, needs: Needs, step: Transa
   if (step.kind !== StepKind.Finish) return;
   for (const name of step.keys) {
     const lock = transactions.lockOf(name);
-    // An entry that is applied together with this one may still lock the key. In that case the locking step has
-    // requested the bytes.
+    // A key without a lock may still be locked by an entry that is applied together with this one. The step that locks
+    // it has then already requested the bytes of its old value.
     if (
       lock === undefined ||
       planDependsOnOld(needs, name, lock.thenPlan) ||
@@ -207,7 +207,7 @@ function keptBytesOfStep(shard: ShardState, command: Command, reader: Reader): n
   return bytes;
 }
 
-export class Prefetch implements LookedUp {
+export class Prefetch implements Prefetched {
   readonly values = new KeyMap<StoredValue | undefined>();
   /** The request records and parked sessions (`request-records.ts`) that were found, by engine key as a string. */
   readonly records = new Map<string, Buffer>();

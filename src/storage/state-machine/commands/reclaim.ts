@@ -5,7 +5,8 @@
 import { type Effect, notFound, ofDroppedBucket } from './effect.js';
 
 export const reclaim: Effect = (writer, shard, command, before, current) => {
-  // The hint was found by a clock that was ahead and no longer is. It is kept, so that it is found again.
+  // The key has not expired yet: the leader's clock was ahead when it found the expiry hint, and no longer is. The hint
+  // is kept, so that it is found again.
   const isEarly = current !== undefined && current.expiresAtMs === command.expiresAtMs;
   if (!isEarly || shard.hasDropped(command.bucketId)) writer.removeHint(shard, command, command.expiresAtMs);
   if (shard.hasDropped(command.bucketId)) return ofDroppedBucket;

@@ -37,9 +37,9 @@ export function addsUncheckedValue(
 }
 
 /**
- * Whether a write adds an entry to a unique index that its coordinator has not checked. A coordinator that names the
- * indexes rejects an overlong list itself. The error is always NOT_UNIQUE, because a single write of release 0.2 would
- * take any other error of its step for success.
+ * Whether a write adds an entry to a unique index that its coordinator has not checked. For the indexes in
+ * `checkedIndexes`, the coordinator itself rejects a list with more than `maxElements` elements. The error is always
+ * NOT_UNIQUE, because release 0.2 takes any other error for success when it sends a single write as a transaction step.
  */
 export function isUncheckedUnique(
   { uniqueFields, featureLevel }: ShardState,

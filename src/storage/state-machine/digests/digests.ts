@@ -18,12 +18,12 @@ import {
 } from '../../../base/index.js';
 import { hash64 } from '../../../protocol/ring/index.js';
 import type { Engine, EnginePair } from '../../engine/index.js';
+import { isUnreadable } from '../records/isolated-reads.js';
 import { bucketOfDataKey, ringOfDataKey } from '../records/keys.js';
 import { writeU48 } from '../records/numbers.js';
 import { PairCheck } from '../records/pair-check.js';
 import { iterateAll } from '../records/range-list.js';
 import { dataRanges, pagesOf } from '../records/ranges.js';
-import { isUnreadable } from '../records/sound-reads.js';
 import { decodeValue, valueIn, versionsIn } from '../records/stored-values.js';
 import type { DamagedShards } from '../shards/damaged-shards.js';
 import type { HeldBuckets } from '../shards/held-buckets.js';

@@ -58,7 +58,7 @@ export class KeyOrder {
   }
 
   /** The memory left for further cold keys. */
-  get coldRoomBytes(): number {
+  get coldCapacityBytes(): number {
     return coldPart * this.maxMemoryBytes - this.coldMemoryBytes;
   }
 
@@ -136,20 +136,20 @@ export class KeyOrder {
   private rank(known: KnownKey): void {
     const memoryBytes = memoryOfKey(known.name);
     this.known.set(known.name, known);
-    this.makeRoom(memoryBytes);
+    this.makeSpace(memoryBytes);
     this.rankedMemoryBytes += memoryBytes;
     this.policy.add(known);
   }
 
-  private makeRoom(memoryBytes: number): void {
+  private makeSpace(memoryBytes: number): void {
     while (this.rankedMemoryBytes + memoryBytes > (1 - coldPart) * this.maxMemoryBytes) {
       const given = this.policy.takeVictim() as KnownKey | undefined;
       if (given === undefined) return;
-      // The key is kept as cold only if all keys are known. Otherwise cold keys would never run out, and unknown keys
-      // would never be searched for.
+      // The key that the policy dropped is kept as cold only if all keys are known. Otherwise cold keys would never run
+      // out, and the engine would never be searched for unknown keys.
       const areAllKnown = this.keysThere() <= this.known.size;
       this.forget(given);
-      if (areAllKnown && this.coldRoomBytes > 0) this.chill(given);
+      if (areAllKnown && this.coldCapacityBytes > 0) this.chill(given);
     }
   }
 

@@ -88,7 +88,7 @@ export class UniqueFields {
 export type Additions = {
   /** The key gets an entry that it did not have. */
   readonly hasNewValue: boolean;
-  /** The key gets a new list element, and has more elements than an index holds. */
+  /** The key's value gets a new list element, and has more elements than an index holds for one key (`maxElements`). */
   readonly isTooLong: boolean;
 };
 
@@ -100,11 +100,17 @@ function hasNew(entries: readonly Buffer[], known: readonly Buffer[]): boolean {
   return entries.some((entry) => !names.has(mapKey(entry)));
 }
 
-/** A key that got an overlong list before such lists were refused may keep it, if it adds no element. */
+/**
+ * A key that got a list of more than `maxElements` elements before such lists were refused may keep it, if the write
+ * adds no element.
+ */
 const isKept = (source: Source, before: Buffer | undefined, value: Buffer): boolean =>
   before !== undefined && addsNoElement(source, before, value);
 
-/** The gate keys (`gateOf`) that a put of this value must pass for its uniqueness check. */
+/**
+ * The gate keys (`gateOf`) that a transaction writes when it puts this value, so that it conflicts with any other that
+ * adds the same unique value.
+ */
 export function gatesOfValue(indexes: UniqueRule['indexes'], key: Buffer, value: Buffer): readonly Buffer[] {
   const sources = indexes.map(({ on }) => parseSource(on));
   const values = uniqueValuesOf(sources, key, value);

@@ -118,7 +118,7 @@ export class LeaseTable implements Iterable<Lease> {
     return this.hanging.get(nameOf(bucketId, key));
   }
 
-  /** The orphans of a replaced bucket that have the {tag} of this key. */
+  /** The orphaned leases of a replaced bucket whose names have the {tag} of this key. */
   orphansBeside(bucketId: BucketId, key: Buffer): Iterable<Lease> {
     return (this.orphans.size > 0 && this.orphans.get(tagOf(bucketId, key))) || [];
   }
@@ -200,7 +200,7 @@ export class LeaseTable implements Iterable<Lease> {
   }
 
   /** Detaches a key that was rewritten or removed from its lease, if it has one. */
-  letGo(records: Records, bucketId: BucketId, key: Buffer): void {
+  detach(records: Records, bucketId: BucketId, key: Buffer): void {
     const name = nameOf(bucketId, key);
     const hanging = this.hanging.get(name);
     if (hanging === undefined) return;
@@ -222,7 +222,7 @@ export class LeaseTable implements Iterable<Lease> {
   orphanBucket(records: Records, bucketId: BucketId): void {
     for (const lease of [...this.leases.values()]) {
       if (lease.bucketId !== bucketId) continue;
-      for (const { key } of [...lease.keys]) this.letGo(records, bucketId, key);
+      for (const { key } of [...lease.keys]) this.detach(records, bucketId, key);
       if (!lease.isOver) this.addOrphan(lease);
     }
   }
@@ -264,7 +264,7 @@ export class LeaseTable implements Iterable<Lease> {
   }
 
   private forget(records: Records, lease: Held): void {
-    for (const { bucketId, key } of [...lease.keys]) this.letGo(records, bucketId, key);
+    for (const { bucketId, key } of [...lease.keys]) this.detach(records, bucketId, key);
     if (!lease.isOver) this.byName.delete(nameOf(lease.bucketId, lease.name));
     this.remove(records, lease);
   }

@@ -9,16 +9,22 @@
  */
 import { append, type Clock, systemShardId, type Timer } from '../../../base/index.js';
 import type { DeletionSample, Deletions, Engine, EngineRange } from '../../engine/index.js';
+import { readAllSoundly } from '../records/isolated-reads.js';
 import { SystemKind, systemKey } from '../records/keys.js';
 import { firstKey, pages, writeBatch } from '../records/ranges.js';
-import { readAllSoundly } from '../records/sound-reads.js';
 
 const checkEveryMs = 500;
-/** Skipping fewer tombstones costs less than the rest of a request. */
+/** Fewer tombstones are not worth a compaction: skipping them costs less than the rest of a request. */
 const minDeletions = 512;
-/** The delay before `minDeletions` deletions are examined. Twice as many wait half as long. */
+/**
+ * The delay before the compactor examines `minDeletions` deletions. With twice as many deletions, the delay is half as
+ * long.
+ */
 const baseDelayMs = 30_000;
-/** With more live keys per deleted key than this, the live keys dominate the time of a scan. */
+/**
+ * A range with more live keys per deleted key than this is not compacted, because the live keys dominate the time of a
+ * scan.
+ */
 const maxKeysForDeleted = 0.25;
 /**
  * The pause after a compaction, as a multiple of its duration. It is longer after few deletions, because a compaction
@@ -99,8 +105,8 @@ export class Compactor {
   }
 
   /**
-   * The samples to store for the next start. A few samples are not stored, so that long-deleted keys do not stay on
-   * disk for no gain.
+   * The samples to store for the next start. Samples of fewer than `minDeletions` new deletions are left out, so that
+   * long-deleted keys do not stay on disk for no gain.
    */
   private get samplesToSave(): readonly DeletionSample[] {
     const { deletions } = this.parts;

@@ -49,7 +49,8 @@ export async function keysOver(
       const value = found[at];
       if (value instanceof Error) throw value;
       if (value === undefined || value.revision <= revision || isLive(value, nowMs)) continue;
-      // In a bucket with history, a deleted key leaves a record that looks expired. Its removal is reported with its true kind.
+      // In a bucket with history, a deleted key leaves a record that looks expired. It is skipped here, because its
+      // removal is already reported with its true kind.
       if (!isRemoved(value)) over.push({ revision: value.revision, kind: KeyChange.Expire, bucketId, key });
     }
     looked += pairs.length;

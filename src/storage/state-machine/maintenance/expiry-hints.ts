@@ -12,9 +12,9 @@ import { BackgroundWork, type BucketId, type Clock, type ShardId } from '../../.
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
 import { isIntact } from '../records/checksums.js';
+import { readAllSoundly } from '../records/isolated-reads.js';
 import { decodeExpiryKey, type ExpiredKey, expiryKey, expiryRange, storedKeyOf } from '../records/keys.js';
 import { pages } from '../records/ranges.js';
-import { readAllSoundly } from '../records/sound-reads.js';
 import { decodeValue, type StoredValue } from '../records/stored-values.js';
 import { endedAtMs, isRemoved } from '../records/versions.js';
 import { PipelineWaits } from '../shards/pipeline-waits.js';
@@ -23,7 +23,7 @@ import type { WritePipeline } from '../shards/write-pipeline.js';
 import type { Reader } from '../values/reader.js';
 import { expiredKeys } from './expired-keys.js';
 
-/** Fewer new hints are not worth a pass. */
+/** A pass over the hints, to delete stale ones, starts only after at least this many were added. */
 export const defaultMinHintsPerPass = 16_384;
 const hintsPerPage = 1024;
 const samplesPerPage = 16;
@@ -104,8 +104,8 @@ export class ExpiryHints {
       if (endMs !== hint.expiresAtMs) ofRemovedKeys.push({ hint, proper: expiryKey(endMs, storedKeyOf(hint)) });
     }
     if (ofRemovedKeys.length === 0) return stale;
-    // A removed key needs one hint. After a change of the bucket's TTL that hint may have any time, so it is stale only
-    // if the proper one exists.
+    // A removed key with history needs one hint. After a change of the bucket's TTL that hint may have any time, so it
+    // is stale only if a hint with the correct time exists too.
     const keys = ofRemovedKeys.map(({ proper }) => proper);
     const found = await readAllSoundly(this.parts.engine, keys).catch(() => []);
     return [...stale, ...ofRemovedKeys.filter((_, at) => found[at] !== undefined).map(({ hint }) => hint)];

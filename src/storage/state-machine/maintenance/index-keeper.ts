@@ -22,8 +22,8 @@ import { allFieldKeys, type FieldIndex, fieldKey, fieldRange, indexOfFieldKey } 
 import type { KnownIndexes } from '../indexes/known-indexes.js';
 import { notBegun, type ShardIndex, ShardIndexes } from '../indexes/shard-indexes.js';
 import { UniqueFields } from '../indexes/unique-fields.js';
+import { isUnreadable, readAllSoundly } from '../records/isolated-reads.js';
 import { clearRange, firstKey, writeBatch } from '../records/ranges.js';
-import { isUnreadable, readAllSoundly } from '../records/sound-reads.js';
 import type { DamagedShards } from '../shards/damaged-shards.js';
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
@@ -170,8 +170,8 @@ export class IndexKeeper {
   }
 
   /**
-   * An index that is missing from the cluster map. One whose id is above the map's epoch belongs to a later map, and is
-   * kept.
+   * An index that is missing from the cluster map. An index whose id is above the map's epoch belongs to a later map,
+   * and is kept.
    */
   private get unwanted(): FieldIndex | undefined {
     const { wanted, epoch } = this;
@@ -187,7 +187,10 @@ export class IndexKeeper {
     return undefined;
   }
 
-  /** All shards and indexes are searched only when the last search is used up, not for every step of a build. */
+  /**
+   * The next index build to advance. All shards and indexes are searched only when `due` is empty, not for every step
+   * of a build.
+   */
   private get next(): Building | undefined {
     const { shards } = this.parts;
     const isDue = ({ shard, building }: Building): boolean =>

@@ -23,10 +23,10 @@ import {
   revisionOfRemoval,
   timeOfRemoval,
 } from '../changes/removals.js';
+import { isUnreadable } from '../records/isolated-reads.js';
 import { isOnArc } from '../records/keys.js';
 import { PairCheck } from '../records/pair-check.js';
 import { pages, pagesOf } from '../records/ranges.js';
-import { isUnreadable } from '../records/sound-reads.js';
 import type { DamagedShards } from '../shards/damaged-shards.js';
 import { PipelineWaits } from '../shards/pipeline-waits.js';
 import type { ShardState } from '../shards/shard-state.js';
@@ -188,7 +188,7 @@ export class RemovalKeeper {
     const [last] = pairs[dropped - 1] ?? [];
     if (last === undefined) return 0;
     removals.firstRevision = revisionOfRemoval(last);
-    // An interrupted copy leaves records below `removalsFrom`.
+    // An interrupted copy after a split leaves records below `removalsFrom`. Deleting those must not lower it.
     if (removals.firstRevision >= shard.removalsFrom) {
       shard.removalsFrom = removals.firstRevision;
       pipeline.pendingOf(shard).put(removalKey(shardId, 0), encodeRemovalsFrom(shard.removalsFrom, isForgotten(last)));
@@ -203,7 +203,8 @@ export class RemovalKeeper {
 
   private async copy(whole: ShardState, half: ShardState): Promise<void> {
     const { engine, pipeline, clock } = this.parts;
-    // Captured now, because the half may be split again meanwhile. Its new half then copies from it.
+    // Captured now, because `half` may be split again during the copy, and the shard split off from it then copies
+    // these records from `half`.
     const { arc, removalsFrom: splitRevision } = half;
     if (!Number.isFinite(splitRevision)) return;
     // The original shard may itself be the new half of a recent split.
@@ -220,7 +221,7 @@ export class RemovalKeeper {
       for (const [key, record] of pairs) {
         const revision = revisionOfRemoval(key);
         if (revision === 0) from = Math.min(from, decodeRemovalsFrom(record));
-        // Only backups need records of dropped history, and no backup builds on one from before the split.
+        // Only backups need records of dropped history, and no incremental backup has a base from before the split.
         else if (!isForgotten(key) && isOnArc(ringHash(decodeRemoval(key, record).key), arc))
           pending.put(removalKey(half.shardId, revision), record);
       }

@@ -110,8 +110,8 @@ export class ShardCleaner {
 
   private async forgetNow(shard: ShardState, work: BackgroundWork): Promise<void> {
     const { engine } = this.parts;
-    // The system shard has no clients. Its arc is the whole ring, where the records of other shards expire by their own
-    // slots.
+    // The system shard has no clients, and so no deduplication records. Its arc is the whole ring, so it would
+    // otherwise delete the records of other shards, which expire by those shards' session time.
     if (shard.shardId === systemShardId) return;
     const oldestThatCounts = shard.slot - 1;
     for (const range of [requestRange(shard.arc), systemRange(shard.shardId, SystemKind.ParkedSession)]) {

@@ -146,7 +146,7 @@ export class TallyKeeper {
         keys.push({ ...found, key: Buffer.from(found.key) });
         memoryBytes += memoryOfKey(found.key);
       }
-      return keys.length === 0 || (memoryBytes < order.coldRoomBytes && searchedBytes < maxSearchedBytes);
+      return keys.length === 0 || (memoryBytes < order.coldCapacityBytes && searchedBytes < maxSearchedBytes);
     });
     return { keys, next };
   }

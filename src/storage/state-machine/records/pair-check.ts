@@ -13,8 +13,8 @@
 import { keyAfter } from '../../../base/index.js';
 import type { Engine, EngineIterator, EnginePair } from '../../engine/index.js';
 import { hasChecksum, isIntact } from './checksums.js';
+import { readAllSoundly, unreadable } from './isolated-reads.js';
 import { isDataKey } from './keys.js';
-import { readAllSoundly, unreadable } from './sound-reads.js';
 import { isWellFormed } from './stored-values.js';
 
 /** Half the uncompressed size of a block. */

@@ -1,6 +1,7 @@
 /** Helpers that read and clear key ranges of the engine in slices. */
 import { append, type BackgroundWork, type BucketId, type ShardId, systemShardId } from '../../../base/index.js';
 import type { Engine, EngineBatch, EnginePair, EngineRange } from '../../engine/index.js';
+import { unreadable } from './isolated-reads.js';
 import {
   type Arc,
   bucketOfDataKey,
@@ -15,7 +16,6 @@ import {
 import { checkKey, PairCheck } from './pair-check.js';
 import type { PairSource } from './range-list.js';
 import { requestRange } from './remembered-keys.js';
-import { unreadable } from './sound-reads.js';
 import { transactionRange } from './transaction-records.js';
 
 /** The number of pairs that background work handles between two pauses. */

@@ -64,10 +64,10 @@ export function versionsAfter(
   const versions = before === undefined ? emptyBytes : versionsIn(before);
   const value = before === undefined ? emptyBytes : valueIn(before);
   const left = maxVersions - 1 - Number(ended > 0);
-  const room = maxVersionsBytes - valueBytes - (ended > 0 ? olderBytes : 0) - olderBytes - value.length;
-  const hasBefore = before !== undefined && left > 0 && room >= 0;
+  const bytesLeft = maxVersionsBytes - valueBytes - (ended > 0 ? olderBytes : 0) - olderBytes - value.length;
+  const hasBefore = before !== undefined && left > 0 && bytesLeft >= 0;
   const older = versions.subarray(headBytes);
-  const kept = hasBefore ? endOf(older, left - 1, room) : 0;
+  const kept = hasBefore ? endOf(older, left - 1, bytesLeft) : 0;
   const beforeBytes = hasBefore ? olderBytes + value.length : 0;
   const bytes = Buffer.allocUnsafe(headBytes + (ended > 0 ? olderBytes : 0) + beforeBytes + kept);
   let at = writeHead(bytes, 0, written);

@@ -8,6 +8,9 @@ const visibilityBit = 2 ** 47;
 export const revisionFieldOf = (visibleUntilMs: number): number =>
   visibilityBit + Math.min(visibleUntilMs, visibilityBit - 1);
 
-/** 0: the key does not expire. undefined: only the object can tell. */
+/**
+ * The time until which a leaderless key is visible, or 0 if it does not expire. Undefined if the revision field does
+ * not hold that time, so that the stored object must be read.
+ */
 export const visibleUntilIn = (revisionField: number): number | undefined =>
   revisionField < visibilityBit ? undefined : revisionField - visibilityBit;

@@ -103,7 +103,7 @@ function replayEntry(table: SessionTable, bytes: Buffer, start: number): number 
   for (let i = 0; i < touched; i++, at += clientIdBytes + 6) {
     const clientId = bytes.toString('latin1', at, at + clientIdBytes);
     table.touch(clientId, bytes.readUIntBE(at + clientIdBytes, 6), timeMs);
-    table.makeRoom(timeMs);
+    table.makeSpace(timeMs);
   }
   const count = bytes.readUInt32BE(at);
   at += 4;

@@ -35,7 +35,7 @@ const kindShift = 4;
 
 /** The kind of records from before feature level 15, and of commands that are not listed below. */
 export const unknownRequestKind = 0;
-/** Stored on disk: add to the end, up to 14, and never reorder. */
+/** The positions in this list are stored on disk: only append, up to 14 kinds, and never reorder. */
 const requestKinds: readonly CommandKind[] = [
   CommandKind.Put,
   CommandKind.Delete,
@@ -49,10 +49,13 @@ const requestKinds: readonly CommandKind[] = [
 ];
 const getdelKind = 15;
 
-/** Writes of one kind have outcomes of the same shape, so that the outcome of one can answer another. */
+/**
+ * The kind of write that is stored with a request's outcome. Writes of one kind have outcomes of the same shape, so a
+ * remembered outcome is returned only to a retry of the same kind.
+ */
 export function requestKindOf({ kind, maxOldValueBytes, expectedRevision }: Command): number {
   if (kind === CommandKind.Delete && maxOldValueBytes > 0) return getdelKind;
-  // A refusal counts as the write that it replaces.
+  // A `Refuse` command counts as the write that it replaces, whose kind it carries in `expectedRevision`.
   return requestKinds.indexOf(kind === CommandKind.Refuse ? (expectedRevision as CommandKind) : kind) + 1;
 }
 

@@ -137,7 +137,7 @@ export class SessionTable {
 
   /**
    * Notes that an entry has commands of this client at session time `nowMs`, which never decreases. `known` is the
-   * client's parked session, if any. The caller must call `makeRoom` afterwards.
+   * client's parked session, if any. The caller must call `makeSpace` afterwards.
    */
   touch(clientId: string, ackedBelow: number, nowMs: number, known?: Session): void {
     const session = this.find(clientId) ?? known ?? new Session(clientId, nowMs);
@@ -151,7 +151,7 @@ export class SessionTable {
   }
 
   /** Drops sessions that have timed out, and evicts those beyond the limit. `park` is called for the evicted ones. */
-  makeRoom(nowMs: number, park?: (session: Session) => void): void {
+  makeSpace(nowMs: number, park?: (session: Session) => void): void {
     const { maxSessions, idleMs } = this.limits;
     if (nowMs <= this.noneIdleUntilMs && this.sessions.size <= maxSessions) return;
     for (const session of this.sessions.values()) {

@@ -14,9 +14,9 @@ import {
 } from '../../../base/index.js';
 import { ringSize } from '../../../protocol/ring/index.js';
 import type { Engine } from '../../engine/index.js';
+import { isUnreadable } from '../records/isolated-reads.js';
 import { dataRange, lastBucketId } from '../records/keys.js';
 import { bucketsIn, firstKey } from '../records/ranges.js';
-import { isUnreadable } from '../records/sound-reads.js';
 import type { DamagedShards } from './damaged-shards.js';
 import type { ShardState } from './shard-state.js';
 
@@ -59,7 +59,7 @@ export class HeldBuckets {
       if (this.damageOfAll !== undefined) return;
       this.damageOfAll = messageOf(error);
       for (const shardId of this.shards.keys()) this.damage.note(shardId, this.damageOfAll);
-      // The key may be of any possible bucket, including the internal one for unique values.
+      // The damaged key may be of any possible bucket, including the internal one for unique values.
       for (let id = 1; id <= lastBucketId; id++) this.ids.add(id as BucketId);
     }
   }
@@ -79,7 +79,7 @@ export class HeldBuckets {
   /** Called when a shard's state is loaded. Returns its dropped buckets that may still have data to delete. */
   noteLoaded({ droppedBuckets }: ShardState): readonly BucketId[] {
     this.dropped = this.dropped.and(droppedBuckets);
-    // With such damage every bucket may have data here, and the shard is going to be replaced anyway.
+    // While `damageOfAll` is set, every bucket may have data here, and the shard is going to be replaced anyway.
     return this.damageOfAll === undefined ? [...this.ids].filter((id) => droppedBuckets.has(id)) : [];
   }
 
@@ -107,8 +107,8 @@ export class HeldBuckets {
   }
 
   /**
-   * Like `of`, but after `damageOfAll` it returns only the buckets that the engine shows, which is faster than visiting
-   * every possible one.
+   * Like `of`, but while `damageOfAll` is set it returns only the buckets found in the engine, which is faster than
+   * visiting every possible one.
    */
   async seen({ shardId }: { readonly shardId: ShardId }): Promise<readonly BucketId[]> {
     const all = this.of({ shardId });

@@ -80,7 +80,10 @@ export class TransactionTable {
     return this.locked.values();
   }
 
-  /** One pass over the locks serves all attempts that a dead client has left. */
+  /**
+   * The keys that this attempt has locked. They are grouped for all attempts in one pass over the locks, because a dead
+   * client may have left many attempts.
+   */
   keysLockedBy(attempt: Buffer): readonly KeyName[] {
     if (this.byAttempt === undefined) {
       this.byAttempt = new Map();

@@ -59,7 +59,7 @@ export const pendingLimits = (cacheBytes: number): PendingLimits => ({
   bytes: Math.min(maxBytes, Math.max(bytesOfShard, cacheBytes * pendingShare)),
   added: 8192,
   ageMs: 3000,
-  // This many take a fraction of a millisecond.
+  // Copying this many records takes a fraction of a millisecond.
   recordsATurn: 256,
 });
 
@@ -77,7 +77,7 @@ type Sync = {
 type Writing = { readonly shard: ShardState; readonly position: ShardPosition; readonly pending: PendingWrites };
 
 /** A shard's part that has a batch to itself. */
-type Alone = { readonly batch: EngineBatch; readonly part: Writing };
+type ExclusivePart = { readonly batch: EngineBatch; readonly part: Writing };
 
 export class WritePipeline {
   /** The shards with pending changes, longest waiting first. */
@@ -89,12 +89,12 @@ export class WritePipeline {
   /** The size of the parts that are closed but not in the engine yet. */
   private writingBytes = 0;
   /** Closed single-shard batches, oldest first. They are written before anything else. */
-  private readonly alone: Alone[] = [];
+  private readonly alone: ExclusivePart[] = [];
   /** Keys to delete that belong to no shard on this node. */
   private strays: Buffer[] = [];
   /**
-   * Keys that the ordered index may lack, in two generations. `older` is dropped once everything that was pending when
-   * it was closed is written.
+   * Keys that the ordered index may lack, in two generations. `older` is dropped once all changes that were pending at
+   * the last rotation are written.
    */
   private newer = new AddedKeys();
   private older = new AddedKeys();
@@ -394,8 +394,8 @@ export class WritePipeline {
   }
 
   /**
-   * Rotates the generations of added keys. The ordered index has the keys of `older` once everything that was pending
-   * when it was closed is written.
+   * Rotates the generations of added keys. The ordered index has the keys of `older` once all changes that were pending
+   * at the last rotation are written.
    */
   private forgetAdded(parts: readonly Writing[]): void {
     for (const { pending } of parts) this.olderWrites.delete(pending);

@@ -21,6 +21,7 @@ import {
 import { ringSize } from '../../../protocol/ring/index.js';
 import type { Engine, KeyRange } from '../../engine/index.js';
 import { KnownIndexes } from '../indexes/known-indexes.js';
+import { readAllSoundly } from '../records/isolated-reads.js';
 import {
   bucketOfDataKey,
   dataHeaderBytes,
@@ -37,7 +38,6 @@ import {
   systemRange,
 } from '../records/keys.js';
 import { firstKey, rangesOfShard, writeBatch } from '../records/ranges.js';
-import { readAllSoundly } from '../records/sound-reads.js';
 import { decodeDroppedBuckets, decodeKeptArc, decodePosition } from '../shards/shard-records.js';
 import { clearShard, putPair } from './snapshot-install.js';
 import { SnapshotParser } from './snapshot-parser.js';

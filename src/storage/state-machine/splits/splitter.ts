@@ -10,7 +10,7 @@
  * 4. No command depends on removal records, so they are copied afterwards, while both halves serve (`RemovalKeeper`).
  */
 import { BackgroundWork, type Clock, messageOf, type ShardId } from '../../../base/index.js';
-import { FailoverLog, type SplitOrder } from '../../../protocol/wire/index.js';
+import { FailoverLog, type SplitRecord } from '../../../protocol/wire/index.js';
 import type { Configuration } from '../../../raft/index.js';
 import type { Engine } from '../../engine/index.js';
 import { RememberedCuts } from '../changes/remembered-cuts.js';
@@ -19,11 +19,11 @@ import type { AppliedEntry, Applier } from '../commands/apply.js';
 import { nothingKnown } from '../commands/prefetch.js';
 import type { PreparedEntry } from '../commands/prepared-entry.js';
 import { encodeShardIndexes } from '../indexes/shard-indexes.js';
+import { isUnreadable } from '../records/isolated-reads.js';
 import { type Arc, SystemKind, systemKey, systemRange } from '../records/keys.js';
 import { PairCheck } from '../records/pair-check.js';
 import { clearRange, pages } from '../records/ranges.js';
 import { slotOf } from '../records/remembered-keys.js';
-import { isUnreadable } from '../records/sound-reads.js';
 import { slotsThatCount } from '../sessions/request-records.js';
 import { encodeSessionRecord } from '../sessions/sessions.js';
 import type { DamagedShards } from '../shards/damaged-shards.js';
@@ -58,11 +58,11 @@ export type SplitFollower = {
   /**
    * Resolves once the split may proceed, or to false if the replica is gone. `voters` are the voters of both halves.
    */
-  prepare(shardId: ShardId, order: SplitOrder, voters: Configuration['voters']): Promise<boolean>;
+  prepare(shardId: ShardId, order: SplitRecord, voters: Configuration['voters']): Promise<boolean>;
   /** Called at the moment from which the shard no longer owns the other half. */
-  onCut(shardId: ShardId, order: SplitOrder): void;
+  onCut(shardId: ShardId, order: SplitRecord): void;
   /** Called once both halves are durable and open, or the split was abandoned. */
-  onEnded(shardId: ShardId, order: SplitOrder): void;
+  onEnded(shardId: ShardId, order: SplitRecord): void;
 };
 
 export type SplitterParts = {
@@ -102,7 +102,7 @@ export class Splitter {
   apply(
     shard: ShardState,
     entry: PreparedEntry,
-    order: SplitOrder,
+    order: SplitRecord,
     done: (applied?: readonly AppliedEntry[]) => void,
   ): void {
     const { damage, onFailure } = this.parts;
@@ -126,7 +126,7 @@ export class Splitter {
   private async split(
     shard: ShardState,
     entry: PreparedEntry,
-    order: SplitOrder,
+    order: SplitRecord,
   ): Promise<readonly AppliedEntry[] | undefined> {
     const { engine, applier, damage, removals, sync, open } = this.parts;
     const { shardId } = shard;

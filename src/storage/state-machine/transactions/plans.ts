@@ -36,7 +36,7 @@ export type PlannedChange = KeyName & {
   readonly plan: KeyPlan;
   /** The key's old value, if the operation needs it. */
   readonly held: StoredValue | undefined;
-  /** Its revision is filled in when the change is made. */
+  /** The outcome's revision is filled in when the change is made. */
   readonly outcome: PlannedOutcome;
 };
 

@@ -160,8 +160,8 @@ export class TransactionParticipant {
    */
   private abort({ shard, command, step }: StepCase): Outcome {
     const { attempt } = step;
-    // Uses session time. Log time follows a clock that jumps ahead, and the attempt could still commit once that clock
-    // is set back.
+    // The abort is remembered by session time. Log time follows a leader's clock that jumps ahead, so the abort would
+    // be forgotten early, and the attempt could still commit once that clock is set back.
     const { transactions, sessionTimeMs: timeMs } = shard;
     const decision = transactions.decisionFor(attempt);
     if (decision !== undefined) return answered(TransactionStatus.Done, attempt, decision.branch);

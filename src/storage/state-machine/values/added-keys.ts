@@ -1,7 +1,7 @@
 /**
  * The keys whose ordered index entries are not in the engine yet, for scans to merge with the index. They are a small
- * part of the pending changes: a key that is overwritten or deleted is already in the index, and its value tells the
- * rest.
+ * part of the pending changes: a key that is overwritten or deleted is already in the index, and a scan learns of the
+ * change when it reads the value.
  *
  * Keys are Latin-1 strings, which sort like their bytes.
  */

@@ -147,7 +147,10 @@ class PlaceNames implements Names {
   }
 }
 
-/** Returns a page with a single pair, which holds the number of matches up to and including its place. */
+/**
+ * Returns a page with a single pair: its key is the last index position counted, and its `count` is the number of
+ * matches up to and including that position.
+ */
 function count(parts: ScanParts, names: PlaceNames, { budget }: FindQuery, callback: ScanCallback): void {
   let total = 0;
   let lastCounted = emptyBytes;

@@ -11,12 +11,12 @@ import type { BucketId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { Engine } from '../../engine/index.js';
 import { decodeIndexEntry, type IndexEntry, minHeadedBytes, type ValueHead } from '../records/index-entries.js';
+import { readSoundly } from '../records/isolated-reads.js';
 import { dataKey, indexKey } from '../records/keys.js';
-import { readSoundly } from '../records/sound-reads.js';
 import type { StoredValue } from '../records/stored-values.js';
 import type { ValueTable } from './value-table.js';
 
-/** Any of them may be as large as a message. */
+/** The maximum number of values of unknown size that are read at a time. Each may be as large as a message. */
 export const maxUnsizedValues = 8;
 
 export type BucketKey = { readonly bucketId: BucketId; readonly key: Buffer };
@@ -55,8 +55,8 @@ export class HeadReads {
   }
 
   /**
-   * Reads the index entries of keys that `peek` did not know in this turn. A key without an entry counts as small, so a
-   * lookup of its value decides.
+   * Reads the ordered index entries of keys that `peek` has just missed, in the same turn of the event loop. A key
+   * without an entry is reported as `small`, so that the caller looks up its value.
    */
   entries(keys: readonly BucketKey[], callback: (entries: readonly IndexEntry[]) => void): void {
     const indexKeys = keys.map(({ bucketId, key }) => indexKey(bucketId, key));

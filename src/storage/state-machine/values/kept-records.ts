@@ -29,7 +29,7 @@ class KeptRecord extends Item {
 }
 
 /** The policy of one bucket, and the records that it retains. */
-class Keeping {
+class BucketRetention {
   readonly policy: Policy;
   /** The records by reference. */
   readonly records = new Map<number, KeptRecord>();
@@ -42,7 +42,7 @@ class Keeping {
 }
 
 export class KeptRecords {
-  private readonly buckets = new Map<BucketId, Keeping>();
+  private readonly buckets = new Map<BucketId, BucketRetention>();
 
   /** `heapShare` is the heap that a policy's items may take, as a fraction of the capacity of its bucket's share. */
   constructor(
@@ -57,7 +57,7 @@ export class KeptRecords {
   /** A bucket whose policy has changed starts with an empty one. */
   usePolicies(policies: ReadonlyMap<BucketId, EvictionPolicy>): void {
     for (const [id, { name }] of this.buckets) if (policies.get(id) !== name) this.buckets.delete(id);
-    for (const [id, name] of policies) if (!this.buckets.has(id)) this.buckets.set(id, new Keeping(name));
+    for (const [id, name] of policies) if (!this.buckets.has(id)) this.buckets.set(id, new BucketRetention(name));
   }
 
   has(bucketId: BucketId): boolean {
@@ -72,7 +72,7 @@ export class KeptRecords {
   fit(): void {
     for (const [id, keeping] of this.buckets) {
       const fits = this.shrink(keeping, this.arena.capacityOf(id), maxVictimsAtOnce);
-      if (!fits) this.buckets.set(id, new Keeping(keeping.name));
+      if (!fits) this.buckets.set(id, new BucketRetention(keeping.name));
     }
   }
 
@@ -119,13 +119,13 @@ export class KeptRecords {
     if (keeping !== undefined && record !== undefined) this.release(keeping, record);
   }
 
-  private keepingOf(reference: number): Keeping | undefined {
+  private keepingOf(reference: number): BucketRetention | undefined {
     const segment = this.arena.segmentOf(reference);
     return this.buckets.get(bucketOfDataKey(segment.bytes, segment.keyAt(wordOf(reference))));
   }
 
   /** Evicts until the policy fits. Returns false if `maxVictims` were not enough. */
-  private shrink(keeping: Keeping, capacity: number, maxVictims: number): boolean {
+  private shrink(keeping: BucketRetention, capacity: number, maxVictims: number): boolean {
     for (
       let victims = 0;
       keeping.bytes > keptPart * capacity || keeping.heapBytes > this.heapShare * capacity;
@@ -139,7 +139,7 @@ export class KeptRecords {
     return true;
   }
 
-  private release(keeping: Keeping, record: KeptRecord): void {
+  private release(keeping: BucketRetention, record: KeptRecord): void {
     const { reference } = record;
     record.line?.remove(record);
     keeping.bytes -= record.bytes;

@@ -79,7 +79,10 @@ export type Names = {
   close(): void;
   /** The engine key of a name. */
   storedNameOf(name: Buffer): Buffer;
-  /** Whether the write with this revision may be newer than the key's name, in which case `holds` must decide. */
+  /**
+   * Whether the key's write with this revision may have happened after its name was read from the index. If so, `holds`
+   * must check that the name still matches.
+   */
   mayHaveMoved(key: Buffer, revision: number): boolean;
   /** Whether a value, which may be newer than the name, still matches it. */
   holds(name: Buffer, value: StoredValue): boolean;
@@ -88,7 +91,7 @@ export type Names = {
 const maxSliceBytes = 256 * 1024;
 /** Larger values are not cached. They would displace many small ones, and a scan does not read them again. */
 const maxCachedBytes = 16 * 1024;
-/** What a pair is taken to add to a page beside its key and value. */
+/** The size that each pair is assumed to add to a page, besides its key and value. */
 export const pairOverheadBytes = 32;
 
 /** The placeholder for an unreadable value: empty, with revision 0. */
@@ -220,11 +223,11 @@ class Page {
     const fetched: Item[] = [];
     let count = 0;
     let bytes = 0;
-    let room = maxBytes - this.bytes;
+    let bytesLeft = maxBytes - this.bytes;
     for (const item of this.planned) {
       const more = this.bytesToRead(item);
-      if (!keysOnly && isHead(item.entry)) room -= more;
-      if (bytes > 0 && (bytes + more > maxSliceBytes || room < 0)) break;
+      if (!keysOnly && isHead(item.entry)) bytesLeft -= more;
+      if (bytes > 0 && (bytes + more > maxSliceBytes || bytesLeft < 0)) break;
       count++;
       bytes += more;
       if (more === 0) continue;
@@ -262,8 +265,8 @@ class Page {
   private addAll(items: readonly Item[], fetched: readonly Item[], stored: readonly (StoredValue | undefined)[]): void {
     let next = 0;
     for (const item of items) {
-      const hasRoom = item === fetched[next] ? this.addValue(item, stored[next++]) : this.addHead(item);
-      if (hasRoom) continue;
+      const hasSpace = item === fetched[next] ? this.addValue(item, stored[next++]) : this.addHead(item);
+      if (hasSpace) continue;
       this.end(undefined, this.pairs.at(-1)?.key);
       return;
     }
@@ -303,7 +306,10 @@ class Page {
     return true;
   }
 
-  /** The key may have been written during the read, so the value is either that of `held` or a newer one. */
+  /**
+   * The encoded lease of the value that was read, if any. The key may have been written during the read, so the lease
+   * noted before it (`held`) applies only if the revisions match.
+   */
   private leaseOf({ key, held: before }: Item, revision: number): Buffer | undefined {
     const held = before?.revision === revision ? before : this.query.holding?.(key);
     return held?.revision === revision ? encodeLease(held.lease) : undefined;

@@ -10,18 +10,18 @@ import { type BucketId, emptyBytes, mapKey } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { Engine, Skipping } from '../../engine/index.js';
 import { isIntact } from '../records/checksums.js';
+import { type IsolatedReads, noDamage, readSoundly, skippingAt, unreadable } from '../records/isolated-reads.js';
 import { dataKey, dataName } from '../records/keys.js';
-import { noDamage, readSoundly, type SoundReads, skippingAt, unreadable } from '../records/sound-reads.js';
 import { decodeValue, isLive, type Known, type StoredValue, ValueOutline, valueIn } from '../records/stored-values.js';
 import { type BucketKey, HeadReads } from './head-reads.js';
 import type { ValueTable } from './value-table.js';
-import { type AskedVersions, shownVersions } from './version-reads.js';
+import { shownVersions, type VersionSelection } from './version-reads.js';
 
 export type ReadKey = {
   readonly bucketId: BucketId;
   readonly key: Buffer;
   /** If absent, the current value is read. */
-  readonly versions?: AskedVersions;
+  readonly versions?: VersionSelection;
 };
 
 export type ReadValue = { readonly value: Buffer; readonly revision: number; readonly expiresAtMs: number } | undefined;
@@ -205,7 +205,7 @@ export class Reader {
     });
     const missed = missing.map((at) => dataKeys[at] as Buffer);
     for (const key of missed) this.beginFill(key);
-    const onFound = ({ values, damaged: unread }: SoundReads): void => {
+    const onFound = ({ values, damaged: unread }: IsolatedReads): void => {
       const stored = results.map((known) => known ?? undefined);
       let damaged: Map<number, Error> | undefined;
       missing.forEach((at, position) => {

@@ -1,14 +1,14 @@
 /**
- * Allocates the segments of the value arena. Segments of the usual size are pieces of slabs, and are reused. The system
- * may back so large an allocation with huge pages, which helps because lookups are spread all over it
+ * Allocates the segments of the value arena. Segments of the usual size are pieces of large allocations (slabs), and
+ * are reused. The operating system may back a slab with huge pages, which helps because lookups are spread all over it
  * (docs/performance.md). Other segments are allocated individually.
  *
  * Invariants:
  * 1. The slabs together are no larger than the cache was when the last one was allocated.
  * 2. A piece comes from the oldest slab that has a free one. So newer slabs drain when fewer pieces are needed, and are
  *    released.
- * 3. No new slab takes the place of smaller allocations. The C library keeps their memory when they are freed, in gaps
- *    that hold a segment but not a slab.
+ * 3. The peak size of the smaller segments is deducted from the limit for slabs. The C library keeps their memory when
+ *    they are freed, in gaps that hold a segment but not a slab.
  */
 
 export const usualSegmentBytes = 256 * 1024;

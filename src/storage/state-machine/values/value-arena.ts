@@ -41,8 +41,8 @@ const usualSegments = 16;
 /** A record larger than 1/`largePart` of a segment gets a segment of its own. */
 const largePart = 8;
 /**
- * The divisor for segments of the usual size, whose memory is reused. Up to a third of such a segment may then stay
- * empty.
+ * Replaces `largePart` for segments of the usual size, whose memory is reused. Up to a third of such a segment may then
+ * stay empty.
  */
 const largePartOfUsual = 2;
 /** The maximum number of segments recycled for one new segment. One is enough unless many records are moved. */
@@ -52,14 +52,14 @@ const slotBytesOfRecord = 32;
 /** The heap size of a segment's objects. It is charged to a record that has a segment to itself. */
 const heapBytesOfSegment = 512;
 /**
- * Record overhead beyond this share of the cache counts against its size. Only tiny records and tiny parts have that
- * much.
+ * Record overhead beyond this share of the cache counts against the cache's size. Only tiny records and tiny bucket
+ * shares have that much overhead.
  */
 const freeOverheadShare = 0.25;
 const minFreeOverheadBytes = 256 * 1024;
 /** One `trim` stops after this many records, so that shrinking a large cache does not stall the node. */
 const maxTrimmedRecords = 65_536;
-/** The maximum share of the cache for all buckets with their own part together. */
+/** The maximum fraction of the cache that all buckets with their own share may take together. */
 const maxOwnShare = 0.9;
 
 export class Segment {
@@ -298,7 +298,7 @@ export class ValueArena {
   }
 
   /** Whether a record of this size fits into the capacity of the bucket's part. */
-  hasRoomFor(bucketId: BucketId, bytes: number): boolean {
+  hasSpaceFor(bucketId: BucketId, bytes: number): boolean {
     return bytes <= this.partOf(bucketId).capacity;
   }
 
@@ -342,7 +342,7 @@ export class ValueArena {
 
   /** Reserves a record for the bucket, and returns its reference. The caller writes its content. */
   add(bucketId: BucketId, bytes: number): number {
-    // Reads fill a part too, and no `trim` follows them.
+    // Shrinking continues here, because reads add records too, and no `trim` follows a read.
     if (this.isShrinking) this.trim(bytes / recordHeadBytes);
     const part = this.partOf(bucketId);
     const { segmentBytes } = part;
@@ -362,8 +362,8 @@ export class ValueArena {
   }
 
   /**
-   * Whether a large record still shares a segment. It does not under a policy, whose records would not fit into the
-   * part with such gaps.
+   * Whether a large record still shares a segment with others. In a bucket with a cache eviction policy it does not:
+   * the gaps would keep the records that the policy retains from fitting into the bucket's share.
    */
   private sharesSegment(bucketId: BucketId, bytes: number, segmentBytes: number): boolean {
     const fits = segmentBytes === usualSegmentBytes && bytes * largePartOfUsual <= segmentBytes;
@@ -387,7 +387,8 @@ export class ValueArena {
     this.recycle(this.common, this.common.segments);
     let isCutShort = false;
     for (const [id, part] of this.own) {
-      // Limits the work under a policy, whose retained records are copied and may be most of the part.
+      // Limits the work for a bucket with a cache eviction policy, whose retained records are copied and may fill most
+      // of its share.
       const maxSegments = this.owner.hasPolicy?.(id) === true ? usualSegments : part.segments;
       this.recycle(part, Math.min(maxSegments, part.segments));
       isCutShort ||= maxSegments < part.segments && part.bytes > part.capacity;
@@ -422,14 +423,14 @@ export class ValueArena {
       part.push(segment);
       return;
     }
-    let room = segment.bytes.length / 2;
+    let bytesLeft = segment.bytes.length / 2;
     for (let at = 0; at < segment.end; ) {
       const word = at >>> 2;
       const bytes = segment.recordBytes(word);
       const reference = referenceTo(segment.number, word);
       at += bytes;
-      if (this.isWanted(segment, word, keepsUsed && bytes <= room)) {
-        room -= bytes;
+      if (this.isWanted(segment, word, keepsUsed && bytes <= bytesLeft)) {
+        bytesLeft -= bytes;
         this.move(segment, word, bytes, reference);
       } else this.owner.onForgotten(reference);
     }

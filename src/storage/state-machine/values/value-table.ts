@@ -80,7 +80,7 @@ export class GatheredValues {
 export class ValueTable {
   private readonly arena: ValueArena;
   private readonly keys: KeySlots;
-  /** Absent while no bucket has a policy. */
+  /** Absent while no bucket has a cache eviction policy. */
   private kept: KeptRecords | undefined;
   private readonly policyShare: number;
   /** The gatherings by number. Number 0 is unused. */
@@ -305,7 +305,7 @@ export class ValueTable {
   /** Caches a value that was read from the engine, unless the table already has the key. */
   fill(dataKey: Buffer, encoded: Buffer): void {
     const bucketId = bucketOfDataKey(dataKey);
-    if (!this.arena.hasRoomFor(bucketId, recordBytes(dataKey.length, encoded.length))) return;
+    if (!this.arena.hasSpaceFor(bucketId, recordBytes(dataKey.length, encoded.length))) return;
     if (this.findDataKey(dataKey) !== 0) return;
     const to = this.add(bucketId, ringOfDataKey(dataKey), userKeyOfDataKey(dataKey), encoded.length);
     const segment = this.arena.segmentOf(to);

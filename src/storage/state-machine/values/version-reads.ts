@@ -3,7 +3,7 @@ import { encodeVersions, KeyChange, type Version } from '../../../protocol/wire/
 import { isLive, type StoredValue, versionsIn } from '../records/stored-values.js';
 import { versionsOf } from '../records/versions.js';
 
-export type AskedVersions =
+export type VersionSelection =
   /** The value that was written with this revision. */
   | { readonly revision: number }
   /**
@@ -21,7 +21,7 @@ type Shown = { readonly value: Buffer; readonly revision: number; readonly expir
  * Returns the value, or a list of versions in the format of `encodeVersions`. Undefined if there is no such value or
  * history.
  */
-export function shownVersions(stored: StoredValue | undefined, nowMs: number, asked: AskedVersions): Shown {
+export function shownVersions(stored: StoredValue | undefined, nowMs: number, asked: VersionSelection): Shown {
   // An expired value without history leaves nothing to read.
   if (stored === undefined || (!isLive(stored, nowMs) && versionsIn(stored).length === 0)) return undefined;
   if ('revision' in asked) return valueOfRevision(stored, asked.revision);

@@ -6,7 +6,7 @@ import type { BenchResult, Setting } from './result.js';
 export type Change = { readonly earlier: number; readonly now: number; readonly percent: number | null };
 
 export const comparedFigures = ['perSecond', 'mean', 'p50', 'p90', 'p99', 'p999', 'max', 'failed', 'unknown'] as const;
-export type ComparedFigure = (typeof comparedFigures)[number];
+export type ComparedMetric = (typeof comparedFigures)[number];
 
 /** A setting that differs between two runs. A value is null if that run did not have the setting. */
 export type Difference = {
@@ -18,12 +18,12 @@ export type Difference = {
 export type Comparison = {
   readonly earlier: { readonly date: string; readonly version: string; readonly isInterrupted: boolean };
   readonly differences: readonly Difference[];
-  readonly figures: Readonly<Record<ComparedFigure, Change>>;
+  readonly figures: Readonly<Record<ComparedMetric, Change>>;
 };
 
 type Compared = Pick<EarlierRun, 'perSecond' | 'failed' | 'unknown' | 'latencyMs'>;
 
-const metricOf = (run: Compared, name: ComparedFigure): number =>
+const metricOf = (run: Compared, name: ComparedMetric): number =>
   name === 'perSecond' || name === 'failed' || name === 'unknown' ? run[name] : run.latencyMs[name];
 
 export function changeOf(earlier: number, now: number): Change {

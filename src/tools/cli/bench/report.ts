@@ -3,7 +3,7 @@
 import { counted, formatCount } from '../../../base/text/index.js';
 import type { LatencyMs } from '../../load-generator/index.js';
 import { type Colors, table } from '../../terminal/index.js';
-import { type Change, type ComparedFigure, type Comparison, changeOf, comparedFigures } from './comparison.js';
+import { type Change, type ComparedMetric, type Comparison, changeOf, comparedFigures } from './comparison.js';
 import type { BenchResult, RateResult } from './result.js';
 
 /** From this CPU usage on, the report warns that the client may be the bottleneck. */
@@ -73,7 +73,7 @@ function minutesLines({ minutes }: BenchResult): readonly string[] {
 const clientLine = (cores: number): string =>
   `kvctl itself used ${cores.toFixed(2)} cores: it may be what limits these figures\n`;
 
-const metricNames: Readonly<Record<ComparedFigure, string>> = {
+const metricNames: Readonly<Record<ComparedMetric, string>> = {
   perSecond: 'per second',
   mean: 'mean ms',
   p50: 'p50 ms',
@@ -86,9 +86,9 @@ const metricNames: Readonly<Record<ComparedFigure, string>> = {
 };
 
 export function comparisonTable({ figures }: Comparison, colors: Colors): string {
-  const cell = (name: ComparedFigure, value: number): string =>
+  const cell = (name: ComparedMetric, value: number): string =>
     metricNames[name].endsWith(' ms') ? ms(value) : formatCount(value);
-  const row = (name: ComparedFigure, { earlier, now, percent }: Change): readonly string[] => [
+  const row = (name: ComparedMetric, { earlier, now, percent }: Change): readonly string[] => [
     metricNames[name],
     cell(name, earlier),
     cell(name, now),

@@ -17,7 +17,7 @@ import {
 import { exitCodes, json, jsonLine, write } from '../../terminal/index.js';
 import { type Arguments, type Command, flag, optionalText, text, texts } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
-import { letGo, lockParts } from '../parts/held-locks.js';
+import { lockParts, releaseQuietly } from '../parts/held-locks.js';
 import { loadPoller, targetOptions, targetsOf } from '../parts/load-targets.js';
 import { runMachineCommand } from '../parts/machine-command.js';
 
@@ -25,7 +25,7 @@ const lockName = '{ringraft-autoscale}';
 const stepKey = `${lockName}/step`;
 const lockTtlMs = 15_000;
 const retryMs = 1000;
-/** Leaves enough characters of a node name for its number. */
+/** The maximum length of `--prefix`. It leaves space in a node name for the number that is appended. */
 const maxPrefixLength = 40;
 
 type Commands = Readonly<Record<'add' | 'remove', string>>;
@@ -76,7 +76,7 @@ async function keptStep(context: Context, policy: Policy): Promise<Step | undefi
   if (found === undefined) return undefined;
   try {
     const kept = JSON.parse(found.value.toString());
-    // A restore or an import may have copied the stored step from another cluster.
+    // The stored scaling step may be another cluster's, copied here by a restore or an import.
     return kept.cluster === context.cluster ? stepIn(kept, policy) : undefined;
   } catch {
     return undefined;
@@ -154,7 +154,7 @@ async function scaleUntilStopped(context: Context, policy: Policy, commands: Com
     try {
       await new Autoscaler(await partsFor(context, policy, commands, held), policy).run();
     } finally {
-      await letGo(held);
+      await releaseQuietly(held);
     }
     if (!context.signal.aborted) loggerFor(context)(`the lock ${lockName} was lost`);
   }

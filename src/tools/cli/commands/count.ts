@@ -2,7 +2,7 @@
 import { exitCodes, json, write } from '../../terminal/index.js';
 import type { Command } from '../frame/command.js';
 import { prefixOf, withPrefix } from '../parts/prefix.js';
-import { warnOfPattern } from '../parts/prefix-habits.js';
+import { warnOfPattern } from '../parts/prefix-hints.js';
 import { availableOption, scanLevel } from '../parts/scan-level.js';
 import { boundsOf, withBounds } from '../parts/scan-range.js';
 import { advisedRead } from '../parts/without-majority.js';

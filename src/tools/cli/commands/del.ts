@@ -74,7 +74,7 @@ export const del: Command = {
       .example('$0 del paris rome oslo', 'one request; exit code 3 if any key does not exist')
       .example('$0 del --prefix user/17/', 'show the count and ask for confirmation')
       .example('$0 del -b settings theme --purge', 'delete the key and its history'),
-  // Environment variables set for other commands must not make this one delete more, or nothing.
+  // An environment variable set for other commands must not make this one delete more keys, or turn it into a dry run.
   typedOnly: ['prefix', 'dry-run', 'purge', ...typedMerging],
   async run(context, args) {
     const names = texts(args, 'keys');

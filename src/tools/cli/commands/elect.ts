@@ -6,7 +6,7 @@ import { RingraftError } from '../../../base/index.js';
 import { leaderKey, elect as stand } from '../../../client/locks/index.js';
 import { exitCodes, json, write } from '../../terminal/index.js';
 import { type Command, optionalText, text } from '../frame/command.js';
-import { holdOn, holdOptions, letGo, lockParts, withHolding } from '../parts/held-locks.js';
+import { holdOn, holdOptions, lockParts, releaseQuietly, withHolding } from '../parts/held-locks.js';
 import { keyFields } from '../parts/key-options.js';
 import { writeValue } from '../parts/value-output.js';
 
@@ -52,7 +52,7 @@ export const elect: Command = {
       await write(context.io.out, context.args.output === 'json' ? json(shown) : `${fencing}\n`);
       return await holdOn(context, held);
     } finally {
-      await letGo(held);
+      await releaseQuietly(held);
     }
   },
 };

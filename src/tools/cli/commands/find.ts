@@ -2,7 +2,7 @@
 import { RingraftError } from '../../../base/index.js';
 import { parseCount, shellWord } from '../../../base/text/index.js';
 import type { FindOptions, FoundItem, RingraftClient } from '../../../client/direct/index.js';
-import { type Asked, parseCondition, type Where } from '../../../protocol/indexes/index.js';
+import { type IndexSelection, parseCondition, type Where } from '../../../protocol/indexes/index.js';
 import { exitCodes, JoinedWrites, json, write } from '../../terminal/index.js';
 import { type Arguments, type Command, flag, optionalText, texts } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
@@ -13,8 +13,8 @@ import { itemPrinter } from '../parts/scan-output.js';
 import { advisedRead } from '../parts/without-majority.js';
 
 /** Parses the conditions. All must refer to the same index, because the results come in that index's order. */
-function whereOf(args: Arguments): { readonly where: Where; readonly asked: Asked } {
-  const [first, ...others] = texts(args, 'conditions').map(parseCondition) as [Asked, ...Asked[]];
+function whereOf(args: Arguments): { readonly where: Where; readonly asked: IndexSelection } {
+  const [first, ...others] = texts(args, 'conditions').map(parseCondition) as [IndexSelection, ...IndexSelection[]];
   const other = others.find(({ index }) => index !== first.index);
   if (other !== undefined) {
     const message = `one index answers: ask for ${first.index} or for ${other.index}, and filter what comes`;
@@ -100,7 +100,7 @@ export const find: Command = advisedRead({
 });
 
 /** The hint for an empty result: the stored field may be a string such as "18", which does not equal the number 18. */
-function hintFor({ index, conditions: { eq } }: Asked): string {
+function hintFor({ index, conditions: { eq } }: IndexSelection): string {
   if (eq === undefined || typeof eq === 'string') return '';
   return `; the text ${eq} is written as '${index}="${eq}"'`;
 }

@@ -127,7 +127,7 @@ function importOptions(context: Context, args: Arguments, { notes, account }: Im
   };
 }
 
-/** Numbers the entries. The number takes the place of a line number in a file. */
+/** Numbers the JetStream entries. An entry's number is used where a file would have a line number. */
 async function* numbered(entries: AsyncIterable<JetStreamEntry>): AsyncGenerator<Parsed> {
   let line = 0;
   for await (const entry of entries) yield { ...entry, line: ++line };

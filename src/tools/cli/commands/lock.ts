@@ -2,7 +2,7 @@
 import { lock as take } from '../../../client/locks/index.js';
 import { json, write } from '../../terminal/index.js';
 import { type Command, text, texts } from '../frame/command.js';
-import { holdOn, holdOptions, letGo, lockParts, runWhileHeld, withHolding } from '../parts/held-locks.js';
+import { holdOn, holdOptions, lockParts, releaseQuietly, runWhileHeld, withHolding } from '../parts/held-locks.js';
 import { severalArguments, takingSeveral } from '../parts/several-keys.js';
 
 export const lock: Command = {
@@ -27,7 +27,7 @@ export const lock: Command = {
       await write(context.io.out, context.args.output === 'json' ? json({ name, fencing }) : `${fencing}\n`);
       return await holdOn(context, held);
     } finally {
-      await letGo(held);
+      await releaseQuietly(held);
     }
   },
 };

@@ -17,8 +17,8 @@ import {
   lastBackupOf,
   mapWithLeaders,
   type RecoveryFinding,
+  type ReplicaBacklog,
   rebuildingOf,
-  type WaitingCopies,
   waitingCopiesOf,
 } from '../../health/index.js';
 import { readState, serverText } from '../../local-cluster/index.js';
@@ -50,7 +50,7 @@ type NodeRow = {
   /** Set if every replica of the node is damaged, or is a learner with an empty log. */
   readonly isEmpty?: true;
   /** The node's leaderless replicas that wait to be filled, repaired or handed off. Null if the node is down. */
-  readonly waitingCopies: WaitingCopies | null;
+  readonly waitingCopies: ReplicaBacklog | null;
   readonly clockErrorMs?: number;
   /**
    * How often since its start the node has detected that its disk was rolled back to an older copy. Absent if never.

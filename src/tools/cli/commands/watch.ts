@@ -8,7 +8,7 @@ import type { Context } from '../frame/context.js';
 import { runFor } from '../parts/change-command.js';
 import { changeLine, reportWatchEvent } from '../parts/change-output.js';
 import { prefixOf, withPrefix } from '../parts/prefix.js';
-import { warnOfPattern } from '../parts/prefix-habits.js';
+import { warnOfPattern } from '../parts/prefix-hints.js';
 import { shownKey } from '../parts/shown.js';
 import { SinceFile } from '../parts/since-file.js';
 
@@ -38,7 +38,10 @@ async function execForChanges(
   return exitCodes.ok;
 }
 
-/** Raw lines are text, with U+FFFD for bytes that are not UTF-8. The other forms and `--exec` keep such bytes. */
+/**
+ * Warns if `-o raw` prints U+FFFD in place of bytes that are not UTF-8. The other output formats and `--exec` keep such
+ * bytes.
+ */
 function warnOfLostBytes(context: Context, { changes }: ChangePage): void {
   const { output, keyEncoding, valueEncoding } = context.args;
   if (output !== 'raw') return;

@@ -38,7 +38,8 @@ export function reportFailure(error: unknown, io: Io, wantsJson: boolean): numbe
   if (io.signal.aborted) return exitCodes.interrupted;
   if (isRingraftError(error)) {
     const { code, happened, message } = error;
-    // The failed step of an import certainly had no effect; `happened` is `unknown` only because of earlier writes.
+    // With `isPartlyStored`, the failed step of an import certainly had no effect; `happened` is `unknown` only because
+    // of the import's earlier writes.
     const effect = error.fields.isPartlyStored === true ? 'what was stored stays' : 'it may have happened, or may yet';
     const outcome = happened === 'unknown' ? ` (${effect})` : '';
     if (wantsJson) io.err.write(json({ error: { code, message, happened } }));

@@ -78,7 +78,7 @@ function joinRepeated(argv: readonly string[]): string[] {
   for (let at = 0; at < argv.length; at++) {
     const given = argv[at] as string;
     const typed = given.split('=', 1)[0] as string;
-    // yargs takes `--removeApp` for `--remove-app`.
+    // yargs accepts `--removeApp` as another spelling of `--remove-app`.
     const name = inKebabCase(typed);
     const isWhole = given.length > typed.length;
     const value = isWhole ? given.slice(typed.length + 1) : argv[at + 1];

@@ -13,7 +13,7 @@ import { startGauge } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
 
 /** The shards to check, by kind of replica. `ComparedShards` holds the results, in shard order. */
-export type AskedShards = Readonly<Record<ComparisonKind, readonly ShardId[]>>;
+export type SelectedShards = Readonly<Record<ComparisonKind, readonly ShardId[]>>;
 export type ComparedShards = Readonly<Record<ComparisonKind, readonly ShardComparison[]>>;
 
 /** Tracks the pending comparisons of one kind. */
@@ -52,7 +52,7 @@ export async function compareShards(
   context: Context,
   client: RingraftClient,
   map: ClusterMap,
-  shards: AskedShards,
+  shards: SelectedShards,
   before: AllComparisons,
   limitMs: number | undefined,
 ): Promise<ComparedShards | undefined> {

@@ -8,7 +8,7 @@ import { exitCodes, json, write } from '../../terminal/index.js';
 import { type Arguments, type Command, flag, optionalText, text } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import type { Argv } from '../frame/yargs.js';
-import { leaderOf, undoText } from './fault-words.js';
+import { leaderOf, undoText } from './fault-arguments.js';
 import { requireLocal } from './local-cluster.js';
 
 /** The timeout for evidence that the fault works. It suffices for faults that take effect immediately. */

@@ -2,14 +2,14 @@
 import { assertNever } from '../../../base/index.js';
 import { counted, formatAge, formatBytes, shortList } from '../../../base/text/index.js';
 import { expiryWords, type LastBackup, slowDiskWords } from '../../../protocol/wire/index.js';
-import type { BackupFinding, ClusterFinding, Heard, NodeFinding } from '../../health/index.js';
+import type { BackupFinding, ClusterFinding, LastContact, NodeFinding } from '../../health/index.js';
 import type { Colors } from '../../terminal/index.js';
 
 type Finding = BackupFinding | ClusterFinding | NodeFinding;
-type Unwell = Extract<ClusterFinding, { readonly type: 'nodeUnwell' }>;
-type HeardBySome = Extract<NodeFinding, { readonly type: 'heardBySome' }>;
+type UnhealthyNode = Extract<ClusterFinding, { readonly type: 'nodeUnwell' }>;
+type PartlyReachable = Extract<NodeFinding, { readonly type: 'heardBySome' }>;
 
-function unwellText({ node, condition, liveness, lastHeardAgoMs }: Unwell): string {
+function unwellText({ node, condition, liveness, lastHeardAgoMs }: UnhealthyNode): string {
   if (liveness === 'alive') return `${node} is ${condition} in the map, but alive`;
   const heard = lastHeardAgoMs === null ? 'never heard' : `heard ${formatAge(lastHeardAgoMs)} ago`;
   const what = { suspect: 'suspect', dead: 'dead', left: 'stopped', unknown: 'not known to the manager' }[liveness];
@@ -21,9 +21,10 @@ function noLeaderText(ids: readonly number[]): string {
   return `${counted(ids.length, 'shard')} ${verb} no leader: ${shortList(ids)}`;
 }
 
-const since = ({ heardAgoMs }: Heard): string => (heardAgoMs === null ? 'never' : `not for ${formatAge(heardAgoMs)}`);
+const since = ({ heardAgoMs }: LastContact): string =>
+  heardAgoMs === null ? 'never' : `not for ${formatAge(heardAgoMs)}`;
 
-function heardBySomeText({ node, hearing, deaf }: HeardBySome): string {
+function heardBySomeText({ node, hearing, deaf }: PartlyReachable): string {
   const told = deaf.map((heard) => `${heard.by} does not (${since(heard)})`).join(', ');
   const verb = hearing.length > 1 ? 'hear' : 'hears';
   return `${hearing.join(', ')} ${verb} ${node}, ${told}: a link that works one way only?`;

@@ -72,7 +72,8 @@ export async function runWhileHeld(context: Context, held: Held, words: readonly
   const variables = { KV_LOCK: held.name, KV_FENCING: String(held.fencing), KV_BUCKET: args.bucket };
   const job = new Job(words, io.env, variables);
   const restore = passSignals((signal) => {
-    // A terminal sends these to the command itself. A shell's background processes ignore them.
+    // A terminal sends SIGINT and SIGQUIT to the command directly, so kvctl does not forward them. They still count as
+    // a request to end the job, because a shell's background processes ignore them.
     const isFromTerminal = io.in.isTTY === true && job.sharesTerminal && (signal === 'SIGINT' || signal === 'SIGQUIT');
     if (isFromTerminal) job.noteAskedToEnd();
     else job.pass(signal);
@@ -106,5 +107,5 @@ export async function holdOn(context: Context, held: Held): Promise<number> {
   return exitCodes.conflict;
 }
 
-/** If the release fails, the lease expires. */
-export const letGo = (held: Held): Promise<void> => held.release().catch(() => {});
+/** Ignores a failed release, because the lock's lease then expires by itself. */
+export const releaseQuietly = (held: Held): Promise<void> => held.release().catch(() => {});

@@ -57,7 +57,10 @@ export class Job {
    */
   private known: ReadonlySet<number> = new Set();
   private wasAskedToEnd = false;
-  /** The job's processes when HUP was last passed on. Kept apart from `known`, because a daemon may run on until these pids are reused. */
+  /**
+   * The job's processes when SIGHUP was last forwarded. They join `known` only if the command dies of that signal,
+   * because a daemon may survive it and run until these pids are reused.
+   */
   private atHangUp: ReadonlySet<number> | undefined;
   private termination: Promise<void> | undefined;
 
@@ -104,8 +107,8 @@ export class Job {
   }
 
   /**
-   * Passes on a signal that kvctl received. HUP, USR1 and USR2 go to the command alone: a daemon reloads on them, and they would kill its
-   * helpers. HUP ends the job only if the command dies of it.
+   * Forwards a signal that kvctl received. HUP, USR1 and USR2 go only to the command's own process: a daemon reloads on
+   * them, but they would kill its child processes. HUP ends the job only if the command dies of it.
    */
   pass(signal: NodeJS.Signals): void {
     const asksToEnd = signal !== 'SIGHUP' && signal !== 'SIGUSR1' && signal !== 'SIGUSR2';

@@ -8,7 +8,7 @@ import type { Context } from '../frame/context.js';
 import type { Output } from '../frame/outputs.js';
 import type { Argv } from '../frame/yargs.js';
 import { prefixOf, withPrefix } from './prefix.js';
-import { explainEmptyList } from './prefix-habits.js';
+import { explainEmptyList } from './prefix-hints.js';
 import { availableOption, scanLevel } from './scan-level.js';
 import { type ItemPrinter, itemPrinter } from './scan-output.js';
 import { boundsOf, optionsAfter, withBounds, withPages } from './scan-range.js';

@@ -6,7 +6,7 @@ import { type Arguments, optionalFlag, optionalText } from '../frame/command.js'
 import type { Context } from '../frame/context.js';
 import type { Argv } from '../frame/yargs.js';
 
-/** These options are never read from the environment, because they do not apply to other buckets. */
+/** These options are never read from the environment, because they apply only to leaderless buckets. */
 export const typedMerging = ['field', 'context', 'write-quorum', 'strict'];
 
 const withCommon = (parser: Argv): Argv =>

@@ -3,14 +3,14 @@ import { isRingraftError } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
 import type { ClusterMap, NodeTraffic } from '../../../protocol/wire/index.js';
 
-export type AskedTraffic = {
+export type ClusterTraffic = {
   readonly map: ClusterMap;
   readonly nodes: readonly (NodeTraffic & { readonly node: string })[];
   /** The nodes that did not respond, or that run an older release without these statistics. */
   readonly silent: readonly string[];
 };
 
-export async function askTraffic(client: RingraftClient, timeoutMs: number): Promise<AskedTraffic> {
+export async function askTraffic(client: RingraftClient, timeoutMs: number): Promise<ClusterTraffic> {
   const { map } = await client.map(timeoutMs);
   const silent: string[] = [];
   const asked = map.nodes.map(async ({ id: node }) => {

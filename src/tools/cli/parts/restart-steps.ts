@@ -1,7 +1,7 @@
 /** Describes the steps of a node restart and what each step waits for. */
 import { assertNever, systemShardId } from '../../../base/index.js';
 import { formatCount } from '../../../base/text/index.js';
-import type { Needed, NotBack, ReplicaLack } from '../../health/index.js';
+import type { Needed, NotReadyReason, ReplicaLagReason } from '../../health/index.js';
 import type { RestartStep } from '../../local-cluster/index.js';
 
 const nameOf = (shard: number): string => (shard === systemShardId ? 'the system shard' : `shard ${shard}`);
@@ -11,7 +11,7 @@ const copiesText = (copies: number): string =>
     ? 'one of its leaderless copies is being filled'
     : `${formatCount(copies)} of its leaderless copies are being filled`;
 
-function lackText(lack: ReplicaLack): string {
+function lackText(lack: ReplicaLagReason): string {
   if (lack.type === 'silentCopies') return 'it does not answer';
   if (lack.type === 'incompleteCopies') return copiesText(lack.copies);
   const name = nameOf(lack.shard);
@@ -33,7 +33,7 @@ function lackText(lack: ReplicaLack): string {
   }
 }
 
-export function notBackText(reason: NotBack): string {
+export function notBackText(reason: NotReadyReason): string {
   switch (reason.type) {
     case 'silent':
       return 'it does not answer';

@@ -9,7 +9,9 @@ export const availableOption = {
   describe: 'Fall back to possibly stale reads from any replica if there is no leader',
 } as const;
 
-/** Builds the consistency and timeout options of a scan. They print a warning when the results may be stale. */
+/**
+ * Builds the consistency and timeout options of a scan. Their `onLevel` prints a warning when the results may be stale.
+ */
 export function scanLevel(context: Context, args: Arguments): ScanOptions {
   const { consistency } = context.args;
   if (consistency !== undefined && consistency !== 'linearizable' && consistency !== 'one') {

@@ -19,8 +19,8 @@ export class SinceFile {
   }
 
   /**
-   * Writes the token atomically and durably. A torn token would reset the watch, which would then miss the deletions
-   * since.
+   * Writes the token atomically and durably. A partly written token would reset the next watch, which would then miss
+   * the deletions made in between.
    */
   async write(since: string): Promise<void> {
     if (since === this.written) return;

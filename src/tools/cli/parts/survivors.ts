@@ -152,7 +152,10 @@ export class Survivors {
     return replicas.sort((one, other) => damageOf(one) - damageOf(other) || other.appliedIndex - one.appliedIndex);
   }
 
-  /** The nodes to read a shard from, in order. A node that has not applied a split has the keys in the shard that was split. */
+  /**
+   * The nodes to read a shard from, in order. A node that has not yet applied the split that created the shard has its
+   * keys in the parent shard.
+   */
   private sourcesOf(shard: MapShard): readonly string[] {
     const whole = this.map.shards.find(({ id }) => id === shard.split?.from);
     const mayBeUnsplit = this.surveyed

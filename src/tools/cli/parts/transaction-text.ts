@@ -60,7 +60,10 @@ function paragraphsOf(lines: readonly Line[]): Paragraph[] {
   return paragraphs;
 }
 
-/** Files for etcdctl often name the third part in a comment, after the prompt of its interactive mode. */
+/**
+ * Matches a comment that labels the else part. Files for etcdctl often have one, worded like the prompt of its
+ * interactive mode.
+ */
 const elseComment = /^#\s*(else|otherwise|(on )?failure)\b/i;
 
 /** Splits the operations into the then part and the else part when only empty lines separate them. */
@@ -69,8 +72,8 @@ function branchesOf([first, second, third]: readonly Paragraph[], all: readonly 
   const [line] = first.lines;
   if (first.emptyLinesBefore > 1) {
     const isNamed = elseComment.test(all[line.number - 2]?.text ?? '');
-    // Two empty lines are etcdctl's form of an empty then part. If the second one is a mistake, no write is lost as
-    // long as all operations are reads.
+    // Two empty lines are etcdctl's form of an empty then part. The second empty line may be a mistake, so without a
+    // label this form is accepted only if all operations are reads, when no write can be lost.
     const isReadOnly = first.emptyLinesBefore === 2 && first.lines.every(({ text }) => /^get\s/.test(text));
     if ((isNamed || isReadOnly) && second === undefined) return [[], first.lines];
     throw wrongLine(line, 'leave one empty line after the comparisons, or write a line `else` before the else part');

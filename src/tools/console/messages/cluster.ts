@@ -1,9 +1,9 @@
 /** The JSON messages with which the console describes the cluster to its pages. */
-import type { BucketNews } from './keys.js';
+import type { BucketSummary } from './keys.js';
 
 export type Finding = { readonly severity: 'problem' | 'warning' | 'notice'; readonly text: string };
 
-export type NodeNews = {
+export type NodeSummary = {
   readonly id: string;
   readonly zone: string;
   /** `silent` means that the node is connected but does not respond. */
@@ -21,7 +21,7 @@ export type NodeNews = {
   readonly uptimeMs: number | null;
 };
 
-export type ShardNews = {
+export type ShardSummary = {
   readonly id: number;
   /** The shard's range, as fractions of the ring from 0 to 1. */
   readonly start: number;
@@ -33,7 +33,7 @@ export type ShardNews = {
   readonly leader: string | null;
 };
 
-export type MoveNews = {
+export type MoveSummary = {
   /** Shard 0 is the system shard, which stores the cluster map. */
   readonly shard: number;
   readonly from: readonly string[];
@@ -44,7 +44,7 @@ export type MoveNews = {
 };
 
 /** The hot keys, busiest first. */
-export type BusyNews = {
+export type HotKeysSummary = {
   readonly keys: readonly {
     /** The key in base64url, like `KeyRow.id`. */
     readonly id: string;
@@ -58,7 +58,7 @@ export type BusyNews = {
   readonly advice: readonly string[];
 };
 
-export type ClusterNews = {
+export type ClusterSummary = {
   readonly cluster: string;
   /** Null if no manager responds. */
   readonly manager: string | null;
@@ -66,12 +66,12 @@ export type ClusterNews = {
   /** A one-sentence summary of the cluster's health. */
   readonly sentence: string;
   readonly findings: readonly Finding[];
-  readonly nodes: readonly NodeNews[];
-  readonly shards: readonly ShardNews[];
-  readonly buckets: readonly BucketNews[];
-  readonly moves: readonly MoveNews[];
+  readonly nodes: readonly NodeSummary[];
+  readonly shards: readonly ShardSummary[];
+  readonly buckets: readonly BucketSummary[];
+  readonly moves: readonly MoveSummary[];
   readonly waitingMoves: number;
-  readonly busy: BusyNews;
+  readonly busy: HotKeysSummary;
   /** The recent changes of the cluster map, newest first. */
   readonly lately: readonly { readonly atMs: number; readonly text: string }[];
 };
@@ -91,7 +91,7 @@ export type Sample = {
 };
 
 /** The result of one poll. `failure` is the reason why the poll failed. */
-export type Look = { readonly sample: Sample } & (
-  | { readonly cluster: ClusterNews; readonly failure?: never }
+export type PollResult = { readonly sample: Sample } & (
+  | { readonly cluster: ClusterSummary; readonly failure?: never }
   | { readonly cluster?: never; readonly failure: string }
 );

@@ -1,6 +1,6 @@
 /** The JSON messages with which the console describes buckets, keys and values to its pages. */
 
-export type BucketNews = {
+export type BucketSummary = {
   readonly name: string;
   readonly mode: 'consistent' | 'available' | 'leaderless';
   /** The merge kind of a leaderless bucket. Null for other buckets. */

@@ -8,7 +8,7 @@ import {
   optionKind,
   orNull,
 } from '../../../base/index.js';
-import type { BucketNews } from './keys.js';
+import type { BucketSummary } from './keys.js';
 
 export type RequestDescription = {
   readonly required?: OptionDescription;
@@ -66,8 +66,8 @@ const expiry = { ttl: text, expiresAtMs: nullable(count) };
 /** The name of the thing to remove, typed by the user as confirmation. */
 const typed = { typed: text };
 const node = { node: name };
-const bucketMode = oneOf<BucketNews['mode']>(['consistent', 'available', 'leaderless']);
-const mergeKind = oneOf<NonNullable<BucketNews['merge']>>(['siblings', 'newest', 'counter', 'set', 'flag', 'map']);
+const bucketMode = oneOf<BucketSummary['mode']>(['consistent', 'available', 'leaderless']);
+const mergeKind = oneOf<NonNullable<BucketSummary['merge']>>(['siblings', 'newest', 'counter', 'set', 'flag', 'map']);
 
 /** POST requests, by path. Their fields are a JSON object. */
 export const orderDescriptions = {
@@ -83,8 +83,8 @@ export const orderDescriptions = {
 } as const satisfies Record<string, RequestDescription>;
 
 /**
- * A field of a map. `put` and `drop` require it, because they would otherwise change the whole key without a typed
- * confirmation.
+ * A field of a CRDT map. `put` and `drop` require it, because they would otherwise change the whole key without the
+ * user typing its name to confirm.
  */
 const field = { field: name };
 const member = { member: text, memberBase64: base64 };
@@ -129,6 +129,6 @@ export type MergeChange = {
   [Op in MergeOp]: { readonly op: Op } & FieldsOf<(typeof mergeDescriptions)[Op]>;
 }[MergeOp];
 
-export type Orders = {
+export type AdminCommands = {
   readonly [Path in keyof typeof orderDescriptions]: FieldsOf<(typeof orderDescriptions)[Path]>;
 } & { readonly merge: FieldsOf<typeof mergeTarget> & MergeChange };

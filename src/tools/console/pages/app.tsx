@@ -4,7 +4,7 @@ import { type Address, addressOf, useAddress } from './address.js';
 import { BucketsView } from './buckets-view.js';
 import { ClusterView } from './cluster-view.js';
 import { KeysView } from './keys-view.js';
-import { type Looks, useLooks } from './looks.js';
+import { type Polls, useLooks } from './polls.js';
 
 const views = [
   { name: '', title: 'Cluster' },
@@ -12,13 +12,13 @@ const views = [
   { name: 'buckets', title: 'Buckets' },
 ] as const;
 
-const stateOf = ({ cluster, failure }: Looks): 'unknown' | 'well' | 'unwell' => {
+const stateOf = ({ cluster, failure }: Polls): 'unknown' | 'well' | 'unwell' => {
   if (failure !== undefined) return 'unwell';
   if (cluster === undefined) return 'unknown';
   return cluster.isWell ? 'well' : 'unwell';
 };
 
-function View({ view, query, looks }: Address & { readonly looks: Looks }) {
+function View({ view, query, looks }: Address & { readonly looks: Polls }) {
   const { cluster } = looks;
   if (cluster === undefined || (view !== 'keys' && view !== 'buckets')) return <ClusterView {...looks} />;
   const { buckets } = cluster;

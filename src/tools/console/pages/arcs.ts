@@ -5,8 +5,8 @@ const pointAt = (radius: number, turn: number): string => {
 };
 
 /**
- * `start` and `end` are in turns, clockwise from the top. A segment over half a turn is drawn in two parts, because SVG
- * omits an arc that ends where it starts.
+ * `start` and `end` are fractions of a full circle, clockwise from the top. A segment over half a circle is drawn in
+ * two parts, because SVG omits an arc that ends where it starts.
  */
 export function arcPath(inner: number, outer: number, start: number, end: number): string {
   if (end - start > 0.5) {

@@ -1,12 +1,12 @@
 /** The buckets view: lists the buckets with links to their keys, and creates and removes buckets. */
 import { useState } from 'preact/hooks';
-import type { BucketNews } from '../messages/keys.js';
+import type { BucketSummary } from '../messages/keys.js';
 import { addressOf } from './address.js';
-import { messageOf, order } from './ask.js';
+import { messageOf, order } from './http-client.js';
 import { ageText } from './quantities.js';
 import { TypedConsent } from './typed-consent.js';
 
-type Kind = Exclude<BucketNews['mode'], 'leaderless'> | NonNullable<BucketNews['merge']>;
+type Kind = Exclude<BucketSummary['mode'], 'leaderless'> | NonNullable<BucketSummary['merge']>;
 
 /** The label of each bucket mode. Leaderless buckets have one label per merge kind. */
 const kinds: Readonly<Record<Kind, string>> = {
@@ -20,7 +20,7 @@ const kinds: Readonly<Record<Kind, string>> = {
   map: 'leaderless: maps',
 };
 
-function Row({ bucket }: { readonly bucket: BucketNews }) {
+function Row({ bucket }: { readonly bucket: BucketSummary }) {
   const { name, mode, merge, ttlMs, history, indexes } = bucket;
   const [isAsking, setIsAsking] = useState(false);
   return (
@@ -98,7 +98,7 @@ function NewBucket() {
   );
 }
 
-export function BucketsView({ buckets }: { readonly buckets: readonly BucketNews[] }) {
+export function BucketsView({ buckets }: { readonly buckets: readonly BucketSummary[] }) {
   return (
     <section class="card">
       <h2>Buckets</h2>

@@ -1,13 +1,13 @@
 /** The cluster view: health, ring, traffic, nodes, hot keys and recent changes. */
-import type { ClusterNews } from '../messages/cluster.js';
+import type { ClusterSummary } from '../messages/cluster.js';
 import { addressOf } from './address.js';
-import type { Looks } from './looks.js';
 import { NodesTable } from './nodes-table.js';
+import type { Polls } from './polls.js';
 import { clockText, countText } from './quantities.js';
 import { Ring } from './ring.js';
 import { Traffic } from './traffic.js';
 
-function Health({ cluster, failure }: { readonly cluster: ClusterNews; readonly failure: string | undefined }) {
+function Health({ cluster, failure }: { readonly cluster: ClusterSummary; readonly failure: string | undefined }) {
   const isWell = cluster.isWell && failure === undefined;
   const [only, other] = cluster.findings.filter(({ severity }) => severity !== 'notice');
   // If the only finding apart from notices is a problem, the headline already shows it.
@@ -30,7 +30,7 @@ function Health({ cluster, failure }: { readonly cluster: ClusterNews; readonly 
 }
 
 /** The table of hot keys. It is hidden when there is no traffic. */
-function BusyKeys({ keys, advice }: ClusterNews['busy']) {
+function BusyKeys({ keys, advice }: ClusterSummary['busy']) {
   if (keys.length === 0) return null;
   return (
     <section class="card">
@@ -72,7 +72,7 @@ function BusyKeys({ keys, advice }: ClusterNews['busy']) {
   );
 }
 
-function Lately({ lately }: Pick<ClusterNews, 'lately'>) {
+function Lately({ lately }: Pick<ClusterSummary, 'lately'>) {
   return (
     <section class="card">
       <h2>Lately</h2>
@@ -87,7 +87,7 @@ function Lately({ lately }: Pick<ClusterNews, 'lately'>) {
   );
 }
 
-export function ClusterView({ cluster, failure, samples }: Looks) {
+export function ClusterView({ cluster, failure, samples }: Polls) {
   if (cluster === undefined) return <p class="waiting">{failure ?? 'Looking at the cluster ...'}</p>;
   return (
     <>

@@ -3,15 +3,15 @@
  * lost.
  */
 import { useState } from 'preact/hooks';
-import type { BucketNews, KeyValue } from '../messages/keys.js';
-import { messageOf, order, Refused } from './ask.js';
+import type { BucketSummary, KeyValue } from '../messages/keys.js';
+import { messageOf, order, Refused } from './http-client.js';
 import { indentedJson } from './json-text.js';
 import { ageText } from './quantities.js';
 import { bytesOf, contentOf, ValueField } from './value-field.js';
 import { toBase64 } from './value-forms.js';
 
 type Props = {
-  readonly bucket: BucketNews;
+  readonly bucket: BucketSummary;
   /** Undefined for a new key. */
   readonly value?: KeyValue;
   /** Called with the id of the key that was written. */

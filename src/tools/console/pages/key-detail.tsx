@@ -1,8 +1,8 @@
 /** The detail view of one key: its value, its metadata and the available actions. */
 import { useEffect, useState } from 'preact/hooks';
-import type { BucketNews, KeyRow, KeyValue } from '../messages/keys.js';
-import { ask, messageOf, order, pathOf, Refused } from './ask.js';
+import type { BucketSummary, KeyRow, KeyValue } from '../messages/keys.js';
 import { EditForm } from './edit-form.js';
+import { ask, messageOf, order, pathOf, Refused } from './http-client.js';
 import { MergingValue } from './merging-value.js';
 import { ageText, bytesText, counted, countText } from './quantities.js';
 import { Value } from './shown-value.js';
@@ -42,14 +42,14 @@ function TtlCountdown({ expiresAtMs }: { readonly expiresAtMs: number }) {
 }
 
 /** Describes the size and type of a value. */
-function sizeText({ values, bytes, shown }: KeyValue, merge: BucketNews['merge']): string {
+function sizeText({ values, bytes, shown }: KeyValue, merge: BucketSummary['merge']): string {
   if (merge !== null && merge !== 'siblings' && merge !== 'newest') return `a ${merge}`;
   if (values > 1) return `${values} values side by side`;
   const type = { text: ' of text', json: ' of JSON', bytes: '' }[shown[0]?.type ?? 'text'];
   return `${bytesText(bytes)}${type}`;
 }
 
-function Facts({ value, merge }: { readonly value: KeyValue; readonly merge: BucketNews['merge'] }) {
+function Facts({ value, merge }: { readonly value: KeyValue; readonly merge: BucketSummary['merge'] }) {
   const { revision, expiresAtMs } = value;
   return (
     <p class="facts">
@@ -92,7 +92,7 @@ function Siblings({ bucket, value, onDone }: { bucket: string; value: KeyValue; 
   );
 }
 
-function Shown({ bucket, value, onDone }: { bucket: BucketNews; value: KeyValue; onDone: () => void }) {
+function Shown({ bucket, value, onDone }: { bucket: BucketSummary; value: KeyValue; onDone: () => void }) {
   const [only] = value.shown;
   if (bucket.merge !== null && !['siblings', 'newest'].includes(bucket.merge)) {
     return <MergingValue bucket={bucket} value={value} onDone={onDone} />;
@@ -105,7 +105,7 @@ function Shown({ bucket, value, onDone }: { bucket: BucketNews; value: KeyValue;
 
 type Props = {
   readonly id: string;
-  readonly bucket: BucketNews;
+  readonly bucket: BucketSummary;
   /** The key's row in the list, or undefined if the list does not show the key. */
   readonly row: KeyRow | undefined;
   readonly close: string;

@@ -1,8 +1,8 @@
 /** The state of the key list: loaded page by page, then kept up to date by a watch. */
 import { useCallback, useEffect, useState } from 'preact/hooks';
 import type { KeyChange, KeyChanges, KeyRow } from '../messages/keys.js';
-import { ask, messageOf, pathOf } from './ask.js';
-import { whileVisible } from './looks.js';
+import { ask, messageOf, pathOf } from './http-client.js';
+import { whileVisible } from './polls.js';
 
 export type ListedKey = KeyRow & {
   /** Whether the key was written while the list was displayed. */

@@ -1,7 +1,7 @@
 /** The key browser: the keys of a bucket on one side, the selected key on the other. */
 import { useEffect, useRef, useState } from 'preact/hooks';
-import type { ClusterNews } from '../messages/cluster.js';
-import type { BucketNews } from '../messages/keys.js';
+import type { ClusterSummary } from '../messages/cluster.js';
+import type { BucketSummary } from '../messages/keys.js';
 import { addressOf } from './address.js';
 import { EditForm } from './edit-form.js';
 import { KeyDetail } from './key-detail.js';
@@ -128,7 +128,7 @@ function List({ list, place }: { readonly list: KeyList; readonly place: Place }
   );
 }
 
-function Detail({ place, bucket, list }: { place: Place; bucket: BucketNews; list: KeyList }) {
+function Detail({ place, bucket, list }: { place: Place; bucket: BucketSummary; list: KeyList }) {
   const close = addressIn({ ...place, key: '', isNew: false });
   if (place.isNew) {
     const open = (id: string): void => location.replace(addressIn({ ...place, key: id, isNew: false }));
@@ -146,7 +146,7 @@ function Detail({ place, bucket, list }: { place: Place; bucket: BucketNews; lis
   return <KeyDetail key={place.key} id={place.key} bucket={bucket} row={row} close={close} />;
 }
 
-export function KeysView({ buckets, query }: Pick<ClusterNews, 'buckets'> & { readonly query: URLSearchParams }) {
+export function KeysView({ buckets, query }: Pick<ClusterSummary, 'buckets'> & { readonly query: URLSearchParams }) {
   const named = query.get('bucket');
   const bucket = buckets.find(({ name }) => name === (named ?? 'default')) ?? (named === null ? buckets[0] : undefined);
   const name = bucket?.name ?? named ?? '';

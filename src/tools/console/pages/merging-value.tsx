@@ -1,13 +1,13 @@
 /** Displays, edits and creates the CRDT values of leaderless buckets: counters, sets, flags and maps. */
 import { useState } from 'preact/hooks';
-import type { BucketNews, KeyValue } from '../messages/keys.js';
+import type { BucketSummary, KeyValue } from '../messages/keys.js';
 import type { MergeChange } from '../messages/requests.js';
-import { messageOf, order, pathOf } from './ask.js';
+import { messageOf, order, pathOf } from './http-client.js';
 import { MapValue, NewField } from './map-value.js';
 import { type Change, Counter, Flag, MemberSet } from './merging-parts.js';
 import { Value } from './shown-value.js';
 
-type Props = { readonly bucket: BucketNews; readonly value: KeyValue; readonly onDone: () => void };
+type Props = { readonly bucket: BucketSummary; readonly value: KeyValue; readonly onDone: () => void };
 const parts = { counter: Counter, set: MemberSet, flag: Flag, map: MapValue };
 
 export function MergingValue({ bucket, value, onDone }: Props) {
@@ -35,23 +35,24 @@ export function MergingValue({ bucket, value, onDone }: Props) {
   );
 }
 
-type Beginning = {
+type InitialValue = {
   /** The label of the input for the initial value. Absent if the type needs no input. */
   readonly label?: string;
   readonly fields: (value: string) => MergeChange;
 };
 
-const beginnings: Readonly<Record<string, Beginning>> = {
+const beginnings: Readonly<Record<string, InitialValue>> = {
   counter: { label: 'Count', fields: (value) => ({ op: 'incr', by: Number(value) }) },
   set: { label: 'First member', fields: (member) => ({ op: 'add', member }) },
   flag: { fields: () => ({ op: 'enable' }) },
 };
 
 /** Returns whether a new key in this bucket is created by a CRDT operation instead of a put. */
-export const canBegin = ({ merge }: BucketNews): boolean => merge !== null && (merge === 'map' || merge in beginnings);
+export const canBegin = ({ merge }: BucketSummary): boolean =>
+  merge !== null && (merge === 'map' || merge in beginnings);
 
 type NewProps = {
-  readonly bucket: BucketNews;
+  readonly bucket: BucketSummary;
   readonly onDone: (id: string) => void;
   readonly onCancel: () => void;
 };
@@ -93,7 +94,7 @@ function NewWhole({ bucket, onDone, onCancel }: NewProps) {
   const [name, setName] = useState('');
   const [value, setValue] = useState('');
   const [failure, setFailure] = useState<string>();
-  const { label, fields } = beginnings[bucket.merge as string] as Beginning;
+  const { label, fields } = beginnings[bucket.merge as string] as InitialValue;
   const save = async (event: Event): Promise<void> => {
     event.preventDefault();
     try {

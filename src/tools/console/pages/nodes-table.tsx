@@ -1,8 +1,8 @@
 /** The table of nodes. On a narrow screen each row becomes a card. */
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
-import type { NodeNews } from '../messages/cluster.js';
-import { messageOf, order } from './ask.js';
+import type { NodeSummary } from '../messages/cluster.js';
+import { messageOf, order } from './http-client.js';
 import { Swatch } from './node-mark.js';
 import { ageText, bytesText, countText } from './quantities.js';
 import { TypedConsent } from './typed-consent.js';
@@ -10,7 +10,7 @@ import { TypedConsent } from './typed-consent.js';
 type Column = {
   readonly title: string;
   readonly isText?: boolean;
-  readonly show: (node: NodeNews) => ComponentChildren;
+  readonly show: (node: NodeSummary) => ComponentChildren;
 };
 
 const figure = (value: number | null, text: (value: number) => string = countText): string =>
@@ -28,7 +28,7 @@ const columns: readonly Column[] = [
 ];
 
 /** Returns the label and the style class of a node's state. */
-function stateOf({ state, condition, leaving }: NodeNews): { readonly text: string; readonly kind: string } {
+function stateOf({ state, condition, leaving }: NodeSummary): { readonly text: string; readonly kind: string } {
   if (condition === 'draining') return { text: `draining, ${leaving} to go`, kind: 'busy' };
   if (condition === 'drained') return { text: state === 'up' ? 'drained' : 'drained, stopped', kind: 'busy' };
   if (state === 'silent') return { text: 'does not answer', kind: 'bad' };
@@ -36,7 +36,7 @@ function stateOf({ state, condition, leaving }: NodeNews): { readonly text: stri
   return { text: 'up', kind: 'good' };
 }
 
-type Doing = 'drain' | 'decommission';
+type NodeAction = 'drain' | 'decommission';
 
 const consents = {
   drain: {
@@ -51,8 +51,8 @@ const consents = {
   },
 } as const;
 
-function NodeOrders({ id, condition, state }: NodeNews) {
-  const [doing, setDoing] = useState<Doing>();
+function NodeOrders({ id, condition, state }: NodeSummary) {
+  const [doing, setDoing] = useState<NodeAction>();
   const [failure, setFailure] = useState<string>();
   const recommission = async (): Promise<void> => {
     try {
@@ -91,7 +91,7 @@ function NodeOrders({ id, condition, state }: NodeNews) {
   );
 }
 
-function NodeRow({ node, place, isManager }: { node: NodeNews; place: number; isManager: boolean }) {
+function NodeRow({ node, place, isManager }: { node: NodeSummary; place: number; isManager: boolean }) {
   const { text, kind } = stateOf(node);
   return (
     <tr>
@@ -117,7 +117,7 @@ function NodeRow({ node, place, isManager }: { node: NodeNews; place: number; is
   );
 }
 
-export function NodesTable({ nodes, manager }: { nodes: readonly NodeNews[]; manager: string | null }) {
+export function NodesTable({ nodes, manager }: { nodes: readonly NodeSummary[]; manager: string | null }) {
   return (
     <section class="card">
       <h2>Nodes</h2>

@@ -1,8 +1,8 @@
 /** The ring diagram. Each shard is a slice, with its leader on the outer track and its other replicas inside. */
 import { useState } from 'preact/hooks';
-import type { ClusterNews, MoveNews, ShardNews } from '../messages/cluster.js';
+import type { ClusterSummary, MoveSummary, ShardSummary } from '../messages/cluster.js';
 import { arcPath } from './arcs.js';
-import { messageOf, order } from './ask.js';
+import { messageOf, order } from './http-client.js';
 import { MarkedPath, Patterns, Swatch } from './node-mark.js';
 import { counted } from './quantities.js';
 
@@ -23,7 +23,7 @@ const trackAt = (place: number): Track => {
 type Held = { readonly node: string | null; readonly kind: 'stays' | 'comes' | 'goes' };
 
 /** Returns the nodes that hold the shard: the leader, the other replicas, then those that are leaving. */
-function holdersOf({ leader, replicas, leaving }: ShardNews, move: MoveNews | undefined): readonly Held[] {
+function holdersOf({ leader, replicas, leaving }: ShardSummary, move: MoveSummary | undefined): readonly Held[] {
   const others = replicas.filter((node) => node !== leader);
   const kindOf = (node: string): Held['kind'] => (move?.to.includes(node) ? 'comes' : 'stays');
   return [
@@ -34,8 +34,8 @@ function holdersOf({ leader, replicas, leaving }: ShardNews, move: MoveNews | un
 }
 
 type SliceProps = {
-  readonly shard: ShardNews;
-  readonly move: MoveNews | undefined;
+  readonly shard: ShardSummary;
+  readonly move: MoveSummary | undefined;
   readonly placeOf: (node: string) => number;
   readonly isChosen: boolean;
   readonly isThin: boolean;
@@ -62,12 +62,12 @@ function Slice({ shard, move, placeOf, isChosen, isThin, choose }: SliceProps) {
   );
 }
 
-const shardText = ({ id, leader, replicas }: ShardNews): string =>
+const shardText = ({ id, leader, replicas }: ShardSummary): string =>
   `shard ${id}, ${leader === null ? 'without a leader' : `${leader} leads`}, replicas on ${replicas.join(', ')}`;
 
-type Chosen = { readonly chosen: ShardNews | undefined; readonly choose: (shard: ShardNews | undefined) => void };
+type Chosen = { readonly chosen: ShardSummary | undefined; readonly choose: (shard: ShardSummary | undefined) => void };
 
-function Picture({ cluster, chosen, choose }: { readonly cluster: ClusterNews } & Chosen) {
+function Picture({ cluster, chosen, choose }: { readonly cluster: ClusterSummary } & Chosen) {
   const { shards, moves, nodes, waitingMoves } = cluster;
   const placeOf = (node: string): number => nodes.findIndex(({ id }) => id === node);
   const at = shards.findIndex(({ id }) => id === chosen?.id);
@@ -113,7 +113,7 @@ function Picture({ cluster, chosen, choose }: { readonly cluster: ClusterNews } 
   );
 }
 
-function Shard({ cluster, shard }: { readonly cluster: ClusterNews; readonly shard: ShardNews }) {
+function Shard({ cluster, shard }: { readonly cluster: ClusterSummary; readonly shard: ShardSummary }) {
   const [said, setSaid] = useState<string>();
   const { id, leader, replicas, start, end } = shard;
   const handOver = async (to: string): Promise<void> => {
@@ -150,7 +150,7 @@ function Shard({ cluster, shard }: { readonly cluster: ClusterNews; readonly sha
   );
 }
 
-const phases: Readonly<Record<MoveNews['phase'], string>> = {
+const phases: Readonly<Record<MoveSummary['phase'], string>> = {
   waiting: 'asks for a replica',
   copying: 'catches up',
   swapping: 'changes its voters',
@@ -162,7 +162,7 @@ function pathText(from: readonly string[], to: readonly string[]): string {
   return from.length === 0 ? `also to ${to.join(', ')}` : `${from.join(', ')} → ${to.join(', ')}`;
 }
 
-function Moves({ moves, waitingMoves }: Pick<ClusterNews, 'moves' | 'waitingMoves'>) {
+function Moves({ moves, waitingMoves }: Pick<ClusterSummary, 'moves' | 'waitingMoves'>) {
   return (
     <ul class="moves">
       {moves.map(({ shard, from, to, phase, part }) => (
@@ -178,7 +178,7 @@ function Moves({ moves, waitingMoves }: Pick<ClusterNews, 'moves' | 'waitingMove
 }
 
 /** The legend of node colours. */
-function Legend({ nodes }: Pick<ClusterNews, 'nodes'>) {
+function Legend({ nodes }: Pick<ClusterSummary, 'nodes'>) {
   return (
     <div>
       <p class="quiet">Each slice is a shard: outside who leads it, within who else holds it. Choose one.</p>
@@ -194,7 +194,7 @@ function Legend({ nodes }: Pick<ClusterNews, 'nodes'>) {
   );
 }
 
-export function Ring({ cluster }: { readonly cluster: ClusterNews }) {
+export function Ring({ cluster }: { readonly cluster: ClusterSummary }) {
   const [chosenId, setChosenId] = useState<number>();
   const chosen = cluster.shards.find(({ id }) => id === chosenId);
   const isMoving = cluster.moves.length + cluster.waitingMoves > 0;

@@ -1,6 +1,6 @@
 /** The confirmation dialog for irreversible or far-reaching actions. The user confirms by typing a name. */
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { messageOf } from './ask.js';
+import { messageOf } from './http-client.js';
 
 type Props = {
   readonly title: string;

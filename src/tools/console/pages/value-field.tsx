@@ -1,7 +1,7 @@
 /** The input for a value: text, hex, base64 or a file upload. */
 import { useState } from 'preact/hooks';
 import type { KeyValue } from '../messages/keys.js';
-import { messageOf } from './ask.js';
+import { messageOf } from './http-client.js';
 import { bytesText } from './quantities.js';
 import { bytesIn, type Form, fromBase64, written } from './value-forms.js';
 
@@ -76,7 +76,7 @@ export function ValueField({ content, onContent, hasFocus }: Props) {
         value={content.form}
         onChange={({ currentTarget }) => {
           const form = currentTarget.value as Content['form'];
-          // Keep showing the current format, because the conversion may fail.
+          // Reset the selector to the current format, because the conversion to the chosen one may fail.
           currentTarget.value = content.form;
           choose(form);
         }}

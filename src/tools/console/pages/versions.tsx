@@ -1,7 +1,7 @@
 /** The version history of a key, if its bucket retains one. The user can restore any retained value. */
 import { useEffect, useState } from 'preact/hooks';
 import type { KeyValue, KeyVersion } from '../messages/keys.js';
-import { ask, messageOf, order, pathOf } from './ask.js';
+import { ask, messageOf, order, pathOf } from './http-client.js';
 import { countText } from './quantities.js';
 import { Value } from './shown-value.js';
 

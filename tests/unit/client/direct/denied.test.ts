@@ -13,7 +13,7 @@ import { VirtualClock } from '../../../support/virtual-clock.js';
 
 test.before(initHash);
 
-const patienceMs = 60_000;
+const hangTimeoutMs = 60_000;
 
 function anInbox() {
   const clock = new VirtualClock();
@@ -24,22 +24,25 @@ function anInbox() {
 
 test('a request to a forbidden subject fails with DENIED, and other requests keep waiting', async (t) => {
   const { clock, bus, inbox } = anInbox();
-  const refused = [inbox.request('secret', emptyBytes, patienceMs), inbox.request('secret', emptyBytes, patienceMs)];
-  const other = inbox.request('public', emptyBytes, patienceMs);
+  const refused = [
+    inbox.request('secret', emptyBytes, hangTimeoutMs),
+    inbox.request('secret', emptyBytes, hangTimeoutMs),
+  ];
+  const other = inbox.request('public', emptyBytes, hangTimeoutMs);
   bus.refuseUser('secret');
   for (const request of refused) t.like(await rejection(clock, request), { code: 'DENIED', happened: 'no' });
-  t.true(clock.nowMs() < patienceMs);
+  t.true(clock.nowMs() < hangTimeoutMs);
   t.like(await rejection(clock, other), { code: 'TIMEOUT' });
   t.like(await rejection(clock, inbox.request('secret', emptyBytes, 1)), { code: 'TIMEOUT' }, 'asked anew');
 });
 
 test('every request fails while the inbox subscription is forbidden', async (t) => {
   const { clock, bus, inbox } = anInbox();
-  const before = inbox.request('public', emptyBytes, patienceMs);
+  const before = inbox.request('public', emptyBytes, hangTimeoutMs);
   bus.refuseUser(`${inbox.subjectOf('*')}`);
   t.like(await rejection(clock, before), { code: 'DENIED' });
-  t.like(await rejection(clock, inbox.request('public', emptyBytes, patienceMs)), { code: 'DENIED' });
-  t.true(clock.nowMs() < patienceMs);
+  t.like(await rejection(clock, inbox.request('public', emptyBytes, hangTimeoutMs)), { code: 'DENIED' });
+  t.true(clock.nowMs() < hangTimeoutMs);
   bus.permitUser(`${inbox.subjectOf('*')}`);
   t.like(await rejection(clock, inbox.request('public', emptyBytes, 1)), { code: 'TIMEOUT' }, 'asked again');
 });
@@ -51,7 +54,7 @@ test('an application user of the direct client learns on connecting that it is f
     clock.after(1, () => bus.refuseUser(subject));
     return false;
   };
-  const options = { cluster: 'test', clock, timeoutMs: patienceMs };
+  const options = { cluster: 'test', clock, timeoutMs: hangTimeoutMs };
   t.like(await rejection(clock, connectClient(bus, options)), { code: 'DENIED' });
   t.true(clock.nowMs() < 1000);
 });

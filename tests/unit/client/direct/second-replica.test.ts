@@ -3,12 +3,12 @@
  * requests.
  */
 import test from '#ava';
-import { UsualTime } from '../../../../src/client/direct/usual-time.js';
+import { LatencyEstimate } from '../../../../src/client/direct/latency-estimate.js';
 import { startFixture } from '../../../support/client-fixture.js';
 import { result } from '../../../support/fake-cluster.js';
 
 test('the usual latency covers nearly all responses, and adapts to them', (t) => {
-  const usual = new UsualTime();
+  const usual = new LatencyEstimate();
   const took = (at: number) => (at % 100 < 97 ? 1 + (at % 7) / 10 : 30);
   for (let at = 0; at < 5000; at++) usual.note(took(at));
   t.true(usual.ms > 1 && usual.ms < 10, `${usual.ms} ms`);

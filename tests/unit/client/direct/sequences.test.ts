@@ -45,10 +45,10 @@ test('a shard’s window is full when its oldest write is too far back, another 
   const window = new SequenceWindow();
   const first = window.take(shardId(1));
   for (let at = 1; at < maxSpan; at++) window.settle(shardId(1), window.take(shardId(1)));
-  t.false(window.hasRoom(shardId(1)));
-  t.true(window.hasRoom(shardId(2)));
+  t.false(window.hasCapacity(shardId(1)));
+  t.true(window.hasCapacity(shardId(2)));
   window.settle(shardId(1), first);
-  t.true(window.hasRoom(shardId(1)));
+  t.true(window.hasCapacity(shardId(1)));
   t.is(window.ackedBelow(shardId(1)), maxSpan + 1);
 });
 
@@ -78,11 +78,11 @@ test('unsettled writes that a new shard may inherit count towards its window', (
   const first = window.take(old);
   for (let at = 1; at < maxSpan - 1; at++) window.settle(old, window.take(old));
   window.noteNewArcs();
-  t.true(window.hasRoom(next));
+  t.true(window.hasCapacity(next));
   window.take(next);
-  t.false(window.hasRoom(next));
+  t.false(window.hasCapacity(next));
   window.settle(old, first);
-  t.true(window.hasRoom(next));
+  t.true(window.hasCapacity(next));
 });
 
 test('retried writes take effect once, and no batch carries a sequence below its ackedBelow', async (t) => {

@@ -1,7 +1,7 @@
 /** Goal: `ringraft/kv` repeats lost reads, and repeats a write only under one request id. Method: a connection that loses requests. */
 import test from '#ava';
 import { type RingraftError, seededRandom } from '../../../../src/base/index.js';
-import { Asker } from '../../../../src/client/nats-kv/asking.js';
+import { Requester } from '../../../../src/client/nats-kv/requester.js';
 import { Resender } from '../../../../src/client/nats-kv/resending.js';
 import type { NatsConnection, NatsHeaders } from '../../../../src/client/nats-kv/types.js';
 import { errorHeaders, requestHeaders } from '../../../../src/protocol/wire/index.js';
@@ -31,7 +31,7 @@ function lossy() {
         resolve({ data: Buffer.from('{"error":{"code":"BUSY","happened":"no"}}'), headers: headersOf(headers) });
       }),
   };
-  const asker = new Asker(connection, 'kv', new Resender(clock, seededRandom(1)));
+  const asker = new Requester(connection, 'kv', new Resender(clock, seededRandom(1)));
   return { ids, ask: (operation: string, key = 'k') => clock.until(asker.ask({ operation, bucket: 'b', key })) };
 }
 

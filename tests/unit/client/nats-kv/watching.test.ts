@@ -3,18 +3,18 @@
  * Method: scripted responses of nodes.
  */
 import test from '#ava';
-import type { Ask } from '../../../../src/client/nats-kv/asking.js';
 import { errorOf } from '../../../../src/client/nats-kv/errors.js';
 import { keyFilter } from '../../../../src/client/nats-kv/keys.js';
+import type { SendRequest } from '../../../../src/client/nats-kv/requester.js';
 import { WatchRequests } from '../../../../src/client/nats-kv/watch-requests.js';
-import { beginWatch, type Told, watched } from '../../../../src/client/nats-kv/watching.js';
+import { beginWatch, type ReceivedChange, watched } from '../../../../src/client/nats-kv/watching.js';
 
-type Asked = Parameters<Ask>[0];
+type Asked = Parameters<SendRequest>[0];
 
 /** Watches a connection that gives `answers` in order and then closes. An Error among them is thrown. */
 async function watch(answers: readonly (object | Error)[], filter = '>', liveNode?: string) {
   const asked: Asked[] = [];
-  const ask: Ask = async (question) => {
+  const ask: SendRequest = async (question) => {
     const answer = answers[asked.length];
     asked.push(question);
     if (answer === undefined) throw Object.assign(new Error('closed'), { code: 'CONNECTION_CLOSED' });
@@ -22,7 +22,7 @@ async function watch(answers: readonly (object | Error)[], filter = '>', liveNod
     return { data: Buffer.from(JSON.stringify(answer)), headers: new Map() };
   };
   const keys = keyFilter(filter, (key) => key);
-  const told: Told[] = [];
+  const told: ReceivedChange[] = [];
   const requests = new WatchRequests(ask, keys, async () => liveNode);
   const beginning = await beginWatch(requests, false);
   for await (const one of watched(requests, keys, beginning, new AbortController().signal, () => {})) told.push(one);

@@ -18,7 +18,7 @@ const names = (only?: string): string[] =>
 
 test('by default every workload is measured three times, and systems with equal guarantees come first', (t) => {
   const all = flags();
-  t.deepEqual(all.peers, ['ringraft', 'etcd', 'jetstream-sync', 'jetstream']);
+  t.deepEqual(all.peers, ['plain', 'application', 'ringraft', 'etcd', 'jetstream-sync', 'jetstream']);
   t.like(all, {
     repeats: 3,
     seconds: 5,
@@ -93,6 +93,8 @@ test('--records and --many-keys set the dataset sizes', (t) => {
 test('Ringraft is always measured, and the other systems as selected', (t) => {
   t.deepEqual(flags('--peers', 'jetstream,etcd').peers, ['ringraft', 'etcd', 'jetstream']);
   t.deepEqual(flags('--peers', 'ringraft').peers, ['ringraft']);
+  t.deepEqual(flags('--peers', 'plain', '--before', 'kvd.js').peers, ['plain', 'ringraft', 'before-plain', 'before']);
+  t.deepEqual(flags('--peers', 'ringraft', '--before', 'kvd.js').peers, ['ringraft', 'before']);
 });
 
 test('invalid options are rejected', (t) => {

@@ -107,7 +107,7 @@ test('the tables show results, errors and caveats', (t) => {
   t.regex(text, /\n +etcd +250 +240-260 .* 4\.0x .* 6\n/);
   t.regex(text, /\nput@1 +JetStream KV +2,000 +- .* 0\.50x .* 0, 3 missed\n/);
   t.regex(text, /note: etcd: errors were TIMEOUT \(put@1\)/);
-  t.regex(text, /note: jetstream: its load processes always had something to do.*\(put@1\)/);
+  t.regex(text, /note: jetstream: its load processes were saturated.*\(put@1\)/);
   t.notRegex(text, /note: ringraft/);
   t.regex(text, /note: JetStream KV has no scans \(ycsb-e@256\)/);
   t.regex(text, /left out: something: not installed/);
@@ -191,11 +191,14 @@ test('systems with equal guarantees come first, and weaker ones follow with a la
   t.regex(page, /\| etcd here \| 1\.2\.3 \| three of etcd \| its own \|/);
 });
 
-test('the README shows the systems with equal guarantees, the fastest in bold', (t) => {
+test('the README marks the weaker system, and shows the fastest of the others in bold', (t) => {
   const text = headlinesOf(comparisonOfAll());
-  t.regex(text, /2 cores \| ringraft here 1\.2\.3 \| etcd here 1\.2\.3 \| jetstream-sync here 1\.2\.3 \|\n/);
-  t.regex(text, /\| put, one at a time \| 1,000 \| \*\*2,000\*\* \| 500 \|/);
-  t.notRegex(text, /9,000|stale/);
+  t.regex(
+    text,
+    /2 cores \| ringraft here \| etcd here \| jetstream-sync here \| jetstream here \(weaker promise\) \|\n/,
+  );
+  t.regex(text, /\| put, one at a time \| 1,000 \| \*\*2,000\*\* \| 500 \| 9,000 \|/);
+  t.notRegex(text, /stale/);
 });
 
 test('results from a busy machine carry a warning in every output', (t) => {

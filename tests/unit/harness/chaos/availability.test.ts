@@ -11,7 +11,7 @@ import {
   spread,
   unavailabilityByKind,
   vacuousWindows,
-  type WindowFigures,
+  type WindowStatistics,
 } from '../../../../src/harness/chaos/index.js';
 import { done, failed, operationsOf, seen, unknown } from '../../../support/chaos-operations.js';
 import { fc } from '../../../support/fast-check.js';
@@ -37,7 +37,7 @@ const write = (
   ...probe.put(host, startMs, endMs, 'v', outcome),
   shard,
 });
-const only = (operations: readonly Operation[], ...faults: Fault[]): WindowFigures => {
+const only = (operations: readonly Operation[], ...faults: Fault[]): WindowStatistics => {
   const [figures] = availabilityOf(faults, operations, shards, hosts);
   if (figures === undefined) throw new Error('no window');
   return figures;

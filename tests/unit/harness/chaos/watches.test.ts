@@ -3,7 +3,12 @@
  * fixed histories.
  */
 import test from '#ava';
-import { type Heard, type Hearing, judgeWatches, type Operation } from '../../../../src/harness/chaos/index.js';
+import {
+  judgeWatches,
+  type Operation,
+  type ReceivedWatchEvent,
+  type RecordedWatchEvent,
+} from '../../../../src/harness/chaos/index.js';
 import { delaysByKind, delaysOf } from '../../../../src/harness/chaos/watching/index.js';
 import { done, failed, operationsOf, unknown } from '../../../support/chaos-operations.js';
 
@@ -24,7 +29,14 @@ const l = writes('l');
 /** An event that is received at `atMs`. It was requested at the same time, unless `startMs` is given. */
 const hears =
   (client: string) =>
-  (atMs: number, what: Heard['what'], key = '', revision = 0, more: Partial<Heard> = {}, startMs = atMs): Hearing => ({
+  (
+    atMs: number,
+    what: RecordedWatchEvent['what'],
+    key = '',
+    revision = 0,
+    more: Partial<RecordedWatchEvent> = {},
+    startMs = atMs,
+  ): ReceivedWatchEvent => ({
     ...{ workload: 'watch', client, host: 'n1', shard: key === '' ? 0 : 1, key },
     ...{ call: { op: 'hear', what, ...more }, startMs, endMs: atMs, outcome: { kind: 'ok', revision } },
   });
@@ -32,7 +44,7 @@ const w = hears('w1');
 const scan = hears('scan');
 const value = (text: string) => ({ value: text });
 
-const words = (operations: readonly Operation[], heard: readonly Hearing[]): readonly string[] =>
+const words = (operations: readonly Operation[], heard: readonly ReceivedWatchEvent[]): readonly string[] =>
   judgeWatches(operations, heard).map(({ what }) => what);
 
 test('a legitimate event sequence passes', (t) => {
@@ -168,7 +180,10 @@ test('lag runs from the acknowledgement of a write to its event, except while th
 });
 
 test('in a bucket with a TTL a key may disappear once it has expired, but not before', (t) => {
-  const judged = (heard: readonly Hearing[], clockJumps = [] as readonly { fromMs: number; toMs: number }[]): string =>
+  const judged = (
+    heard: readonly ReceivedWatchEvent[],
+    clockJumps = [] as readonly { fromMs: number; toMs: number }[],
+  ): string =>
     judgeWatches([k.put(0, '1', 1), k.put(3000, '2', 2)], heard, { bucketTtlMs: 5000, clockJumps })
       .map(({ what }) => what)
       .join();

@@ -77,6 +77,6 @@ test('spans go to the configured collector, and are dropped while it is down', a
     await exporter.send();
   }
   t.is(warnings.length, 1);
-  t.regex(warnings.join(), /^steps of traces were lost/);
+  t.regex(warnings.join(), /^could not export trace spans: they are dropped/);
   t.notRegex(warnings.join(), /secret/);
 });

@@ -1,7 +1,7 @@
 /** Goal: a watcher gets tokens that it can parse and send back, also when it is of release 0.2. */
 import test from '#ava';
-import { Forms } from '../../../../src/client/api/forms.js';
-import { WatchQuestion } from '../../../../src/client/api/watch-question.js';
+import { RequestForms } from '../../../../src/client/api/request-forms.js';
+import { WatchCall } from '../../../../src/client/api/watch-call.js';
 import type { Pages } from '../../../../src/node/watch/index.js';
 import { lineageHeader, updatesOnlyHeader } from '../../../../src/protocol/wire/index.js';
 import { startServiceFixture } from '../../../support/service-fixture.js';
@@ -40,7 +40,7 @@ test('the request of a strict watcher reaches the watches as one, with lineage',
   });
   for (const isStrict of [true, false]) {
     const watched = { bucket: 'default', prefix: Buffer.alloc(0), isExact: false, isStrict };
-    const question = new WatchQuestion('kv', new Forms(), { ...watched, since: undefined, isFresh: false });
+    const question = new WatchCall('kv', new RequestForms(), { ...watched, since: undefined, isFresh: false });
     const { headers } = question.message(1000, '_INBOX.b', undefined);
     await ask('kv.watch.default', { beat: '_INBOX.b' }, { [lineageHeader]: headers?.[lineageHeader] ?? '' });
   }

@@ -3,11 +3,12 @@
  * Method: the record runs over a fake system shard, and the reporter over a fake manager.
  */
 import test from '#ava';
-import { levelFor, RingraftError, silentLogger } from '../../../../src/base/index.js';
+import { levelFor, RingraftError } from '../../../../src/base/index.js';
 import { BackupReporter, type BackupReporterParts } from '../../../../src/client/admin/backup-reporter.js';
 import { BackupRecord } from '../../../../src/node/cluster/backup-record.js';
 import { mapOfRecords } from '../../../../src/node/cluster/map-records.js';
 import type { ManagerRequest, MapBucket } from '../../../../src/protocol/wire/index.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, FakeSystem, fakeHost, n1, n2, n3 } from './fake-system.js';
 

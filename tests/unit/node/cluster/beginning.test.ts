@@ -3,12 +3,13 @@
  * and does not start with an unsupported level. Method: a store and a directory that record the order of events.
  */
 import test from '#ava';
-import { isRingraftError, silentLogger } from '../../../../src/base/index.js';
+import { isRingraftError } from '../../../../src/base/index.js';
 import { beginningOf, type Origin } from '../../../../src/node/cluster/index.js';
 import { encodeSavedMap } from '../../../../src/node/cluster/map-follower.js';
 import { type ClusterMap, managerSubject, mapSubject } from '../../../../src/protocol/wire/index.js';
 import type { NodeMetadata } from '../../../../src/storage/state-machine/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, n1, n2, n3 } from './fake-system.js';
 

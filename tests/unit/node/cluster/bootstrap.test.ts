@@ -1,12 +1,13 @@
 /** Goal: a cluster is bootstrapped once. Method: scripted nodes answer inquiries over a bus on a virtual clock. */
 import test from '#ava';
-import { isRingraftError, type NodeId, silentLogger } from '../../../../src/base/index.js';
-import { type Beginning, type BootstrapParts, decideBeginning } from '../../../../src/node/cluster/bootstrap.js';
+import { isRingraftError, type NodeId } from '../../../../src/base/index.js';
+import { type BootstrapParts, type BootstrapResult, decideBeginning } from '../../../../src/node/cluster/bootstrap.js';
 import { checkConfiguration, foundingMap } from '../../../../src/node/cluster/founding-map.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { adminSubject, type ClusterMap, type FoundingState, mapSubject } from '../../../../src/protocol/wire/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { usualSettings, usualTimings } from '../../../support/maps.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, n1, n2, n3, n4, n5 } from './fake-system.js';
 
@@ -20,7 +21,7 @@ class Place {
 
   constructor(readonly nodes: readonly NodeId[]) {}
 
-  ask(node: NodeId, reached: BootstrapParts['reached'] = 'none', hasData = false): Promise<Beginning> {
+  ask(node: NodeId, reached: BootstrapParts['reached'] = 'none', hasData = false): Promise<BootstrapResult> {
     const { clock, bus, nodes, stopping } = this;
     const founding = foundingOf(nodes);
     return decideBeginning({
@@ -43,8 +44,8 @@ class Place {
   }
 
   /** The result within `ms`, or undefined if there is none yet. */
-  async within(ms: number, asked: Promise<Beginning>): Promise<Beginning | undefined> {
-    let outcome: Beginning | undefined;
+  async within(ms: number, asked: Promise<BootstrapResult>): Promise<BootstrapResult | undefined> {
+    let outcome: BootstrapResult | undefined;
     void asked.then((beginning) => {
       outcome = beginning;
     });
@@ -161,7 +162,7 @@ test('during the inquiry a node reports that it is new, and serves nothing else'
 test('a stopped node ends its inquiry', async (t) => {
   const place = new Place(five);
   const asked = place.ask(n1);
-  await place.within(1000, asked.catch(() => undefined) as Promise<Beginning>);
+  await place.within(1000, asked.catch(() => undefined) as Promise<BootstrapResult>);
   place.stopping.abort();
   const failure = await place.clock.until(asked.catch((error: unknown) => error));
   t.true(isRingraftError(failure, 'CLOSED'));

@@ -9,7 +9,7 @@ import {
 } from '../../../../src/node/cluster/bucket-commands.js';
 import { applyChange } from '../../../../src/node/cluster/map-changes.js';
 import type { ChangeDraft } from '../../../../src/node/cluster/map-keeper.js';
-import type { BucketWish, ClusterMap, MapBucket } from '../../../../src/protocol/wire/index.js';
+import type { ClusterMap, MapBucket, RequestedBucketSettings } from '../../../../src/protocol/wire/index.js';
 import { aBucket } from '../../../support/maps.js';
 import { aMap, n1, n2, n3 } from './fake-system.js';
 
@@ -147,9 +147,9 @@ test('configureBucket and removeBucket: the live bucket of the name changes, its
 });
 
 const risen = aMap(1, [n1, n2, n3], { level: 5 });
-const create = (wish: BucketWish, map = risen): ClusterMap =>
+const create = (wish: RequestedBucketSettings, map = risen): ClusterMap =>
   after(map, createBucket(map, { op: 'createBucket', name: 'carts', ...wish }));
-const configure = (map: ClusterMap, wish: BucketWish): ClusterMap =>
+const configure = (map: ClusterMap, wish: RequestedBucketSettings): ClusterMap =>
   after(map, configureBucket(map, { op: 'configureBucket', name: 'carts', ...wish }));
 const carts = ({ buckets }: ClusterMap): MapBucket | undefined => buckets.at(-1);
 
@@ -175,7 +175,7 @@ test('the quorums of a leaderless bucket change while it is in use, and unnamed 
 
 test('incompatible settings are refused with a message that says what to do', (t) => {
   const mode = 'leaderless';
-  const wrong: readonly (readonly [BucketWish, RegExp])[] = [
+  const wrong: readonly (readonly [RequestedBucketSettings, RegExp])[] = [
     [{ merge: 'set' }, /^merge is for leaderless buckets, which are created with mode leaderless$/],
     [{ mode: 'available', strict: false }, /^strict is for leaderless buckets/],
     [{ mode, defaultLevel: 'quorum' }, /takes no default level/],
@@ -183,7 +183,7 @@ test('incompatible settings are refused with a message that says what to do', (t
     [{ mode, readQuorum: 4 }, /^readQuorum is at most 3/],
   ];
   for (const [wish, message] of wrong) t.throws(() => create(wish), { code: 'BAD_REQUEST', message });
-  const changes: readonly (readonly [BucketWish, BucketWish, RegExp])[] = [
+  const changes: readonly (readonly [RequestedBucketSettings, RequestedBucketSettings, RegExp])[] = [
     [{}, { mode }, /^bucket carts has mode consistent for good: create another one with mode leaderless$/],
     [{ mode }, { mode: 'available' }, /has mode leaderless for good: create another one with mode available$/],
     [{ mode }, { merge: 'map' }, /^bucket carts merges as siblings for good: create another one with merge map$/],

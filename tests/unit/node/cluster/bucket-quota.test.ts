@@ -8,12 +8,12 @@ import { configureBucket, createBucket } from '../../../../src/node/cluster/buck
 import { foundingMap } from '../../../../src/node/cluster/index.js';
 import { parseManagerRequest } from '../../../../src/node/cluster/manager-requests.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
-import { type BucketWish, boundsOfBucket, type ClusterMap } from '../../../../src/protocol/wire/index.js';
+import type { ClusterMap, RequestedBucketSettings } from '../../../../src/protocol/wire/index.js';
 import { usualSettings, usualTimings } from '../../../support/maps.js';
 
 await initHash();
 
-const mapWith = (wish: BucketWish): ClusterMap =>
+const mapWith = (wish: RequestedBucketSettings): ClusterMap =>
   foundingMap({
     cluster: 'test',
     shards: 1,
@@ -26,9 +26,10 @@ const mapWith = (wish: BucketWish): ClusterMap =>
 
 const cache = mapWith({ maxBytes: 1000, evict: 'auto', cacheShare: 0.2, cacheEvict: 'lfu' });
 
-function boundsAfter(wish: BucketWish, map = cache): object | undefined {
+function boundsAfter(wish: RequestedBucketSettings, map = cache): object | undefined {
   const [bucket] = configureBucket(map, { op: 'configureBucket', name: 'pages', ...wish })?.buckets ?? [];
-  return bucket && boundsOfBucket(bucket);
+  const bounds = ['maxBytes', 'evict', 'cacheEvict'];
+  return bucket && Object.fromEntries(Object.entries(bucket).filter(([name]) => bounds.includes(name)));
 }
 
 test('unnamed settings stay, and a policy is removed with its quota or cache share', (t) => {
@@ -41,7 +42,7 @@ test('unnamed settings stay, and a policy is removed with its quota or cache sha
 });
 
 test('incompatible settings are refused by name', (t) => {
-  const refuses = (wish: BucketWish, message: RegExp, map = cache): unknown =>
+  const refuses = (wish: RequestedBucketSettings, message: RegExp, map = cache): unknown =>
     t.throws(() => createBucket(map, { op: 'createBucket', name: 'other', ...wish }), { code: 'BAD_REQUEST', message });
   refuses({ mode: 'leaderless', maxBytes: 1 }, /a leaderless bucket takes no maxBytes/);
   refuses({ mode: 'leaderless', evict: 'lru' }, /a leaderless bucket takes no evict/);

@@ -2,7 +2,7 @@
  * The failure detectors of many simulated nodes, with one virtual clock and one seed. Links can be partitioned or lose
  * messages in each direction separately. Setting a timer asserts that the node has no other.
  */
-import { type Clock, type NodeId, nodeId, silentLogger } from '../../../../src/base/index.js';
+import { type Clock, type NodeId, nodeId } from '../../../../src/base/index.js';
 import {
   FailureDetector,
   type FailureDetectorOptions,
@@ -13,6 +13,7 @@ import type { NodeFacts } from '../../../../src/protocol/wire/index.js';
 import { Life } from '../../../simulation/life.js';
 import { type Endpoint, Network } from '../../../simulation/network.js';
 import { World } from '../../../simulation/world.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 
 export const periodMs = 500;
 export const cluster = 'test';

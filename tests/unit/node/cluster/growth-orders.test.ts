@@ -10,7 +10,7 @@ import { applyChange } from '../../../../src/node/cluster/map-changes.js';
 import type { ChangeDraft } from '../../../../src/node/cluster/map-keeper.js';
 import { plannedShards, redirected, replicaNodesOf } from '../../../../src/node/cluster/planning.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
-import type { BucketWish, ClusterMap, MapNode } from '../../../../src/protocol/wire/index.js';
+import type { ClusterMap, MapNode, RequestedBucketSettings } from '../../../../src/protocol/wire/index.js';
 import { spreadWarnings } from '../../../../src/tools/ring-view/index.js';
 import { usualSettings, usualTimings } from '../../../support/maps.js';
 
@@ -18,7 +18,7 @@ test.before(() => initHash());
 
 type Said = Partial<Pick<MapNode, 'zone' | 'host' | 'region'>>;
 
-const founded = (nodes: readonly Said[], replication = 3, bucket: BucketWish = {}): ClusterMap =>
+const founded = (nodes: readonly Said[], replication = 3, bucket: RequestedBucketSettings = {}): ClusterMap =>
   foundingMap({
     cluster: 'test',
     shards: 4,
@@ -68,7 +68,8 @@ test('replication is 1, 3 or 5, and needs that many nodes up', (t) => {
 });
 
 test("replication stays if a leaderless bucket's quorums would not fit, or a strict bucket's would not overlap", (t) => {
-  const leaderless = (wish: BucketWish, replication = 3) => running(five, replication, { mode: 'leaderless', ...wish });
+  const leaderless = (wish: RequestedBucketSettings, replication = 3) =>
+    running(five, replication, { mode: 'leaderless', ...wish });
   t.regex(
     resized(leaderless({ writeQuorum: 1 }), 1),
     /stays 3: leaderless bucket carts writes to 1 nodes and reads from 2/,

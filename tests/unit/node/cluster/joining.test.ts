@@ -3,10 +3,11 @@
  * refusal.
  */
 import test from '#ava';
-import { isRingraftError, type Logger, silentLogger } from '../../../../src/base/index.js';
+import { isRingraftError, type Logger } from '../../../../src/base/index.js';
 import { joinCluster } from '../../../../src/node/cluster/joining.js';
 import { type ClusterMap, managerSubject } from '../../../../src/protocol/wire/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, n1, n2, n3, n5 } from './fake-system.js';
 
@@ -44,7 +45,7 @@ test('without a manager a node keeps retrying, logs that, and joins once one app
   const { clock, asked, answer, said } = fixture();
   await clock.advance(13_000);
   t.is(said.length, 2, 'after 2 s, then every 10');
-  t.regex(String(said[0]), /nobody manages the cluster at the moment, or there is none of that name/);
+  t.regex(String(said[0]), /the cluster has no manager at the moment, or no cluster has that name/);
   answer(() => JSON.stringify({ map }));
   t.deepEqual(await clock.until(asked), map);
 });

@@ -3,13 +3,14 @@
  * in-memory system shard, on a virtual clock; every move is reported done some time after it begins.
  */
 import test from '#ava';
-import { nodeId, silentLogger } from '../../../../src/base/index.js';
+import { nodeId } from '../../../../src/base/index.js';
 import { drain, recommission } from '../../../../src/node/cluster/admin-commands.js';
 import { foundingMap } from '../../../../src/node/cluster/founding-map.js';
 import { Manager } from '../../../../src/node/cluster/manager.js';
 import { allShards } from '../../../../src/node/multiraft/index.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { usualSettings, usualTimings } from '../../../support/maps.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const nodes = ['n1', 'n2', 'n3', 'n4', 'n5', 'n6'].map(nodeId);

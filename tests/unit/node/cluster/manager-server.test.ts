@@ -3,7 +3,7 @@
  * Method: requests over a bus on a virtual clock, to a server over a fake system shard.
  */
 import test from '#ava';
-import { bucketId, seededRandom, silentLogger } from '../../../../src/base/index.js';
+import { bucketId, seededRandom } from '../../../../src/base/index.js';
 import { ManagerServer } from '../../../../src/node/cluster/manager-server.js';
 import { checkMap } from '../../../../src/node/cluster/map-changes.js';
 import type { Host } from '../../../../src/node/multiraft/index.js';
@@ -21,6 +21,7 @@ import {
 import { fc } from '../../../support/fast-check.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { aBucket, aMapNode, usualSettings } from '../../../support/maps.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, aReport, busy, FakeSystem, FakeWatch, fakeHost, n1, n2, n3, n4, ownLevels } from './fake-system.js';
 

@@ -3,13 +3,14 @@
  * concurrent moves. Method: a virtual clock, with fake node liveness and a fake system shard.
  */
 import test from '#ava';
-import { type NodeId, type ShardId, seededRandom, shardId, silentLogger } from '../../../../src/base/index.js';
+import { type NodeId, type ShardId, seededRandom, shardId } from '../../../../src/base/index.js';
 import { Manager } from '../../../../src/node/cluster/manager.js';
 import { isMoving, movesInFlight, replicaNodesOf } from '../../../../src/node/cluster/planning.js';
 import { clusterView } from '../../../../src/node/cluster/views.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import type { ClusterMap, ClusterView, MapChange, MapNode, MapShard } from '../../../../src/protocol/wire/index.js';
 import { aMapNode, usualSettings } from '../../../support/maps.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, aReport, busy, FakeSystem, FakeWatch, moving, n1, n2, n3, n4, n5, notLeader } from './fake-system.js';
 

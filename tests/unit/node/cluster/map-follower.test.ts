@@ -1,6 +1,5 @@
 /** Goal: a node soon has the newest map whatever it missed, saves it, and accepts nothing else as a map. */
 import test from '#ava';
-import { silentLogger } from '../../../../src/base/index.js';
 import { applyChange } from '../../../../src/node/cluster/map-changes.js';
 import { MapFollower } from '../../../../src/node/cluster/map-follower.js';
 import { MapSaver } from '../../../../src/node/multiraft/map/map-saver.js';
@@ -14,6 +13,7 @@ import {
 } from '../../../../src/protocol/wire/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { usualSettings } from '../../../support/maps.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { aMap, FakeSystem, fakeHost, n1, n2, n3 } from './fake-system.js';
 

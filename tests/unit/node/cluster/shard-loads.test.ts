@@ -72,15 +72,15 @@ test('rates, the share of the hottest key, sizes and processor time are known af
   const fixture = new Fixture();
   const { loads } = fixture;
   await fixture.run(20, fixture.work);
-  t.deepEqual([loads.ofShard(first), loads.ofNode(n1), loads.view.isComplete], [undefined, undefined, false]);
+  t.deepEqual([loads.ofShard(first), loads.view.isComplete], [undefined, false]);
   await fixture.run(7, fixture.work);
   t.deepEqual(loads.view.shards.slice(0, 2), [
     { shardId: first, operationsPerSecond: 1000, writesPerSecond: 1000, hottestShare: 0, bytes: 1000 },
     { shardId: second, operationsPerSecond: 500, writesPerSecond: 0, hottestShare: 0.6, bytes: 2000 },
   ]);
   t.deepEqual(loads.ofShard(second), loads.view.shards[1]);
-  t.deepEqual(loads.ofNode(n1), { node: n1, operationsPerSecond: 1600, processorShare: 0.4 });
-  t.deepEqual(loads.ofNode(n2), { node: n2, operationsPerSecond: 0, processorShare: 0 });
+  t.deepEqual(loads.view.nodes[0], { node: n1, operationsPerSecond: 1600, processorShare: 0.4 });
+  t.deepEqual(loads.view.nodes[1], { node: n2, operationsPerSecond: 0, processorShare: 0 });
 });
 
 test('an idle node sends nothing and does not query its engine, and its load drops to zero', async (t) => {
@@ -116,7 +116,7 @@ test('a report too large for a message comes in parts, and nothing counts twice'
     for (const { id } of fixture.map.shards) fixture.meter.noteOfLeader(id, 1, true);
   });
   t.true(fixture.sent > 20);
-  t.is(fixture.loads.ofNode(n1)?.operationsPerSecond, 512);
+  t.is(fixture.loads.view.nodes[0]?.operationsPerSecond, 512);
   t.true(fixture.map.shards.every(({ id }) => fixture.loads.ofShard(id)?.operationsPerSecond === 1));
   t.true(fixture.map.shards.every(({ id }) => fixture.loads.ofShard(id)?.bytes === 1000 * id));
 });

@@ -3,14 +3,7 @@
  * the codec and against a running node.
  */
 import test from '#ava';
-import {
-  type Clock,
-  isNodeId,
-  type Logger,
-  type NodeId,
-  seededRandom,
-  silentLogger,
-} from '../../../../src/base/index.js';
+import { type Clock, isNodeId, type Logger, type NodeId, seededRandom } from '../../../../src/base/index.js';
 import { FailureDetector, type FailureDetectorOptions } from '../../../../src/node/cluster/index.js';
 import {
   decodeMessage,
@@ -24,6 +17,7 @@ import { maxMembers } from '../../../../src/node/cluster/swim/roster.js';
 import { gossipAllSubject, gossipSubject } from '../../../../src/protocol/wire/index.js';
 import { fc } from '../../../support/fast-check.js';
 import { LocalBus } from '../../../support/local-bus.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { factsOf, namesOf } from './gossip-cluster.js';
 

@@ -6,7 +6,6 @@ import test from '#ava';
 import { type NodeId, seededRandom } from '../../../../src/base/index.js';
 import { pickSome, shuffled } from '../../../../src/node/cluster/swim/choice.js';
 import { noCounts } from '../../../../src/node/cluster/swim/counters.js';
-import { NewsQueue } from '../../../../src/node/cluster/swim/news-queue.js';
 import { defaultSuspicionMs, suspicionTimeoutMs, timesToSend } from '../../../../src/node/cluster/swim/options.js';
 import { ProbeOrder } from '../../../../src/node/cluster/swim/probe-order.js';
 import {
@@ -17,6 +16,7 @@ import {
   mergeRecords,
 } from '../../../../src/node/cluster/swim/record.js';
 import { Roster } from '../../../../src/node/cluster/swim/roster.js';
+import { UpdateQueue } from '../../../../src/node/cluster/swim/update-queue.js';
 import { fc } from '../../../support/fast-check.js';
 import { factsOf, namesOf } from './gossip-cluster.js';
 
@@ -130,7 +130,7 @@ test('the suspicion timeout halves with all accusers, and is never shorter', (t)
 
 test('an update is gossiped a fixed number of times, the least sent and the newest first', (t) => {
   const [a, b, c] = namesOf(3) as [NodeId, NodeId, NodeId];
-  const queue = new NewsQueue();
+  const queue = new UpdateQueue();
   queue.add(a);
   queue.add(b);
   t.deepEqual(queue.inTurn(), [b, a]);

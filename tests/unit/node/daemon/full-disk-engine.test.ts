@@ -1,9 +1,10 @@
 /** Goal: an engine that met ENOSPC is reopened once the disk has space, even if it never recovers by itself. Method: a fake disk and clock. */
 import test from '#ava';
-import { type Clock, silentLogger } from '../../../../src/base/index.js';
+import type { Clock } from '../../../../src/base/index.js';
 import { withFullDiskHandling } from '../../../../src/node/daemon/full-disk-engine.js';
 import { DeleteReserve, DiskSpaceMonitor } from '../../../../src/node/multiraft/index.js';
 import { memoryEngine } from '../../../support/memory-engine.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 import { until } from '../../../support/until.js';
 
@@ -14,7 +15,7 @@ test('an engine that permanently refuses writes is reopened on a disk with free 
     let nowMs = 0;
     const clock = { nowMs: () => nowMs } as Clock;
     const nothing = async (): Promise<void> => {};
-    const room = new DiskSpaceMonitor({
+    const diskSpace = new DiskSpaceMonitor({
       clock,
       logger: silentLogger,
       space: async () => ({ freeBytes: gibibyte, sizeBytes: 2 * gibibyte }),
@@ -29,10 +30,10 @@ test('an engine that permanently refuses writes is reopened on a disk with free 
     };
     const engine = Object.assign(memoryEngine(), { recover });
     const beginAnew = (): void => void reopenings++;
-    withFullDiskHandling(engine, { clock, logger: silentLogger, room, directory, beginAnew }).isBroken = true;
+    withFullDiskHandling(engine, { clock, logger: silentLogger, diskSpace, directory, beginAnew }).isBroken = true;
     await until('the engine is reopened, or asked again and again', async () => {
       nowMs += 10_000;
-      await room.look();
+      await diskSpace.look();
       return reopenings > 0 || tries > 4;
     });
     t.is(reopenings, 1);

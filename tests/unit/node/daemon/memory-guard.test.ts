@@ -3,8 +3,8 @@
  * virtual time.
  */
 import test from '#ava';
-import { silentLogger } from '../../../../src/base/index.js';
 import { MemoryGuard } from '../../../../src/node/daemon/index.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const mebibyte = 1024 * 1024;

@@ -5,12 +5,13 @@
 import { cpSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
-import { isRingraftError, type ShardId, silentLogger, systemClock } from '../../../../src/base/index.js';
+import { isRingraftError, type ShardId, systemClock } from '../../../../src/base/index.js';
 import { type OpenState, openState, StateDirectory, type StateParts } from '../../../../src/node/daemon/index.js';
 import type { LogFacts } from '../../../../src/node/multiraft/index.js';
 import { type EngineType, engineTypes, openEngine } from '../../../../src/storage/engine/index.js';
 import { engineIn } from '../../../support/engine-calls.js';
 import { fillState, pairsByShard } from '../../../support/node-state.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 import { bend, removeTable, tablesIn } from '../../../support/table-damage.js';
 import { inDirectory } from '../../../support/temporary-directory.js';
 
@@ -116,7 +117,7 @@ for (const type of engineTypes) {
       t.deepEqual(found.slice(0, 3), [0, 0, 0]);
       t.true((found[3] as number) > 0);
       await parts.place.settle();
-      t.is(await parts.place.beginLife(), 0);
+      t.is(await parts.place.beginIncarnation(), 0);
     }));
 
   test(`${type}: if a data file or the manifest is missing, the node starts with what is left`, (t) =>

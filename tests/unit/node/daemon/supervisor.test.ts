@@ -3,10 +3,11 @@
  * virtual time.
  */
 import test from '#ava';
-import { nodeId, silentLogger } from '../../../../src/base/index.js';
+import { nodeId } from '../../../../src/base/index.js';
 import type { Member } from '../../../../src/node/daemon/index.js';
 import { multiProcessPages } from '../../../../src/node/daemon/multi-process.js';
 import { type ChildEvents, Supervisor } from '../../../../src/node/daemon/supervisor.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 function fixture(...roles: readonly Member['role'][]) {

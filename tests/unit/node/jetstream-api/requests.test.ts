@@ -3,16 +3,16 @@
  * Method: its service with a real client against fake nodes; requests as any NATS client would make them.
  */
 import test from '#ava';
-import { silentLogger } from '../../../../src/base/index.js';
 import { startJetStream } from '../../../../src/node/jetstream-api/index.js';
 import { type ServiceFixture, startServiceFixture } from '../../../support/service-fixture.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 
 type Limits = NonNullable<Parameters<typeof startServiceFixture>[0]>['limits'];
 
 async function start(limits?: Limits): Promise<ServiceFixture & { readonly door: ReturnType<typeof startJetStream> }> {
   const fixture = await startServiceFixture(limits === undefined ? {} : { limits });
   const { bus, client, service } = fixture;
-  const door = startJetStream(bus, client, { domain: 'd', desk: service.desk, logger: silentLogger });
+  const door = startJetStream(bus, client, { domain: 'd', responder: service.responder, logger: silentLogger });
   return { ...fixture, door };
 }
 

@@ -1,9 +1,9 @@
 /** Goal: large leaderless values are read a few at a time, and written only while there is memory. Method: a fake store on a virtual clock. */
 import test from '#ava';
 import type { BucketId } from '../../../../src/base/index.js';
-import type { Asked } from '../../../../src/node/leaderless/coordinator/asked.js';
+import type { CoordinatedRequest } from '../../../../src/node/leaderless/coordinator/coordinated-request.js';
 import { LargeObjects } from '../../../../src/node/leaderless/coordinator/large-objects.js';
-import { LookUps } from '../../../../src/node/leaderless/replicas/look-ups.js';
+import { ReadBatcher } from '../../../../src/node/leaderless/replicas/read-batcher.js';
 import { ReplicaTasks } from '../../../../src/node/leaderless/replicas/replica-tasks.js';
 import { OperationKind } from '../../../../src/protocol/wire/index.js';
 import type { StateMachine } from '../../../../src/storage/state-machine/index.js';
@@ -27,7 +27,7 @@ async function callsFor(valueBytes: number, isWanted: (at: number) => boolean = 
     );
   };
   const store = { getNow: () => undefined, getMany } as unknown as StateMachine;
-  const tasks = new ReplicaTasks({ store, lookUps: new LookUps({ clock, store }) }, { isGone: false });
+  const tasks = new ReplicaTasks({ store, lookUps: new ReadBatcher({ clock, store }) }, { isGone: false });
   for (let at = 0; at < 1000; at++) {
     tasks.do([keyOf(at)], () => tasks.storedValueOf(keyOf(at)), {
       instead: () => (isWanted(at) ? undefined : () => {}),
@@ -58,7 +58,7 @@ test('a small write to a large key is refused while memory is full, a delete is 
   const large = new LargeObjects({ clock: new VirtualClock(), store, memory, maxPendingWriteBytes: 10 });
   const delays = (): unknown[] =>
     [OperationKind.Touch, OperationKind.Delete].map((kind) =>
-      large.delayOf({ operation: { kind }, key: keyOf(1), leaveQueue: () => {} } as Asked),
+      large.delayOf({ operation: { kind }, key: keyOf(1), leaveQueue: () => {} } as CoordinatedRequest),
     );
   t.deepEqual(delays(), ['no space for 250000', undefined]);
   store.pendingWriteBytes = 11;
@@ -71,8 +71,8 @@ test('uncached keys wait for a turn only while the engine returns one large obje
     reader: { storedBytesNow: () => undefined } as unknown as StateMachine['reader'],
   };
   const large = new LargeObjects({ clock: new VirtualClock(), store, maxPendingWriteBytes: 10 });
-  const request = (more?: Partial<Asked>) =>
-    ({ key: keyOf(1), deadlineMs: Number.POSITIVE_INFINITY, ...more }) as Asked;
+  const request = (more?: Partial<CoordinatedRequest>) =>
+    ({ key: keyOf(1), deadlineMs: Number.POSITIVE_INFINITY, ...more }) as CoordinatedRequest;
   const waits = (asked = request()): boolean => large.insteadOfReading(asked, () => {}) !== undefined;
   const read = (bytes: number): void => {
     const admitted = request({ leaveQueue: () => {} });

@@ -2,7 +2,7 @@ import test from '#ava';
 import { type ReplicaId, replicaId } from '../../../../src/base/index.js';
 import type { Group } from '../../../../src/node/multiraft/groups/group.js';
 import { TransferBackoff } from '../../../../src/node/multiraft/groups/transfer-backoff.js';
-import { TransferTurns } from '../../../../src/node/multiraft/groups/transfer-turns.js';
+import { TransferTargets } from '../../../../src/node/multiraft/groups/transfer-targets.js';
 import { balanceLeaders, handOverAll } from '../../../../src/node/multiraft/replicas/balance.js';
 
 const silent = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
@@ -73,7 +73,7 @@ function stoppingLeader(voters = [1, 2, 3]) {
     },
   };
   const nodes = new Map([2, 3].map((id) => [id, `n${id}`]));
-  const group = { replicaId: 1, raft, nodes, transferTurns: new TransferTurns() } as unknown as Group;
+  const group = { replicaId: 1, raft, nodes, transferTurns: new TransferTargets() } as unknown as Group;
   const stop = (unfit?: string): number => {
     handOverAll([group], 0, (node) => node === unfit);
     return status.transferringTo;

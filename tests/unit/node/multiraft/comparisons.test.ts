@@ -4,7 +4,7 @@
  * groups whose digests are ready on request, on a virtual clock.
  */
 import test from '#ava';
-import { type ShardId, seededRandom, shardId, silentLogger } from '../../../../src/base/index.js';
+import { type ShardId, seededRandom, shardId } from '../../../../src/base/index.js';
 import { Comparisons, type ComparisonsParts } from '../../../../src/node/multiraft/digests/comparisons.js';
 import type { Group } from '../../../../src/node/multiraft/groups/group.js';
 import { SpanOpener } from '../../../../src/node/multiraft/groups/span-opener.js';
@@ -13,6 +13,7 @@ import { decodeCommandBatch } from '../../../../src/protocol/wire/index.js';
 import { type KnownDigests, MerkleTree } from '../../../../src/storage/state-machine/index.js';
 import { groupsOf } from '../../../support/groups.js';
 import { LocalBus } from '../../../support/local-bus.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 test.before(initHash);

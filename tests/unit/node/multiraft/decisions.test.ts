@@ -22,7 +22,7 @@ test('a decision is returned although a transaction has locked the key in the re
   const parts = {
     clock: new VirtualClock(),
     store: { transactionsIn: () => table, places: { hasLost: () => false } },
-    answers: { answer: (_: unknown, result: OperationResult) => void answers.push(result) },
+    answer: (_: unknown, result: OperationResult) => void answers.push(result),
     waitsForTransaction: () => true,
   };
   const reads = new LeaderReads(parts as unknown as LeaderReadsParts);

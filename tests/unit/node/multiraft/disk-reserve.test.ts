@@ -4,12 +4,13 @@
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from '#ava';
-import { type Clock, silentLogger, systemClock } from '../../../../src/base/index.js';
+import { type Clock, systemClock } from '../../../../src/base/index.js';
 import { segmentSpace } from '../../../../src/node/daemon/disk-space.js';
 import { DeleteReserve, DiskSpaceMonitor } from '../../../../src/node/multiraft/index.js';
 import { WaitingEngine } from '../../../../src/storage/engine/index.js';
 import { getValues, writeChanges } from '../../../support/engine-calls.js';
 import { memoryEngine } from '../../../support/memory-engine.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 
 const mebibyte = 1024 * 1024;
 const sizeBytes = 500 * mebibyte;
@@ -30,7 +31,7 @@ async function started(reserveBytes?: number) {
     };
     return file;
   };
-  const room = new DiskSpaceMonitor({
+  const diskSpace = new DiskSpaceMonitor({
     clock: withoutTimers,
     logger: silentLogger,
     space: async () => ({ ...disk, sizeBytes }),
@@ -38,63 +39,66 @@ async function started(reserveBytes?: number) {
     deleteReserve: new DeleteReserve(fileOnDisk(), async () => disk.freeBytes),
     reserveBytes,
   });
-  room.valueFiles = () => ({ bytes: 100 * mebibyte, largestBytes: 4 * mebibyte });
-  await room.start();
+  diskSpace.valueFiles = () => ({ bytes: 100 * mebibyte, largestBytes: 4 * mebibyte });
+  await diskSpace.start();
   /** Another program takes every byte, also those of the released ballast. */
   const fill = async (): Promise<void> => {
     for (let round = 0; round < 2; round++) {
       disk.freeBytes = 0;
-      await room.look();
+      await diskSpace.look();
     }
   };
-  return { disk, room, fill };
+  return { disk, diskSpace, fill };
 }
 
 for (const reserveBytes of [undefined, mebibyte, 0]) {
   test(`with reserveBytes ${reserveBytes} the engine writes after another program took every byte`, async (t) => {
-    const { room, fill } = await started(reserveBytes);
+    const { diskSpace, fill } = await started(reserveBytes);
     await fill();
-    t.is(room.deleteReserveBytes, 36 * mebibyte);
-    const engine = new WaitingEngine(memoryEngine(setImmediate), systemClock, () => room.hasEngineRoom, room);
+    t.is(diskSpace.deleteReserveBytes, 36 * mebibyte);
+    const engine = new WaitingEngine(memoryEngine(setImmediate), systemClock, () => diskSpace.hasEngineRoom, diskSpace);
     await engine.open();
     await writeChanges(engine, [['key', 'value']]);
     t.deepEqual(await getValues(engine, ['key']), ['value']);
     await fill();
-    t.true(room.isFull);
-    t.true(room.deleteReserveBytes > 36 * mebibyte - 100, 'the other program gets nothing that the write did not use');
+    t.true(diskSpace.isFull);
+    t.true(
+      diskSpace.deleteReserveBytes > 36 * mebibyte - 100,
+      'the other program gets nothing that the write did not use',
+    );
   });
 }
 
 test('freed space refills the delete reserve before another program can take it', async (t) => {
-  const { disk, room, fill } = await started();
+  const { disk, diskSpace, fill } = await started();
   await fill();
-  await room.lend(2 * mebibyte, async () => {
+  await diskSpace.lend(2 * mebibyte, async () => {
     t.true(disk.freeBytes >= 2 * mebibyte);
     disk.freeBytes -= 2 * mebibyte;
   });
-  t.deepEqual([disk.freeBytes, room.deleteReserveBytes], [0, 34 * mebibyte]);
+  t.deepEqual([disk.freeBytes, diskSpace.deleteReserveBytes], [0, 34 * mebibyte]);
   const remove = async (): Promise<void> => {
     disk.freeBytes += 5 * mebibyte;
   };
-  await room.lend(0, remove, 5 * mebibyte);
-  t.deepEqual([disk.freeBytes, room.deleteReserveBytes], [3 * mebibyte, 36 * mebibyte]);
+  await diskSpace.lend(0, remove, 5 * mebibyte);
+  t.deepEqual([disk.freeBytes, diskSpace.deleteReserveBytes], [3 * mebibyte, 36 * mebibyte]);
 });
 
 test('a write larger than the delete reserve does not run, and releases nothing', async (t) => {
-  const { room, fill } = await started();
+  const { diskSpace, fill } = await started();
   await fill();
-  t.false(room.hasRoomFor(35 * mebibyte));
+  t.false(diskSpace.hasSpaceFor(35 * mebibyte));
   await t.throwsAsync(
-    room.lend(40 * mebibyte, async () => t.fail('it ran')),
+    diskSpace.lend(40 * mebibyte, async () => t.fail('it ran')),
     { code: 'ENOSPC' },
   );
-  t.is(room.deleteReserveBytes, 36 * mebibyte);
+  t.is(diskSpace.deleteReserveBytes, 36 * mebibyte);
 });
 
 const noSpace = (): Error => Object.assign(new Error('no space'), { code: 'ENOSPC' });
 
 test('a log segment whose loan another writer took gets a new loan at once, a few times', async (t) => {
-  const { disk, room, fill } = await started();
+  const { disk, diskSpace, fill } = await started();
   await fill();
   let thefts = 2;
   const create = async (): Promise<string> => {
@@ -102,11 +106,11 @@ test('a log segment whose loan another writer took gets a new loan at once, a fe
     disk.freeBytes = 0;
     throw noSpace();
   };
-  const space = segmentSpace('unused', room);
+  const space = segmentSpace('unused', diskSpace);
   t.is(await space.lend(mebibyte / 2, create), 'segment');
   thefts = Number.POSITIVE_INFINITY;
   await t.throwsAsync(space.lend(mebibyte / 2, create), { code: 'ENOSPC' });
-  t.true(room.deleteReserveBytes > 30 * mebibyte, 'a writer that takes every loan does not get the whole reserve');
+  t.true(diskSpace.deleteReserveBytes > 30 * mebibyte, 'a writer that takes every loan does not get the whole reserve');
 });
 
 test('a batch waits after a loan was refused, and fails with all later ones after any other error', async (t) => {
@@ -131,11 +135,11 @@ test('a batch waits after a loan was refused, and fails with all later ones afte
 });
 
 test('writes that the engine has yet to store count as used space', async (t) => {
-  const { disk, room } = await started();
+  const { disk, diskSpace } = await started();
   disk.freeBytes = 40 * mebibyte;
-  await room.look();
-  t.false(room.isFull);
-  room.backlogBytes = () => 40 * mebibyte;
-  await room.look();
-  t.true(room.isFull);
+  await diskSpace.look();
+  t.false(diskSpace.isFull);
+  diskSpace.backlogBytes = () => 40 * mebibyte;
+  await diskSpace.look();
+  t.true(diskSpace.isFull);
 });

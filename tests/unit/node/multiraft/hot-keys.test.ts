@@ -12,8 +12,8 @@ import { putOperation } from '../../../support/put-operation.js';
 test.before(initHash);
 
 const maps = { shardAt: (position: number) => shardId(1 + (position % 4)) };
-const put = (key: string) => ({ ...putOperation({}), key: Buffer.from(key) });
-const get = (key: string) => ({ ...put(key), kind: OperationKind.Get });
+const put = (key: string) => ({ operation: { ...putOperation({}), key: Buffer.from(key) } });
+const get = (key: string) => ({ operation: { ...put(key).operation, kind: OperationKind.Get } });
 
 test('keys with a fiftieth of all operations are found among many thousand, with about their rates', (t) => {
   let nowMs = 0;
@@ -73,7 +73,7 @@ test('the report is current: after an idle hour, and when another key has become
 test('the slowest operations of the last hour are kept, and older ones are dropped', (t) => {
   let nowMs = 0;
   const slow = new SlowOperations({ nowMs: () => nowMs, wallMs: () => 1_000_000 + nowMs }, maps);
-  const pending = (key: string) => ({ operation: put(key), replyTo: 'me', takenAt: 0, steps: undefined });
+  const pending = (key: string) => ({ ...put(key), replyTo: 'me', takenAt: 0, steps: undefined });
   for (let at = 0; at < 1000; at++) slow.note(pending(`k${at}`), nowMs, at % 100);
   const told = slow.slowest;
   t.is(told.length, 16);

@@ -176,7 +176,7 @@ function reads(isReadable = true) {
   const group = { isReadable, raft: { appliedIndex: 7 }, replicaId: replicaId(1) as ReplicaId } as unknown as Group;
   const parts = {
     ...{ clock: line.clock, store, largeAnswers: line.answers, groups: groupsOf() },
-    answers: { answer: (_: unknown, result: OperationResult) => void answered.push(result) },
+    answer: (_: unknown, result: OperationResult) => void answered.push(result),
     waitsForTransaction: () => false,
   };
   const served = new LeaderReads(parts as unknown as LeaderReadsParts);

@@ -3,18 +3,12 @@
  * needs the old one.
  */
 import test from '#ava';
-import {
-  isRingraftError,
-  nodeId,
-  type ReplicaId,
-  replicaId,
-  shardId,
-  silentLogger,
-} from '../../../../src/base/index.js';
+import { isRingraftError, nodeId, type ReplicaId, replicaId, shardId } from '../../../../src/base/index.js';
 import { nodeStatus } from '../../../../src/node/multiraft/administration/status.js';
 import type { Group } from '../../../../src/node/multiraft/groups/group.js';
 import { checkDispensable, stepTowards } from '../../../../src/node/multiraft/replicas/membership.js';
 import type { Configuration } from '../../../../src/raft/index.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 
 const [one, two, three, fresh] = [1, 2, 3, 70_000].map(replicaId) as [ReplicaId, ReplicaId, ReplicaId, ReplicaId];
 const settled: Configuration = { voters: [one, two, three], outgoing: [], learners: [], learnersNext: [] };

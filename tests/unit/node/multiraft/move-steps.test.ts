@@ -10,10 +10,9 @@ import {
   type ReplicaId,
   replicaId,
   shardId,
-  silentLogger,
 } from '../../../../src/base/index.js';
 import type { Group } from '../../../../src/node/multiraft/groups/group.js';
-import { TransferTurns } from '../../../../src/node/multiraft/groups/transfer-turns.js';
+import { TransferTargets } from '../../../../src/node/multiraft/groups/transfer-targets.js';
 import {
   type MembershipStep,
   reportOf,
@@ -23,6 +22,7 @@ import {
 import type { MapShard } from '../../../../src/protocol/wire/index.js';
 import type { Configuration } from '../../../../src/raft/index.js';
 import { aMapShard } from '../../../support/maps.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 
 const [n1, n2, n3, n4] = ['n1', 'n2', 'n3', 'n4'] as [NodeId, NodeId, NodeId, NodeId];
 const [one, two, three, fresh, other] = [1, 2, 3, 70_004, 70_005].map(replicaId) as [
@@ -88,7 +88,7 @@ function groupWith(setting: Setting): { readonly group: Group; readonly doings: 
   };
   const nodes = setting.nodes ?? homes;
   return {
-    group: { shardId: shardId(7), replicaId: own, nodes, raft, transferTurns: new TransferTurns() } as never,
+    group: { shardId: shardId(7), replicaId: own, nodes, raft, transferTurns: new TransferTargets() } as never,
     doings,
   };
 }

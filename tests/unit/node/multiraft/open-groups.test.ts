@@ -9,7 +9,6 @@ import {
   noReplica,
   replicaId,
   seededRandom,
-  silentLogger,
   systemClock,
   systemShardId,
 } from '../../../../src/base/index.js';
@@ -19,6 +18,7 @@ import { openGroups } from '../../../../src/node/multiraft/replicas/open-groups.
 import type { FirstStart, ShardPosition, StateMachine } from '../../../../src/storage/state-machine/index.js';
 import { aClusterMap, aMapShard } from '../../../support/maps.js';
 import { MemoryDisk } from '../../../support/memory-disk.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 import {
   committed,
   configuration,

@@ -2,10 +2,11 @@
  * Goal: a link between nodes carries only messages between their current incarnations. Method: two links on one bus.
  */
 import test from '#ava';
-import { type Clock, type NodeId, replicaId, type ShardId, silentLogger } from '../../../../src/base/index.js';
+import { type Clock, type NodeId, replicaId, type ShardId } from '../../../../src/base/index.js';
 import { RaftPeers } from '../../../../src/node/multiraft/event-loop/peers.js';
 import type { Message } from '../../../../src/raft/index.js';
 import { LocalBus } from '../../../support/local-bus.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const shard = 1 as ShardId;

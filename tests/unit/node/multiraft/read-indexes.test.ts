@@ -3,12 +3,13 @@
  * turn, and is never wrongly allowed to serve a read. Method: two nodes over an in-memory bus, with fake groups.
  */
 import test from '#ava';
-import { type NodeId, nodeId, type ShardId, shardId, silentLogger } from '../../../../src/base/index.js';
+import { type NodeId, nodeId, type ShardId, shardId } from '../../../../src/base/index.js';
 import type { Group } from '../../../../src/node/multiraft/groups/group.js';
 import type { Confirmation } from '../../../../src/node/multiraft/groups/pending.js';
 import { ReadIndexes } from '../../../../src/node/multiraft/operations/read-indexes.js';
 import { groupsOf } from '../../../support/groups.js';
 import { LocalBus } from '../../../support/local-bus.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const [here, there] = [nodeId('n1'), nodeId('n2')];

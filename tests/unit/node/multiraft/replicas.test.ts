@@ -12,7 +12,6 @@ import {
   replicaId,
   seededRandom,
   shardId,
-  silentLogger,
   supports,
   systemShardId,
 } from '../../../../src/base/index.js';
@@ -31,6 +30,7 @@ import { groupsOf } from '../../../support/groups.js';
 import { LocalBus } from '../../../support/local-bus.js';
 import { aClusterMap, aMapShard, usualTimings } from '../../../support/maps.js';
 import { MemoryDisk } from '../../../support/memory-disk.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 import { openLog, settled } from '../../../support/wal-calls.js';
 

@@ -1,5 +1,6 @@
 /** Goal: responses are sent in messages that NATS accepts. Method: an outbox over an in-memory bus. */
 import test from '#ava';
+import type { ReplicaId } from '../../../../src/base/index.js';
 import { ResultOutbox } from '../../../../src/node/multiraft/operations/result-outbox.js';
 import { okResult } from '../../../../src/node/multiraft/operations/results.js';
 import { LargeResponses } from '../../../../src/protocol/transport/index.js';
@@ -47,4 +48,24 @@ test('the members and siblings of leaderless results count towards their message
     bus.published.map(({ payload }) => decodeResultBatch(payload).results.length),
     [2, 1],
   );
+});
+
+test('the replica ids in the results of quorum reads count towards their message', (t) => {
+  const clock = new VirtualClock();
+  const bus = new LocalBus(clock, { maxPayloadBytes: 2 ** 20 });
+  const outbox = new ResultOutbox(
+    bus,
+    () => 1,
+    new LargeResponses(bus, clock),
+    { schedule: () => {} },
+    () => 0,
+  );
+  const voters = [1, 2, 3, 4, 5].map((id) => (2 ** 31 + id) as ReplicaId);
+  const replica = { replicaId: voters[0] as ReplicaId, touchedIndex: 1e6, voters, outgoing: voters };
+  for (let id = 1; id <= 1000; id++) {
+    outbox.add('to', { ...okResult(id, 1e6, true, Buffer.alloc(1000), 3), appliedIndex: 1e6, replica });
+  }
+  outbox.flush();
+  t.true(bus.published.every(({ payload }) => payload.length <= 2 ** 20));
+  t.is(bus.published.flatMap(({ payload }) => decodeResultBatch(payload).results).length, 1000);
 });

@@ -3,7 +3,7 @@
  * over an in-memory bus, and a store whose reads the test completes.
  */
 import test from '#ava';
-import { nodeId, shardId, silentLogger } from '../../../../src/base/index.js';
+import { nodeId, shardId } from '../../../../src/base/index.js';
 import { ScanServer } from '../../../../src/node/multiraft/operations/scan-server.js';
 import { LargeResponses } from '../../../../src/protocol/transport/index.js';
 import {
@@ -15,6 +15,7 @@ import {
 } from '../../../../src/protocol/wire/index.js';
 import { groupsOf } from '../../../support/groups.js';
 import { LocalBus } from '../../../support/local-bus.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const shards = [1, 2].map(shardId);

@@ -120,7 +120,11 @@ for (const change of [{ isReadable: false }, { installations: 1 }]) {
     Object.assign(group, { isReadable: true, installations: 0 });
     new LocalReplicaReads(parts).serve(group, pending);
     Object.assign(group, { isReadable: true, installations: 0 });
-    const leaderReads = new LeaderReads({ ...parts, waitsForTransaction: () => false } as unknown as LeaderReadsParts);
+    const leaderReads = new LeaderReads({
+      ...parts,
+      ...answers,
+      waitsForTransaction: () => false,
+    } as unknown as LeaderReadsParts);
     leaderReads.add({ pending, level: ConsistencyLevel.Linearizable, group });
     leaderReads.serve();
     t.deepEqual(

@@ -1,11 +1,12 @@
 /** Goal: a node with a damaged engine requests a new one once, and not before every shard can do without this node. */
 import test, { type ExecutionContext } from '#ava';
-import { type NodeId, type ReplicaId, type ShardId, silentLogger } from '../../../../src/base/index.js';
+import type { NodeId, ReplicaId, ShardId } from '../../../../src/base/index.js';
 import type { Group } from '../../../../src/node/multiraft/groups/group.js';
-import { StandIns } from '../../../../src/node/multiraft/groups/stand-ins.js';
+import { TakeoverCandidates } from '../../../../src/node/multiraft/groups/takeover-candidates.js';
 import { StateDamage, type StateDamageParts } from '../../../../src/node/multiraft/replicas/state-damage.js';
 import { DamagedShards } from '../../../../src/storage/state-machine/shards/damaged-shards.js';
 import { groupsOf } from '../../../support/groups.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 
 const nodes = new Map([1, 2, 3].map((id) => [id as ReplicaId, `n${id}` as NodeId]));
 
@@ -28,7 +29,7 @@ function fixture(t: ExecutionContext, shards: readonly { readonly id: number; re
       replicaId: 1,
       raft,
       nodes,
-      standIns: new StandIns(),
+      takeoverCandidates: new TakeoverCandidates(),
       waitingReads: [],
       leaderNode: 'n2',
     };

@@ -10,7 +10,7 @@ import { blankEntry, EntryKind } from '../../../../src/node/leaderless/crdt/entr
 import { NodeClock } from '../../../../src/node/leaderless/crdt/node-clock.js';
 import { hasSeen, LeaderlessRequest } from '../../../../src/node/watch/leaderless-request.js';
 import { Listener } from '../../../../src/node/watch/listeners.js';
-import { ReadQueues, ReadTurns } from '../../../../src/node/watch/read-turns.js';
+import { ReadAdmission, ReadQueues } from '../../../../src/node/watch/read-admission.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
 
@@ -67,7 +67,7 @@ async function ask(since: string | undefined, selectionNumber = 5) {
       bucket: bucket as never,
       selection: { prefix: Buffer.alloc(0), isExact: false },
       ...{ since, timeoutMs: 1000, isFresh: false, isForSite: true, events: events as never },
-      turns: new ReadTurns(new ReadQueues(clock), 1000),
+      turns: new ReadAdmission(new ReadQueues(clock), 1000),
     },
   );
   const answer = await request.answer();

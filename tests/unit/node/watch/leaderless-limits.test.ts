@@ -8,7 +8,7 @@ import {
 } from '../../../../src/node/leaderless/watching/watched-replicas.js';
 import { LeaderlessRequest } from '../../../../src/node/watch/leaderless-request.js';
 import { Listener } from '../../../../src/node/watch/listeners.js';
-import { maxRecordsAPage, ReadQueues, ReadTurns } from '../../../../src/node/watch/read-turns.js';
+import { maxRecordsAPage, ReadAdmission, ReadQueues } from '../../../../src/node/watch/read-admission.js';
 import { initHash } from '../../../../src/protocol/ring/index.js';
 import { pagesOf } from '../../../simulation/watch-load.js';
 import { VirtualClock } from '../../../support/virtual-clock.js';
@@ -37,7 +37,7 @@ test('a backfill through deleted keys ends its page at the budget, and the next 
         bucket: { id: 1, merging: { kind: 'siblings' } } as never,
         selection: { prefix: Buffer.alloc(0), isExact: false },
         ...{ since, timeoutMs: 1000, isFresh: false, events: pagesOf(10).begin() },
-        turns: new ReadTurns(new ReadQueues(clock), 1000),
+        turns: new ReadAdmission(new ReadQueues(clock), 1000),
       },
     ).answer();
   const first = await ask(undefined);

@@ -6,7 +6,7 @@ import test from '#ava';
 import { type BucketId, newestFeatureLevel, nodeId, RingraftError, type ShardId } from '../../../../src/base/index.js';
 import type { ScanOptions } from '../../../../src/client/direct/index.js';
 import { Watches } from '../../../../src/node/watch/index.js';
-import { maxRecordsAPage, ReadQueues, ReadTurns, readLimits } from '../../../../src/node/watch/read-turns.js';
+import { maxRecordsAPage, ReadAdmission, ReadQueues, readLimits } from '../../../../src/node/watch/read-admission.js';
 import { decodePlace, encodePlace, joinedTokens } from '../../../../src/node/watch/resume-token.js';
 import { maxKeptBytes, SharedValues } from '../../../../src/node/watch/shared-values.js';
 import { WatcherGroup, WatcherGroups } from '../../../../src/node/watch/watcher-groups.js';
@@ -319,7 +319,7 @@ test('a node that stops refuses the backfills that wait for a turn', async (t) =
 
 test('a request that is admitted twice gives both turns back', async (t) => {
   const queues = new ReadQueues(new VirtualClock());
-  const turns = new ReadTurns(queues, 1000);
+  const turns = new ReadAdmission(queues, 1000);
   await Promise.all([turns.take('backfills'), turns.take('backfills')]);
   turns.release();
   t.is(queues.running('backfills'), 0);
@@ -388,13 +388,13 @@ test('values that were read for watchers are shared, and kept within a bound', a
 test('a watcher joins the others of its key without copying them', (t) => {
   const clock = new VirtualClock();
   const lists = new Set<unknown>();
-  const audiences = new WatcherGroups({ clock, onWoken: () => {} });
-  const { waiting } = audiences as unknown as { waiting: { all: ReadonlySet<WatcherGroup> } };
+  const watcherGroups = new WatcherGroups({ clock, onWoken: () => {} });
+  const { waiting } = watcherGroups as unknown as { waiting: { all: ReadonlySet<WatcherGroup> } };
   const pages = pagesOf(1);
   const asker = { answer: () => {}, fail: () => {} };
   for (let at = 0; at < 100; at++) {
-    audiences.add(new WatcherGroup({ prefix: small, isExact: true }, pages, [{ endsMs: 1000, asker }]));
+    watcherGroups.add(new WatcherGroup({ prefix: small, isExact: true }, pages, [{ endsMs: 1000, asker }]));
     for (const { waiters } of waiting.all) lists.add(waiters);
   }
-  t.deepEqual([audiences.size, lists.size], [100, 1]);
+  t.deepEqual([watcherGroups.size, lists.size], [100, 1]);
 });

@@ -1,6 +1,6 @@
 /** The watches of one node over two shards in memory, whose changes and failures a test controls. */
 import { type BucketId, newestFeatureLevel, nodeId, RingraftError, type ShardId } from '../../../../src/base/index.js';
-import type { WatchQuestion } from '../../../../src/node/watch/cursor.js';
+import type { WatchQuery } from '../../../../src/node/watch/cursor.js';
 import {
   type EventSink,
   type Pages,
@@ -125,10 +125,7 @@ export class Shards {
   }
 
   /** Sends a watch request, and returns the response and its latency. */
-  async watch(
-    since: string | undefined,
-    more: Partial<Pick<WatchQuestion, 'isFresh' | 'timeoutMs' | 'isStrict'>> = {},
-  ) {
+  async watch(since: string | undefined, more: Partial<Pick<WatchQuery, 'isFresh' | 'timeoutMs' | 'isStrict'>> = {}) {
     const startMs = this.clock.nowMs();
     const selection = { prefix: Buffer.alloc(0), isExact: false };
     const question = { bucket, selection, since, timeoutMs: 30_000, isFresh: false, pages, ...more };

@@ -3,12 +3,8 @@ import { isDeepStrictEqual } from 'node:util';
 import test from '#ava';
 import { isRingraftError, nodeId, type ReplicaId, shardId } from '../../../../src/base/index.js';
 import { messages } from '../../../../src/protocol/proto/index.js';
-import {
-  decodeEnvelope,
-  type EnvelopeItem,
-  encodeEnvelope,
-  envelopeItemBytes,
-} from '../../../../src/protocol/wire/index.js';
+import { decodeEnvelope, type EnvelopeItem, envelopeItemBytes } from '../../../../src/protocol/wire/index.js';
+import { encodeEnvelope } from '../../../support/encode-envelope.js';
 import { fc } from '../../../support/fast-check.js';
 import { sealed } from '../../../support/protobufjs-codecs.js';
 import { envelopeItem } from '../../../support/wire-arbitraries.js';

@@ -8,6 +8,7 @@ import test, { type ExecutionContext } from '#ava';
 import { isRingraftError, nodeId } from '../../../../src/base/index.js';
 import { messages } from '../../../../src/protocol/proto/index.js';
 import * as wire from '../../../../src/protocol/wire/index.js';
+import { encodeEnvelope } from '../../../support/encode-envelope.js';
 import { fc } from '../../../support/fast-check.js';
 import {
   commandBatchReference,
@@ -74,7 +75,7 @@ const cases: Readonly<Record<string, Case>> = {
     messages: envelope,
     ours: {
       encode: ({ fromNode, fromIncarnation, toIncarnation, items, ...news }: wire.Envelope) =>
-        wire.encodeEnvelope(fromNode, fromIncarnation, toIncarnation, items, news, news),
+        encodeEnvelope(fromNode, fromIncarnation, toIncarnation, items, news, news),
       decode: wire.decodeEnvelope,
     },
     reference: envelopeReference,
@@ -337,7 +338,7 @@ test('an encoded message is a buffer of its own length, and decoded bytes are vi
     sessions: [],
     commands: [wire.ownCommand(1, 1 as never, Buffer.from('k'), { value })],
   });
-  const payload = wire.encodeEnvelope(from, 1, 1, [
+  const payload = encodeEnvelope(from, 1, 1, [
     {
       shardId: 1 as never,
       message: {

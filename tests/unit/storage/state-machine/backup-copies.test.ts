@@ -5,8 +5,8 @@
 import test, { type ExecutionContext } from '#ava';
 import { levelFor, replicaId } from '../../../../src/base/index.js';
 import {
+  type CheckpointPart,
   CommandKind,
-  type CopyPart,
   type DecidedAttempt,
   encodeBarrier,
   encodeRestored,
@@ -38,7 +38,7 @@ async function takeCopy(fixture: StoreFixture, replica = 2): Promise<void> {
 
 async function linesOf(
   { store }: StoreFixture,
-  part: CopyPart,
+  part: CheckpointPart,
   maxBytes = 100_000,
   decided: readonly DecidedAttempt[] = [],
 ): Promise<readonly Record<string, unknown>[]> {
@@ -68,7 +68,7 @@ test('a copy holds the state at its barrier, in chunks of any size', async (t) =
   t.deepEqual(await linesOf(fixture, 'keys', 1), whole);
   const [copy] = await fixture.store.copies.of(cut);
   t.like(copy, { shardId: theShard, index: 2, term: 1, revision: 200 });
-  fixture.store.copies.letGo(cut);
+  fixture.store.copies.release(cut);
   t.is(await fixture.store.copies.read(cut, theShard, { part: 'keys', after: undefined, decided: [] }, 1), undefined);
 });
 

@@ -3,8 +3,8 @@
  * reached.
  */
 import test from '#ava';
+import { readAllSoundly } from '../../../../src/storage/state-machine/records/isolated-reads.js';
 import { SystemKind, systemKey } from '../../../../src/storage/state-machine/records/keys.js';
-import { readAllSoundly } from '../../../../src/storage/state-machine/records/sound-reads.js';
 import { decodePosition } from '../../../../src/storage/state-machine/shards/shard-records.js';
 import { bucket, StoreFixture, theShard } from '../../../support/store-fixture.js';
 

@@ -47,7 +47,7 @@ test('sessions of a shard that is written to every second are forgotten after an
     t.is(shard.sessions.size, second === 1 ? 1 : 2);
     shard.advanceTime(5 * hourMs + second * 1000);
     shard.sessions.touch('client-2', 0, shard.sessionTimeMs);
-    shard.sessions.makeRoom(shard.sessionTimeMs);
+    shard.sessions.makeSpace(shard.sessionTimeMs);
   }
   t.is(shard.sessions.size, 1);
 });

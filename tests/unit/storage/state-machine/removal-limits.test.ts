@@ -8,10 +8,10 @@ import { ringHash } from '../../../../src/protocol/ring/index.js';
 import { CommandKind, encodeBarrier, encodeSplitOrder } from '../../../../src/protocol/wire/index.js';
 import { isKnownSince, removalKey } from '../../../../src/storage/state-machine/changes/removals.js';
 import type { StateMachine, StateMachineOptions } from '../../../../src/storage/state-machine/index.js';
+import { readAllSoundly } from '../../../../src/storage/state-machine/records/isolated-reads.js';
 import { isDataKey, SystemKind } from '../../../../src/storage/state-machine/records/keys.js';
 import { PairCheck } from '../../../../src/storage/state-machine/records/pair-check.js';
 import { writeBatch } from '../../../../src/storage/state-machine/records/ranges.js';
-import { readAllSoundly } from '../../../../src/storage/state-machine/records/sound-reads.js';
 import { bucket, type CommandSpec, entryAt, StoreFixture, theShard } from '../../../support/store-fixture.js';
 import { until } from '../../../support/until.js';
 

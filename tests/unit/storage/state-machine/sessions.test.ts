@@ -16,7 +16,7 @@ const outcome = (revision: number): Outcome => ({
 /** Updates a session as applying an entry does. */
 function touch(table: SessionTable, client: string, ackedBelow: number, nowMs: number): void {
   table.touch(client, ackedBelow, nowMs);
-  table.makeRoom(nowMs);
+  table.makeSpace(nowMs);
 }
 
 const recall = (table: SessionTable, client: string, sequence: number): Outcome | undefined =>

@@ -5,7 +5,7 @@
 import test from '#ava';
 import { bucketId, newestFeatureLevel as featureLevel } from '../../../../src/base/index.js';
 import { CommandKind, decodeVersions, KeyChange } from '../../../../src/protocol/wire/index.js';
-import type { AskedVersions } from '../../../../src/storage/state-machine/index.js';
+import type { VersionSelection } from '../../../../src/storage/state-machine/index.js';
 import { fc } from '../../../support/fast-check.js';
 import { bucket, type CommandSpec, StoreFixture, theShard } from '../../../support/store-fixture.js';
 
@@ -15,9 +15,9 @@ const words: readonly string[] = ['', 'put', 'delete', 'expire'];
 const wordsOf = (versions: readonly Kept[]): readonly string[] =>
   versions.map(({ revision, kind, value }) => `${revision} ${words[kind]} ${value}`);
 
-const all: AskedVersions = { upTo: 0, maxBytes: 1_000_000 };
+const all: VersionSelection = { upTo: 0, maxBytes: 1_000_000 };
 
-function read(fixture: StoreFixture, key: string, versions: AskedVersions = all, nowMs = 1000) {
+function read(fixture: StoreFixture, key: string, versions: VersionSelection = all, nowMs = 1000) {
   return new Promise<Buffer | undefined>((resolve, reject) => {
     const keys = [{ bucketId: bucketId(bucket), key: Buffer.from(key), versions }];
     fixture.store.getMany(keys, nowMs, (error, [found]) => (error ? reject(error) : resolve(found?.value)));

@@ -128,7 +128,7 @@ test('space is reclaimed down to 1.5 times the live data, and ranges report thei
 test('on a nearly full disk a fifth of garbage is reclaimed, and a file without live data needs no free space', (t) =>
   inDirectory('values', async (directory) => {
     let hasRoom = true;
-    const tight = { limits: small, isShortOfRoom: () => true, hasRoomFor: () => hasRoom };
+    const tight = { limits: small, isLowOnSpace: () => true, hasSpaceFor: () => hasRoom };
     await opened(valueEngine(directory, tight), async (engine) => {
       engine.apart.startReclaiming();
       const all = keys(1000).map((key): Change => [key, noise(2000)]);
@@ -154,7 +154,7 @@ test('on a full disk a twentieth of garbage is reclaimed, and every write of the
       freedBytes += freed;
       return write();
     };
-    const full = { limits: small, isShortOfRoom: () => true, isFull: () => true, lender: { lend } };
+    const full = { limits: small, isLowOnSpace: () => true, isFull: () => true, lender: { lend } };
     await opened(valueEngine(directory, full), async (engine) => {
       const all = keys(1000).map((key): Change => [key, noise(2000)]);
       for (let at = 0; at < all.length; at += 50) await writeChanges(engine, all.slice(at, at + 50));
@@ -224,7 +224,7 @@ test('a slow survey does not put off the next one once the disk is short of spac
     let [skippedMs, isShort] = [0, false];
     const nowMs = (): number => systemClock.nowMs() + skippedMs;
     const clock: Clock = Object.assign(Object.create(systemClock), { nowMs });
-    const parts = { limits: small, clock, isShortOfRoom: () => isShort };
+    const parts = { limits: small, clock, isLowOnSpace: () => isShort };
     await opened(valueEngine(directory, parts), async (engine) => {
       const all = keys(200).map((key): Change => [key, noise(2000)]);
       await writeChanges(engine, all);

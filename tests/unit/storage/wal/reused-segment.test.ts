@@ -140,7 +140,7 @@ test('a torn write into a reused file is recovered entirely or not at all, howev
   old.copy(bytes, end - 60, end - 60, end);
   const disk = MemoryDisk.of(new Map(before).set(path, bytes));
   const { notes } = await openLog(disk, { segmentBytes });
-  t.regex(notes.join(), /cut an unfinished write/);
+  t.regex(notes.join(), /truncated a torn write/);
 });
 
 test('after a flipped bit in a reused file all acknowledged data are recovered, or damage is reported', async (t) => {

@@ -7,11 +7,12 @@
 import assert from 'node:assert/strict';
 import test from '#ava';
 import { isRingraftError } from '../../../../src/base/index.js';
-import { findChain, findMoment, listBackups, type Manifest, pruneBackups } from '../../../../src/tools/backup/index.js';
+import { findChain, findMoment, type Manifest, pruneBackups } from '../../../../src/tools/backup/index.js';
 import { encodeJson, fileOf, manifestOf, unfinishedOf } from '../../../../src/tools/backup/manifest.js';
 import type { Storage } from '../../../../src/tools/backup-targets/index.js';
 import { fc } from '../../../support/fast-check.js';
 import { useGzipAtOnce } from '../../../support/gzip-at-once.js';
+import { listBackups } from '../../../support/list-backups.js';
 import { DamagedStore, damages } from './damaged-store.js';
 import { restoredFrom, ScriptedCluster } from './scripted-cluster.js';
 

@@ -5,17 +5,11 @@
 import test, { type ExecutionContext } from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import type { RingraftClient } from '../../../../src/client/direct/index.js';
-import {
-  findChain,
-  findMoment,
-  listBackups,
-  type Manifest,
-  planRestore,
-  pruneBackups,
-} from '../../../../src/tools/backup/index.js';
+import { findChain, findMoment, type Manifest, planRestore, pruneBackups } from '../../../../src/tools/backup/index.js';
 import { encodeJson, fileOf, manifestOf, unfinishedOf } from '../../../../src/tools/backup/manifest.js';
 import type { Storage } from '../../../../src/tools/backup-targets/index.js';
 import { useGzipAtOnce } from '../../../support/gzip-at-once.js';
+import { listBackups } from '../../../support/list-backups.js';
 import { DamagedStore, damages } from './damaged-store.js';
 import { restoredFrom, ScriptedCluster, shardOf } from './scripted-cluster.js';
 

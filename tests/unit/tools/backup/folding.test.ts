@@ -11,7 +11,7 @@ import { foldPoints } from '../../../../src/tools/backup/fold-points.js';
 import { type Chain, findMoment, openChain } from '../../../../src/tools/backup/index.js';
 import {
   encodeJson,
-  type Holds,
+  type FileContent,
   type Manifest,
   manifestOf,
   readManifest,
@@ -25,7 +25,12 @@ const startMs = Date.parse('2026-12-18T10:00:00Z');
 const old = 1;
 const late = 2;
 
-async function write(store: Storage, id: string, holds: Holds, lines: readonly object[]): Promise<Manifest['files']> {
+async function write(
+  store: Storage,
+  id: string,
+  holds: FileContent,
+  lines: readonly object[],
+): Promise<Manifest['files']> {
   const writer = new FileWriter(store, id, holds, () => `${holds}-1.gz`);
   await writer.add(Buffer.from(lines.map((line) => `${JSON.stringify(line)}\n`).join('')), lines.length);
   const file = await writer.finish();

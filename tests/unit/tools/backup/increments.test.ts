@@ -8,8 +8,8 @@ import test from '#ava';
 import { newestFeatureLevel, type Random, randomBetween, replicaId, seededRandom } from '../../../../src/base/index.js';
 import {
   Branch,
+  type CheckpointPart,
   CommandKind,
-  type CopyPart,
   type DecidedAttempt,
   encodeBarrier,
   encodeStep,
@@ -225,11 +225,16 @@ class Run {
       const expected = this.folded([fullCopy(full)]);
       if (found !== expected) throw new Error(`changes lead to\n${found}\nand it is\n${expected}`);
     }
-    copies.letGo(cut);
+    copies.release(cut);
     this.taken = [...this.taken.filter((one) => !over.includes(one)), { cut, buckets: new Set(this.buckets), chain }];
   }
 
-  private async lines(cut: string, part: CopyPart, since?: number, whole: readonly number[] = []): Promise<Line[]> {
+  private async lines(
+    cut: string,
+    part: CheckpointPart,
+    since?: number,
+    whole: readonly number[] = [],
+  ): Promise<Line[]> {
     const decided = [...this.attempts].filter(([, { isDecided }]) => isDecided);
     const branches = decided.map(([id]): DecidedAttempt => [Buffer.from(id).toString('base64'), Branch.Then]);
     const found: Line[] = [];

@@ -6,10 +6,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from '#ava';
 import { systemClock } from '../../../../src/base/index.js';
-import { findMoment, listBackups, pruneBackups } from '../../../../src/tools/backup/index.js';
+import { findMoment, pruneBackups } from '../../../../src/tools/backup/index.js';
 import { encodeJson, fileOf, manifestOf, unfinishedOf } from '../../../../src/tools/backup/manifest.js';
 import { chooseOld } from '../../../../src/tools/backup/prune.js';
 import { openStorage, type Storage } from '../../../../src/tools/backup-targets/index.js';
+import { listBackups } from '../../../support/list-backups.js';
 
 const idOf = (time: string) => `${time.replaceAll(':', '-')}Z`;
 const backupAt = (time: string) => {

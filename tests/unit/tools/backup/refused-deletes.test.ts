@@ -1,9 +1,10 @@
 /** Goal: a storage that refuses deletes takes backups, and `prune` leaves it restorable. Method: real backups of a scripted cluster. */
 import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
-import { listBackups, pointsIn, pruneBackups } from '../../../../src/tools/backup/index.js';
+import { pointsIn, pruneBackups } from '../../../../src/tools/backup/index.js';
 import { MemoryStorage, openStorage } from '../../../../src/tools/backup-targets/index.js';
 import { kvctl } from '../../../support/kvctl.js';
+import { listBackups } from '../../../support/list-backups.js';
 import { errorDocument, S3Server, s3Env } from '../../../support/s3-server.js';
 import { ScriptedCluster } from './scripted-cluster.js';
 

@@ -9,7 +9,7 @@ import {
   parseRate,
   parseShare,
   undoText,
-} from '../../../../src/tools/cli/parts/fault-words.js';
+} from '../../../../src/tools/cli/parts/fault-arguments.js';
 import { FakeLocal } from '../../../support/fake-local.js';
 
 const nodes = ['n1', 'n2', 'n3', 'n4', 'n5'];

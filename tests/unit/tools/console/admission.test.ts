@@ -1,14 +1,14 @@
 /** Goal: the console admits only a user who has its URL with the token, and only requests from its own pages. */
 import test from '#ava';
-import { type Asked, admit } from '../../../../src/tools/console/admission.js';
+import { admit, type RequestHead } from '../../../../src/tools/console/admission.js';
 
 const token = 'secret';
-const asked = (fields: Partial<Asked> = {}): Asked => ({
+const asked = (fields: Partial<RequestHead> = {}): RequestHead => ({
   ...{ url: '/secret/keys?prefix=a%20b', host: '127.0.0.1:8080', origin: undefined },
   ...fields,
 });
 
-const refusal = (fields: Partial<Asked>): string => {
+const refusal = (fields: Partial<RequestHead>): string => {
   const answer = admit(asked(fields), token);
   return 'text' in answer ? answer.text : 'admitted';
 };

@@ -5,7 +5,7 @@
  * domain. The client behind them records each access.
  */
 import test from '#ava';
-import { nodeId, RingraftError, silentLogger } from '../../../../src/base/index.js';
+import { nodeId, RingraftError } from '../../../../src/base/index.js';
 import type { RingraftClient, ScanOptions } from '../../../../src/client/direct/index.js';
 import { scanBounds } from '../../../../src/client/direct/scan-bounds.js';
 import { endpoints } from '../../../../src/node/api/endpoints.js';
@@ -28,6 +28,7 @@ import {
   nodePermissions,
 } from '../../../../src/tools/security/permissions.js';
 import { fc } from '../../../support/fast-check.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 import { matches } from '../../../support/subjects.js';
 
 type Roots = { readonly cluster: string; readonly subjectPrefix: string; readonly jetstreamDomain: string };
@@ -73,6 +74,7 @@ function recordingClient(accesses: Access[]): RingraftClient {
       stop({ method, bucket, key: beginningOf(rest.at(-1) as ScanOptions) });
   const client = {
     ...Object.fromEntries(['get', 'put', 'delete'].map((method) => [method, ofKey(method)])),
+    lookUp: ofKey('get'),
     ...Object.fromEntries(['scan', 'count', 'find', 'findCount', 'findRank'].map((name) => [name, ofRange(name)])),
     run: async (bucket: string, operation: Operation) => stop(ofOperation('run', bucket, operation)),
     batch: async (bucket: string, all: readonly Operation[]) =>
@@ -102,7 +104,7 @@ function startDoors({ cluster, subjectPrefix: prefix, jetstreamDomain: domain }:
     publish: (_lane: string, _subject: string, payload: Buffer) => onResponse(payload),
   } as unknown as Bus;
   const client = recordingClient(accesses);
-  const { desk } = startService(bus, client, {
+  const { responder } = startService(bus, client, {
     ...{ prefix, cluster, version: '0', nodeId: nodeId('n1') },
     watches: {
       ask: ({ bucket, selection }, asker) => {
@@ -112,7 +114,7 @@ function startDoors({ cluster, subjectPrefix: prefix, jetstreamDomain: domain }:
       stop: () => {},
     },
   });
-  startJetStream(bus, client, { domain, desk, logger: silentLogger });
+  startJetStream(bus, client, { domain, responder, logger: silentLogger });
   const send = async (subject: string, { body = '', headers }: Request): Promise<readonly Access[]> => {
     const tokens = subject.split('.');
     const listener = listeners.find(({ pattern }) => matches(pattern, tokens));

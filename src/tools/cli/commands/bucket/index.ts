@@ -4,7 +4,7 @@ import {
   createUniqueIndex,
   runBucketCommand,
   shownBucket,
-  type UniqueIndexOrder,
+  type UniqueIndexCommand,
 } from '../../../../client/admin/index.js';
 import { exitCodes, json, startGauge, write } from '../../../terminal/index.js';
 import { type Command, flag, optionalText, text } from '../../frame/command.js';
@@ -58,7 +58,7 @@ export const index: Command = {
   },
 };
 
-async function makeUnique(context: Context, order: UniqueIndexOrder): Promise<number> {
+async function makeUnique(context: Context, order: UniqueIndexCommand): Promise<number> {
   const { io, timeoutMs, clock, signal } = context;
   const client = await context.connect();
   const gauge = startGauge(io, `index ${order.index}`, '%');

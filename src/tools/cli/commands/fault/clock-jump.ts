@@ -1,7 +1,7 @@
 /** kvctl fault clock-jump: shifts the clock of a node. */
 import { type Command, flag, text } from '../../frame/command.js';
+import { parseOffset } from '../../parts/fault-arguments.js';
 import { inject, lastOptions, nodeMeant, nodeWords } from '../../parts/fault-injection.js';
-import { parseOffset } from '../../parts/fault-words.js';
 
 export const clockJump: Command = {
   command: 'clock-jump <node> <offset>',

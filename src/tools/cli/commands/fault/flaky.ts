@@ -1,8 +1,8 @@
 /** kvctl fault flaky: adds packet loss and latency to the link between two nodes. */
 import { RingraftError } from '../../../../base/index.js';
 import { type Command, text } from '../../frame/command.js';
+import { parseDelay, parseShare } from '../../parts/fault-arguments.js';
 import { inject, pairArguments, pairOf } from '../../parts/fault-injection.js';
-import { parseDelay, parseShare } from '../../parts/fault-words.js';
 
 export const flaky: Command = {
   command: 'flaky <a> <b>',

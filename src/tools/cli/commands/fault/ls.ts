@@ -3,8 +3,8 @@ import { formatDuration } from '../../../../base/index.js';
 import { describeFault } from '../../../faults/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import type { Command } from '../../frame/command.js';
+import { undoText } from '../../parts/fault-arguments.js';
 import { faultGroundOf } from '../../parts/fault-injection.js';
-import { undoText } from '../../parts/fault-words.js';
 
 export const ls: Command = {
   command: 'ls',

@@ -1,7 +1,7 @@
 /** kvctl fault one-way: an asymmetric partition, which blocks a link in one direction only. */
 import { type Command, texts } from '../../frame/command.js';
+import { parseDirection } from '../../parts/fault-arguments.js';
 import { inject, lastOptions, nodeMeant } from '../../parts/fault-injection.js';
-import { parseDirection } from '../../parts/fault-words.js';
 
 export const oneWay: Command = {
   command: 'one-way <direction..>',

@@ -1,7 +1,7 @@
 /** kvctl fault split: partitions the nodes into groups that cannot reach each other. */
 import { type Command, texts } from '../../frame/command.js';
+import { parseGroups } from '../../parts/fault-arguments.js';
 import { faultGroundOf, inject, lastOptions } from '../../parts/fault-injection.js';
-import { parseGroups } from '../../parts/fault-words.js';
 
 export const split: Command = {
   command: 'split <groups..>',

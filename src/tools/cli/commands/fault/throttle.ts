@@ -1,7 +1,7 @@
 /** kvctl fault throttle: limits the bandwidth between two nodes. */
 import { type Command, text } from '../../frame/command.js';
+import { parseRate } from '../../parts/fault-arguments.js';
 import { inject, pairArguments, pairOf } from '../../parts/fault-injection.js';
-import { parseRate } from '../../parts/fault-words.js';
 
 export const throttle: Command = {
   command: 'throttle <a> <b>',

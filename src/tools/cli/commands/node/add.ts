@@ -106,7 +106,7 @@ export const add: Command = {
     const { io, timeoutMs } = context;
     requireLocal(context, `${startElsewhere} with --join --cluster NAME --nats URL --node ${node} --zone ${zone}`);
     const client = await context.connect();
-    // This request comes before the process starts, because a join needs a reachable manager.
+    // Ask the manager before starting the process, because a join needs a reachable manager.
     if (nodeIn(await fetchView(client, timeoutMs), node) !== undefined) {
       throw new RingraftError('CONFLICT', `${node} is in the cluster already; \`kvctl node start ${node}\` starts it`);
     }

@@ -7,7 +7,7 @@ import { recordRemoved } from '../../../local-cluster/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { type Command, flag } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { leavingGauge, problemPrinter, toGo } from '../../parts/leaving.js';
+import { leavingGauge, problemPrinter, toGo } from '../../parts/drain-progress.js';
 import { nodeArgument, nodeOf, report } from '../../parts/node-options.js';
 import { waitAsked, waitOptions } from '../../parts/waiting.js';
 

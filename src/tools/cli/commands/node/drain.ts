@@ -5,7 +5,7 @@ import type { RingraftClient } from '../../../../client/direct/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import type { Command } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
-import { leavingGauge, problemPrinter } from '../../parts/leaving.js';
+import { leavingGauge, problemPrinter } from '../../parts/drain-progress.js';
 import { nodeArgument, nodeOf, report } from '../../parts/node-options.js';
 import { waitAsked, waitOptions } from '../../parts/waiting.js';
 

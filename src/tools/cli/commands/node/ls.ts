@@ -11,7 +11,14 @@ import type {
   MapNode,
   NodeCondition,
 } from '../../../../protocol/wire/index.js';
-import { type Heard, heardOf, judgeNodes, type NodeState, type SurveyedNode, survey } from '../../../health/index.js';
+import {
+  heardOf,
+  judgeNodes,
+  type LastContact,
+  type NodeState,
+  type SurveyedNode,
+  survey,
+} from '../../../health/index.js';
 import { type Colors, colorsFor, exitCodes, table } from '../../../terminal/index.js';
 import { type Command, flag } from '../../frame/command.js';
 import { findingText, warningLines } from '../../parts/findings.js';
@@ -48,11 +55,11 @@ type Row = {
   readonly memoryBytes: number | null;
   readonly logBytes: number | null;
   readonly logFull: boolean | null;
-  /** Also null for a node of an older release, which does not report it. */
+  /** Null if the node does not respond, or runs an older release that does not report its disk speed. */
   readonly diskSpeed: ComparedDiskSpeed | null;
   readonly version: string | null;
   readonly uptimeMs: number | null;
-  readonly heardBy: readonly Heard[];
+  readonly heardBy: readonly LastContact[];
 };
 
 type Listing = {
@@ -139,7 +146,7 @@ function listing(
 }
 
 /** Formats the time since any other node last heard from this one. */
-function heardText(heard: readonly Heard[]): string {
+function heardText(heard: readonly LastContact[]): string {
   if (heard.length === 0) return '-';
   const ages = heard.flatMap(({ heardAgoMs }) => (heardAgoMs === null ? [] : [heardAgoMs]));
   return ages.length === 0 ? 'never' : formatAge(lowest(ages));

@@ -23,7 +23,7 @@ type Row = {
   readonly commitIndex: number | null;
   readonly appliedIndex: number | null;
   readonly lagEntries: number | null;
-  /** Null if there is no leader, or its node does not report this. */
+  /** Whether the Raft group is quiescent. Null if there is no leader, or its node does not report this. */
   readonly quiet: boolean | null;
   readonly replicas: readonly Replica[];
 };

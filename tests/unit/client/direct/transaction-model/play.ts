@@ -1,6 +1,7 @@
 /** Runs the model with consecutive seeds. */
 import { messageOf } from '../../../../../src/base/index.js';
 import { checkHistory, encodeHistory } from '../../../../../src/harness/checker/index.js';
+import { assertNotStale } from '../../../../simulation/stale-mutant.js';
 import { mistakes, type Rules, rulesAsTheyAre } from './rules.js';
 import { Run } from './run.js';
 
@@ -11,7 +12,7 @@ export type Failure = { readonly seed: number; readonly wrong: string };
 export function playRuns(from: number, runs: number, mistake?: Mistake): Failure | undefined {
   const rules: Rules = { ...rulesAsTheyAre, ...(mistake === undefined ? {} : mistakes[mistake]) };
   for (let seed = from; seed < from + runs; seed++) {
-    const wrong = playOne(seed, rules);
+    const wrong = playOne(seed, rules, mistake);
     if (wrong !== undefined) return { seed, wrong };
   }
   return undefined;
@@ -19,12 +20,13 @@ export function playRuns(from: number, runs: number, mistake?: Mistake): Failure
 
 const maxSteps = 5000;
 
-function playOne(seed: number, rules: Rules): string | undefined {
+function playOne(seed: number, rules: Rules, mistake: Mistake | undefined): string | undefined {
   try {
     const result = checkHistory(new Run(seed, rules).play(), { maxSteps });
     // A few histories in a thousand have too many orderings to check.
     return result.ok === false ? `no order explains\n${encodeHistory(result.operations)}` : undefined;
   } catch (error) {
+    if (mistake !== undefined) assertNotStale(mistake, seed, error);
     return messageOf(error);
   }
 }

@@ -1,5 +1,6 @@
 /** Runs the model with consecutive seeds. */
 import { messageOf } from '../../../../../src/base/index.js';
+import { assertNotStale } from '../../../../simulation/stale-mutant.js';
 import { mistakes, type Rules, rulesAsTheyAre } from './rules.js';
 import { type Focus, Run } from './run.js';
 
@@ -20,6 +21,7 @@ function playOne(seed: number, mistake: Mistake, trace?: (line: () => string) =>
   try {
     return new Run(seed, { ...rulesAsTheyAre, ...changes }, focus, trace).play();
   } catch (error) {
+    if (mistake !== 'none' && trace === undefined) assertNotStale(mistake, seed, error);
     return messageOf(error);
   }
 }

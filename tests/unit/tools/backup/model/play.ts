@@ -1,5 +1,6 @@
 /** Runs the backup model for consecutive seeds. */
 import { messageOf } from '../../../../../src/base/index.js';
+import { assertNotStale } from '../../../../simulation/stale-mutant.js';
 import { mistakes, type Rules, rulesAsTheyAre } from './rules.js';
 import { Run } from './run.js';
 
@@ -21,6 +22,7 @@ export function playRuns(from: number, runs: number, mistake?: Mistake): Played 
     try {
       run.play();
     } catch (error) {
+      if (mistake !== undefined) assertNotStale(mistake, seed, error);
       return { backups, failure: { seed, wrong: messageOf(error) } };
     }
     backups += run.backups;

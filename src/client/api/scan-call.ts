@@ -1,0 +1,160 @@
+/** The request for one page of a scan, with a protobuf body or with the key prefix in the subject. */
+import { isUtf8 } from 'node:buffer';
+import { asBuffer, bytesOfField, bytesOfShown, emptyBytes, RingraftError } from '../../base/index.js';
+import type { BusMessage } from '../../protocol/transport/index.js';
+import {
+  encodePublicRequest,
+  requestHeaders,
+  type ScanPair,
+  scanWeight,
+  unfitForSubject,
+} from '../../protocol/wire/index.js';
+import type { ScanBounds } from '../direct/index.js';
+import type { ApiCall, Outgoing } from './api-call.js';
+import { isProtobuf, type Place, protobufHeaders } from './key-call.js';
+import { FormChoice } from './request-forms.js';
+import { decodeAnswer, errorIn, errorOf, parseObject, senseless } from './responses.js';
+
+export type PageRequest = {
+  readonly bounds: ScanBounds;
+  /** The common prefix of all keys of the scan. */
+  readonly prefix: Buffer;
+  readonly reverse: boolean;
+  readonly keysOnly: boolean;
+  readonly limit: number;
+  readonly consistency: 'linearizable' | 'one' | undefined;
+  readonly available: boolean | undefined;
+};
+
+export type Page = {
+  readonly pairs: ScanPair[];
+  /** The key after which the next page begins; undefined for the last page. */
+  readonly resumeAfter: Buffer | undefined;
+  readonly level: 'linearizable' | 'one';
+};
+
+/** The maximum length of the prefix in the subject. The bounds in the headers cover the rest. */
+const maxTokenBytes = 2000;
+
+/** The leading whole tokens of a prefix that are valid in a subject, each followed by its dot. */
+export function tokensOf(prefix: Buffer): string {
+  const end = prefix.subarray(0, maxTokenBytes).lastIndexOf('.');
+  const whole = prefix.subarray(0, end + 1);
+  if (!isUtf8(whole)) return tokensOf(whole.subarray(0, end));
+  let tokens = '';
+  for (const token of whole.toString().split('.').slice(0, -1)) {
+    if (unfitForSubject(token) !== undefined) break;
+    tokens += `${token}.`;
+  }
+  return tokens;
+}
+
+export class ScanCall implements ApiCall<Page> {
+  readonly isWrite = false;
+  readonly isRepeatable = true;
+  readonly weight: number;
+  readonly timeoutFactor = 4;
+  private readonly subject: string;
+  private readonly form: FormChoice;
+
+  constructor(
+    private readonly place: Place,
+    private readonly asked: PageRequest,
+  ) {
+    const { prefix, bucket, forms } = place;
+    this.weight = scanWeight(asked.limit);
+    this.subject = `${prefix}.scan.${bucket}`;
+    this.form = new FormChoice(forms, bucket, this.subject);
+  }
+
+  message(timeoutMs: number): Outgoing {
+    const { bounds, prefix, reverse, keysOnly, limit, consistency, available } = this.asked;
+    const { gte, lt } = bounds;
+    if (!this.form.isInSubject) {
+      const options = { reverse, keysOnly, limit, timeoutMs, consistency: consistency ?? null };
+      const fields = { ...options, available: available ?? null, gte, lt: lt ?? null };
+      return {
+        subject: this.subject,
+        payload: encodePublicRequest('KvScanRequest', fields),
+        headers: protobufHeaders,
+      };
+    }
+    const headers: Record<string, string> = {
+      [requestHeaders.timeoutMs]: String(timeoutMs),
+      [requestHeaders.limit]: String(limit),
+      [requestHeaders.reverse]: String(reverse),
+      [requestHeaders.keysOnly]: String(keysOnly),
+    };
+    if (consistency !== undefined) headers[requestHeaders.consistency] = consistency;
+    if (available !== undefined) headers[requestHeaders.available] = String(available);
+    if (gte.length > 0) headers[`${requestHeaders.gte}-B64`] = gte.toString('base64');
+    if (lt !== undefined) headers[`${requestHeaders.lt}-B64`] = lt.toString('base64');
+    return { subject: `${this.subject}.${tokensOf(prefix)}>`, payload: emptyBytes, headers };
+  }
+
+  read(message: BusMessage): Page {
+    return readPage(message, this.subject, this.place.bucket);
+  }
+
+  tryOtherForm(): boolean {
+    return this.form.tryOther(true);
+  }
+}
+
+/** Parses a page. Throws if the response is an error. */
+export function readPage(message: BusMessage, subject: string, bucket: string): Page {
+  const hasProtobuf = isProtobuf(message);
+  const error = hasProtobuf ? undefined : errorIn(message);
+  if (error !== undefined) throw errorOf(error, bucket);
+  const answer = hasProtobuf ? decodeAnswer('KvScanAnswer', message, subject, false) : jsonPage(message, subject);
+  if (answer.error) throw errorOf(answer.error, bucket);
+  const pairs = (answer.items ?? []).map(({ key, value, revision, siblings }) => ({
+    key: key ? asBuffer(key) : emptyBytes,
+    value: value ? asBuffer(value) : emptyBytes,
+    revision: revision ?? 0,
+    expiresAtMs: 0,
+    beside: siblings?.length ? besideOf(siblings.map(asBuffer)) : null,
+  }));
+  const { resumeAfter } = answer;
+  // Without `resumeAfter`, the scan would restart from the beginning forever.
+  if (answer.more && !resumeAfter) throw senseless(subject, 'it does not tell where to go on', false);
+  return {
+    pairs,
+    resumeAfter: answer.more && resumeAfter ? asBuffer(resumeAfter) : undefined,
+    level: answer.consistency === 'one' ? 'one' : 'linearizable',
+  };
+}
+
+/** Converts all siblings of a key to the wire form, which omits the first because it is the pair's value. */
+export const besideOf = (siblings: readonly Buffer[] | undefined): NonNullable<ScanPair['beside']> | null =>
+  siblings === undefined ? null : { values: siblings.slice(1) };
+
+type JsonItem = Readonly<Record<string, unknown>>;
+
+function jsonPage(message: BusMessage, subject: string): ReturnType<typeof decodeAnswer<'KvScanAnswer'>> {
+  const page = parseObject(message.payload);
+  if (page === undefined || !Array.isArray(page.items)) throw senseless(subject, 'it is no page of a scan', false);
+  const items = page.items.map((item: unknown) => {
+    const fields = (typeof item === 'object' && item !== null ? item : {}) as JsonItem;
+    const key = bytesOfField(fields, 'key');
+    if (key === undefined) throw senseless(subject, 'an item has no key', false);
+    const read = { key, value: bytesOfField(fields, 'value') ?? null, revision: Number(fields.revision ?? 0) };
+    return Array.isArray(fields.siblings)
+      ? { ...read, siblings: fields.siblings.map((each) => bytesOfShown(each) ?? emptyBytes) }
+      : read;
+  });
+  return {
+    items,
+    more: page.more === true,
+    resumeAfter: bytesOfField(page, 'resumeAfter') ?? null,
+    consistency: typeof page.consistency === 'string' ? page.consistency : null,
+  };
+}
+
+/** Adds a hint about permitted prefixes to the error for a scan that NATS denied. */
+export const deniedList = (error: RingraftError): RingraftError =>
+  new RingraftError(
+    'DENIED',
+    `${error.message}; who is limited to keys lists them by a prefix of whole tokens, such as "web."`,
+    { fields: error.fields, cause: error },
+  );

@@ -1,0 +1,212 @@
+/** The watch request, with a protobuf body or with the prefix in the subject, and the parsing of its response. */
+import { isUtf8 } from 'node:buffer';
+import { asBuffer, bytesOfField, bytesOfShown, emptyBytes, RingraftError } from '../../base/index.js';
+import type { BusMessage } from '../../protocol/transport/index.js';
+import {
+  encodePublicRequest,
+  lineageHeader,
+  nodeHeader,
+  type ResetReason,
+  requestHeaders,
+  resetReasonOf,
+  strictLineage,
+  unfitForSubject,
+} from '../../protocol/wire/index.js';
+import type { Outgoing } from './api-call.js';
+import { isProtobuf, protobufHeaders } from './key-call.js';
+import { FormChoice, type RequestForms } from './request-forms.js';
+import { decodeAnswer, errorIn, errorOf, parseObject, senseless } from './responses.js';
+
+/** Which keys are watched. */
+export type Watched = {
+  readonly bucket: string;
+  readonly prefix: Buffer;
+  /** Whether `prefix` is one whole key. */
+  readonly isExact: boolean;
+  /** Return no change until every shard has confirmed that the token belongs to its history. */
+  readonly isStrict?: boolean;
+};
+
+export type WatchedChange = {
+  readonly op: 'put' | 'del' | 'expire';
+  readonly key: Buffer;
+  /** The value of a put; undefined if it did not fit into the response. */
+  readonly value: Buffer | undefined;
+  readonly revision: number;
+  /** The expiry time in milliseconds since 1970; 0 if the key has no TTL. */
+  readonly expiresAtMs: number;
+  /** Leaderless buckets: all concurrent values, if there are several. */
+  readonly siblings?: readonly Buffer[];
+  /** The put attached the key to a lease. Nodes of release 0.2 do not report it. */
+  readonly isLeased?: true;
+};
+
+/** One response to a watch request. */
+export type ChangePage = {
+  readonly changes: readonly WatchedChange[];
+  /** The resume token for the next request. */
+  readonly since: string;
+  readonly isCaughtUp: boolean;
+  /** The watch starts over, and all earlier changes are void. */
+  readonly isReset: boolean;
+  /** The reason for `isReset`. A node of release 0.2 gives none. */
+  readonly resetReason?: ResetReason;
+  /** In a response for another site: the bucket's CRDT type. Its presence means that values are in storage format. */
+  readonly merge?: string;
+  /** The node has no contact with the leader of a watched shard. A node of release 0.2 does not report this. */
+  readonly lacksLeader?: true;
+};
+
+export type WatchParameters = Watched & {
+  readonly since: string | undefined;
+  /** Respond as soon as all changes committed before the request are reported, without waiting for a new one. */
+  readonly isFresh: boolean;
+  /** The request is from another site that also writes the bucket. */
+  readonly isForSite?: boolean;
+  /** With `isForSite`: the token up to which every node of the requesting site has received the changes. */
+  readonly settled?: string | undefined;
+};
+
+export class WatchCall {
+  /** The subject of the body form. */
+  private readonly subject: string;
+  private readonly subjectAtNode: string;
+  private readonly form: FormChoice;
+
+  constructor(
+    prefix: string,
+    forms: RequestForms,
+    private readonly asked: WatchParameters,
+  ) {
+    this.subject = `${prefix}.watch.${asked.bucket}`;
+    this.subjectAtNode = `${prefix}.watch-at.${asked.bucket}`;
+    this.form = new FormChoice(forms, asked.bucket, this.subject);
+  }
+
+  /** See `LongPollCall.message`. Throws if no permitted form can express the request. */
+  message(timeoutMs: number, beat: string, node: string | undefined): Outgoing {
+    const { form, asked } = this;
+    const subject = node === undefined ? this.subject : this.subjectAtNode;
+    const lineage = asked.isStrict === true ? strictLineage : 'true';
+    const named = { [lineageHeader]: lineage, ...(node === undefined ? {} : { [nodeHeader]: node }) };
+    const { prefix, isExact, since, isFresh, bucket, isForSite, settled } = asked;
+    const behind = form.isInSubject ? behindBucket(asked) : undefined;
+    if (form.isInSubject && behind === undefined && !form.tryOther(false)) {
+      const what = `NATS lets this user name keys of bucket ${bucket} in subjects alone, and these do not fit there`;
+      throw new RingraftError('DENIED', what, { fields: { bucket } });
+    }
+    if (behind === undefined) {
+      const fields = {
+        prefix,
+        exact: isExact,
+        since: since ?? null,
+        timeoutMs,
+        fresh: isFresh,
+        beat,
+        ...(isForSite && { forSite: true, settled: settled ?? null }),
+      };
+      return {
+        subject,
+        payload: encodePublicRequest('KvWatchRequest', fields),
+        headers: { ...protobufHeaders, ...named },
+      };
+    }
+    const headers = {
+      ...named,
+      [requestHeaders.timeoutMs]: String(timeoutMs),
+      [requestHeaders.exact]: String(isExact),
+      [requestHeaders.fresh]: String(isFresh),
+      [requestHeaders.beat]: beat,
+      ...(since === undefined ? {} : { [requestHeaders.since]: since }),
+    };
+    return { subject: `${subject}.${behind}`, payload: emptyBytes, headers };
+  }
+
+  /** Parses a page. Throws if the response is an error. */
+  read(message: BusMessage): ChangePage {
+    const { subject } = this;
+    const { bucket } = this.asked;
+    const hasProtobuf = isProtobuf(message);
+    const error = hasProtobuf ? undefined : errorIn(message);
+    if (error !== undefined) throw errorOf(error, bucket);
+    const page = hasProtobuf ? protobufPage(message, subject, bucket) : jsonPage(message, subject);
+    // Without a token, the watch would restart from the beginning forever.
+    if (page.since === '') throw senseless(subject, 'it does not tell where to go on', false);
+    return page;
+  }
+
+  tryOtherForm(): boolean {
+    return this.form.tryOther(true);
+  }
+}
+
+/** The subject tokens after the bucket that select the watched keys; undefined if a subject cannot express them. */
+export function behindBucket({ prefix, isExact }: Pick<Watched, 'prefix' | 'isExact'>): string | undefined {
+  if (prefix.length === 0) return '>';
+  if (!isUtf8(prefix)) return undefined;
+  const text = prefix.toString();
+  // A node would read the `>` as a wildcard.
+  if (text === '>' || text.endsWith('.>')) return undefined;
+  const tokens = !isExact && text.endsWith('.') ? text.slice(0, -1) : text;
+  if (unfitForSubject(tokens) !== undefined) return undefined;
+  return tokens === text ? text : `${text}>`;
+}
+
+const operationOf = (op: unknown, subject: string): WatchedChange['op'] => {
+  if (op === 'put' || op === 'del' || op === 'expire') return op;
+  throw senseless(subject, 'an event is of no known kind', false);
+};
+
+function reasonIn(word: unknown): Pick<ChangePage, 'resetReason'> {
+  const resetReason = resetReasonOf(word);
+  return resetReason === undefined ? {} : { resetReason };
+}
+
+function protobufPage(message: BusMessage, subject: string, bucket: string): ChangePage {
+  const answer = decodeAnswer('KvWatchAnswer', message, subject, false);
+  if (answer.error) throw errorOf(answer.error, bucket);
+  const changes = (answer.events ?? []).map(({ op, key, value, revision, expiresAtMs, siblings, leased }) => ({
+    op: operationOf(op, subject),
+    key: key ? asBuffer(key) : emptyBytes,
+    value: value ? asBuffer(value) : undefined,
+    revision: revision ?? 0,
+    expiresAtMs: expiresAtMs ?? 0,
+    ...(siblings && siblings.length > 0 ? { siblings: siblings.map(asBuffer) } : {}),
+    ...(leased === true && { isLeased: leased }),
+  }));
+  return {
+    changes,
+    since: answer.since ?? '',
+    isCaughtUp: answer.caughtUp ?? false,
+    isReset: answer.reset ?? false,
+    ...reasonIn(answer.resetReason),
+    ...(answer.noLeader === true && { lacksLeader: true }),
+    ...(answer.merge && { merge: answer.merge }),
+  };
+}
+
+function jsonPage(message: BusMessage, subject: string): ChangePage {
+  const page = parseObject(message.payload);
+  if (page === undefined || !Array.isArray(page.events)) throw senseless(subject, 'it tells no events', false);
+  const changes = page.events.map((event: unknown) => {
+    const fields = (typeof event === 'object' && event !== null ? event : {}) as Readonly<Record<string, unknown>>;
+    const key = bytesOfField(fields, 'key');
+    if (key === undefined) throw senseless(subject, 'an event has no key', false);
+    const { op, revision, expiresAtMs, siblings, leased } = fields;
+    return {
+      ...{ op: operationOf(op, subject), key, value: bytesOfField(fields, 'value') },
+      ...{ revision: Number(revision ?? 0), expiresAtMs: Number(expiresAtMs ?? 0) },
+      ...(Array.isArray(siblings) ? { siblings: siblings.map((one) => bytesOfShown(one) ?? emptyBytes) } : {}),
+      ...(leased === true && { isLeased: true as const }),
+    };
+  });
+  const { since } = page;
+  return {
+    changes,
+    since: typeof since === 'string' ? since : '',
+    isCaughtUp: page.caughtUp === true,
+    isReset: page.reset === true,
+    ...(page.noLeader === true && { lacksLeader: true }),
+    ...reasonIn(page.resetReason),
+  };
+}

@@ -1,0 +1,82 @@
+/** A request to a leaderless bucket as its coordinator sees it, and the builders of its responses. */
+import { type BucketId, type ErrorCode, emptyBytes } from '../../../base/index.js';
+import {
+  blankResult,
+  ConsistencyLevel,
+  codeNumber,
+  encodeMergeFacts,
+  type MapBucket,
+  type MergeFacts,
+  type MergeRequest,
+  type Merging,
+  type Operation,
+  type OperationResult,
+} from '../../../protocol/wire/index.js';
+import { nothingSeen } from '../crdt/causal-context.js';
+import type { CrdtObject } from '../crdt/crdt-object.js';
+import type { FieldEdit } from '../crdt/edits.js';
+import type { ObjectKey } from '../replicas/object-key.js';
+
+export type CoordinatedRequest = {
+  readonly operation: Operation;
+  readonly key: ObjectKey;
+  readonly bucket: MapBucket & { readonly merging: Merging };
+  readonly request: MergeRequest;
+  readonly isStrict: boolean;
+  /** For `TakeOver`: the object that the other site sent. */
+  readonly sent?: CrdtObject;
+  /** For `Edit`: the changes, grouped by field. */
+  readonly edits?: readonly FieldEdit[];
+  /** When the caller stops waiting, by `Clock.nowMs`. */
+  readonly deadlineMs: number;
+  /** Set once `LargeObjects` has admitted the request. Must be called when the request reaches its replica. */
+  readonly leaveQueue?: () => void;
+  readonly answer: (result: OperationResult) => void;
+};
+
+export const keyOf = ({ bucketId, key }: { readonly bucketId: BucketId; readonly key: Buffer }): ObjectKey => ({
+  bucketId,
+  key,
+});
+
+export function refusal(
+  requestId: number,
+  code: ErrorCode,
+  message: string,
+  maybeHappened: boolean,
+  context?: Buffer,
+): OperationResult {
+  const result = blankResult();
+  result.requestId = requestId;
+  result.code = codeNumber(code);
+  result.message = message;
+  result.maybeHappened = maybeHappened;
+  if (context !== undefined) result.merged = encodeMergeFacts({ ...noFacts, context });
+  return result;
+}
+
+/** The response to a write that the client has given up on, and may have sent to another node. */
+export const tooLate = (requestId: number): OperationResult =>
+  refusal(requestId, 'BUSY', 'the write came too late, and was not done', false, nothingSeen);
+
+/**
+ * The response to a read when no reachable node holds the shard. Another coordinator may reach one; a client that finds
+ * none treats the key as absent.
+ */
+export function nothingInReach(requestId: number): OperationResult {
+  const result = refusal(requestId, 'NO_QUORUM', 'no copy of the key can be reached', false);
+  result.merged = encodeMergeFacts({ ...noFacts, context: nothingSeen, isQuorumMissed: true });
+  result.servedLevel = ConsistencyLevel.Quorum;
+  result.maybeStale = true;
+  return result;
+}
+
+const noFacts: MergeFacts = { context: emptyBytes, values: [], copies: 0, isQuorumMissed: false, isOverlapping: false };
+
+export function okAnswer(requestId: number, facts: MergeFacts): OperationResult {
+  const result = blankResult();
+  result.requestId = requestId;
+  result.servedLevel = ConsistencyLevel.Quorum;
+  result.merged = encodeMergeFacts(facts);
+  return result;
+}

@@ -1,0 +1,82 @@
+/**
+ * Tracks which replicas a leader that should not lead has asked to take over. An unfit replica declines, so each is
+ * asked in turn. Once all have declined, the leader concludes that no replica can replace it, and asks them all again
+ * with exponential backoff. The first retry is early, since some replicas only had a slow disk or were behind. Later
+ * ones are rarer, since a transfer blocks writes. A replica that has just started to respond is asked at once.
+ *
+ * A leader that no replica can replace returns errors to clients. A brief silence or an election must therefore not
+ * lead to that conclusion.
+ */
+import { Backoff, noReplica, type ReplicaId } from '../../../base/index.js';
+import type { Raft } from '../../../raft/index.js';
+
+/** This node's replica of a Raft group. */
+type LocalReplica = { readonly raft: Raft; readonly replicaId: ReplicaId };
+
+const backoff = new Backoff(1000, 30_000);
+const lookAgainMs = 100;
+/** An election usually takes no more than this many election timeouts. */
+const electionTimeouts = 2;
+
+export class TakeoverCandidates {
+  private readonly asked = new Set<ReplicaId>();
+  private term = 0;
+  private dueMs = 0;
+  private askAllAgainMs = 0;
+  private retries = 0;
+  /** When the group was last seen to have a leader. */
+  private ledMs: number | undefined;
+
+  /** Whether `term` is new. If so, the record of asked replicas and the backoff are reset. */
+  isNew(term: number): boolean {
+    if (term === this.term) return false;
+    this.term = term;
+    this.dueMs = 0;
+    this.retries = 0;
+    this.asked.clear();
+    return true;
+  }
+
+  /** Whether the next leadership transfer may be attempted. False while the previous one is pending. */
+  isDue(nowMs: number): boolean {
+    return nowMs >= this.dueMs;
+  }
+
+  /** Schedules the next check when there is no candidate now. */
+  lookAgain(nowMs: number): void {
+    this.dueMs = nowMs + lookAgainMs;
+    if (this.asked.size === 0 || nowMs < this.askAllAgainMs) return;
+    this.asked.clear();
+    this.retries++;
+  }
+
+  /** Records a transfer to `replica`, which has until `dueMs` to take over. */
+  noteAsked(replica: ReplicaId, dueMs: number): void {
+    this.asked.add(replica);
+    this.dueMs = dueMs;
+    this.askAllAgainMs = dueMs + backoff.delayMs(this.retries);
+  }
+
+  /** The recently active voters that have not been asked yet. One of them may still take over. */
+  expected({ raft, replicaId }: LocalReplica): readonly ReplicaId[] {
+    return raft.configuration.voters.filter(
+      (id) => id !== replicaId && !this.asked.has(id) && raft.progressOf(id)?.isActive === true,
+    );
+  }
+
+  /** The `expected` voters that are responsive now, the most up to date first. */
+  candidates(group: LocalReplica): readonly ReplicaId[] {
+    const { raft } = group;
+    const matchOf = (id: ReplicaId): number => raft.progressOf(id)?.matchIndex ?? 0;
+    return this.expected(group)
+      .filter((id) => raft.isResponsive(id))
+      .sort((one, other) => matchOf(other) - matchOf(one));
+  }
+
+  /** Whether the group has a leader, or an election in progress may still produce one. Must be called periodically. */
+  isLed({ raft }: LocalReplica, nowMs: number, electionTimeoutMs: number): boolean {
+    if (raft.leader !== noReplica) this.ledMs = nowMs;
+    this.ledMs ??= nowMs;
+    return nowMs - this.ledMs <= electionTimeouts * electionTimeoutMs;
+  }
+}

@@ -1,0 +1,92 @@
+/**
+ * Decides whether a resume token belongs to this cluster and this bucket, before its revisions are validated
+ * (`token-proof.ts`).
+ *
+ * Invariant: a node whose cluster map may be too old to know the token's bucket or shards asks the manager before it
+ * reports `diverged`.
+ */
+import { type BucketId, RingraftError } from '../../base/index.js';
+import {
+  type ClusterMap,
+  foundingShards,
+  liveBucket,
+  type ResetReason,
+  removedBucketsOf,
+} from '../../protocol/wire/index.js';
+import type { WatchQuery } from './cursor.js';
+import { headOf, type Identity } from './resume-token.js';
+
+export type Presented = Pick<WatchQuery, 'bucket' | 'selection'> & { readonly since: string };
+
+/** `own`: there is no sign that the token is foreign. `unknown`: this cluster map cannot decide. */
+export type IdentityVerdict = Exclude<ResetReason, 'expired'> | 'own' | 'unknown';
+
+/** Returns undefined if the map has no identities yet, or none for this bucket. */
+export function identityIn(map: ClusterMap | undefined, bucketId: BucketId): Identity | undefined {
+  const bucket = map?.lineage?.buckets[bucketId];
+  return map?.lineage === undefined || bucket === undefined ? undefined : { cluster: map.lineage.cluster, bucket };
+}
+
+function verdictOfIdentity({ lineage }: ClusterMap, bucketId: BucketId, identity: Identity): IdentityVerdict {
+  if (lineage === undefined) return 'unknown';
+  if (lineage.cluster !== identity.cluster) return 'diverged';
+  if (lineage.buckets[bucketId] === identity.bucket) return 'own';
+  return lineage.removed.includes(identity.bucket) ? 'replaced' : 'unknown';
+}
+
+function verdictOfId(map: ClusterMap, bucketId: BucketId, given: BucketId): IdentityVerdict {
+  if (given === bucketId) return 'own';
+  return removedBucketsOf(map).has(given) ? 'replaced' : 'unknown';
+}
+
+export class IdentityCheck {
+  /** The request to the manager that is in flight, and the one that is queued behind it. */
+  private asking: Promise<unknown> = Promise.resolve();
+  private next: Promise<ClusterMap | undefined> | undefined;
+
+  /** `confirmedMap` returns the manager's map as of a moment after the call, or undefined if no manager responds. */
+  constructor(private readonly confirmedMap: () => Promise<ClusterMap | undefined>) {}
+
+  verdictOf(map: ClusterMap, { bucket, selection, since }: Presented): IdentityVerdict {
+    const head = headOf(since);
+    // A malformed token is handled later: the request refuses it or resets the watch.
+    if (head === undefined) return 'own';
+    const { identity, bucketId, shards } = head;
+    let verdict =
+      identity === undefined
+        ? verdictOfId(map, bucket.id, bucketId as BucketId)
+        : verdictOfIdentity(map, bucket.id, identity);
+    if (verdict === 'own' && !selection.isExact && shards !== map.shards.length) {
+      if (shards > map.shards.length) verdict = 'unknown';
+      else if (shards < foundingShards(map).length) verdict = 'diverged';
+    }
+    // If neither the token nor the map has an identity, the watch is reset without a reason, as in release 0.2.
+    return verdict === 'unknown' && identity === undefined && map.lineage === undefined ? 'own' : verdict;
+  }
+
+  /**
+   * Judges an `unknown` token by the manager's map. Rejects with NO_LEADER, or with BUSY if this node's map is stale.
+   */
+  async askManager(presented: Presented): Promise<ResetReason> {
+    const { id, name } = presented.bucket;
+    const map = await this.nextMap();
+    if (map === undefined) {
+      throw new RingraftError('NO_LEADER', 'this node does not know the token, and the manager does not answer');
+    }
+    const verdict = liveBucket(map.buckets, name)?.id === id ? this.verdictOf(map, presented) : 'own';
+    if (verdict === 'own') throw new RingraftError('BUSY', `this node has yet to hear of cluster map ${map.epoch}`);
+    return verdict === 'unknown' ? 'diverged' : verdict;
+  }
+
+  /** Fetches the manager's map. All watchers that arrive while one fetch is in flight share the next fetch. */
+  private nextMap(): Promise<ClusterMap | undefined> {
+    if (this.next !== undefined) return this.next;
+    const next = this.asking.then(() => {
+      this.next = undefined;
+      return this.confirmedMap();
+    });
+    this.next = next;
+    this.asking = next.catch(() => {});
+    return next;
+  }
+}

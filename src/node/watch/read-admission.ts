@@ -1,0 +1,137 @@
+/**
+ * Admission control for watch requests that have to read. A turn here is a slot in a `WorkQueue`. A request that is
+ * served from memory, or waits for a change, needs none.
+ *
+ * The node cannot detect that a watcher has disconnected, and a request may have a timeout of minutes. So a request
+ * waits for its turn only briefly and is then refused with BUSY. A watcher that is still connected retries.
+ *
+ * Invariants:
+ * 1. A request with nothing to send holds no turn while it waits for a change or for a leader election.
+ * 2. A request that waits for `backfills` or `changes` holds no other turn, so turns cannot deadlock.
+ * 3. A turn ends when the response has left the node. Otherwise pages would be built faster than they are sent, and be
+ *    refused.
+ */
+import { type Clock, RingraftError, type WorkLimits, WorkQueue, type WorkTurn } from '../../base/index.js';
+import type { Selection } from './prefix-index.js';
+
+const shared = { maxWaiting: 20_000, maxWaitMs: 3000, maxTurnMs: 1000, maxSharedTurnMs: 100 };
+
+/**
+ * Each kind of read has its own queue, so that neither a client that waits for a lock nor a live change waits behind
+ * backfills.
+ */
+export const readLimits = {
+  /** Scans of all keys with a prefix. */
+  backfills: { ...shared, maxRunning: 4 },
+  /** Backfills of one key, and changes with large values. */
+  values: { ...shared, maxRunning: 8 },
+  /** Fetches of changes that the leaders have in memory and this node does not. They mostly wait for the network. */
+  changes: { ...shared, maxRunning: 32 },
+  /** Reads of the changed keys of a leaderless bucket. */
+  leaderless: { ...shared, maxRunning: 16 },
+} as const satisfies Record<string, WorkLimits>;
+
+export type ReadKind = keyof typeof readLimits;
+
+export const backfillKind = ({ isExact }: Selection): ReadKind => (isExact ? 'values' : 'backfills');
+
+/** The maximum number of keys and removals that one request examines, whether or not they yield events. */
+export const maxRecordsAPage = 20_000;
+/** A request with a very short timeout still gets this long, or it would never make progress. */
+export const minReadMs = 100;
+
+export type LimitCounter = (name: 'watchReadsRefused' | 'watchPagesCut') => void;
+
+export class ReadQueues {
+  private readonly queues = new Map<ReadKind, WorkQueue>();
+
+  constructor(
+    readonly clock: Clock,
+    readonly count: LimitCounter = () => {},
+  ) {}
+
+  /** Rejects with BUSY. */
+  admit(kind: ReadKind, deadlineMs: number): Promise<WorkTurn> {
+    const queue = this.queues.get(kind) ?? new WorkQueue(this.clock, 'watch requests', readLimits[kind]);
+    this.queues.set(kind, queue);
+    return new Promise((run, reject) => {
+      const refuse = (): void => {
+        this.count('watchReadsRefused');
+        reject(new RingraftError('BUSY', 'too many watchers are catching up on this node: ask again'));
+      };
+      queue.add({ deadlineMs, run, refuse });
+    });
+  }
+
+  refuseWaiting(): void {
+    for (const queue of this.queues.values()) queue.refuseWaiting();
+  }
+
+  running(kind: ReadKind): number {
+    return this.queues.get(kind)?.figures.running ?? 0;
+  }
+}
+
+/** The admission slots (turns) that one request holds, and the read budget of its page. */
+export class ReadAdmission {
+  private held: Map<ReadKind, WorkTurn> | undefined;
+  private records = 0;
+  private reading: Promise<unknown> | undefined;
+  /** The request has been answered. Reads that are still in flight must stop. */
+  isClosed = false;
+
+  constructor(
+    readonly queues: ReadQueues,
+    private readonly endsMs: number,
+  ) {}
+
+  /** Rejects with BUSY. */
+  async take(kind: ReadKind): Promise<void> {
+    if (this.held?.has(kind) === true || this.held?.has('backfills') === true) return;
+    if (kind === 'backfills' || kind === 'changes') this.release();
+    const turn = await this.queues.admit(kind, Math.max(this.endsMs, this.queues.clock.nowMs() + minReadMs));
+    // A request that starts over after a split may have been queued twice.
+    this.held?.get(kind)?.end();
+    this.held = (this.held ?? new Map()).set(kind, turn);
+    if (this.isClosed) this.release();
+  }
+
+  /** Makes `close` keep the request's admission slots until this read has finished. */
+  keepFor(read: Promise<unknown>): void {
+    this.reading = read.catch(() => {});
+  }
+
+  /** Counts examined records against the page's budget. */
+  spend(records: number): void {
+    this.records += records;
+  }
+
+  /** Whether the request should be answered with what it has so far. */
+  isSpent(): boolean {
+    if (this.isClosed || this.records >= maxRecordsAPage) return true;
+    for (const turn of this.held?.values() ?? []) if (turn.isSpent) return true;
+    return false;
+  }
+
+  /** Counts a page that ends because its budget is spent. */
+  cut(): false {
+    this.queues.count('watchPagesCut');
+    return false;
+  }
+
+  release(): void {
+    const { held } = this;
+    this.held = undefined;
+    for (const turn of held?.values() ?? []) turn.end();
+  }
+
+  /**
+   * Releases the request's admission slots once the response has been sent. `sending` holds the results of
+   * `ResponseSink.answer`.
+   */
+  close(sending: readonly unknown[] = []): void {
+    if (this.isClosed) return;
+    this.isClosed = true;
+    if (this.held !== undefined) void Promise.all([...sending, this.reading]).finally(() => this.release());
+  }
+}

@@ -1,0 +1,270 @@
+/**
+ * One connection to one NATS server. It never reconnects: `NatsLane` replaces it. `dialNats` takes it through the
+ * greeting, TLS and the login.
+ *
+ * Invariants:
+ * 1. Every promise that it returns settles when the connection ends, at the latest.
+ * 2. Once it has ended, no handler is called and nothing is sent.
+ */
+import { createConnection, type Socket } from 'node:net';
+import { type ConnectionOptions, connect as connectTls } from 'node:tls';
+import type { BusMessage, PublishOptions } from './bus.js';
+import { formatHeaders } from './nats-headers.js';
+import { NatsReader, type ServerEvents } from './nats-reader.js';
+import { NatsWriter } from './nats-writer.js';
+
+/** The fields of the server's `INFO` that Ringraft uses. */
+export type ServerInfo = {
+  readonly max_payload: number;
+  readonly headers?: boolean;
+  readonly tls_required?: boolean;
+  readonly tls_available?: boolean;
+  /** The text that a login with an nkey must sign. */
+  readonly nonce?: string;
+  readonly cluster?: string;
+  readonly connect_urls?: readonly string[];
+  readonly jetstream?: boolean;
+  readonly domain?: string;
+  /** The server is in lame duck mode: it is about to shut down. */
+  readonly ldm?: boolean;
+};
+
+export type Violation = { readonly operation: 'publish' | 'subscription'; readonly subject: string };
+
+export type ConnectionEvents = {
+  /** The server has sent a new `info`. */
+  onInfo(): void;
+  onViolation(violation: Violation): void;
+  /** Any other error that the server reports, unless it refuses the login and so ends the connection. */
+  onError(text: string): void;
+};
+
+export type Subscription = {
+  readonly id: number;
+  readonly subject: string;
+  readonly queue: string | undefined;
+  readonly handler: (message: BusMessage) => void;
+};
+
+/** The peer does not speak the NATS protocol. */
+export class NotNatsError extends Error {}
+
+/**
+ * Whether a server error is a login refusal, such as "Authorization Violation" or "User Authentication Expired". An
+ * authentication timeout is not.
+ */
+export const isLoginRefusal = (said: string): boolean => /authorization|authentication (?!timeout)/i.test(said);
+
+const violationPattern = /^Permissions Violation for (Publish|Subscription) to "(\S+)"(?: using queue "(\S+)")?/i;
+
+function parseInfo(json: string): ServerInfo | undefined {
+  try {
+    const info = JSON.parse(json) as ServerInfo | null;
+    return typeof info?.max_payload === 'number' ? info : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+export class NatsConnection implements ServerEvents {
+  /** Undefined until the server's greeting. */
+  info: ServerInfo | undefined;
+  /** The text of the server's error since its last `PONG`, unless that names a denied subject. */
+  lastError: string | undefined;
+  /** Whether the peer accepted the TCP connection. */
+  hasConnected = false;
+  isEncrypted = false;
+  isClosed = false;
+  /** The number of reads from the socket. While it grows, the server is alive. */
+  reads = 0;
+  events: ConnectionEvents | undefined;
+  /** Resolves when the connection has ended, with the cause unless either side simply closed it. */
+  readonly closed: Promise<Error | undefined>;
+  private onClosed: (cause: Error | undefined) => void = () => {};
+  private onGreeting: () => void = () => {};
+  private socket: Socket;
+  private reader = new NatsReader(this);
+  private writer: NatsWriter;
+  private readonly subscriptions = new Map<number, Subscription>();
+  private lastSubscriptionId = 0;
+  /** The callbacks of the pings that the server has not answered yet, oldest first. */
+  private readonly pings: ((isAnswered: boolean) => void)[] = [];
+
+  constructor(address: string, port: number) {
+    this.closed = new Promise((resolve) => {
+      this.onClosed = resolve;
+    });
+    const { reader } = this;
+    const callback = (count: number): boolean => {
+      this.reads++;
+      reader.take(count);
+      return true;
+    };
+    const onread = { buffer: () => reader.memory, callback };
+    this.socket = createConnection({ host: address, port, noDelay: true, onread }, () => {
+      this.hasConnected = true;
+    });
+    this.writer = this.attach(this.socket);
+  }
+
+  private attach(socket: Socket): NatsWriter {
+    socket.on('error', (error) => this.destroy(error));
+    socket.on('close', () => {
+      // Under TLS, the secure socket may still have data or an error to deliver.
+      if (socket === this.socket) this.destroy(this.lastError === undefined ? undefined : new Error(this.lastError));
+    });
+    return new NatsWriter(socket);
+  }
+
+  /** Resolves with undefined if the connection ends before the server's greeting. */
+  async greeting(): Promise<ServerInfo | undefined> {
+    await new Promise<void>((resolve) => {
+      this.onGreeting = resolve;
+      void this.closed.then(() => resolve());
+    });
+    return this.info;
+  }
+
+  /** Resolves with whether the handshake succeeded. Nothing that arrived in plain text is parsed any further. */
+  startTls(options: ConnectionOptions): Promise<boolean> {
+    return new Promise((resolve) => {
+      void this.closed.then(() => resolve(false));
+      if (this.isClosed) return;
+      this.socket = connectTls({ ...options, socket: this.socket, rejectUnauthorized: true }, () => resolve(true));
+      this.isEncrypted = true;
+      this.reader = new NatsReader(this);
+      this.writer = this.attach(this.socket);
+      this.socket.on('data', (bytes: Buffer) => {
+        this.reads++;
+        this.reader.push(bytes);
+      });
+    });
+  }
+
+  /** Sends `CONNECT`. Resolves with whether the server accepted it. */
+  logIn(fields: object): Promise<boolean> {
+    this.send(`CONNECT ${JSON.stringify(fields)}`);
+    return this.flush();
+  }
+
+  private send(line: string): void {
+    if (!this.isClosed) this.writer.send(`${line}\r\n`);
+  }
+
+  /** Returns false, and sends nothing, if the message with its headers exceeds the server's limit. */
+  publish(subject: string, payload: Buffer | readonly Buffer[], bytes: number, options?: PublishOptions): boolean {
+    const headers = options === undefined ? '' : formatHeaders(options.headers, options.status);
+    const headerBytes = headers === '' ? 0 : Buffer.byteLength(headers);
+    if (headerBytes + bytes > (this.info as ServerInfo).max_payload) return false;
+    if (!this.isClosed)
+      this.writer.publish(subject, options?.replyTo || undefined, headers, headerBytes, payload, bytes);
+    return true;
+  }
+
+  subscribe(subject: string, queue: string | undefined, handler: Subscription['handler']): Subscription {
+    const subscription = { id: ++this.lastSubscriptionId, subject, queue: queue || undefined, handler };
+    this.subscriptions.set(subscription.id, subscription);
+    this.send(`SUB ${subject}${queue ? ` ${queue}` : ''} ${subscription.id}`);
+    return subscription;
+  }
+
+  unsubscribe({ id }: Subscription): void {
+    if (this.subscriptions.delete(id)) this.send(`UNSUB ${id}`);
+  }
+
+  /** Ends the subscription once the handler has received everything that the server had sent. */
+  async drain({ id }: Subscription): Promise<void> {
+    if (!this.subscriptions.has(id)) return;
+    this.send(`UNSUB ${id}`);
+    await this.flush();
+    this.subscriptions.delete(id);
+  }
+
+  /** Makes one round trip. Resolves with false if the connection ends first. */
+  flush(): Promise<boolean> {
+    if (this.isClosed) return Promise.resolve(false);
+    this.send('PING');
+    return new Promise((resolve) => this.pings.push(resolve));
+  }
+
+  /** Closes gracefully, after everything in flight in both directions has arrived. */
+  async close(): Promise<void> {
+    for (const id of this.subscriptions.keys()) this.send(`UNSUB ${id}`);
+    await this.flush();
+    this.destroy();
+  }
+
+  /** Closes at once. Output that the kernel has not accepted is lost. */
+  destroy(cause?: Error): void {
+    if (this.isClosed) return;
+    this.isClosed = true;
+    this.subscriptions.clear();
+    this.socket.destroy();
+    this.onClosed(cause);
+    for (const settle of this.pings.splice(0)) settle(false);
+  }
+
+  onMessage(subscriptionId: number, message: BusMessage): void {
+    try {
+      this.subscriptions.get(subscriptionId)?.handler(message);
+    } catch (bug) {
+      rethrowLater(bug);
+    }
+  }
+
+  onOperation(name: string, argument: string): void {
+    if (this.isClosed) return;
+    try {
+      if (name === 'INFO') this.onInfo(parseInfo(argument));
+      else if (name === '-ERR') this.onServerError(argument.replace(/^'(.*)'$/s, '$1'));
+      else if (name === 'PING') this.send('PONG');
+      else if (name === 'PONG') this.onPong();
+      else if (name !== '+OK') this.onMalformed();
+    } catch (bug) {
+      rethrowLater(bug);
+    }
+  }
+
+  onMalformed(): void {
+    this.destroy(new NotNatsError('the server sent something that is not the NATS protocol'));
+  }
+
+  private onPong(): void {
+    // The connection has survived any earlier error.
+    this.lastError = undefined;
+    this.pings.shift()?.(true);
+  }
+
+  private onInfo(info: ServerInfo | undefined): void {
+    if (info === undefined) {
+      this.onMalformed();
+      return;
+    }
+    this.info = info;
+    this.onGreeting();
+    this.events?.onInfo();
+  }
+
+  private onServerError(text: string): void {
+    const [, verb, subject, queue] = violationPattern.exec(text) ?? [];
+    if (verb === undefined || subject === undefined) {
+      this.lastError = text;
+      // The text of a violation may quote a subject, which must not pass for a refusal of the login.
+      if (isLoginRefusal(text) && !/^Permissions Violation/i.test(text)) this.destroy(new Error(text));
+      else this.events?.onError(text);
+      return;
+    }
+    const operation = verb.toLowerCase() as Violation['operation'];
+    for (const denied of operation === 'subscription' ? this.subscriptions.values() : []) {
+      if (denied.subject === subject && denied.queue === queue) this.unsubscribe(denied);
+    }
+    this.events?.onViolation({ operation, subject });
+  }
+}
+
+/** A handler's exception is a broken invariant and must stop the process, but it must not unwind through the reader. */
+function rethrowLater(bug: unknown): void {
+  queueMicrotask(() => {
+    throw bug;
+  });
+}

@@ -1,0 +1,205 @@
+/** Makes one connection attempt to one server (name lookup, greeting, TLS, login), and explains why it failed. */
+import { lookup } from 'node:dns/promises';
+import { readFileSync } from 'node:fs';
+import { isIP } from 'node:net';
+import type { ConnectionOptions } from 'node:tls';
+import { messageOf, RingraftError, resultUnlessAborted, systemClock } from '../../base/index.js';
+import { expiryWords } from '../wire/index.js';
+import type { Lane } from './bus.js';
+import { CredentialCheck } from './credential-check.js';
+import { isLoginRefusal, NatsConnection, NotNatsError, type ServerInfo } from './nats-connection.js';
+import type { NatsOptions } from './nats-options.js';
+import { type PooledServer, shuffled } from './server-pool.js';
+
+/**
+ * Why a connection attempt failed. `what` has the placeholder `PLACES` for the address, so that identical failures of
+ * several servers merge into one sentence.
+ */
+export type Refusal = {
+  readonly code: 'DENIED' | 'UNREACHABLE';
+  readonly what: string;
+  readonly cause: unknown;
+  /**
+   * The server closed the connection and its error text was lost, because a write to a closed socket ends reading too.
+   */
+  readonly isMute?: true;
+};
+
+export type Attempt = NatsConnection | Refusal;
+
+export const isConnection = (attempt: Attempt): attempt is NatsConnection => attempt instanceof NatsConnection;
+
+/** `timeoutMs` applies to the name lookup, and to each address. */
+export type DialSettings = { readonly lane: Lane; readonly timeoutMs: number; readonly signal: AbortSignal };
+
+/** Returns the credentials for `CONNECT`. */
+type Login = (nonce: string | undefined) => object;
+
+class DialTimeout extends Error {}
+
+const nobodyAnswers = 'no NATS server answers at PLACES';
+const unreachable = (what: string, cause?: unknown): Refusal => ({ code: 'UNREACHABLE', what, cause });
+
+function readSecret(path: string): Buffer {
+  try {
+    return readFileSync(path);
+  } catch (cause) {
+    throw new RingraftError('CONFIG', `cannot read ${path}: ${messageOf(cause)}`, { cause });
+  }
+}
+
+/**
+ * Returns the first line that is a seed. The file may also have comments from the `nk` tool, and a trailing newline.
+ */
+function readSeed(path: string): Buffer {
+  const seed = /^S[A-Z2-7]+$/m.exec(readSecret(path).toString())?.[0];
+  if (seed === undefined) throw new RingraftError('CONFIG', `${path} holds no seed of an nkey user`);
+  return Buffer.from(seed);
+}
+
+/** Credentials in the options take precedence over those in the server address. */
+async function loginOf(options: NatsOptions, server: PooledServer): Promise<Login> {
+  const { credentialsFile, nkeySeedFile } = options;
+  const given = [options.user, options.token, credentialsFile, nkeySeedFile];
+  const { user, password, token } = given.some((each) => each !== undefined && each !== null) ? options : server;
+  const plain = { ...(token && { auth_token: token }), ...(user && { user, pass: password ?? undefined }) };
+  const file = credentialsFile === undefined ? undefined : readSecret(credentialsFile);
+  const seed = nkeySeedFile === undefined ? undefined : readSeed(nkeySeedFile);
+  if (file === undefined && seed === undefined) return () => plain;
+  const { signWithCredentials, signWithSeed } = await import('./nats-signing.js');
+  return (nonce) => ({ ...(seed ? signWithSeed(seed, nonce) : signWithCredentials(file as Buffer, nonce)), ...plain });
+}
+
+/** The files are read for each attempt, because they may have been renewed. */
+function tlsOptionsOf({ tls }: NatsOptions, { certificateName: name }: PooledServer): ConnectionOptions {
+  const { caFile, certFile, keyFile } = tls ?? {};
+  return {
+    ...(caFile && { ca: readSecret(caFile) }),
+    ...(certFile && { cert: readSecret(certFile) }),
+    ...(keyFile && { key: readSecret(keyFile) }),
+    // Without an explicit name, Node.js would verify the certificate against "localhost".
+    ...(isIP(name) === 0 ? { servername: name } : { host: name }),
+  };
+}
+
+/** Explains the end of a connection that was not established. */
+async function refusalOf(connection: NatsConnection): Promise<Refusal> {
+  const cause = await connection.closed;
+  const { lastError: said, info, hasConnected, isEncrypted } = connection;
+  if (said !== undefined) {
+    const isLogin = isLoginRefusal(said);
+    const what = `NATS at PLACES refused the ${isLogin ? 'log-in' : 'connection'}: ${said}`;
+    return { code: isLogin ? 'DENIED' : 'UNREACHABLE', what, cause };
+  }
+  if (!hasConnected) return unreachable(nobodyAnswers, cause);
+  if (cause instanceof NotNatsError) return unreachable(`${nobodyAnswers}: another kind of server does`, cause);
+  if (cause instanceof DialTimeout) {
+    return unreachable(`${nobodyAnswers}: something takes connections there, and says nothing`, cause);
+  }
+  // An error of Node.js comes from TLS unless it names a system call, as socket errors do.
+  if (isEncrypted && cause !== undefined && !('syscall' in cause)) {
+    return unreachable(`cannot trust NATS at PLACES: ${cause.message}`, cause);
+  }
+  if (info === undefined) return unreachable(nobodyAnswers, cause);
+  return { ...unreachable('NATS at PLACES refused the connection: it hung up', cause), isMute: true };
+}
+
+/** The fields of `CONNECT` other than the credentials. `protocol: 1` asks the server for changes of its `INFO`. */
+const connectFields = (name: string, { headers = false }: ServerInfo, isEncrypted: boolean) => ({
+  ...{ name, lang: 'ringraft', protocol: 1, verbose: false, pedantic: false, tls_required: isEncrypted },
+  ...{ headers, no_responders: headers },
+});
+
+/** Returns undefined once the server has accepted the login. */
+async function handshake(
+  connection: NatsConnection,
+  server: PooledServer,
+  options: NatsOptions,
+  { lane, login }: { readonly lane: Lane; readonly login: Login },
+): Promise<Refusal | undefined> {
+  const info = await connection.greeting();
+  if (info === undefined) return refusalOf(connection);
+  if (info.tls_required === true || info.tls_available === true) {
+    try {
+      if (!(await connection.startTls(tlsOptionsOf(options, server)))) return refusalOf(connection);
+    } catch (cause) {
+      return unreachable(`cannot trust NATS at PLACES: ${messageOf(cause)}`, cause);
+    }
+  } else if (options.tls !== undefined || server.wantsTls) return unreachable('NATS at PLACES offers no TLS');
+  let credentials: object;
+  try {
+    credentials = login(info.nonce);
+  } catch (cause) {
+    return { code: 'DENIED', what: `cannot log in to NATS at PLACES: ${messageOf(cause)}`, cause };
+  }
+  const fields = connectFields(`${options.name} (${lane})`, info, connection.isEncrypted);
+  return (await connection.logIn({ ...fields, ...credentials })) ? undefined : refusalOf(connection);
+}
+
+/**
+ * Adds any expired credentials to the refusal. Node.js does not report which certificate of a chain has expired, and a
+ * server does not report why it refuses a certificate or a JWT.
+ */
+async function withExpired(
+  refusal: Refusal,
+  server: PooledServer,
+  options: NatsOptions,
+  signal: AbortSignal,
+): Promise<Refusal> {
+  const isChainExpired = (refusal.cause as { readonly code?: unknown } | undefined)?.code === 'CERT_HAS_EXPIRED';
+  const { expiries } = await new CredentialCheck(options, systemClock).run(isChainExpired ? [server] : [], signal);
+  const expired = expiries.filter(({ leftMs }) => leftMs < 0).map(expiryWords);
+  return expired.length === 0 ? refusal : { ...refusal, what: `${refusal.what.trimEnd()} (${expired.join('; ')})` };
+}
+
+/** Runs `work` with a signal that is aborted at the timeout, or with the caller's signal. */
+async function withinTimeout<T>(
+  { timeoutMs, signal }: DialSettings,
+  work: (end: AbortSignal) => Promise<T>,
+): Promise<T> {
+  const end = new AbortController();
+  const abort = (): void => end.abort();
+  const timer = systemClock.after(timeoutMs, abort);
+  signal.addEventListener('abort', abort);
+  try {
+    return await work(end.signal);
+  } finally {
+    timer.cancel();
+    signal.removeEventListener('abort', abort);
+  }
+}
+
+/** The addresses are shuffled, so that the clients of one name spread over its servers. */
+async function addressesOf(host: string, settings: DialSettings): Promise<readonly string[]> {
+  if (isIP(host) !== 0) return [host];
+  const found = await withinTimeout(settings, (end) => resultUnlessAborted(lookup(host, { all: true }), end));
+  return shuffled(found ?? [], Math.random).map(({ address }) => address);
+}
+
+/** Throws CONFIG if a file with a secret cannot be read. Any other failure is returned as a `Refusal`. */
+export async function dialNats(server: PooledServer, options: NatsOptions, settings: DialSettings): Promise<Attempt> {
+  const { lane, signal } = settings;
+  const login = await loginOf(options, server);
+  // A refusal by a server says more than the silence at the name's other addresses.
+  let answered: Refusal | undefined;
+  let unanswered = unreachable(nobodyAnswers);
+  try {
+    for (const address of await addressesOf(server.host, settings)) {
+      if (signal.aborted) break;
+      const connection = new NatsConnection(address, server.port);
+      const refusal = await withinTimeout(settings, (end) => {
+        end.addEventListener('abort', () => connection.destroy(new DialTimeout('the connection attempt timed out')));
+        return handshake(connection, server, options, { lane, login });
+      });
+      if (refusal === undefined) return connection;
+      connection.destroy();
+      if (connection.hasConnected) answered = refusal;
+      else unanswered = refusal;
+    }
+  } catch (cause) {
+    // The name is unknown, or the port is out of range.
+    if (!(cause instanceof Error && 'code' in cause)) throw cause;
+    unanswered = unreachable(nobodyAnswers, cause);
+  }
+  return answered === undefined ? unanswered : withExpired(answered, server, options, signal);
+}

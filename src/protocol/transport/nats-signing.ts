@@ -1,0 +1,10 @@
+/**
+ * Signs a server's nonce with an nkey. This is the only file that imports `nats`, and it is loaded only for a login
+ * that needs it.
+ */
+import { credsAuthenticator, nkeyAuthenticator } from 'nats';
+
+/** Return the fields for `CONNECT`. They throw if the seed or the credentials file is malformed. */
+export const signWithSeed = (seed: Buffer, nonce: string | undefined): object => nkeyAuthenticator(seed)(nonce) ?? {};
+export const signWithCredentials = (file: Buffer, nonce: string | undefined): object =>
+  credsAuthenticator(file)(nonce) ?? {};

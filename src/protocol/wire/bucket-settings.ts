@@ -1,0 +1,307 @@
+/**
+ * The settings of a bucket, each described once. The checks of admin commands, the configuration schema, the options and
+ * output of `kvctl`, the entries of the cluster map, the feature gate, restores and mirrors are derived from the table.
+ */
+import type { Feature } from '../../base/index.js';
+import type { Mirroring } from './mirrors.js';
+import { defaultEvictionPolicy, type EvictionPolicy, type PolicyName, policyWords } from './quotas.js';
+import { type Fields, isCount, isFlag, isNumber, isPositive } from './request-checks.js';
+
+export const bucketModes = ['consistent', 'available', 'leaderless'] as const;
+export type BucketMode = (typeof bucketModes)[number];
+
+/**
+ * How a leaderless bucket resolves concurrent writes: it keeps siblings, lets the last write win (`newest`), or merges
+ * a CRDT.
+ */
+export const mergeKinds = ['siblings', 'newest', 'counter', 'set', 'flag', 'map'] as const;
+export type MergeKind = (typeof mergeKinds)[number];
+
+/** The settings of a leaderless bucket. */
+export type Merging = {
+  readonly kind: MergeKind;
+  /** The number of nodes that must acknowledge a write (W), and that must respond to a read (R). */
+  readonly writeQuorum: number;
+  readonly readQuorum: number;
+  /** Strict quorum: reads and writes are refused if fewer of the key's own replicas than the quorum are reachable. */
+  readonly isStrict: boolean;
+  /**
+   * The epoch of the first map that has the bucket. A replica that is older than that knows that it has missed none of
+   * the bucket's data.
+   */
+  readonly since?: number;
+  /**
+   * The epoch of the first map in which another site also wrote to the bucket. It remains after the sharing ends.
+   * Absent: never shared.
+   */
+  readonly sharedSince?: number;
+};
+
+export const bucketLevels = ['linearizable', 'lease', 'quorum', 'one'] as const;
+export type BucketLevel = (typeof bucketLevels)[number];
+
+/**
+ * The settings that can change while the bucket is in use. A leaderless bucket stays leaderless, and keeps its merge
+ * kind.
+ */
+export type BucketSettings = {
+  readonly mode: BucketMode;
+  /** The consistency level of reads that specify none. */
+  readonly defaultLevel: BucketLevel;
+  /** The TTL of values that are written without one; 0: they never expire. */
+  readonly ttlMs: number;
+  /** The lower of this and the node's limit applies; 0: only the node's limit. */
+  readonly maxValueBytes: number;
+  /** The fraction of a node's value cache that is reserved for the bucket; 0: it uses the shared cache. */
+  readonly cacheShare: number;
+  /** The eviction policy of the reserved cache. Absent: that of the shared cache. */
+  readonly cacheEvict?: EvictionPolicy;
+  /**
+   * The quota for keys, values and versions together. Absent: no quota. Leaderless buckets and mirrors never have one.
+   */
+  readonly maxBytes?: number;
+  /** The policy that evicts keys when the quota is reached. Absent: writes that add bytes are refused instead. */
+  readonly evict?: EvictionPolicy;
+  /**
+   * The number of versions kept per key, including the newest. Absent: only the newest. Never set on a leaderless
+   * bucket.
+   */
+  readonly history?: number;
+  /** Whether each change is published (`announcements.ts`). Absent instead of false. */
+  readonly announce?: boolean;
+  /** Present if and only if the bucket is leaderless. */
+  readonly merging?: Merging;
+  /** Present if the bucket is a mirror of another bucket. */
+  readonly mirror?: Mirroring;
+};
+
+/**
+ * The bucket settings given in an admin command or a configuration. Omitted settings keep their current or default
+ * values.
+ */
+export type RequestedBucketSettings = Partial<Omit<BucketSettings, 'merging' | 'mirror' | 'evict' | 'cacheEvict'>> & {
+  readonly evict?: PolicyName;
+  readonly cacheEvict?: PolicyName;
+  /** null: the bucket stops being a mirror. */
+  readonly mirror?: Mirroring | null;
+  readonly merge?: MergeKind;
+  readonly writeQuorum?: number;
+  readonly readQuorum?: number;
+  readonly strict?: boolean;
+};
+
+export type BucketSettingName = Exclude<keyof RequestedBucketSettings, 'mirror'>;
+
+export type BucketSetting = {
+  /** The field in admin commands, the configuration and the cluster map. */
+  readonly name: BucketSettingName;
+  /** A `count` starts at 1. A `switch` and a `boolean` differ only in `kvctl`, where a switch takes `on` or `off`. */
+  readonly kind: 'choice' | 'policy' | 'duration' | 'size' | 'count' | 'fraction' | 'switch' | 'boolean';
+  /** The values of a choice or a policy. */
+  readonly words?: readonly string[];
+  readonly max?: number;
+  /** The valid numbers, as the error of an admin command states them. */
+  readonly expected?: string;
+  readonly default?: string | number | boolean;
+  /**
+   * The cluster map has the setting even at its default, and `kvctl` also reads it from the environment. Other settings
+   * are absent at their default, so that nodes of an earlier release do not see them.
+   */
+  readonly isBasic?: true;
+  /** Only leaderless buckets have the setting. The cluster map keeps it in `merging`. */
+  readonly isLeaderless?: true;
+  /** The setting is dropped unless this other setting is in use. */
+  readonly needs?: BucketSettingName;
+  /** The feature that the cluster must support before a bucket uses the setting. */
+  readonly feature?: Feature;
+  /** The description in the configuration schema. */
+  readonly about: string;
+  /** The option of `kvctl`, with its short form and help text. */
+  readonly flag: string;
+  readonly alias?: string;
+  readonly help: string;
+  /** The heading in `kvctl bucket ls`. Absent: the list omits the setting. */
+  readonly column?: string;
+  /** What `kvctl` shows if the setting is 0 or absent. */
+  readonly unsetText?: string;
+};
+
+/** Ten years. */
+export const maxTtlMs = 10 * 366 * 24 * 3_600_000;
+/** A value must fit into one message. */
+const maxValueBytes = 900_000;
+const maxVersions = 64;
+
+/** The order is that of the JSON fields, the help and the output. */
+const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'> } = {
+  mode: {
+    kind: 'choice',
+    words: bucketModes,
+    default: 'consistent',
+    isBasic: true,
+    about: 'Whether consistency or availability comes first; leaderless: always writable, and values merge',
+    flag: 'mode',
+    help: 'Trade-off between consistency and availability during a partition',
+    column: 'MODE',
+  },
+  defaultLevel: {
+    kind: 'choice',
+    words: bucketLevels,
+    default: 'linearizable',
+    isBasic: true,
+    about: 'Consistency level of reads that specify none; not for leaderless buckets',
+    flag: 'level',
+    help: 'Default consistency level of reads',
+    column: 'LEVEL',
+  },
+  ttlMs: {
+    kind: 'duration',
+    max: maxTtlMs,
+    expected: `milliseconds, at most ${maxTtlMs}`,
+    default: 0,
+    isBasic: true,
+    about: 'TTL of values written without one; 0 means no expiry',
+    flag: 'ttl',
+    help: 'Default TTL for writes without one, such as 1h; 0 for no expiry',
+    column: 'TTL',
+    unsetText: 'none',
+  },
+  maxValueBytes: {
+    kind: 'size',
+    max: maxValueBytes,
+    expected: `bytes, at most ${maxValueBytes}`,
+    default: 0,
+    isBasic: true,
+    about: 'Maximum size of a value; 0 means the limit of the node',
+    flag: 'max-value',
+    help: "Maximum value size, such as 64KiB; 0 for the node's limit",
+    column: 'MAX VALUE',
+    unsetText: "the node's limit",
+  },
+  cacheShare: {
+    kind: 'fraction',
+    max: 1,
+    expected: 'a number from 0 to 1',
+    default: 0,
+    isBasic: true,
+    about: 'Fraction of the value cache reserved for the bucket; with 0 it uses the common cache',
+    flag: 'cache-share',
+    help: "Fraction of each node's cache reserved for this bucket, 0 to 1; 0 for the shared cache",
+    column: 'CACHE',
+    unsetText: 'common',
+  },
+  cacheEvict: {
+    kind: 'policy',
+    words: policyWords,
+    needs: 'cacheShare',
+    feature: 'caches',
+    about: 'Eviction policy of the cache share that cacheShare reserves',
+    flag: 'cache-evict',
+    help: 'Eviction policy for that cache share; same values as --evict',
+  },
+  maxBytes: {
+    kind: 'size',
+    expected: 'bytes, or 0 for no bound',
+    feature: 'caches',
+    about: 'Quota for the total size of keys, values and versions; 0 means none; not for leaderless buckets',
+    flag: 'max-bytes',
+    help: 'Quota for the total size of keys and values, such as 1GiB; 0 for no quota',
+    column: 'MAX BYTES',
+    unsetText: 'none',
+  },
+  evict: {
+    kind: 'policy',
+    words: policyWords,
+    needs: 'maxBytes',
+    about: 'Eviction policy above maxBytes; if unset, writes that add data are refused',
+    flag: 'evict',
+    help: `Eviction policy at the quota: ${policyWords.join(', ')}. No value means auto, which is ${defaultEvictionPolicy}; none rejects writes`,
+    column: 'EVICT',
+    unsetText: 'none',
+  },
+  history: {
+    kind: 'count',
+    max: maxVersions,
+    expected: `versions, 1 to ${maxVersions}`,
+    default: 1,
+    feature: 'history',
+    about: 'Number of versions kept for each key, including the newest; not for leaderless buckets',
+    flag: 'history',
+    help: `Number of versions to keep per key, including the current one: 1 to ${maxVersions} [default: 1]`,
+    column: 'HISTORY',
+  },
+  announce: {
+    kind: 'switch',
+    default: false,
+    feature: 'announcements',
+    about: 'Whether each change is published on <subjectPrefix>-changed.<bucket>.<key>; not for leaderless buckets',
+    flag: 'announce',
+    help: 'Publish each change on NATS; off disables it',
+    column: 'ANNOUNCE',
+  },
+  merge: {
+    kind: 'choice',
+    words: mergeKinds,
+    isLeaderless: true,
+    about: 'How a leaderless bucket merges concurrent writes',
+    flag: 'merge',
+    help: 'Leaderless: how concurrent writes are resolved [default: siblings]',
+    column: 'MERGE',
+  },
+  writeQuorum: {
+    kind: 'count',
+    expected: 'a whole number above 0',
+    isLeaderless: true,
+    about: 'Number of nodes that must store a leaderless write before it is acknowledged',
+    flag: 'write-quorum',
+    alias: 'W',
+    help: 'Leaderless: replicas that must acknowledge a write [default: a majority]',
+    column: 'W',
+  },
+  readQuorum: {
+    kind: 'count',
+    expected: 'a whole number above 0',
+    isLeaderless: true,
+    about: 'Number of nodes that must respond to a leaderless read',
+    flag: 'read-quorum',
+    alias: 'R',
+    help: 'Leaderless: replicas that must respond to a read [default: a majority]',
+    column: 'R',
+  },
+  strict: {
+    kind: 'boolean',
+    isLeaderless: true,
+    about: 'Whether a leaderless operation fails without a quorum of its own replicas',
+    flag: 'strict',
+    help: "Leaderless: strict quorum; fail if too few of the key's own replicas respond",
+    column: 'STRICT',
+  },
+};
+
+export const bucketSettingList = Object.entries(table).map(([name, entry]) => ({ name, ...entry }) as BucketSetting);
+
+/** Whether a value has the type of the setting. The maximum is not checked. */
+export function hasSettingType({ kind, words }: BucketSetting, value: unknown): boolean {
+  if (words !== undefined) return words.includes(value as string);
+  if (kind === 'switch' || kind === 'boolean') return isFlag(value);
+  if (kind === 'fraction') return isNumber(value) && (value as number) >= 0;
+  return kind === 'count' ? isPositive(value) : isCount(value);
+}
+
+/** Whether the bucket uses the setting: its value is neither the default nor off. */
+export function usesSetting(bucket: Fields, setting: BucketSetting): boolean {
+  const value = bucket[setting.name];
+  return Boolean(value) && value !== 'none' && value !== setting.default;
+}
+
+/** The settings as the cluster map stores them, without `merging` and `mirror`. */
+export function storedSettings(bucket: Fields): BucketSettings {
+  const stored: Record<string, unknown> = {};
+  for (const setting of bucketSettingList) {
+    const { name, isBasic, isLeaderless, needs } = setting;
+    if (isBasic) stored[name] = bucket[name] ?? setting.default;
+    else if (!isLeaderless && usesSetting(bucket, setting) && (!needs || bucket[needs])) stored[name] = bucket[name];
+  }
+  if (bucket.mode === 'leaderless') stored.defaultLevel = bucket.defaultLevel ?? 'quorum';
+  return stored as BucketSettings;
+}

@@ -1,0 +1,159 @@
+/**
+ * Builds the cluster state that the pages display, from the node statuses, the cluster map and the manager's view.
+ * Pure.
+ */
+
+import { type NodeId, systemShardId } from '../../base/index.js';
+import { counted } from '../../base/text/index.js';
+import { movesLeft } from '../../client/admin/index.js';
+import type {
+  ClusterMap,
+  ClusterMapAnswer,
+  ClusterView,
+  MapBucket,
+  MapChange,
+  MapNode,
+  MoveView,
+} from '../../protocol/wire/index.js';
+import type { SurveyedNode } from '../health/index.js';
+import {
+  judgeBackup,
+  judgeCluster,
+  judgeMajorities,
+  judgeNodes,
+  judgeRecovery,
+  lastBackupOf,
+  reportedLeaders,
+  shardsWithoutLeader,
+} from '../health/index.js';
+import type {
+  ClusterSummary,
+  Finding,
+  HotKeysSummary,
+  MoveSummary,
+  NodeSummary,
+  ShardSummary,
+} from './messages/cluster.js';
+import type { BucketSummary } from './messages/keys.js';
+import type { BusyKeys, FormatFinding } from './parts.js';
+import type { Rate } from './rates.js';
+import { keyName } from './shown-keys.js';
+
+export type Seen = ClusterMapAnswer & {
+  readonly nodes: readonly SurveyedNode[];
+  /** Undefined if no manager responds. */
+  readonly view: ClusterView | undefined;
+  readonly rates: ReadonlyMap<string, Rate>;
+  /** The recent changes of the cluster map, newest first. */
+  readonly changes: readonly MapChange[];
+  readonly busy: BusyKeys;
+  readonly wallMs: number;
+};
+
+const ringSize = 2 ** 32;
+
+/** The leaders that the replicas report take precedence, because those in one node's map response may be stale. */
+function shardsOf({ map, leaders, nodes }: Seen): readonly ShardSummary[] {
+  const told = reportedLeaders(map, nodes);
+  return map.shards.map(({ id, arcStart, arcEnd, replicas, leaving }, at) => {
+    return {
+      id,
+      start: arcStart / ringSize,
+      end: arcEnd / ringSize,
+      replicas: replicas.map(({ nodeId }) => nodeId),
+      leaving,
+      leader: told[at] ?? leaders[at] ?? null,
+    };
+  });
+}
+
+function nodeNews({ status, state, id }: SurveyedNode, { map, view, rates }: Seen): NodeSummary {
+  const entry = map.nodes.find((node) => node.id === id) as MapNode;
+  const managed = view?.nodes.find((node) => node.id === id);
+  const rate = rates.get(id);
+  const onRing = status?.shards.filter(({ shardId }) => shardId !== systemShardId);
+  return {
+    id,
+    zone: managed?.zone ?? entry.zone,
+    state,
+    condition: managed?.condition ?? entry.condition,
+    leaving: managed?.leaving ?? 0,
+    replicas: onRing?.length ?? null,
+    leaders: onRing?.filter(({ role }) => role === 'leader').length ?? null,
+    operationsPerSecond: rate === undefined ? null : Math.floor(rate.reads + rate.writes),
+    memoryBytes: status?.memory.residentBytes ?? null,
+    diskFreeBytes: status?.disk?.freeBytes ?? managed?.facts?.diskFreeBytes ?? null,
+    version: status?.version ?? null,
+    uptimeMs: status?.uptimeMs ?? null,
+  };
+}
+
+const bucketNews = ({ name, mode, merging, ttlMs, history = 1, indexes = [] }: MapBucket): BucketSummary => ({
+  ...{ name, mode, ttlMs, history, merge: merging?.kind ?? null },
+  indexes: indexes.map((index) => index.name),
+});
+
+/** Keys with less than one operation per second are omitted: they are idle, or only the console reads them. */
+const busyNews = ({ keys, advice }: BusyKeys): HotKeysSummary => ({
+  keys: keys
+    .filter(({ readsPerSecond, writesPerSecond }) => readsPerSecond + writesPerSecond >= 1)
+    .map(({ key, bucket, readsPerSecond, writesPerSecond }) => ({
+      ...{ id: key.toString('base64url'), name: keyName(key), bucket },
+      ...{ reads: Math.round(readsPerSecond), writes: Math.round(writesPerSecond) },
+    })),
+  advice,
+});
+
+const moveNews = ({ shardId, from, to, phase, progress }: MoveView): MoveSummary => ({
+  ...{ shard: shardId, from, to, phase },
+  part: progress === null ? null : Math.min(1, progress.matchIndex / Math.max(1, progress.lastIndex)),
+});
+
+function findingsOf(seen: Seen, leaders: readonly (NodeId | null)[], words: FormatFinding): readonly Finding[] {
+  const { map, nodes, view, wallMs } = seen;
+  const unled = shardsWithoutLeader(map, leaders);
+  const silent = nodes.filter(({ state }) => state !== 'up').map(({ id }) => id);
+  const recovery = [...judgeMajorities(map, leaders, silent), ...judgeRecovery(map, wallMs)];
+  const backup = judgeBackup(lastBackupOf(nodes.map(({ status }) => status)));
+  const found = [...(view === undefined ? [] : judgeCluster(view, unled)), ...judgeNodes(nodes, view), ...backup];
+  const told = [...found, ...recovery].map((one): Finding => ({ severity: one.severity, text: words(one) }));
+  if (view === undefined) {
+    told.unshift({ severity: 'problem', text: 'nobody manages the cluster at the moment' });
+    if (silent.length > 0) told.push({ severity: 'problem', text: `no answer from ${silent.join(', ')}` });
+    if (unled.length > 0)
+      told.push({ severity: 'problem', text: words({ type: 'noLeader', severity: 'problem', shards: unled }) });
+  }
+  // Remove duplicates, because several checks may report the same finding.
+  return told.filter(({ text }, at) => told.findIndex((other) => other.text === text) === at);
+}
+
+function sentenceOf({ nodes, shards }: ClusterMap, findings: readonly Finding[], moving: number): string {
+  const [first, ...others] = findings.filter(({ severity }) => severity === 'problem');
+  if (first !== undefined) return `Not well: ${first.text}${others.length === 0 ? '' : `, and ${others.length} more`}.`;
+  const size = `${counted(nodes.length, 'node')}, ${counted(shards.length, 'shard')}, each with a leader`;
+  const moves = moving === 0 ? '' : ` ${counted(moving, 'replica')} to be moved.`;
+  const { length } = findings.filter(({ severity }) => severity === 'warning');
+  const warnings = length === 0 ? '' : ` ${counted(length, 'thing')} to look at.`;
+  return `All is well: ${size}.${moves}${warnings}`;
+}
+
+export function clusterNews(seen: Seen, words: FormatFinding): ClusterSummary {
+  const { map, nodes, view, changes, busy } = seen;
+  const shards = shardsOf(seen);
+  const leaders = shards.map(({ leader }) => leader as NodeId | null);
+  const findings = findingsOf(seen, leaders, words);
+  return {
+    cluster: map.cluster,
+    manager: view?.manager ?? null,
+    isWell: findings.every(({ severity }) => severity !== 'problem'),
+    sentence: sentenceOf(map, findings, view === undefined ? 0 : movesLeft(view)),
+    findings,
+    nodes: nodes.map((node) => nodeNews(node, seen)),
+    shards,
+    buckets: map.buckets.filter(({ isRemoved }) => !isRemoved).map(bucketNews),
+    moves: (view?.moves ?? []).map(moveNews),
+    waitingMoves: view?.waitingMoves ?? 0,
+    busy: busyNews(busy),
+    lately: changes.map(({ atMs, summary }) => ({ atMs, text: summary })),
+  };
+}

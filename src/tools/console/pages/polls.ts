@@ -1,0 +1,57 @@
+/** Subscribes to the console's cluster polls, which arrive every two seconds while the page is visible. */
+import { useEffect, useState } from 'preact/hooks';
+import type { ClusterSummary, PollResult, Sample } from '../messages/cluster.js';
+
+const keptMs = 10 * 60_000;
+
+export type Polls = {
+  readonly samples: readonly Sample[];
+  /** The last known state, or undefined before the first successful poll. */
+  readonly cluster: ClusterSummary | undefined;
+  /** The reason why the current state is unavailable. */
+  readonly failure: string | undefined;
+};
+
+/**
+ * Keeps a subscription open only while the page is visible, because all tabs share the browser's few connections per
+ * host.
+ */
+export function whileVisible(begin: () => () => void): () => void {
+  let end: (() => void) | undefined;
+  const look = (): void => {
+    if (document.hidden) {
+      end?.();
+      end = undefined;
+    } else end ??= begin();
+  };
+  document.addEventListener('visibilitychange', look);
+  look();
+  return () => {
+    document.removeEventListener('visibilitychange', look);
+    end?.();
+  };
+}
+
+const withLook = ({ samples, cluster }: Polls, { sample, ...look }: PollResult): Polls => ({
+  samples: [...samples.filter(({ atMs }) => atMs > sample.atMs - keptMs && atMs < sample.atMs), sample],
+  cluster: look.cluster ?? cluster,
+  failure: look.failure,
+});
+
+export function useLooks(): Polls {
+  const [looks, setLooks] = useState<Polls>({ samples: [], cluster: undefined, failure: undefined });
+  useEffect(
+    () =>
+      whileVisible(() => {
+        const source = new EventSource('looks');
+        source.addEventListener('samples', ({ data }) => setLooks((old) => ({ ...old, samples: JSON.parse(data) })));
+        source.addEventListener('look', ({ data }) => setLooks((old) => withLook(old, JSON.parse(data))));
+        source.addEventListener('error', () =>
+          setLooks((old) => ({ ...old, failure: 'kvctl ui does not answer: has it ended?' })),
+        );
+        return () => source.close();
+      }),
+    [],
+  );
+  return looks;
+}

@@ -1,0 +1,45 @@
+/** Health checks for leaderless replicas: divergence, stalled backfill and stalled hinted handoff. Pure. */
+import type { NodeId } from '../../base/index.js';
+import type { NodeStatus } from '../../protocol/wire/index.js';
+import type { LeaderlessFinding } from './finding.js';
+
+/** A node's leaderless replicas that have pending work, and how long it has been since any of them finished. */
+export type ReplicaBacklog = {
+  /** Replicas that are being filled. */
+  readonly incomplete: number;
+  readonly incompleteForMs: number;
+  /** Fallback replicas that hold writes for unavailable nodes and await hinted handoff. */
+  readonly guests: number;
+  readonly guestsForMs: number;
+  /** The number of shards whose replicas differed in the node's last comparison. */
+  readonly differing: number;
+};
+
+/** Nodes of release 0.1 have no leaderless replicas and do not report these counters. */
+export const waitingCopiesOf = ({ counters }: Pick<NodeStatus, 'counters'>): ReplicaBacklog => ({
+  incomplete: counters.leaderlessIncomplete ?? 0,
+  incompleteForMs: counters.leaderlessIncompleteWaitMs ?? 0,
+  guests: counters.leaderlessGuests ?? 0,
+  guestsForMs: counters.leaderlessGuestsWaitMs ?? 0,
+  differing: counters.leaderlessDiffering ?? 0,
+});
+
+/**
+ * The wait after which a backlog causes a warning. Even a large replica is filled in less time, and a node that is down
+ * for longer may not come back.
+ */
+const usualWaitMs = 10 * 60_000;
+
+export function judgeCopies(node: NodeId, waiting: ReplicaBacklog | undefined): readonly LeaderlessFinding[] {
+  if (waiting === undefined) return [];
+  const { incomplete, incompleteForMs, guests, guestsForMs, differing } = waiting;
+  const found: LeaderlessFinding[] = [];
+  if (differing > 0) found.push({ type: 'copiesDiffer', severity: 'problem', node, shards: differing });
+  if (incomplete > 0 && incompleteForMs > usualWaitMs) {
+    found.push({ type: 'copiesIncomplete', severity: 'warning', node, copies: incomplete, forMs: incompleteForMs });
+  }
+  if (guests > 0 && guestsForMs > usualWaitMs) {
+    found.push({ type: 'guestsWaiting', severity: 'warning', node, copies: guests, forMs: guestsForMs });
+  }
+  return found;
+}

@@ -1,0 +1,25 @@
+/** Prints the current costs of the workloads as rows for the tables of `budget.ts`, then each excess over the budget. */
+import { excessOf } from './budget.js';
+import { countAll } from './run-child.js';
+import { directWorkloads, plainWorkloads } from './workload.js';
+
+/** The heap varies a little between processes, so its budget lies above one measurement. */
+const heapAllowance = 1.01;
+
+const found = await countAll();
+
+function cellOf(workload: string, figure: string): string {
+  const value = (found.workloads[workload]?.[figure] as number) * (figure === 'bytes of heap' ? heapAllowance : 1);
+  const rounded = Number(value.toPrecision(4));
+  return rounded < 10_000 ? String(rounded) : rounded.toLocaleString('en-US').replaceAll(',', '_');
+}
+
+function rowsOf(workloads: readonly string[]): readonly string[] {
+  const figures = Object.keys(found.workloads[workloads[0] as string] ?? {});
+  const rows = figures.map((figure) => `  '${figure}': [${workloads.map((name) => cellOf(name, figure)).join(', ')}],`);
+  return [`// ${workloads.join(', ')}`, ...rows];
+}
+
+const tables = [directWorkloads, plainWorkloads].flatMap((workloads) => rowsOf(Object.keys(workloads)));
+const excess = excessOf(found).map((text) => `// over budget: ${text}`);
+process.stdout.write(`${[...tables, ...excess].join('\n')}\n`);

@@ -1,0 +1,271 @@
+/**
+ * Goal: a node serves its own clients' linearizable gets from a follower only where the leader would give the same
+ * result, and a term check confirms only a current leader.
+ * Method: simulated scenarios with in-process clients. Those that a mutant must break are also run with that mutant.
+ */
+import test from '#ava';
+import { newestFeatureLevel } from '../../src/base/index.js';
+import type { Client } from '../../src/client/direct/client.js';
+import type { Host } from '../../src/node/multiraft/index.js';
+import { decodeEnvelope } from '../../src/protocol/wire/index.js';
+import type { MessageType } from '../../src/raft/index.js';
+import { followerMutants } from './follower-mutants.js';
+import type { Passage } from './network.js';
+import { type Scenario, scenario } from './scenario.js';
+import { scenarioBucket as bucket } from './scenario-client.js';
+import type { SimNode } from './sim-node.js';
+
+const newest = { level: newestFeatureLevel };
+
+const countOf = (node: SimNode, name: string): number => node.host?.status.counters[name] ?? 0;
+const outcomesOn = (node: SimNode) => ({
+  served: countOf(node, 'followerReads'),
+  redirected: countOf(node, 'followerReadsRedirected'),
+});
+const isEnvelope = ({ message }: Passage): boolean => message.subject.startsWith('_kv.sim.raft.');
+const carries = (passage: Passage, type: MessageType): boolean =>
+  isEnvelope(passage) &&
+  decodeEnvelope(Buffer.from(passage.message.payload)).items.some(({ message }) => message.type === type);
+const isAppend = (passage: Passage): boolean => carries(passage, 'AppendRequest');
+
+/** Waits until every replica has the whole log on its disk. */
+const replicated = (s: Scenario): Promise<number> =>
+  s.until(
+    () => s.nodes.every((node) => s.group(node, s.shard).raft.status.persistedIndex === lastIndexOf(s)),
+    1000,
+    'all replicas have the log',
+  );
+const lastIndexOf = (s: Scenario): number => s.group(s.leader(), s.shard).raft.lastIndex;
+
+async function readsUnannouncedCommit(s: Scenario): Promise<string | null> {
+  const follower = s.follower();
+  const near = await s.clientIn(follower);
+  await s.put('a', 'old');
+  await s.run(300);
+  // Only the term check can tell the follower of the commit.
+  s.traffic.lose((passage) => passage.to === follower.id && isEnvelope(passage) && !isAppend(passage));
+  await s.put('a', 'new');
+  await replicated(s);
+  return (await s.wait(near.raw.get(bucket, 'a')))?.value.toString() ?? null;
+}
+
+test.serial(
+  'a follower serves a write whose commit it has not heard of, with one request to the leader',
+  scenario(newest, async (t, s) => {
+    t.is(await readsUnannouncedCommit(s), 'new');
+    t.deepEqual(outcomesOn(s.follower()), { served: 1, redirected: 0 });
+    t.is(s.traffic.bySubject.get('terms'), 1);
+    t.is(countOf(s.leader(), 'gets'), 0);
+  }),
+);
+
+test.serial('with the mutant follower-read-before-commit, that read is stale', async (t) => {
+  t.teardown(followerMutants['follower-read-before-commit']());
+  await scenario(newest, async (_, s) => void t.is(await readsUnannouncedCommit(s), 'old'))(t);
+});
+
+test.serial(
+  'the gets of one turn share one term check for each other node, and start no heartbeat round',
+  scenario({ ...newest, shards: 6, seeds: [1], raft: { heartbeatIntervalMs: 150 } }, async (t, s) => {
+    const [node] = s.nodes as [SimNode];
+    const near = await s.clientIn(node);
+    const keys = s.shardIds.flatMap((shard) => [s.keyOf(shard), s.keyOf(shard, 1)]);
+    for (const key of keys) await s.put(key, key);
+    await s.run(500);
+    const heartbeats = (): number => s.traffic.byType.get('HeartbeatRequest') ?? 0;
+    const before = heartbeats();
+    for (let round = 0; round < 10; round++)
+      t.deepEqual(await s.wait(Promise.all(keys.map((key) => near.get(key)))), keys);
+    t.is(countOf(node, 'termChecks'), 20);
+    t.deepEqual(outcomesOn(node), { served: 80, redirected: 0 });
+    t.true(heartbeats() - before <= 2 * 6, 'at most one periodic round of each shard');
+  }),
+);
+
+test.serial(
+  'a follower that lacks the entry redirects the get, and then does not ask for a while',
+  scenario(newest, async (t, s) => {
+    const follower = s.follower();
+    const near = await s.clientIn(follower);
+    await s.put('a', 'old');
+    const restore = s.traffic.lose((passage) => passage.to === follower.id && isAppend(passage));
+    await s.put('a', 'new');
+    for (let read = 0; read < 3; read++) t.is(await s.wait(near.get('a')), 'new');
+    t.deepEqual(outcomesOn(follower), { served: 0, redirected: 1 });
+    restore();
+    await s.run(500);
+    t.is(await s.wait(near.get('a')), 'new');
+    t.deepEqual(outcomesOn(follower), { served: 1, redirected: 1 });
+  }),
+);
+
+test.serial(
+  'a get does not wait for the hung disk of the follower',
+  scenario(newest, async (t, s) => {
+    const follower = s.follower();
+    const near = await s.clientIn(follower);
+    s.hang(follower, 1500);
+    await s.put('a', 'new');
+    const startMs = s.world.nowMs;
+    t.is(await s.wait(near.get('a')), 'new');
+    t.true(s.world.nowMs - startMs < 25);
+    t.deepEqual(outcomesOn(follower), { served: 0, redirected: 1 });
+  }),
+);
+
+/** The old leader keeps an uncommitted entry where the new leader has committed another, and gets no appends. */
+async function readsOverOwnEntry(s: Scenario) {
+  const old = s.leader();
+  const near = await s.clientIn(old);
+  await s.put('a', 'kept');
+  await s.run(300);
+  s.isolate([old.id]);
+  void near.raw.put(bucket, 'a', 'lost', { timeoutMs: 200 }).catch(() => {});
+  await s.until(() => ![undefined, old].includes(s.leaderOf(s.shard)), 5000, 'another leader');
+  s.traffic.lose((passage) => passage.to === old.id && isAppend(passage));
+  s.mend();
+  await s.until(() => s.group(old, s.shard).leaderNode === s.leader().id, 5000, 'the old leader follows');
+  await s.run(1100);
+  const value = (await s.wait(near.raw.get(bucket, 'a')))?.value.toString();
+  return { value, ...outcomesOn(old) };
+}
+
+test.serial(
+  'a follower whose entry at the read index is of another term commits nothing',
+  scenario(newest, async (t, s) => {
+    t.deepEqual(await readsOverOwnEntry(s), { value: 'kept', served: 0, redirected: 1 });
+  }),
+);
+
+test.serial('with the mutant follower-commits-other-entry, the checks of the simulation fail', async (t) => {
+  t.teardown(followerMutants['follower-commits-other-entry']());
+  const run = scenario({ ...newest, seeds: [1] }, async (_, s) => void (await readsOverOwnEntry(s)));
+  await t.throwsAsync(run({ ...t, log: () => {} } as never), { message: /commit/ });
+});
+
+/** Only the old leader's envelopes are lost, so its term checks reach replicas that have elected another leader. */
+async function readsAtDeposedLeader(s: Scenario): Promise<string | undefined> {
+  const old = s.leader();
+  const near = await s.clientIn(old);
+  await s.put('a', 'old');
+  await s.run(300);
+  const [next] = s.followers() as [SimNode];
+  const beside = await s.clientIn(next);
+  s.traffic.lose((one) => isEnvelope(one) && [one.from, one.to].includes(old.id) && !carries(one, 'TimeoutNow'));
+  const { replicaId } = s.group(next, s.shard);
+  old.life?.run(() => s.group(old, s.shard).raft.transferLeadership(replicaId, old.life?.clock.nowMs() ?? 0));
+  await s.until(() => s.leaderOf(s.shard) === next, 500, 'the transfer');
+  await s.wait(beside.put('a', 'new'));
+  if (!s.group(old, s.shard).raft.isLeader) throw new Error('the old leader has stepped down too early');
+  return (await s.wait(near.raw.get(bucket, 'a')))?.value.toString();
+}
+
+test.serial(
+  'a deposed leader that has not noticed gets no confirmation',
+  scenario(newest, async (t, s) => void t.is(await readsAtDeposedLeader(s), 'new')),
+);
+
+test.serial('with the mutant any-term-confirms, it serves a stale value', async (t) => {
+  t.teardown(followerMutants['any-term-confirms']());
+  await scenario(newest, async (_, s) => void t.is(await readsAtDeposedLeader(s), 'old'))(t);
+});
+
+test.serial(
+  "near its expiry a key is read by the leader's clock, whichever way the follower's is wrong",
+  scenario({ ...newest, seeds: [1] }, async (t, s) => {
+    const follower = s.follower();
+    const near = await s.clientIn(follower);
+    const isThere = async (): Promise<boolean> => (await s.wait(near.raw.get(bucket, 'a'))) !== undefined;
+    await s.wait(s.client.raw.put(bucket, 'a', 'v', { ttlMs: 5000 }));
+    const writtenMs = s.world.nowMs;
+    await replicated(s);
+    t.true(await isThere());
+    t.deepEqual(outcomesOn(follower), { served: 1, redirected: 0 });
+    follower.clockFault.wallOffsetMs = 900;
+    await s.run(writtenMs + 4500 - s.world.nowMs);
+    t.true(await isThere());
+    follower.clockFault.wallOffsetMs = -900;
+    // The expired key stays in the follower's state until the leader's sweep reaches it.
+    await s.run(writtenMs + 5001 - s.world.nowMs);
+    t.false(await isThere());
+    t.deepEqual(outcomesOn(follower), { served: 1, redirected: 2 });
+  }),
+);
+
+/** The coordinator is cut off after the decision, so one of the two shards keeps its lock and its old value. */
+async function readsAfterUnfinishedTransaction(s: Scenario): Promise<readonly (string | undefined)[]> {
+  const keys = s.shardIds.map((shard) => s.keyOf(shard));
+  const node = s.nodes.find((one) => s.shardIds.every((shard) => s.leader(shard) !== one)) as SimNode;
+  const near = await s.clientIn(node);
+  for (const home of s.nodes) {
+    const { homeDoor } = (await s.clientIn(home)).raw as Client;
+    (home.host as Host).transactionClient = homeDoor;
+  }
+  const coordinator = s.newClient('c2');
+  await s.wait(coordinator.connect());
+  for (const key of keys) await s.wait(s.client.raw.put(bucket, key, 'old'));
+  const puts = keys.map((key) => ({ op: 'put', key, value: 'new' }) as const);
+  await s.wait(coordinator.raw.transact(bucket, { do: puts }).then(() => s.isolate([coordinator.name])));
+  await s.run(20);
+  const found = await s.wait(Promise.all(keys.map((key) => near.raw.get(bucket, key))));
+  return found.map((one) => one?.value.toString()).sort();
+}
+
+test.serial(
+  'a key that a decided transaction still locks is read at the leader',
+  scenario({ ...newest, shards: 2 }, async (t, s) => {
+    t.deepEqual(await readsAfterUnfinishedTransaction(s), ['new', 'new']);
+  }),
+);
+
+test.serial('with the mutant follower-ignores-locks, half of that transaction is missing', async (t) => {
+  t.teardown(followerMutants['follower-ignores-locks']());
+  await scenario({ ...newest, shards: 2 }, async (_, s) => {
+    t.deepEqual(await readsAfterUnfinishedTransaction(s), ['new', 'old']);
+  })(t);
+});
+
+test.serial(
+  'when term checks are lost, one get is late and the following ones take the ordinary path',
+  scenario(newest, async (t, s) => {
+    await s.put('a', 'v');
+    await s.run(300);
+    s.traffic.lose(({ message }) => message.subject.startsWith('_kv.sim.terms.'));
+    for (const node of [s.leader(), s.follower()]) {
+      const near = await s.clientIn(node);
+      const startMs = s.world.nowMs;
+      for (let read = 0; read < 5; read++) t.is(await s.wait(near.get('a')), 'v');
+      t.true(s.world.nowMs - startMs < 150, `${s.world.nowMs - startMs} ms`);
+      t.true([1, 2].includes(countOf(node, 'termChecksFailed')), 'at most once for each peer');
+    }
+  }),
+);
+
+test.serial(
+  'a scan does not wait for a periodic heartbeat to tell a follower of the last commit',
+  scenario({ ...newest, raft: { heartbeatIntervalMs: 150 } }, async (t, s) => {
+    // Consecutive scans go to different nodes.
+    for (let round = 0; round < 6; round++) {
+      await s.put(`k${round}`, 'v');
+      await replicated(s);
+      const startMs = s.world.nowMs;
+      t.is(await s.wait(s.client.raw.count(bucket)), round + 1);
+      t.true(s.world.nowMs - startMs < 25, `${s.world.nowMs - startMs} ms`);
+    }
+  }),
+);
+
+for (const [what, options] of [
+  ['five replicas, of which two are no quorum', { ...newest, nodes: 5 }],
+  ['a cluster that may still have nodes of an older release', { level: newestFeatureLevel - 1 }],
+] as const) {
+  test.serial(
+    `no term check is sent with ${what}`,
+    scenario({ ...options, seeds: [1] }, async (t, s) => {
+      await s.put('a', 'v');
+      await s.run(300);
+      for (const node of s.nodes) t.is(await s.wait((await s.clientIn(node)).get('a')), 'v');
+      t.is(s.traffic.bySubject.get('terms'), undefined);
+    }),
+  );
+}

@@ -1,0 +1,124 @@
+/** Goal: the console's summary sentence describes the cluster's health, and rates come from the last two polls. */
+import test from '#ava';
+import { nodeId, shardId } from '../../../../src/base/index.js';
+import { clusterNews, type Seen } from '../../../../src/tools/console/cluster-summary.js';
+import { addCounts, msWithin, ratesBetween } from '../../../../src/tools/console/rates.js';
+import type { SurveyedNode } from '../../../../src/tools/health/index.js';
+import { aClusterMap, aMapShard } from '../../../support/maps.js';
+import { aLeader, aNode, onNode } from '../../../support/statuses.js';
+import { aMove, aNodeView, aView, threeNodes } from '../../../support/views.js';
+
+const ids = ['n1', 'n2', 'n3'].map(nodeId);
+const shard = aMapShard({ id: shardId(7), arcStart: 0, arcEnd: 2 ** 32 }, ids);
+
+const up = (id: string, counters: Record<string, number> = {}, incarnation = 1): SurveyedNode => ({
+  id: nodeId(id),
+  state: 'up',
+  status: aNode(id, [id === 'n1' ? aLeader() : onNode(2)], { counters, incarnation }),
+});
+const down = (id: string): SurveyedNode => ({ id: nodeId(id), state: 'down', status: undefined });
+
+const seen = (fields: Partial<Seen> = {}): Seen => ({
+  map: aClusterMap(ids, [shard]),
+  leaders: [null],
+  nodes: ['n1', 'n2', 'n3'].map((id) => up(id)),
+  view: aView(threeNodes()),
+  rates: new Map(),
+  changes: [],
+  busy: { keys: [], advice: [] },
+  wallMs: 1000,
+  ...fields,
+});
+
+const news = (fields: Partial<Seen> = {}) => clusterNews(seen(fields), ({ type }) => type);
+
+test('a healthy cluster is reported as such; the leader is the node that claims to lead', (t) => {
+  const { isWell, sentence, shards, manager } = news();
+  t.true(isWell);
+  t.is(sentence, 'All is well: 3 nodes, 1 shard, each with a leader.');
+  t.like(shards[0], { id: 7, start: 0, end: 1, leader: 'n1', replicas: ['n1', 'n2', 'n3'] });
+  t.is(manager, 'n1');
+});
+
+test('the shard counts of nodes match the ring: the system shard is not counted', (t) => {
+  const manager = { ...up('n1'), status: aNode('n1', [aLeader({ shardId: shardId(0) }), aLeader()]) };
+  t.like(news({ nodes: [manager, up('n2'), up('n3')] }).nodes[0], { leaders: 1, replicas: 1 });
+});
+
+test('the summary names the first problem, and counts the rest', (t) => {
+  const view = aView([...threeNodes().slice(0, 2), aNodeView('n3', { liveness: 'dead' })]);
+  t.like(news({ view, nodes: [up('n1'), up('n2'), down('n3')] }), { isWell: false, sentence: 'Not well: nodeUnwell.' });
+  const unled = news({ view, nodes: [down('n1'), up('n2'), down('n3')] });
+  t.is(unled.sentence, 'Not well: nodeUnwell, and 2 more.');
+  t.is(unled.findings.at(-1)?.text, 'majorityLost');
+  t.deepEqual(unled.shards[0]?.leader, null);
+});
+
+test('there is a summary even without a manager', (t) => {
+  const { isWell, manager, findings } = news({ view: undefined, nodes: [up('n1'), up('n2'), down('n3')] });
+  t.false(isWell);
+  t.is(manager, null);
+  t.deepEqual(
+    findings.map(({ text }) => text),
+    ['nobody manages the cluster at the moment', 'no answer from n3'],
+  );
+});
+
+test('busy keys are named as in the list of keys', (t) => {
+  const key = { key: Buffer.of(255), bucket: 'default', readsPerSecond: 10.4, writesPerSecond: 0 };
+  const { busy } = news({ busy: { keys: [key, { ...key, readsPerSecond: 0.5 }], advice: ['spread it'] } });
+  t.deepEqual(busy.keys, [{ id: '_w', name: '0xff', bucket: 'default', reads: 10, writes: 0 }]);
+  t.deepEqual(busy.advice, ['spread it']);
+});
+
+test('moves show their progress', (t) => {
+  const view = aView(threeNodes(), { moves: [aMove(), aMove({ progress: null })], waitingMoves: 3 });
+  const { moves, sentence } = news({ view });
+  t.regex(sentence, /^All is well: .* 5 replicas to be moved\.$/);
+  t.deepEqual(
+    moves.map(({ part }) => part),
+    [0.25, null],
+  );
+});
+
+test('rates come from nodes whose counters were not reset', (t) => {
+  const before = { atMs: 0, nodes: [up('n1', { gets: 100, puts: 10 }), up('n2', { gets: 9 }), down('n3')] };
+  const after = {
+    atMs: 2000,
+    nodes: [up('n1', { gets: 300, puts: 14, deletes: 2 }), up('n2', { gets: 1 }, 2), up('n3', { gets: 5 })],
+  };
+  const untimed = { readTimes: [], writeTimes: [] };
+  t.deepEqual([...ratesBetween(before, after)], [[nodeId('n1'), { reads: 100, writes: 3, ...untimed }]]);
+  t.is(ratesBetween(after, after).size, 0);
+});
+
+test('nodes that report latencies count the operations of every bucket', (t) => {
+  const counts = (...first: number[]): readonly number[] => [...first, ...new Array(18 - first.length).fill(0)];
+  const telling = (reads: readonly number[], writes: readonly number[]): SurveyedNode => {
+    const none = { counts: counts(), sumMs: 0 };
+    const operations = [
+      { bucketKind: 'raft', level: 'linearizable', counts: reads, sumMs: 0 },
+      { bucketKind: 'leaderless', level: 'quorum', counts: reads, sumMs: 0 },
+      { bucketKind: 'leaderless', counts: writes, sumMs: 0 },
+    ] as const;
+    const latencies = { operations, logSyncs: none, eventLoop: none };
+    return { id: nodeId('n1'), state: 'up', status: aNode('n1', [], { latencies }) };
+  };
+  const before = { atMs: 0, nodes: [telling(counts(1), counts(5))] };
+  const after = { atMs: 1000, nodes: [telling(counts(1, 10), counts(5, 0, 0, 4))] };
+  const rate = ratesBetween(before, after).get('n1');
+  t.like(rate, { reads: 20, writes: 4, readTimes: counts(0, 20), writeTimes: counts(0, 0, 0, 4) });
+  // Between a quarter and half a millisecond, between one and two.
+  t.is(msWithin(rate?.readTimes ?? [], 0.5), 0.375);
+  t.is(msWithin(rate?.writeTimes ?? [], 1), 2);
+  t.is(msWithin(counts(), 0.99), null);
+  t.deepEqual(addCounts([[], [1, 2], [3, 4]]), [4, 6]);
+});
+
+test('what a forced recovery has left to do is shown', (t) => {
+  const recovery = { generation: 1, locksHeldUntilMs: 2000 } as never;
+  const map = { ...aClusterMap(ids.slice(0, 2), [{ ...shard, isLost: true }]), replication: 3, recovery };
+  const shown = (wallMs: number) => news({ map, nodes: [up('n1'), up('n2')], wallMs }).findings.map(({ text }) => text);
+  t.deepEqual(shown(1999), ['rangesLost', 'tooFewNodes', 'locksHeld']);
+  t.deepEqual(shown(2000), ['rangesLost', 'tooFewNodes']);
+});

@@ -68,6 +68,10 @@ export class Reclaimer {
   private surveyDueAtBytes = 0;
   private surveyEndedMs = Number.NEGATIVE_INFINITY;
   private surveyTookMs = 0;
+  /** `appendedBytes` at the last survey. */
+  private surveyedBytes = 0;
+  /** Whether values were appended between the last two surveys. */
+  private wasAppending = false;
   private readonly paced: PacedWriter[] = [];
 
   constructor(
@@ -189,7 +193,8 @@ export class Reclaimer {
 
   /**
    * The file with the lowest live share, or undefined if none is worth collecting. A file without live values always
-   * is, unless it is still being written.
+   * is. If it is open for appending, it waits for a survey that finds the appends ended, so that overwrites of one key
+   * do not replace the file at every survey.
    */
   private worstFile(): KnownFile | undefined {
     const { clock, fresh, lasting, hasSpaceFor } = this.parts;
@@ -199,12 +204,11 @@ export class Reclaimer {
     const liveShare = ({ liveBytes, bytes }: KnownFile): number => (bytes === 0 ? 0 : liveBytes / bytes);
     let worst: KnownFile | undefined;
     for (const file of this.table.files.values()) {
-      const isWorthIt = isOver
-        ? liveShare(file) * ratio < 1
-        : file.liveBytes === 0 && !fresh.isWriting(file) && !lasting.isWriting(file);
+      const isWorthIt = isOver ? liveShare(file) * ratio < 1 : file.liveBytes === 0;
       if (!isWorthIt || file.restsUntilMs > nowMs) continue;
-      // A file whose live values do not fit on the disk is considered again later.
-      if (file.liveBytes > 0 && !hasSpaceFor(file.liveBytes)) this.hasChanged = true;
+      const isInUse = !isOver && this.wasAppending && (fresh.isWriting(file) || lasting.isWriting(file));
+      // A file that is in use, or whose live values do not fit on the disk, is considered again later.
+      if (isInUse || (file.liveBytes > 0 && !hasSpaceFor(file.liveBytes))) this.hasChanged = true;
       else if (worst === undefined || liveShare(file) < liveShare(worst)) worst = file;
     }
     return worst;
@@ -215,6 +219,8 @@ export class Reclaimer {
     const { table } = this;
     const beganMs = clock.nowMs();
     this.hasChanged = false;
+    this.wasAppending = table.appendedBytes > this.surveyedBytes;
+    this.surveyedBytes = table.appendedBytes;
     const { writtenBytes } = this;
     const files = [...table.files.values()];
     for (let at = 0; at < files.length && this.state === 'started'; at += filesAtOnce) {

@@ -125,6 +125,20 @@ test('space is reclaimed down to 1.5 times the live data, and ranges report thei
     }),
   ));
 
+test('the file that is open for appending is removed once it has no live values and writes have ended', (t) =>
+  inDirectory('values', (directory) =>
+    opened(valueEngine(directory, { limits: small }), async (engine) => {
+      engine.apart.startReclaiming();
+      await writeChanges(engine, [['d', noise(small.minFileBytes / 2)]]);
+      t.is(filesIn(directory).length, 1);
+      await writeChanges(engine, [['d', undefined]]);
+      await until(() => filesIn(directory).length === 0);
+      const value = noise(2000);
+      await writeChanges(engine, [['d', value]]);
+      t.deepEqual(await getValues(engine, ['d']), [value]);
+    }),
+  ));
+
 test('on a nearly full disk a fifth of garbage is reclaimed, and a file without live data needs no free space', (t) =>
   inDirectory('values', async (directory) => {
     let hasRoom = true;

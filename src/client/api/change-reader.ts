@@ -31,13 +31,12 @@ const freshTimeoutMs = 5000;
 
 /** A long poll: a request that waits for a change. */
 class Poll {
-  readonly control = new AbortController();
   outcome: { readonly page: ChangePage } | { readonly error: unknown } | undefined;
 
   /** Never rejects. */
-  async run(ask: (signal: AbortSignal) => Promise<ChangePage>): Promise<void> {
+  async run(page: Promise<ChangePage>): Promise<void> {
     try {
-      this.outcome = { page: await ask(this.control.signal) };
+      this.outcome = { page: await page };
     } catch (error) {
       this.outcome = { error };
     }
@@ -47,6 +46,8 @@ class Poll {
 export class ChangeReader {
   private readonly control = new AbortController();
   private poll: Poll | undefined;
+  /** Aborts `poll`. Successive polls share it, because creating a signal is slow. */
+  private pollControl = new AbortController();
   private confirms = 0;
   private confirmed = 0;
   private wake: () => void = () => {};
@@ -94,7 +95,7 @@ export class ChangeReader {
 
   private begin(): Poll {
     const poll = new Poll();
-    void poll.run((signal) => this.ask(false, signal)).then(() => this.wake());
+    void poll.run(this.ask(false, this.pollControl.signal)).then(() => this.wake());
     return poll;
   }
 
@@ -105,7 +106,8 @@ export class ChangeReader {
     if (page.isCaughtUp) this.confirmed = confirms;
     if (page.changes.length > 0 || page.isReset || !page.isCaughtUp) {
       // The long poll began at an older position, so its changes could be older than this page's.
-      this.poll?.control.abort();
+      this.pollControl.abort();
+      this.pollControl = new AbortController();
       this.poll = undefined;
       this.since = page.since;
     }
@@ -169,6 +171,6 @@ export class ChangeReader {
   /** Stops all requests. `next` then rejects. */
   close(): void {
     this.control.abort();
-    this.poll?.control.abort();
+    this.pollControl.abort();
   }
 }

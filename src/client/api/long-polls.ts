@@ -7,6 +7,7 @@
  * 1. A request is settled exactly once, by the first response to any of its attempts.
  * 2. An attempt counts in its cohort until its response arrives, even if the request is already settled, because its
  *    node still counts it.
+ * 3. Callers that share a request each get their own copy of the response, and abort independently.
  */
 import { append, type Clock, RingraftError, type Timer } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
@@ -35,6 +36,21 @@ export type LongPollOptions = {
   readonly node?: string | undefined;
   /** Called when no node is known to hold the request any more. The request is then sent again. */
   readonly onLost?: () => void;
+  /**
+   * Identifies the request's content. A caller joins the outstanding request with the same identity instead of sending
+   * its own, so it may get a response that was built before its call.
+   */
+  readonly identity?: string | undefined;
+};
+
+/** One call of `ask`. It is also the listener of its own abort signal. */
+type Caller = {
+  readonly apiCall: LongPollCall<unknown>;
+  readonly signal: AbortSignal;
+  readonly onLost: (() => void) | undefined;
+  readonly resolve: (result: unknown) => void;
+  readonly reject: (error: unknown) => void;
+  readonly handleEvent: () => void;
 };
 
 type Request = {
@@ -45,7 +61,7 @@ type Request = {
    * was missed.
    */
   isLost: boolean;
-  readonly settle: (outcome: { readonly answer: BusMessage } | { readonly error: Error }) => void;
+  readonly callers: Set<Caller>;
   isSettled: boolean;
   /** The latest attempt. */
   attempt: Attempt | undefined;
@@ -65,11 +81,6 @@ type Attempt = {
 
 /** Whether the attempt is still the latest one of an unsettled request. */
 const isMissed = (attempt: Attempt): boolean => !attempt.request.isSettled && attempt.request.attempt === attempt;
-
-function noteLost(request: Request): void {
-  request.isLost = true;
-  request.options.onLost?.();
-}
 
 const lookMs = 200;
 /**
@@ -96,6 +107,8 @@ export class LongPolls {
   private readonly subscription: BusSubscription;
   private readonly attempts = new Map<number, Attempt>();
   private readonly requests = new Set<Request>();
+  /** The requests that a caller may join, by identity. */
+  private readonly shared = new Map<string, Request>();
   readonly nodes: LiveNodes;
   private readonly cohorts = new Map<string, Cohort<Attempt>>();
   private newest: Cohort<Attempt> | undefined;
@@ -134,7 +147,7 @@ export class LongPolls {
       this.cohorts.clear();
       this.newest = undefined;
       for (const request of [...this.requests]) {
-        if (request.attempt !== undefined) noteLost(request);
+        if (request.attempt !== undefined) this.noteLost(request);
         this.send(request);
       }
     });
@@ -152,28 +165,67 @@ export class LongPolls {
       // NATS denies this user the reply subscription: `inboxPrefix` is missing or belongs to another user.
       const { refusal } = this.subscription;
       if (refusal !== undefined) throw refusal;
-      const giveUp = (): void => request.settle({ error: signal.reason });
-      const request: Request = {
-        ...{ apiCall, options, isLost: false, isSettled: false, attempt: undefined },
-        settle: (outcome) => {
-          request.isSettled = true;
-          this.requests.delete(request);
-          signal.removeEventListener('abort', giveUp);
-          if ('error' in outcome) reject(outcome.error);
-          else {
-            try {
-              resolve(apiCall.read(outcome.answer));
-            } catch (error) {
-              reject(error);
-            }
-          }
-        },
+      const { identity, onLost } = options;
+      const joined = identity === undefined ? undefined : this.shared.get(identity);
+      const request = joined ?? {
+        apiCall,
+        options,
+        isLost: false,
+        callers: new Set(),
+        isSettled: false,
+        attempt: undefined,
       };
-      signal.addEventListener('abort', giveUp);
+      const handleEvent = (): void => {
+        request.callers.delete(caller);
+        if (request.callers.size === 0) this.end(request);
+        reject(signal.reason);
+      };
+      const caller: Caller = { apiCall, signal, onLost, resolve: resolve as Caller['resolve'], reject, handleEvent };
+      request.callers.add(caller);
+      signal.addEventListener('abort', caller);
+      if (joined !== undefined) return;
+      if (identity !== undefined) this.shared.set(identity, request);
       this.requests.add(request);
       this.send(request);
       this.lookLater();
     });
+  }
+
+  private succeed(request: Request, answer: BusMessage): void {
+    const isShared = request.callers.size > 1;
+    for (const { apiCall, resolve, reject } of this.end(request)) {
+      try {
+        // Values are views of the payload, and a program may modify them.
+        resolve(apiCall.read(isShared ? { ...answer, payload: Buffer.from(answer.payload) } : answer));
+      } catch (error) {
+        reject(error);
+      }
+    }
+  }
+
+  private fail(request: Request, error: Error): void {
+    for (const { reject } of this.end(request)) reject(error);
+  }
+
+  /** Returns the callers that still wait. */
+  private end(request: Request): ReadonlySet<Caller> {
+    request.isSettled = true;
+    this.requests.delete(request);
+    this.stopSharing(request);
+    for (const caller of request.callers) caller.signal.removeEventListener('abort', caller);
+    return request.callers;
+  }
+
+  private stopSharing(request: Request): void {
+    const { identity } = request.options;
+    if (identity !== undefined && this.shared.get(identity) === request) this.shared.delete(identity);
+  }
+
+  private noteLost(request: Request): void {
+    request.isLost = true;
+    // A caller that joined now would not learn of the loss.
+    this.stopSharing(request);
+    for (const { onLost } of request.callers) onLost?.();
   }
 
   get isConnected(): boolean {
@@ -204,7 +256,7 @@ export class LongPolls {
       cohort.members.add(attempt);
       this.bus.publish('client', subject, payload, { replyTo: `${this.root}.${number}`, headers });
     } catch (error) {
-      request.settle({ error: error as Error });
+      this.fail(request, error as Error);
     }
   }
 
@@ -231,7 +283,7 @@ export class LongPolls {
     this.forget(attempt);
     if (!this.hasHeard && !message.noResponders) this.isDeaf ||= this.clock.nowMs() - sentMs >= minSpokenMs;
     if (request.isSettled) return;
-    if (!message.noResponders) request.settle({ answer: message });
+    if (!message.noResponders) this.succeed(request, message);
     // "No responders" for a superseded attempt says nothing about the latest one.
     else if (request.attempt !== attempt) return;
     else if (node !== undefined) {
@@ -240,7 +292,7 @@ export class LongPolls {
       this.send(request);
     } else {
       const error = new RingraftError('UNREACHABLE', `no node listens on ${subject}`, { fields: { subject } });
-      request.settle({ error });
+      this.fail(request, error);
     }
   }
 
@@ -291,7 +343,7 @@ export class LongPolls {
       lost.push(attempt);
     }
     const left = lost.filter(isMissed);
-    for (const { request } of left) noteLost(request);
+    for (const { request } of left) this.noteLost(request);
     if (left.length > 0) void this.nodes.doubt().then(() => this.sendAgain(left));
   }
 
@@ -313,12 +365,12 @@ export class LongPolls {
       this.forget(attempt);
       if (attempt.node !== undefined) this.nodes.refuse();
       if (attempt.node !== undefined || apiCall.tryOtherForm()) this.send(request);
-      else request.settle({ error });
+      else this.fail(request, error);
     }
   }
 
   private failAll(error: Error): void {
-    for (const request of [...this.requests]) request.settle({ error });
+    for (const request of [...this.requests]) this.fail(request, error);
   }
 
   /** Fails everything with CLOSED. Idempotent. */

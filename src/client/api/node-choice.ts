@@ -26,7 +26,7 @@ const maxRestMs = 800;
 const worthTelling = 4;
 
 /** A factory, because a request object remembers the form in which it was sent and cannot be shared between nodes. */
-type CallFactory = () => LongPollCall<ChangePage>;
+type CallFactory = () => LongPollCall<ChangePage> & { readonly identity: string };
 type Response = { readonly node: string | undefined; readonly page: ChangePage };
 
 export class NodeChoice {
@@ -78,7 +78,11 @@ export class NodeChoice {
     // Use a short timeout. Otherwise a caught-up watcher would get no response, and stay in doubt, until something
     // changes.
     const usualMs = this.isInDoubt && this.isCaughtUp ? probeTimeoutMs : undefined;
-    return waiting.ask(apiCall(), signal, { timeoutMs: timeoutMs ?? usualMs, node, onLost: this.onLost });
+    const call = apiCall();
+    // Caught-up watchers of the same keys get the same token from a node, and share one request from then on.
+    const isShared = this.isCaughtUp && !this.isInDoubt && timeoutMs === undefined && node === undefined;
+    const identity = isShared ? call.identity : undefined;
+    return waiting.ask(call, signal, { timeoutMs: timeoutMs ?? usualMs, node, onLost: this.onLost, identity });
   }
 
   private async search(apiCall: CallFactory, signal: AbortSignal): Promise<ChangePage> {

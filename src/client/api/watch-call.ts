@@ -83,6 +83,12 @@ export class WatchCall {
     this.form = new FormChoice(forms, asked.bucket, this.subject);
   }
 
+  /** Equal for two calls only if they ask for the same. Bucket names and tokens contain no space. */
+  get identity(): string {
+    const { bucket, prefix, isExact, isStrict, since, isFresh, isForSite, settled } = this.asked;
+    return `${bucket} ${isExact} ${isStrict} ${isFresh} ${isForSite} ${settled} ${since} ${prefix.toString('latin1')}`;
+  }
+
   /** See `LongPollCall.message`. Throws if no permitted form can express the request. */
   message(timeoutMs: number, beat: string, node: string | undefined): Outgoing {
     const { form, asked } = this;

@@ -45,6 +45,26 @@ test('a watch delivers the current state, a caught-up event, then each change, w
   t.true(node.asked.length < 20, 'a request waits for a minute at least');
 });
 
+test('caught-up watches of the same keys share one request, end independently and outlive their node', async (t) => {
+  const { clock, keys, bucket, start } = watchedBucket();
+  const node = start('n1');
+  const watches = [bucket.watch({ prefix: 'a' }), bucket.watch({ prefix: 'a' }), bucket.watch({ prefix: 'a' })];
+  const [first, ...others] = watches.map((watch) => listen(watch).events);
+  const apart = listen(bucket.watch({ prefix: 'b' })).events;
+  await clock.advance(100);
+  t.is(node.held, 2);
+  await watches[0]?.return();
+  keys.put('a', '1');
+  await clock.advance(100);
+  t.is(node.held, 2);
+  node.kill();
+  start('n2');
+  keys.put('a', '2');
+  await clock.advance(10_000);
+  t.deepEqual([first, apart], [['caughtUp'], ['caughtUp']]);
+  for (const events of others) t.deepEqual(events, ['caughtUp', 'a=1', 'a=2']);
+});
+
 test('a watch resumes from the token of an earlier one', async (t) => {
   const { clock, keys, bucket, start } = watchedBucket();
   start('n1');
@@ -108,7 +128,8 @@ test('each time the polled node dies, the next change arrives once and within 2 
 test('among the watches of one process, a busy one does not hide the loss of another', async (t) => {
   const { clock, keys, bucket, start } = watchedBucket();
   const first = start('n1');
-  const idle = Array.from({ length: 5 }, () => listen(bucket.watch({ prefix: 'idle' })));
+  // The prefixes differ, so that each watch has a request of its own.
+  const idle = Array.from({ length: 5 }, (_, at) => listen(bucket.watch({ prefix: 'idle/key'.slice(0, 4 + at) })));
   await clock.advance(5000);
   t.is(first.held, 5);
   // From here on the second node serves the busy watches.
@@ -122,12 +143,16 @@ test('among the watches of one process, a busy one does not hide the loss of ano
   first.kill();
   for (let at = 0; at < 19; at++) {
     keys.put('busy', `after ${at}`);
-    if (at === 1) keys.put('idle', 'news');
+    if (at === 1) keys.put('idle/key', 'news');
     await clock.advance(100);
   }
-  for (const { events } of idle) t.deepEqual(events, ['caughtUp', 'idle=news']);
+  for (const { events } of idle) t.deepEqual(events, ['caughtUp', 'idle/key=news']);
   for (const { events } of busy) t.is(events.at(-1), 'busy=after 18');
-  t.is(second.asked.filter(({ prefix }) => prefix === 'idle').length, 10, 'each asked again, once, and then for more');
+  t.is(
+    second.asked.filter(({ prefix }) => prefix.startsWith('idle')).length,
+    10,
+    'each asked again, once, and then for more',
+  );
 });
 
 test("requests are not repeated while the node's heartbeats arrive", async (t) => {

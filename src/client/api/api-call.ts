@@ -1,9 +1,20 @@
 /** The interface between `Exchange` and a kind of request: how to encode an attempt and parse its response. */
 import type { BusHeaders, BusMessage } from '../../protocol/transport/index.js';
+import type { PublicKeyAnswer, PublicKeyRequest } from '../../protocol/wire/index.js';
 
 export type Outgoing = { readonly subject: string; readonly payload: Buffer; readonly headers: BusHeaders };
 
+/** A single-key call that may travel in a batch with other calls (`AutoBatcher`). */
+export type BatchableCall<T> = {
+  readonly bucket: string;
+  /** Like `ApiCall.message`, as an operation of a batch. */
+  operation(timeoutMs: number): PublicKeyRequest;
+  /** Like `ApiCall.read`, for the operation's result. */
+  readResult(result: PublicKeyAnswer): T;
+};
+
 export type ApiCall<T> = {
+  readonly batchable?: BatchableCall<T> | undefined;
   readonly isWrite: boolean;
   /** Whether it may be sent again while an earlier attempt may have been executed, or may yet be. */
   readonly isRepeatable: boolean;

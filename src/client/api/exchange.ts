@@ -11,7 +11,7 @@
  */
 import { assert, type Clock, isRingraftError, type Random, RingraftError } from '../../base/index.js';
 import { type Bus, type BusMessage, type BusSubscription, maxHeaderBytes } from '../../protocol/transport/index.js';
-import { onceHeader } from '../../protocol/wire/index.js';
+import { onceHeader, type PublicKeyAnswer } from '../../protocol/wire/index.js';
 import {
   attemptTimeout,
   NumberedTable,
@@ -24,6 +24,7 @@ import {
   waitingSweepIntervalMs,
 } from '../direct/index.js';
 import type { ApiCall } from './api-call.js';
+import { AutoBatcher } from './auto-batcher.js';
 import { type NamedAttempt, PendingAnswer, type PendingRequest, RequestState } from './pending-request.js';
 import { ReachabilityProbe } from './reachability-probe.js';
 import { isPassing, marginMs, nodeTimeMs } from './times.js';
@@ -43,8 +44,9 @@ export type ExchangeParts = {
 
 /**
  * The last token of a reply subject is the number of a request, or begins with one of these letters: for a response to
- * a roll call, or for a node's receipt (see `ReachabilityProbe`).
+ * a roll call, for a node's receipt (see `ReachabilityProbe`), or for a response to a batch of `AutoBatcher`.
  */
+const batchMark = 'b';
 const rollCallMark = 'c';
 const receiptMark = 't';
 /**
@@ -55,6 +57,7 @@ const copiesPerStep = 16;
 
 export class Exchange {
   private readonly reachability: ReachabilityProbe;
+  private readonly batcher: AutoBatcher;
   private readonly root: string;
   private readonly subscription: BusSubscription;
   private readonly numbers = new NumberedTable<PendingRequest>();
@@ -69,6 +72,14 @@ export class Exchange {
     this.root = bus.newInbox();
     const replyRoot = `${this.root}.${rollCallMark}`;
     this.reachability = new ReachabilityProbe({ bus, clock, prefix, replyRoot, onResult: () => this.sendWaiting() });
+    this.batcher = new AutoBatcher({
+      ...{ bus, clock, prefix, replyRoot: `${this.root}.${batchMark}` },
+      nextOrder: () => ++this.sent,
+      sendAlone: (pending) => this.send(pending),
+      onSent: (pending, nowMs) => this.onSent(pending, nowMs),
+      onResult: (pending, result) => this.onBatchResult(pending, result),
+      onRefusal: (pending, error) => this.onRefusal(pending, error),
+    });
     const subject = `${this.root}.*`;
     bus.onError((lane, error) => {
       if (lane !== 'client' || error.code !== 'DENIED' || this.queue.isClosed) return;
@@ -128,7 +139,9 @@ export class Exchange {
     const { bus, clock } = this.parts;
     pending.dueMs = Number.POSITIVE_INFINITY;
     pending.named = undefined;
-    const { apiCall, deadlineMs, silences } = pending;
+    const isFirst = pending.order === 0 && !pending.isBatched;
+    pending.isBatched = false;
+    const { apiCall, deadlineMs, traceparent } = pending;
     const nowMs = clock.nowMs();
     const isConnected = bus.isConnected('client');
     if (!isConnected || this.reachability.delays(pending, nowMs)) {
@@ -136,13 +149,14 @@ export class Exchange {
       if (isConnected) pending.dueMs = nowMs + waitingSweepIntervalMs;
       return;
     }
+    const { pass, copyIntervalMs } = this.reachability;
+    const mayBatch = isFirst && pass === undefined && traceparent === undefined;
+    if (mayBatch && this.batcher.takes(pending, this.queue.live.size, nowMs)) return;
     pending.order = ++this.sent;
     try {
       const { subject, payload, headers } = apiCall.message(nodeTimeMs(deadlineMs - nowMs));
       pending.subject = subject;
-      const { traceparent } = pending;
       const all = traceparent === undefined ? headers : { ...headers, traceparent };
-      const { pass, copyIntervalMs } = this.reachability;
       if (pass !== undefined && payload.length + maxHeaderBytes <= bus.maxPayloadBytes) {
         const once = `${pass} ${this.root}.${receiptMark}${pending.number}-${pending.order}`;
         const message = { subject, payload, headers: { ...all, [onceHeader]: once } };
@@ -154,6 +168,11 @@ export class Exchange {
       this.fail(pending, isRingraftError(error) ? pending.asOutcome(error) : (error as Error));
       return;
     }
+    this.onSent(pending, nowMs);
+  }
+
+  private onSent(pending: PendingRequest, nowMs: number): void {
+    const { apiCall, silences } = pending;
     pending.state = RequestState.Sent;
     const steps = this.reachability.isWithoutPass ? Math.floor(silences / nodesPerBackoffStep) : silences;
     pending.dueMs = nowMs + apiCall.timeoutFactor * attemptTimeout.delayMs(steps);
@@ -191,6 +210,12 @@ export class Exchange {
 
   private receive(message: BusMessage): void {
     const token = message.subject.slice(this.root.length + 1);
+    if (token.startsWith(batchMark)) {
+      if (message.headers !== undefined && !message.noResponders)
+        this.reachability.noteResponse(this.parts.clock.nowMs());
+      this.batcher.receive(Number(token.slice(1)), message);
+      return;
+    }
     const number = Number(token);
     if (Number.isNaN(number)) {
       this.receiveNotice(token, message.payload);
@@ -213,6 +238,17 @@ export class Exchange {
     this.reachability.noteResponse(this.parts.clock.nowMs());
     try {
       pending.succeed(message);
+    } catch (error) {
+      if (!isRingraftError(error)) throw error;
+      this.onRefusal(pending, error);
+      return;
+    }
+    this.settle(pending);
+  }
+
+  private onBatchResult(pending: PendingRequest, result: PublicKeyAnswer): void {
+    try {
+      pending.succeedInBatch(result);
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       this.onRefusal(pending, error);
@@ -245,11 +281,17 @@ export class Exchange {
     if (typeof subject !== 'string') return;
     // The server escapes special characters in the subject, so compare only the part before the first escape.
     const escaped = subject.indexOf('\\');
+    const matches = (sent: string): boolean =>
+      escaped < 0 ? sent === subject : sent.startsWith(subject.slice(0, escaped));
     let refused: PendingRequest | undefined;
     for (const pending of this.queue.live.all) {
-      if (pending.state !== RequestState.Sent || pending.order < (refused?.order ?? 0)) continue;
-      const isSame = escaped < 0 ? pending.subject === subject : pending.subject.startsWith(subject.slice(0, escaped));
-      if (isSame) refused = pending;
+      if (pending.state !== RequestState.Sent || pending.isBatched || pending.order < (refused?.order ?? 0)) continue;
+      if (matches(pending.subject)) refused = pending;
+    }
+    const batch = this.batcher.latestTo(matches);
+    if (batch !== undefined && batch.order > (refused?.order ?? 0)) {
+      this.batcher.onDenied(batch);
+      return;
     }
     if (refused === undefined) return;
     refused.state = RequestState.BackingOff;
@@ -269,6 +311,7 @@ export class Exchange {
   private onConnected(): void {
     this.parts.onConnected();
     this.reachability.forget();
+    this.batcher.forget();
     this.queue.live.forEach((pending) => {
       const { state, apiCall } = pending;
       if (state !== RequestState.Waiting && !apiCall.isRepeatable) return;
@@ -285,6 +328,7 @@ export class Exchange {
         this.sendCopy(pending, pending.named, nowMs);
       }
     });
+    this.batcher.sweep(nowMs);
     this.queue.expireWaiting(nowMs, (pending) => pending.fail(this.errorOfDeadline(pending)));
   }
 
@@ -323,6 +367,7 @@ export class Exchange {
   }
 
   private settle(pending: PendingRequest): void {
+    pending.state = RequestState.Settled;
     this.numbers.delete(pending.number);
     this.queue.live.remove(pending);
     this.weight -= pending.apiCall.weight;

@@ -1,6 +1,6 @@
 /** The request for one single-key operation, with a protobuf body or with the key in the subject. */
 import { RingraftError } from '../../base/index.js';
-import { operations } from '../../protocol/operations/index.js';
+import { type OperationName, operations } from '../../protocol/operations/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import {
   contentTypeHeader,
@@ -9,9 +9,11 @@ import {
   isReadKind,
   mergedHeaders,
   type OperationResult,
+  type PublicKeyAnswer,
+  type PublicKeyRequest,
 } from '../../protocol/wire/index.js';
-import type { ApiCall, Outgoing } from './api-call.js';
-import { bodyOf, headersOf, type KeyRequest, mayRepeat, requestOf, unfitForKeyForm } from './key-request.js';
+import type { ApiCall, BatchableCall, Outgoing } from './api-call.js';
+import { bodyOf, bytesOf, headersOf, type KeyRequest, mayRepeat, requestOf, unfitForKeyForm } from './key-request.js';
 import { FormChoice, type RequestForms } from './request-forms.js';
 import { answerIn, decodeAnswer, resultOf, senseless } from './responses.js';
 
@@ -35,7 +37,12 @@ export type Place = {
   readonly ask: <T>(apiCall: ApiCall<T>, timeoutMs: number | undefined) => Promise<T>;
 };
 
-export class KeyCall<T> implements ApiCall<T> {
+/** The frequent operations whose results are usually small. */
+const batchableNames: ReadonlySet<OperationName> = new Set(['get', 'exists', 'put', 'del', 'incr']);
+/** A larger request gains nothing from sharing a message. */
+const maxBatchableBytes = 4096;
+
+export class KeyCall<T> implements ApiCall<T>, BatchableCall<T> {
   readonly isWrite: boolean;
   readonly isRepeatable: boolean;
   readonly weight = 1;
@@ -54,6 +61,22 @@ export class KeyCall<T> implements ApiCall<T> {
     this.isRepeatable = mayRepeat(asked);
     this.subject = `${prefix}.${asked.name}.${bucket}`;
     this.form = new FormChoice(forms, bucket, this.subject);
+  }
+
+  get batchable(): BatchableCall<T> | undefined {
+    const { asked, place } = this;
+    const isFit = batchableNames.has(asked.name) && bytesOf(asked) <= maxBatchableBytes;
+    return isFit && !place.forms.isLimited(place.bucket) ? this : undefined;
+  }
+
+  get bucket(): string {
+    return this.place.bucket;
+  }
+
+  operation(timeoutMs: number): PublicKeyRequest {
+    const request = requestOf(this.asked, !this.isWrite, timeoutMs);
+    request.op = this.asked.name;
+    return request;
   }
 
   message(timeoutMs: number): Outgoing {
@@ -75,11 +98,16 @@ export class KeyCall<T> implements ApiCall<T> {
   }
 
   read(message: BusMessage): T | Promise<T> {
-    const { asked, subject, isWrite, place } = this;
+    const { asked, subject, isWrite } = this;
     if (asked.name === 'get' && hasSiblings(message)) return this.readAll();
     const answer = isProtobuf(message)
       ? decodeAnswer('KvAnswer', message, subject, isWrite)
       : answerIn(message, operations[asked.name]);
+    return this.readResult(answer);
+  }
+
+  readResult(answer: PublicKeyAnswer): T {
+    const { subject, isWrite, place } = this;
     if (!answer.error && answer.revision == null && answer.found == null && answer.context == null) {
       throw senseless(subject, 'it tells no revision', isWrite);
     }

@@ -1,7 +1,8 @@
 /** The state of one NATS API request from call to outcome. */
 import { RingraftError } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
-import type { ApiCall, Outgoing } from './api-call.js';
+import type { PublicKeyAnswer } from '../../protocol/wire/index.js';
+import type { ApiCall, BatchableCall, Outgoing } from './api-call.js';
 
 export const RequestState = {
   /** Waits in the client for admission, a connection, or the result of a ping of all nodes (`ReachabilityProbe`). */
@@ -10,6 +11,9 @@ export const RequestState = {
   Sent: 1,
   /** The last attempt was refused; the request is resent at `dueMs`. */
   BackingOff: 2,
+  /** Waits for the end of the turn, to be sent in a batch. */
+  Gathered: 3,
+  Settled: 4,
 } as const;
 export type RequestState = (typeof RequestState)[keyof typeof RequestState];
 
@@ -27,6 +31,8 @@ export abstract class PendingRequest {
   /** The subject of the last attempt. `order` is that attempt's position among all messages sent. */
   subject = '';
   order = 0;
+  /** Whether the last attempt is part of a batch. */
+  isBatched = false;
   /** Set while the last attempt is addressed to one node and that node has not confirmed its receipt. */
   named: NamedAttempt | undefined = undefined;
   /** Several copies of an attempt were sent, so "no responders" for one of them proves nothing. */
@@ -50,6 +56,8 @@ export abstract class PendingRequest {
 
   /** Resolves the request with a response. Throws if the response is an error. */
   abstract succeed(answer: BusMessage): void;
+  /** Like `succeed`, with its result in a batch. */
+  abstract succeedInBatch(result: PublicKeyAnswer): void;
   abstract fail(error: Error): void;
 
   get mayHaveHappened(): boolean {
@@ -81,6 +89,10 @@ export class PendingAnswer<T> extends PendingRequest {
 
   succeed(answer: BusMessage): void {
     this.resolve(this.asked.read(answer, this.isUncertain));
+  }
+
+  succeedInBatch(result: PublicKeyAnswer): void {
+    this.resolve((this.asked as ApiCall<T> & BatchableCall<T>).readResult(result));
   }
 
   fail(error: Error): void {

@@ -117,10 +117,16 @@ export class Bucket<Read, Write = Read, Key = string> {
     return { ...facts, versions: versions.map((version) => ({ ...version, value: shown(version) })) };
   }
 
-  private entryOf(key: Key, { siblings, ...found }: GetResult): Entry<Read, Key> {
-    const entry = { ...found, key, value: this.valueOf(key, found.value) };
+  private entryOf(key: Key, found: GetResult): Entry<Read, Key> {
+    const { revision, consistency, maybeStale } = found;
+    const value = this.valueOf(key, found.value);
+    // Hot path: the usual result has no optional field, and a literal is several times cheaper than a spread.
+    const isUsual = !maybeStale && found.expiresAtMs === undefined && found.context === undefined;
+    if (isUsual) return { value, revision, consistency, maybeStale, key };
+    const { siblings, ...facts } = found;
+    const entry = { ...facts, key, value };
     if (siblings === undefined) return entry;
-    return { ...entry, siblings: siblings.map((value) => this.valueOf(key, value)) };
+    return { ...entry, siblings: siblings.map((sibling) => this.valueOf(key, sibling)) };
   }
 
   /**

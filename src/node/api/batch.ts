@@ -16,7 +16,7 @@ import { encodePublicAnswer, maxPublicBatch } from '../../protocol/wire/index.js
 import type { Serving, Work } from './endpoint.js';
 import { badRequest, type Fields, quoted } from './fields.js';
 import { type KeyOperation, keyOperations } from './operations.js';
-import { defined, timeoutOf } from './options.js';
+import { timeoutOf } from './options.js';
 import { type Answer, type AnswerFields, errorFields, type Form, headersOf, jsonFields } from './response.js';
 import { surroundingBytes, tellingWithin } from './response-budget.js';
 
@@ -28,7 +28,7 @@ const shortFormBytes = 256;
  */
 const firstRoundGets = 64;
 
-type Item = { readonly operation: KeyOperation; readonly asked: BatchOperation };
+export type Item = { readonly operation: KeyOperation; readonly asked: BatchOperation };
 type Outcome = AnswerFields | RingraftError;
 
 const tellsOldValue = (item: Item | RingraftError): boolean => !isRingraftError(item) && item.operation.tellsOldValue;
@@ -39,12 +39,12 @@ const readsValues = ({ op }: BatchOperation): boolean => op === 'get' || op === 
 const valueBytesOf = ({ value, versions = [] }: AnswerFields): number =>
   versions.reduce((sum, version) => sum + version.value.length, value?.length ?? 0);
 
-const noSpace = new RingraftError('TOO_LARGE', 'no room is left in the answer; ask for it alone');
+export const noSpace = new RingraftError('TOO_LARGE', 'no room is left in the answer; ask for it alone');
 /**
  * The error for a write that was done but whose result does not fit. The result may have a long causal context, or, for
  * a retry, an old value that was sized for an earlier attempt with more space.
  */
-const doneWithoutSpace = new RingraftError(
+export const doneWithoutSpace = new RingraftError(
   'TOO_LARGE',
   'the write was done, but no room is left in the answer for its result',
   { happened: 'unknown' },
@@ -59,8 +59,8 @@ function parseItem(open: () => Fields, timeoutMs: number | undefined): Item | Ri
     if (operation === undefined) throw badRequest(`unknown op ${quoted(name)}; there are ${operationNames.join(', ')}`);
     const asked = operation.parse(fields);
     fields.finish();
-    const options = { ...defined({ timeoutMs }), ...asked.options };
-    return { operation, asked: { ...asked, options } as BatchOperation };
+    if (timeoutMs === undefined) return { operation, asked };
+    return { operation, asked: { ...asked, options: { timeoutMs, ...asked.options } } as BatchOperation };
   } catch (error) {
     if (!isRingraftError(error)) throw error;
     return error;
@@ -73,7 +73,8 @@ function parseItem(open: () => Fields, timeoutMs: number | undefined): Item | Ri
  */
 const operationsPerRequest = 4;
 
-export function prepareBatch(fields: Fields, bucket: string, form: Form): Work {
+/** An invalid operation becomes an error in its position. Throws if the batch as a whole is invalid. */
+export function parseItems(fields: Fields): readonly (Item | RingraftError)[] {
   const timeoutMs = timeoutOf(fields);
   const opens = fields.list('ops');
   fields.finish();
@@ -81,7 +82,11 @@ export function prepareBatch(fields: Fields, bucket: string, form: Form): Work {
   if (opens.length > maxPublicBatch) {
     throw new RingraftError('TOO_LARGE', `a batch has at most ${maxPublicBatch} operations, not ${opens.length}`);
   }
-  const items = opens.map((open) => parseItem(open, timeoutMs));
+  return opens.map((open) => parseItem(open, timeoutMs));
+}
+
+export function prepareBatch(fields: Fields, bucket: string, form: Form): Work {
+  const items = parseItems(fields);
   const weight = Math.max(1, Math.ceil(items.length / operationsPerRequest));
   return { weight, run: (serving) => new BatchRun(serving, bucket, form, items).run() };
 }

@@ -1,5 +1,5 @@
 /** The definition of an API endpoint: the shape of its requests in each form, and how one is executed. */
-import type { Clock } from '../../base/index.js';
+import type { Clock, RingraftError } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import type { PublicRequestName } from '../../protocol/wire/index.js';
@@ -21,6 +21,8 @@ export type Serving = {
   readonly watches: Pick<Watches, 'ask'>;
   readonly beats: Keepalives;
   readonly ranges: RangeReads;
+  /** Counts an operation of a streamed batch in the statistics of its own endpoint. */
+  readonly count: (endpoint: string, tookMs: number, error: RingraftError | undefined) => void;
 };
 
 /** A parsed request that has not been executed yet. */
@@ -29,6 +31,8 @@ export type Work = {
   readonly weight: number;
 } & (
   | { readonly run: (serving: Serving) => Promise<Answer> }
+  /** Like `run`, and may send small responses before the last one. */
+  | { readonly stream: (serving: Serving, sendEarly: (answer: Answer) => void) => Promise<Answer> }
   /**
    * Starts a long poll, which responds through `request`, possibly minutes later. It may throw only before the wait has
    * begun.

@@ -3,6 +3,7 @@
  * multi-key ones.
  */
 
+import { streamedHeader } from '../../protocol/wire/index.js';
 import { prepareBatch } from './batch.js';
 import type { Endpoint, Work } from './endpoint.js';
 import type { Fields } from './fields.js';
@@ -11,6 +12,7 @@ import { type KeyOperation, keyOperations } from './operations.js';
 import { type Form, keyAnswer } from './response.js';
 import { maxEscapedBytes, surroundingBytes, tellingWithin } from './response-budget.js';
 import { prepareCount, prepareScan } from './scan.js';
+import { prepareStreamedBatch } from './streamed-batch.js';
 import { prepareTransaction } from './transaction.js';
 import { fittingVersions } from './versions.js';
 import { prepareWatch } from './watch.js';
@@ -58,7 +60,11 @@ export const endpoints: readonly Endpoint[] = [
     raw: undefined,
     message: 'KvBatchRequest',
     mayBeEmpty: false,
-    prepare: prepareBatch,
+    prepare: (fields, bucket, form, _prefix, headers) => {
+      const streamed = headers?.[streamedHeader];
+      if (streamed === undefined) return prepareBatch(fields, bucket, form);
+      return prepareStreamedBatch(fields, bucket, form, streamed);
+    },
   },
   {
     name: 'txn',

@@ -26,6 +26,7 @@ import type { RawShape } from './raw-request.js';
 import type { AnswerFields } from './response.js';
 
 export type KeyOperation = {
+  readonly name: OperationName;
   readonly isRead: boolean;
   /** In the raw form: the field that is the body of the request, and (`answerBody`) that of the response. */
   readonly body: RawShape['body'];
@@ -177,7 +178,8 @@ function show(description: OperationDescription, answer: BatchResult, wallMs: nu
 
 const bodies = { value: 'value', amount: 'by', member: 'member', changes: 'changes' } as const;
 
-const keyOperationOf = (description: OperationDescription): KeyOperation => ({
+const keyOperationOf = (name: OperationName, description: OperationDescription): KeyOperation => ({
+  name,
   isRead: description.access === 'read',
   body: description.takes === undefined ? undefined : bodies[description.takes],
   answerBody: description.answerBody,
@@ -187,5 +189,5 @@ const keyOperationOf = (description: OperationDescription): KeyOperation => ({
 });
 
 export const keyOperations: ReadonlyMap<OperationName, KeyOperation> = new Map(
-  operationNames.map((name) => [name, keyOperationOf(operations[name])]),
+  operationNames.map((name) => [name, keyOperationOf(name, operations[name])]),
 );

@@ -205,11 +205,14 @@ export function errorFields({ code, message, happened, fields }: RingraftError):
   return typeof revision === 'number' ? { ...shown, revision } : shown;
 }
 
+/** The error as the headers and the statistics show it. */
+export const errorText = ({ code, message }: RingraftError): string => oneLine(`${code}: ${shortened(message)}`);
+
 /** In every form the headers carry the error. The body is JSON unless the request used protobuf. */
 export function errorAnswer(form: Form, error: RingraftError): Answer & { readonly text: string } {
   const shown = errorFields(error);
-  const { code, message, happened: _, ...facts } = shown;
-  const text = oneLine(`${code}: ${message}`);
+  const { code: _, message: __, happened: ___, ...facts } = shown;
+  const text = errorText(error);
   const payload =
     form === 'protobuf'
       ? encodePublicAnswer('KvAnswer', { error: shown })

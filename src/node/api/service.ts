@@ -42,7 +42,7 @@ import { PlainRequests } from './plain-requests.js';
 import { RangeReads } from './range-reads.js';
 import { fieldsOf, formOf, prefixOf, type Target, targetOf } from './request.js';
 import { Responder } from './responder.js';
-import { type Answer, errorAnswer, type Form } from './response.js';
+import { type Answer, errorAnswer, errorText, type Form } from './response.js';
 import { EndpointCounter, type EndpointStatistics } from './statistics.js';
 import type { Tracer } from './traces.js';
 
@@ -87,6 +87,7 @@ class KvService implements Service {
   private readonly nodeId: NodeId;
   private readonly tracer: Tracer | undefined;
   private readonly served: readonly Served[];
+  private readonly counters: ReadonlyMap<string, EndpointCounter>;
   readonly responder: Responder;
   readonly ranges: RangeReads;
   /** Admission control for long polls. */
@@ -123,6 +124,7 @@ class KvService implements Service {
       const queue = endpoint.isForOne ? '' : queueGroup;
       return { endpoint, subjectRoot, counter: new EndpointCounter(endpoint.name, `${subjectRoot}>`, queue) };
     });
+    this.counters = new Map(this.served.map(({ endpoint, counter }) => [endpoint.name, counter]));
     this.named = new NamedRequests({
       ...{ bus, cluster, nodeId },
       mayAnswer: (subject) => this.responder.mayAnswer(subject),
@@ -187,6 +189,7 @@ class KvService implements Service {
       watches: this.watches,
       beats: this.beats,
       ranges: this.ranges,
+      count: this.count,
     };
   }
 
@@ -227,12 +230,22 @@ class KvService implements Service {
         work.wait(this.serving, new LongRequest(received, ticket, this.onSettled));
         return;
       }
-      answer = work.run(this.serving);
+      if ('run' in work) answer = work.run(this.serving);
+      else answer = work.stream(this.serving, (early) => this.sendEarly(received, early));
     } catch (error) {
       answer = Promise.reject(error);
     }
     void this.onSettled(received, ticket, answer);
   }
+
+  private sendEarly({ replyTo }: Received, { payload, headers }: Answer): void {
+    if (replyTo !== undefined) this.responder.sendSmall(replyTo, payload, { headers });
+  }
+
+  private readonly count: Serving['count'] = (endpoint, tookMs, error) => {
+    if (error !== undefined) this.responder.refusals.note(error.code);
+    this.counters.get(endpoint)?.count(tookMs, error && errorText(error));
+  };
 
   private admissionOf({ waits, readsRange }: Endpoint): Admission {
     if (waits === true) return this.longPolls;

@@ -80,6 +80,12 @@ export const missingVersionMessage = 'no value of revision';
 /** The maximum number of operations in one batch. */
 export const maxPublicBatch = 1000;
 
+/**
+ * Asks for the results of a batch as they become known, in one or more responses. Release 0.2 ignores this header, and
+ * sends one response.
+ */
+export const streamedHeader = 'Ringraft-Streamed';
+
 /** Invalid UTF-8 is replaced by this character in transit, which would make different keys equal. */
 const lostBytes = '\ufffd';
 const unfit = /[\t\n\r \ufffd]|(?:^|\.)(?:\.|$)/;

@@ -1,0 +1,127 @@
+/**
+ * Goal: concurrent calls share messages, and each still has the outcome and the independence of a call that is sent alone.
+ * Method: a real service with fake nodes, on a bus that drops or denies the messages which the test chooses.
+ */
+import test from '#ava';
+import { type RingraftError, seededRandom } from '../../../../src/base/index.js';
+import { connectRequests } from '../../../../src/client/api/index.js';
+import { decodePublicAnswer, streamedHeader } from '../../../../src/protocol/wire/index.js';
+import type { Published } from '../../../support/local-bus.js';
+import { startServiceFixture } from '../../../support/service-fixture.js';
+
+const batchSubject = 'kv.batch.default';
+const keys = Array.from({ length: 100 }, (_, at) => `k${at}`);
+/** The first calls of a burst leave before many are in flight. */
+const sentAlone = 7;
+
+const outcomeOf = (call: Promise<unknown>): Promise<unknown> =>
+  call.then(
+    () => 'done',
+    ({ code, happened }: RingraftError) => `${code} ${happened}`,
+  );
+const isResponse = ({ subject }: Published): boolean => /\.b\d+$/.test(subject);
+
+/** A client that has made one burst of calls, in which it has sent its empty batch. */
+async function warmedUp(prepare: (fixture: Awaited<ReturnType<typeof startServiceFixture>>) => void = () => {}) {
+  const fixture = await startServiceFixture();
+  const { bus, clock } = fixture;
+  prepare(fixture);
+  const client = connectRequests(bus, { prefix: 'kv', clock, random: seededRandom(3) });
+  const all = <T>(call: (key: string) => Promise<T>): Promise<T[]> => clock.until(Promise.all(keys.map(call)));
+  await all((key) => client.put('default', key, '0'));
+  bus.published.length = 0;
+  const sentTo = (subject: string): number => bus.published.filter((one) => one.subject === subject).length;
+  const values = async (): Promise<Set<string | undefined>> =>
+    new Set(await all(async (key) => (await client.get('default', key))?.value.toString()));
+  return { ...fixture, client, all, sentTo, values };
+}
+
+test('calls of one turn share a message, get the results of single calls and are counted by their endpoint', async (t) => {
+  const { client, clock, all, sentTo, service } = await warmedUp();
+  await all((key) => client.put('default', key, `value of ${key}`));
+  t.deepEqual([sentTo('kv.put.default'), sentTo(batchSubject)], [sentAlone, 1]);
+  t.is(service.statistics.find(({ name }) => name === 'put')?.requests, 2 * keys.length);
+
+  await clock.until(client.delete('default', 'k50'));
+  const together = await all((key) => client.lookUp('default', key));
+  t.is(together[51]?.item?.value.toString(), 'value of k51');
+  for (const [at, key] of keys.entries()) t.deepEqual(together[at], await clock.until(client.lookUp('default', key)));
+
+  const created = await all((key) => outcomeOf(client.put('default', key, 'new', { ifAbsent: true })));
+  t.deepEqual(
+    created,
+    keys.map((key) => (key === 'k50' ? 'done' : 'CONFLICT no')),
+  );
+  t.is(sentTo(batchSubject), 3);
+});
+
+test('a key that gets no result does not delay the other calls of its batch', async (t) => {
+  const { client, clock, cluster, sentTo } = await warmedUp();
+  cluster.script = ({ key }) => (key.toString() === 'k50' ? 'lost' : undefined);
+  const outcomes = new Map<string, unknown>();
+  for (const key of keys) void outcomeOf(client.incr('default', key)).then((outcome) => outcomes.set(key, outcome));
+  await clock.advance(50);
+  t.deepEqual([sentTo(batchSubject), outcomes.size, outcomes.has('k50')], [1, keys.length - 1, false]);
+  await clock.advance(6000);
+  t.is(outcomes.get('k50'), 'TIMEOUT unknown');
+});
+
+test('if the response is lost, reads are retried, and writes are not and may have happened', async (t) => {
+  const { client, bus, all, values } = await warmedUp();
+  bus.filter = (message) => !isResponse(message);
+  const outcomes = await all((key) => outcomeOf(client.incr('default', key)));
+  t.deepEqual(new Set(outcomes.slice(sentAlone)), new Set(['TIMEOUT unknown']));
+  t.deepEqual(await values(), new Set(['1']));
+});
+
+test('when NATS begins to deny batches, the calls are sent alone and take effect once', async (t) => {
+  const { client, bus, clock, all, sentTo, values } = await warmedUp();
+  bus.filter = ({ subject }) => {
+    if (subject === batchSubject) clock.after(1, () => bus.refuseUser(subject));
+    return subject !== batchSubject;
+  };
+  await all((key) => client.incr('default', key));
+  await clock.advance(120_000);
+  t.deepEqual(await values(), new Set(['1']));
+  t.deepEqual([sentTo('kv.incr.default'), sentTo(batchSubject)], [keys.length, 1]);
+});
+
+test('nothing is batched if only one response to a request is delivered, as between accounts', async (t) => {
+  const { sentTo, values } = await warmedUp(({ bus }) => {
+    bus.filter = (message) =>
+      !isResponse(message) || decodePublicAnswer('KvBatchAnswer', message.payload).more === true;
+  });
+  t.deepEqual(await values(), new Set(['0']));
+  t.is(sentTo(batchSubject), 0);
+});
+
+test('a node that ignores the header, as one of release 0.2 does, serves the batch', async (t) => {
+  const { client, bus, all, sentTo } = await warmedUp();
+  bus.filter = (message) => {
+    const { [streamedHeader]: _, ...headers } = message.options.headers ?? {};
+    if (message.subject === batchSubject) Object.assign(message.options, { headers });
+    return true;
+  };
+  await all((key) => client.put('default', key, key));
+  t.deepEqual(await all(async (key) => (await client.get('default', key))?.value.toString()), keys);
+  t.is(sentTo(batchSubject), 2);
+});
+
+test('a large value is read again alone, and so are the next reads', async (t) => {
+  const { client, clock, sentTo, values } = await warmedUp();
+  const large = 'x'.repeat(20_000);
+  await clock.until(client.put('default', 'k50', large));
+  t.deepEqual(await values(), new Set(['0', large]));
+  t.is(sentTo('kv.get.default'), sentAlone + 1);
+  await values();
+  t.is(sentTo(batchSubject), 1);
+});
+
+test('a write that is closed before its batch leaves is not sent', async (t) => {
+  const { client, clock, sentTo } = await warmedUp();
+  const outcomes = Promise.all(keys.map((key) => outcomeOf(client.incr('default', key))));
+  await client.close();
+  await clock.advance(100);
+  t.deepEqual(new Set((await outcomes).slice(sentAlone)), new Set(['CLOSED no']));
+  t.is(sentTo(batchSubject), 0);
+});

@@ -7,7 +7,7 @@
  * 1. Only the first attempt of a call is batched. Each call keeps its own deadline, retries and outcome.
  * 2. A bucket's calls are batched only after an empty batch has shown that NATS permits the subject, a node streams its
  *    results, and a second response reaches this client.
- * 3. A write is sent again alone only if its batch is known not to have been executed.
+ * 3. A write is sent again alone only if it is idempotent, or its batch is known not to have been executed.
  */
 import { type Clock, isRingraftError, type RingraftError } from '../../base/index.js';
 import type { Bus, BusMessage } from '../../protocol/transport/index.js';
@@ -54,6 +54,7 @@ export type Batch = {
   order: number;
   /** Whether a response has announced a further one. */
   isStreamed: boolean;
+  isDenied: boolean;
 };
 
 /** The batcher's interface to `Exchange`. */
@@ -72,7 +73,7 @@ export type AutoBatcherParts = {
 
 const emptyBatch = (bucket: BucketState): Batch => ({
   ...{ bucket, calls: [], pieces: [] },
-  ...{ bytes: 0, order: 0, isStreamed: false },
+  ...{ bytes: 0, order: 0, isStreamed: false, isDenied: false },
 });
 
 /** Whether the batch is still the call's latest attempt. */
@@ -180,7 +181,8 @@ export class AutoBatcher {
     const batch = this.sent.get(order);
     if (batch === undefined) return;
     if (message.noResponders) {
-      this.disable(batch);
+      batch.bucket.isProven = false;
+      this.end(batch);
       return;
     }
     const stream = message.headers === undefined ? streamIn(message.payload) : undefined;
@@ -201,7 +203,11 @@ export class AutoBatcher {
       return;
     }
     const { results, positions, more } = answer;
-    // A node of release 0.2 sends all results in one response, in the order of the request.
+    // A node of release 0.2 sends all results in one response, in the order of the request, so a slow key delays them all.
+    if (results?.length && !positions?.length) {
+      batch.bucket.isProven = false;
+      batch.bucket.probeDueMs = this.parts.clock.nowMs() + probeIntervalMs;
+    }
     results?.forEach((result, at) => void this.takeResult(batch, positions?.[at] ?? at, result));
     if (more === true) batch.isStreamed = true;
     else this.finish(batch);
@@ -235,20 +241,28 @@ export class AutoBatcher {
     }
   }
 
-  private disable(batch: Batch): void {
-    batch.bucket.isProven = false;
-    this.end(batch);
-  }
-
   /** The last batch to a matching subject that may have been denied. */
   latestTo(matches: (subject: string) => boolean): Batch | undefined {
-    return [...this.sent.values()].findLast(({ bucket, isStreamed }) => !isStreamed && matches(bucket.subject));
+    return [...this.sent.values()].findLast(
+      ({ bucket, isStreamed, isDenied }) => !isStreamed && !isDenied && matches(bucket.subject),
+    );
   }
 
-  /** NATS denied the batch. The bucket's calls are sent alone until the client reconnects. */
+  /**
+   * NATS denied a message to the batch's subject, so the bucket's calls are sent alone until the client reconnects. The
+   * denial does not say which message it means. A call that is not idempotent therefore keeps waiting for its result.
+   */
   onDenied(batch: Batch): void {
-    batch.bucket.probeDueMs = Number.POSITIVE_INFINITY;
-    this.disable(batch);
+    const { bucket, calls, order } = batch;
+    batch.isDenied = true;
+    bucket.isProven = false;
+    bucket.probeDueMs = Number.POSITIVE_INFINITY;
+    if (calls.length === 0) this.sent.delete(order);
+    for (const pending of calls) {
+      if (!isAwaited(pending) || !pending.apiCall.isRepeatable) continue;
+      pending.isUncertain = true;
+      this.parts.sendAlone(pending);
+    }
   }
 
   /** Drops the batches whose responses are lost. Called periodically. */

@@ -38,6 +38,12 @@ export class Ticket {
     this.weight = weight;
   }
 
+  /** Lowers the weight of a request that is partly answered. */
+  shrink(weight: number): void {
+    this.admission.release(this.weight - weight);
+    this.weight = weight;
+  }
+
   /** Must be called once, when the response is ready. */
   leave(): void {
     this.admission.leave(this.weight, this.bytes);
@@ -75,6 +81,11 @@ export class Admission {
     const others = this.requests - before;
     if (others + weight > this.limits.maxRequests && others > 0) throw this.busy();
     this.requests = others + weight;
+  }
+
+  /** Called only by `Ticket`. */
+  release(weight: number): void {
+    this.requests -= weight;
   }
 
   /** Called only by `Ticket`. */

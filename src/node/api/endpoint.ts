@@ -21,9 +21,12 @@ export type Serving = {
   readonly watches: Pick<Watches, 'ask'>;
   readonly beats: Keepalives;
   readonly ranges: RangeReads;
-  /** Counts an operation of a streamed batch in the statistics of its own endpoint. */
-  readonly count: (endpoint: string, tookMs: number, error: RingraftError | undefined) => void;
+  /** Counts an operation of a streamed batch in the statistics of its own endpoint, which a malformed one lacks. */
+  readonly count: (endpoint: string | undefined, tookMs: number, error: RingraftError | undefined) => void;
 };
+
+/** Sends a small response that is not the last one. `weight` is what remains of the request's weight. */
+export type SendEarly = (answer: Answer, weight: number) => void;
 
 /** A parsed request that has not been executed yet. */
 export type Work = {
@@ -32,7 +35,7 @@ export type Work = {
 } & (
   | { readonly run: (serving: Serving) => Promise<Answer> }
   /** Like `run`, and may send small responses before the last one. */
-  | { readonly stream: (serving: Serving, sendEarly: (answer: Answer) => void) => Promise<Answer> }
+  | { readonly stream: (serving: Serving, sendEarly: SendEarly) => Promise<Answer> }
   /**
    * Starts a long poll, which responds through `request`, possibly minutes later. It may throw only before the wait has
    * begun.

@@ -33,7 +33,7 @@ import {
 import type { Watches } from '../watch/index.js';
 import { Admission, type AdmissionLimits, type Ticket, usualLimits, waitingLimits } from './admission.js';
 import { serveDiscovery } from './discovery.js';
-import type { Endpoint, Serving } from './endpoint.js';
+import type { Endpoint, SendEarly, Serving } from './endpoint.js';
 import { endpoints } from './endpoints.js';
 import { Keepalives } from './keepalives.js';
 import { LongRequest, type Received, type Served } from './long-request.js';
@@ -231,20 +231,23 @@ class KvService implements Service {
         return;
       }
       if ('run' in work) answer = work.run(this.serving);
-      else answer = work.stream(this.serving, (early) => this.sendEarly(received, early));
+      else answer = work.stream(this.serving, this.earlySender(received, ticket));
     } catch (error) {
       answer = Promise.reject(error);
     }
     void this.onSettled(received, ticket, answer);
   }
 
-  private sendEarly({ replyTo }: Received, { payload, headers }: Answer): void {
-    if (replyTo !== undefined) this.responder.sendSmall(replyTo, payload, { headers });
+  private earlySender({ replyTo }: Received, ticket: Ticket): SendEarly {
+    return ({ payload, headers }, weight) => {
+      ticket.shrink(weight);
+      if (replyTo !== undefined) this.responder.sendSmall(replyTo, payload, { headers });
+    };
   }
 
   private readonly count: Serving['count'] = (endpoint, tookMs, error) => {
     if (error !== undefined) this.responder.refusals.note(error.code);
-    this.counters.get(endpoint)?.count(tookMs, error && errorText(error));
+    if (endpoint !== undefined) this.counters.get(endpoint)?.count(tookMs, error && errorText(error));
   };
 
   private admissionOf({ waits, readsRange }: Endpoint): Admission {

@@ -10,7 +10,7 @@
 import { isRingraftError, RingraftError, type Timer } from '../../base/index.js';
 import { encodePublicAnswer, streamedHeader } from '../../protocol/wire/index.js';
 import { doneWithoutSpace, type Item, noSpace, parseItems } from './batch.js';
-import type { Serving, Work } from './endpoint.js';
+import type { SendEarly, Serving, Work } from './endpoint.js';
 import { badRequest, type Fields } from './fields.js';
 import { type Answer, type AnswerFields, errorFields, type Form, headersOf } from './response.js';
 
@@ -42,7 +42,7 @@ class StreamedBatch {
   constructor(
     private readonly serving: Serving,
     private readonly bucket: string,
-    private readonly sendEarly: (answer: Answer) => void,
+    private readonly sendEarly: SendEarly,
   ) {
     this.beganMs = serving.clock.nowMs();
     this.maxResultBytes = Math.min(maxResultBytes, serving.maxPayloadBytes / 4);
@@ -64,13 +64,14 @@ class StreamedBatch {
 
   private start(at: number, item: Item | RingraftError): void {
     if (isRingraftError(item)) {
+      this.serving.count(undefined, 0, item);
       this.add(at, encodeError(item));
       return;
     }
     const { client, clock } = this.serving;
     const { operation, asked } = item;
     if (operation.tellsOldValue) {
-      this.add(at, encodeError(badRequest(`a streamed batch has no space for the value of ${operation.name}`)));
+      this.settle(at, item, badRequest(`a streamed batch has no space for the value of ${operation.name}`));
       return;
     }
     const fail = (error: unknown): void => {
@@ -116,7 +117,7 @@ class StreamedBatch {
   }
 
   private sendKnown(): void {
-    this.sendEarly(this.response(true));
+    this.sendEarly(this.response(true), Math.max(1, this.open));
   }
 
   private response(more = false): Answer {

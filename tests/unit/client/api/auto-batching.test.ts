@@ -66,6 +66,16 @@ test('a key that gets no result does not delay the other calls of its batch', as
   t.is(outcomes.get('k50'), 'TIMEOUT unknown');
 });
 
+test('the calls of a batch that have their results no longer count in admission control', async (t) => {
+  const { client, clock, cluster, service } = await warmedUp();
+  cluster.script = ({ key }) => (key.toString() === 'k50' ? 'lost' : undefined);
+  for (let burst = 0; burst < 20; burst++) {
+    for (const key of keys) void outcomeOf(client.incr('default', key));
+    await clock.advance(50);
+  }
+  t.is(service.responder.refusals.counters.apiBusy, 0);
+});
+
 test('if the response is lost, reads are retried, and writes are not and may have happened', async (t) => {
   const { client, bus, all, values } = await warmedUp();
   bus.filter = (message) => !isResponse(message);
@@ -74,16 +84,24 @@ test('if the response is lost, reads are retried, and writes are not and may hav
   t.deepEqual(await values(), new Set(['1']));
 });
 
-test('when NATS begins to deny batches, the calls are sent alone and take effect once', async (t) => {
+test('when NATS begins to deny batches, the calls are sent alone', async (t) => {
   const { client, bus, clock, all, sentTo, values } = await warmedUp();
   bus.filter = ({ subject }) => {
     if (subject === batchSubject) clock.after(1, () => bus.refuseUser(subject));
     return subject !== batchSubject;
   };
-  await all((key) => client.incr('default', key));
+  t.deepEqual(await values(), new Set(['0']));
   await clock.advance(120_000);
+  await all((key) => client.incr('default', key));
   t.deepEqual(await values(), new Set(['1']));
   t.deepEqual([sentTo('kv.incr.default'), sentTo(batchSubject)], [keys.length, 1]);
+});
+
+test('a denial of another message does not make the client repeat the writes of a batch', async (t) => {
+  const { client, bus, clock, all, values } = await warmedUp();
+  clock.after(1, () => bus.refuseUser(batchSubject));
+  await all((key) => client.incr('default', key));
+  t.deepEqual(await values(), new Set(['1']));
 });
 
 test('nothing is batched if only one response to a request is delivered, as between accounts', async (t) => {
@@ -95,7 +113,7 @@ test('nothing is batched if only one response to a request is delivered, as betw
   t.is(sentTo(batchSubject), 0);
 });
 
-test('a node that ignores the header, as one of release 0.2 does, serves the batch', async (t) => {
+test('a node that ignores the header, as one of release 0.2 does, serves the batch and gets no further one', async (t) => {
   const { client, bus, all, sentTo } = await warmedUp();
   bus.filter = (message) => {
     const { [streamedHeader]: _, ...headers } = message.options.headers ?? {};
@@ -104,7 +122,7 @@ test('a node that ignores the header, as one of release 0.2 does, serves the bat
   };
   await all((key) => client.put('default', key, key));
   t.deepEqual(await all(async (key) => (await client.get('default', key))?.value.toString()), keys);
-  t.is(sentTo(batchSubject), 2);
+  t.is(sentTo(batchSubject), 1);
 });
 
 test('a large value is read again alone, and so are the next reads', async (t) => {

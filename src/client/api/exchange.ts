@@ -151,9 +151,9 @@ export class Exchange {
     }
     const { pass, copyIntervalMs } = this.reachability;
     const mayBatch = isFirst && pass === undefined && traceparent === undefined;
-    if (mayBatch && this.batcher.takes(pending, this.queue.live.size, nowMs)) return;
-    pending.order = ++this.sent;
     try {
+      if (mayBatch && this.batcher.takes(pending, this.queue.live.size, nowMs)) return;
+      pending.order = ++this.sent;
       const { subject, payload, headers } = apiCall.message(nodeTimeMs(deadlineMs - nowMs));
       pending.subject = subject;
       const all = traceparent === undefined ? headers : { ...headers, traceparent };

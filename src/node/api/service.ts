@@ -5,6 +5,7 @@
  * Invariants:
  * 1. Every request with an allowed reply subject gets exactly one response, whatever its content. If it names a node
  *    (`Kv-Node`), only that node responds. The copies of a named request count as one request (named-requests.ts).
+ *    A streamed batch may get further responses before its last one.
  * 2. A write without a reply subject is still executed. A read without one is ignored.
  * 3. No response goes to one of the cluster's own subjects: a client that may not publish there must not make a node do
  *    so.

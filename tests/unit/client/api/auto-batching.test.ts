@@ -135,6 +135,16 @@ test('a large value is read again alone, and so are the next reads', async (t) =
   t.is(sentTo(batchSubject), 1);
 });
 
+test('a call that cannot be encoded fails alone', async (t) => {
+  const { client, clock, values } = await warmedUp();
+  const admitted = Array.from({ length: 256 }, () => client.get('default', 'k0'));
+  const options = {};
+  const waiting = t.throwsAsync(client.get('default', 'k0', options));
+  Object.assign(options, { field: null });
+  await clock.until(Promise.all([...admitted, waiting]));
+  t.deepEqual(await values(), new Set(['0']));
+});
+
 test('a write that is closed before its batch leaves is not sent', async (t) => {
   const { client, clock, sentTo } = await warmedUp();
   const outcomes = Promise.all(keys.map((key) => outcomeOf(client.incr('default', key))));

@@ -41,7 +41,7 @@ import {
 } from './retry-policy.js';
 import type { RoutingTable, ShardRoute } from './routing-table.js';
 import type { SeenIndexes } from './seen-indexes.js';
-import { maxGatherMsInNode, SendPacing } from './send-pacing.js';
+import { SendPacing } from './send-pacing.js';
 import { SequenceWindow } from './sequence-window.js';
 
 export type PipelineParts = {
@@ -96,7 +96,7 @@ export class OperationPipeline {
     });
     this.sender = new BatchSender(parts.bus, post, this.sequences, (id, error) => this.onTooLarge(id, error));
     const load = () => ({ toSend: this.outgoing.length, inFlight: this.queue.live.size });
-    this.pacing = new SendPacing(parts.clock, load, () => this.flush(), parts.door && maxGatherMsInNode);
+    this.pacing = new SendPacing(parts.clock, load, () => this.flush());
   }
 
   /** The number of live and waiting operations. */

@@ -15,9 +15,7 @@ const enoughPart = 2 / 3;
 /** The maximum interval between sends, as a multiple of the response time, clamped to the bounds below. */
 const gatherPart = 3 / 2;
 const minGatherMs = 1;
-const usualMaxGatherMs = 10;
-/** A node's own client gathers for less time, because the leaders pace the writes that all nodes forward to them. */
-export const maxGatherMsInNode = 3;
+const maxGatherMs = 10;
 /** The weight of a new sample in the moving average of the response time. */
 const answerWeight = 1 / 64;
 
@@ -35,7 +33,6 @@ export class SendPacing {
     private readonly clock: Clock,
     private readonly load: () => SendLoad,
     private readonly send: () => void,
-    private readonly maxGatherMs = usualMaxGatherMs,
   ) {}
 
   /** Schedules a call of `send`. All requests until then share that call. */
@@ -60,7 +57,7 @@ export class SendPacing {
     const { toSend, inFlight } = this.load();
     if (toSend === 0) return;
     const agoMs = this.clock.nowMs() - this.lastSentMs;
-    const gatherMs = Math.min(Math.max(this.answerMs * gatherPart, minGatherMs), this.maxGatherMs);
+    const gatherMs = Math.min(Math.max(this.answerMs * gatherPart, minGatherMs), maxGatherMs);
     if (inFlight < manyInFlight || toSend >= inFlight * enoughPart || agoMs >= gatherMs) this.sendNow();
     else this.timer ??= this.clock.after(gatherMs - agoMs, this.sendNow);
   };

@@ -12,7 +12,7 @@
  * 5. A write that arrived twice is answered by the outcome of the duplicate that may take effect. A client would apply
  *    a refusal of one duplicate to both.
  */
-import { type Clock, emptyBytes, momentOf, msBetween } from '../../../base/index.js';
+import { type Clock, emptyBytes, momentOf } from '../../../base/index.js';
 import {
   type CommandBatch,
   decodeCommandBatch,
@@ -32,7 +32,7 @@ import {
   reusedIdOutcome,
   type StateMachine,
 } from '../../../storage/state-machine/index.js';
-import type { AppliedFollower, Proposer, RoleFollower, TurnEnder } from '../event-loop/subscribers.js';
+import type { AppliedFollower, Proposer, RoleFollower } from '../event-loop/subscribers.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
@@ -45,7 +45,6 @@ import { LeaseMemory } from './lease-memory.js';
 import { LeaseRules } from './lease-rules.js';
 import { lockedWrite, takeFree, takeGivenUp } from './locked-writes.js';
 import { isRefusedByShard, turnIntoRefusal } from './oversized-writes.js';
-import { ProposalPacing } from './proposal-pacing.js';
 import { errorResult, messageOfOutcome, okResult, reusedIdWords } from './results.js';
 import { givesTime } from './validator.js';
 
@@ -60,17 +59,15 @@ export type ShardWritesParts = {
   readonly bounds?: Pick<BucketQuotas, 'delayOf' | 'admit' | 'makeSpace' | 'onProposed'>;
 };
 
-export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, TurnEnder {
+export class ShardWrites implements Proposer, AppliedFollower, RoleFollower {
   readonly counters = { puts: 0, deletes: 0, leasesRefused: 0 };
   private mayHaveLockedWrites = false;
   private readonly leaseRules: LeaseRules;
   private readonly leaseMemory: LeaseMemory;
-  private readonly pacing: ProposalPacing;
 
   constructor(private readonly parts: ShardWritesParts) {
     this.leaseRules = new LeaseRules(parts.store);
     this.leaseMemory = new LeaseMemory(parts, this.counters);
-    this.pacing = new ProposalPacing(parts.clock, parts.groups);
   }
 
   /** `wallMs` is the time that all replicas use when they apply the write. */
@@ -119,7 +116,6 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
     const fullBuckets = this.parts.bounds?.admit(group, pending.operation);
     if (group.builder.oldBytesOf === undefined) this.weighOldValues(group);
     group.builder.add(pending, session, wallMs, maxValueBytes, bucket?.history, fullBuckets);
-    this.pacing.noteWrite(pending.operation.value.length);
   }
 
   private weighOldValues({ builder, shardId }: Group): void {
@@ -164,15 +160,11 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
   }
 
   propose(group: Group): void {
-    if (group.isHeld || (!group.builder.isEmpty && !this.pacing.admits(group))) return;
+    if (group.isHeld) return;
     const { bounds } = this.parts;
     bounds?.makeSpace(group);
     if (!group.builder.isEmpty) this.proposeGathered(group);
     bounds?.onProposed(group);
-  }
-
-  flush(nowMs: number): void {
-    this.pacing.endTurn(nowMs);
   }
 
   private proposeGathered(group: Group): void {
@@ -209,8 +201,6 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
         continue;
       }
       proposal.settle?.('applied');
-      const { steps } = proposal;
-      if (steps?.committedAt !== undefined) this.pacing.noteCommit(msBetween(steps.proposedAt, steps.committedAt));
       this.answerApplied(group, proposal.operations, outcomes, entry);
     }
     if (done > 0) proposals.splice(0, done);

@@ -173,6 +173,7 @@ const programs = await bundle(
 for (const name of ['kvctl', 'kvd']) chmodSync(join(programs, `${name}.js`), 0o755);
 await compactChunk(programs, 'certificates');
 await compactChunk(programs, 'level-rocksdb');
+await compactChunk(programs, 'nats-signing');
 const library = await bundle('lib', { index: 'dist/src/index.js', kv: 'dist/src/client/nats-kv/index.js' }, ['nats']);
 await compactChunk(library, 'config');
 // The SDK's ES modules, unlike its CommonJS files, allow unused operations to be tree-shaken. Only its browser code

@@ -1,5 +1,6 @@
 /** Calls every method of the TypeScript client as programs do, and records its result or error. */
 import type { BatchOperation, RingraftClient, ScanOptions } from '../../src/client/direct/index.js';
+import { until } from '../support/until.js';
 import { maskKeyAnswer, maskState } from './comparison.js';
 import type { Recording } from './recording.js';
 
@@ -31,9 +32,15 @@ export async function recordCalls(client: RingraftClient, recording: Recording, 
   await call('put if revision', () => client.put(bucket, 'k', 'two', { ifRevision: revision }));
   await call('put if an old revision', () => client.put(bucket, 'k', 'three', { ifRevision: revision }));
   await call('put if value', () => client.put(bucket, 'k', 'three', { ifValue: Buffer.from('two') }));
-  for (const consistency of ['linearizable', 'lease', 'quorum', 'one'] as const) {
+  for (const consistency of ['linearizable', 'lease', 'quorum'] as const) {
     await call(`get ${consistency}`, () => client.get(bucket, 'k', { consistency }));
   }
+  // A replica may rightly lag for a moment.
+  const current = await until('a replica has the last value', async () => {
+    const found = await client.get(bucket, 'k', { consistency: 'one' });
+    return found?.value.toString() === 'three' && found;
+  });
+  await call('get one', async () => current);
   await call('get a missing key', () => client.get(bucket, 'nothing'));
   await call('get from no bucket', () => client.get('nowhere', 'k'));
   await call('lookUp', () => client.lookUp(bucket, 'nothing'));

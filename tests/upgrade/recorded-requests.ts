@@ -1,6 +1,7 @@
 /** Plain NATS requests to a cluster, in every form, with their errors: what a client in any language sends. */
 import { randomUUID } from 'node:crypto';
 import { headers, type Msg, type MsgHdrs, type NatsConnection } from 'nats';
+import { until } from '../support/until.js';
 import { maskKeyAnswer, maskState } from './comparison.js';
 import type { Recording } from './recording.js';
 import type { Build } from './releases.js';
@@ -29,7 +30,15 @@ export class Requests {
   private async ask(subject: string, { body = '', headers: given = {} }: Given): Promise<Msg> {
     const all = headers();
     for (const [name, value] of Object.entries(given)) all.set(name, value);
-    return this.connection.request(subject, body, { timeout: timeoutMs, headers: all });
+    const send = (): Promise<Msg> => this.connection.request(subject, body, { timeout: timeoutMs, headers: all });
+    const isAtLevelOne =
+      given['Kv-Consistency'] === 'one' || (typeof body === 'string' && body.includes('"consistency":"one"'));
+    if (!isAtLevelOne || !subject.startsWith('kv.get.')) return send();
+    // These gets read a key that was just created, which a replica may rightly lack for a moment.
+    return until(`a replica has the key of ${subject}`, async () => {
+      const response = await send();
+      return response.headers?.get('Nats-Service-Error-Code') !== '404' && response;
+    });
   }
 
   private note(question: string, answer: unknown): void {

@@ -5,7 +5,7 @@
 import { messageOf, RingraftError } from '../../base/index.js';
 import { connect, connectForChanges } from '../../client/connection/index.js';
 import { connectNats } from '../../protocol/transport/index.js';
-import { bareClient } from './bare/client.js';
+import { connectBare } from './bare/client.js';
 import { connectEtcd } from './etcd/client.js';
 import { connectJetStream } from './jetstream/client.js';
 import { loadDataset, runWorkload } from './jobs.js';
@@ -27,7 +27,7 @@ function connectTo({ peer, servers, configFile }: Target): Promise<PeerClient> {
     case 'application':
       return connectApplication(servers, configFile as string);
     case 'bare':
-      return connectNats({ servers, name: 'compare' }, ['client']).then(bareClient);
+      return connectBare(servers, connectBus);
     case 'ringraft':
     case 'before':
       return connectRingraft(servers, connect, connectForChanges);

@@ -56,7 +56,7 @@ function newPeer(name: PeerName, { brokers }: CompareFlags, programs: ServerProg
     case 'before':
       return new RingraftPeer(name, brokers, programs['nats-server'], before);
     case 'bare':
-      return new BarePeer(connectBus, programs['nats-server']);
+      return new BarePeer(connectBus, brokers, programs['nats-server']);
     case 'etcd':
       return new EtcdPeer(programs.etcd);
     case 'jetstream':

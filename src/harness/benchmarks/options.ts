@@ -43,13 +43,13 @@ export const compareUsage = `npm run bench:compare -- [options]: compares Ringra
                          (its TypeScript client on a secured cluster), etcd, jetstream, jetstream-sync [default: all]
   --before KVD           also compare another build: the path of its dist/bin/kvd.js; with the peer plain also
                          by plain requests; a workload of --only that the other build cannot run is refused
-  --bare                 also compare minimal programs that only forward puts and sync them
+  --bare                 also compare minimal programs that only sync puts and answer gets
   --repeats N            interleaved; medians are shown                      [default: 3; quick: 1]
   --seconds S            duration of each measurement                        [default: 5; quick: 2]
   --warmup S             warm-up before each measurement                     [default: 1; quick: 0.5]
   --settle S             once for each cluster, before its first measurement [default: 10; quick: 2]
   --shards N             shards of Ringraft                                  [default: 16]
-  --brokers N            nats-servers of Ringraft: 1, as \`kvctl up\` has it, or a cluster [default: 3]
+  --brokers N            nats-servers of Ringraft and the bare programs: 1, as in \`kvctl up\`, or more [default: 3]
   --records N            keys of most workloads                              [default: 100000]
   --many-keys N          keys of the family \`keys\`                           [default: 1000000]
   --client-processes N   maximum; one more is tried when they are busy       [default: 2]

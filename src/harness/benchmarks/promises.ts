@@ -8,8 +8,8 @@ export type Part = {
   readonly workloads: readonly WorkloadResult[];
 };
 
-/** Whether the system acknowledges a write before it is synced. */
-export const isWeaker = (name: string): boolean => name === 'jetstream';
+/** Whether the system acknowledges a write before it is synced, or has no consistent reads at all. */
+export const isWeaker = (name: string): boolean => name === 'jetstream' || name === 'bare';
 export const readsAnywhere = ({ family }: WorkloadResult): boolean => family === 'stale-get';
 
 const withOnly = (workload: WorkloadResult, isKept: (name: string) => boolean): WorkloadResult => ({
@@ -25,7 +25,7 @@ export function partsOf(workloads: readonly WorkloadResult[], again: readonly Pe
   const equal = workloads.filter((one) => !readsAnywhere(one)).map((one) => withOnly(one, (name) => !isWeaker(name)));
   const isShownAgain = (name: string): boolean => (again as readonly string[]).includes(name);
   const weaker = workloads
-    .filter((one) => readsAnywhere(one) || one.results.jetstream !== undefined)
+    .filter((one) => readsAnywhere(one) || Object.keys(one.results).some(isWeaker))
     .map((one) => (readsAnywhere(one) ? one : withOnly(one, (name) => isWeaker(name) || isShownAgain(name))));
   const parts = [
     {
@@ -37,7 +37,10 @@ export function partsOf(workloads: readonly WorkloadResult[], again: readonly Pe
     {
       title: 'Weaker promises',
       words:
-        'JetStream as shipped acknowledges a write before it is on disk, and reads from any replica, which may be stale. In all systems, `stale-get` may be stale too.',
+        'JetStream as shipped acknowledges a write before it is on disk, and reads from any replica, which may be stale. In all systems, `stale-get` may be stale too.' +
+        (weaker.some(({ results }) => results.bare !== undefined)
+          ? ' The bare programs are no store: their gets look nothing up.'
+          : ''),
       workloads: weaker,
     },
   ];

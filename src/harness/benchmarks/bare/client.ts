@@ -1,8 +1,10 @@
-/** The benchmark client of the bare programs. It sends puts to them round robin. */
-import type { Bus } from '../../../protocol/transport/index.js';
+/** The benchmark client of the bare programs. It sends its requests round robin over one connection to each server. */
+import { emptyBytes } from '../../../base/index.js';
+import type { BusMessage } from '../../../protocol/transport/index.js';
 import { BrokerRequests } from '../jetstream/broker-request.js';
+import type { ConnectBus } from '../jetstream/client.js';
 import type { PeerClient } from '../peer.js';
-import { batchOf, memberCount, subjectOf } from './messages.js';
+import { batchOf, requestSubject } from './messages.js';
 
 /**
  * Larger values are loaded one by one: no workload measures such batches, and they would keep RocksDB busy for a long
@@ -11,25 +13,28 @@ import { batchOf, memberCount, subjectOf } from './messages.js';
 const maxBatchValueBytes = 256;
 
 const lacking = (): never => {
-  throw new RangeError('the bare programs only take puts');
+  throw new RangeError('the bare programs only take puts and single gets');
 };
 
-export function bareClient(bus: Bus): PeerClient {
-  const requests = new BrokerRequests(bus);
+export async function connectBare(urls: readonly string[], connectBus: ConnectBus): Promise<PeerClient> {
+  const servers = (await Promise.all(urls.map(connectBus))).map((bus) => new BrokerRequests(bus));
   let turn = 0;
-  const send = async (kind: 'value' | 'batch', payload: Buffer): Promise<void> => {
-    turn = (turn + 1) % memberCount;
-    await requests.request(subjectOf('lead', turn, kind), payload);
+  const request = (subject: string, payload: Buffer): Promise<BusMessage> => {
+    turn = (turn + 1) % servers.length;
+    return (servers[turn] as BrokerRequests).request(subject, payload);
   };
+  const put = async (key: string, value: Buffer): Promise<void> =>
+    void (await request(requestSubject('value', key), value));
   return {
     routes: ['spread'],
     takeRoute: () => Promise.resolve(),
-    put: (_, value) => send('value', value),
+    put,
+    get: async (key) => (await request(requestSubject('get', key), emptyBytes)).payload,
     async putMany(keys, value) {
-      if (value.length <= maxBatchValueBytes) await send('batch', batchOf(keys, value));
-      else await Promise.all(keys.map(() => send('value', value)));
+      if (value.length <= maxBatchValueBytes) await request(requestSubject('batch', 'keys'), batchOf(keys, value));
+      else await Promise.all(keys.map((key) => put(key, value)));
     },
-    ...{ get: lacking, getMany: lacking, transact: lacking, scan: lacking, watch: lacking },
-    close: () => requests.close(),
+    ...{ getMany: lacking, transact: lacking, scan: lacking, watch: lacking },
+    close: async () => void (await Promise.all(servers.map((server) => server.close()))),
   };
 }

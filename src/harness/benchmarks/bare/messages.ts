@@ -3,8 +3,13 @@
 export const memberCount = 3;
 const pairHeadBytes = 6;
 
-export const subjectOf = (role: 'lead' | 'follow' | 'ready', member: number, kind: 'value' | 'batch' | '*'): string =>
-  `bare.${role}.${member}.${kind}`;
+export type Kind = 'value' | 'batch';
+
+/** Any member serves these subjects. `name` is the key of a put or get. */
+export const requestSubject = (kind: Kind | 'get', name: string): string => `bare.${kind}.${name}`;
+
+/** The subjects of one member. */
+export const memberSubject = (member: number, kind: Kind | 'ready'): string => `bare.member.${member}.${kind}`;
 
 export function batchOf(keys: readonly string[], value: Buffer): Buffer {
   const batch = Buffer.allocUnsafe(keys.reduce((sum, key) => sum + pairHeadBytes + key.length + value.length, 0));

@@ -78,6 +78,9 @@ const has = (field, option) => {
   return fields === true || fields?.includes(field.name) === true;
 };
 
+/** Opens a loop. It is indexed, because `for...of` allocates for each item when it sees lists of several kinds. */
+const forEachItem = (list) => `for (let at = 0; at < ${list}.length; at++) { const item = ${list}[at]!;`;
+
 const unsupported = (field) => new Error(`the generated codecs do not support the type of ${field.fullName}`);
 
 // Each of the next three functions returns the code for one kind of field. In that code the field is a local variable.
@@ -143,8 +146,8 @@ function listCode(field, isRoot) {
     type: `readonly ${itemType}[]`,
     blank: 'noItems',
     decoded: `${name} ?? ${has(field, 'shared') ? 'noItems' : '[]'}`,
-    size: `if (${name}.length) for (const item of ${name}) ${addSize(field, `lengthFieldBytes(${sizeItem})`)}`,
-    write: `if (${name}.length) for (const item of ${name}) { ${writeItem} }`,
+    size: `${forEachItem(name)} ${addSize(field, `lengthFieldBytes(${sizeItem})`)} }`,
+    write: `${forEachItem(name)} ${writeItem} }`,
     read: { [tag]: readItem },
   });
   // Most lists have at most one item, and a push onto an empty array would allocate space for 17.

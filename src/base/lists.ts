@@ -1,4 +1,7 @@
-/** Replacements for spreading a list into `Math.max`, `Math.min` or `push`, which overflows the stack at about 100,000 items. */
+/**
+ * Operations on lists. Spreading a list into `Math.max`, `Math.min` or `push` overflows the stack at about 100,000 items,
+ * so use `highest`, `lowest` and `append` instead.
+ */
 
 /** Returns the maximum of `numbers` and `least`. */
 export function highest(numbers: Iterable<number>, least = Number.NEGATIVE_INFINITY): number {
@@ -16,4 +19,21 @@ export function lowest(numbers: Iterable<number>, most = Number.POSITIVE_INFINIT
 
 export function append<Item>(list: Item[], items: Iterable<Item>): void {
   for (const item of items) list.push(item);
+}
+
+/**
+ * Like `push`, but replaces an empty list, so the caller must keep the result. For the hot path, where most lists get
+ * one item: V8 reserves 17 slots on the first `push`.
+ */
+export function withItem<Item>(list: Item[], item: Item): Item[] {
+  if (list.length === 0) return [item];
+  list.push(item);
+  return list;
+}
+
+/** Returns the list without its first items. As with `withItem`, that may be a new list, so the caller must keep it. */
+export function withoutFirst<Item>(list: Item[], count: number): Item[] {
+  if (count >= list.length) return [];
+  list.splice(0, count);
+  return list;
 }

@@ -11,7 +11,7 @@
  * 5. The oldest entries may be packed (`PackedEntries`), and all of those are applied and durable. `entries` holds the
  *    rest.
  */
-import { assert } from '../base/index.js';
+import { assert, withItem, withoutFirst } from '../base/index.js';
 import { decodeConfiguration } from './configuration.js';
 import { PackedEntries } from './packed-entries.js';
 import { type Configuration, type Entry, EntryType, type RaftInitialState, type SnapshotMetadata } from './types.js';
@@ -219,7 +219,11 @@ export class RaftLog {
     if (this.handedOut >= this.lastIndex) return noEntries;
     const entries = this.slice(this.handedOut + 1, this.lastIndex, Number.POSITIVE_INFINITY);
     this.handedOut = this.lastIndex;
-    this.writes.push({ lastIndex: this.lastIndex, lastTerm: this.lastTerm, intactTo: this.lastIndex });
+    this.writes = withItem(this.writes, {
+      lastIndex: this.lastIndex,
+      lastTerm: this.lastTerm,
+      intactTo: this.lastIndex,
+    });
     return entries;
   }
 
@@ -237,7 +241,7 @@ export class RaftLog {
       const write = this.writes[at] as Write;
       known = Math.max(known, write.intactTo);
       if (write.lastIndex !== index || write.lastTerm !== term) continue;
-      this.writes.splice(0, at + 1);
+      this.writes = withoutFirst(this.writes, at + 1);
       const isNews = known > this.persisted;
       this.persisted = known;
       return isNews;

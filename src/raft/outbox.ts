@@ -1,4 +1,5 @@
 /** Outgoing messages in creation order, held until the host takes them in a `Ready`. */
+import { withItem } from '../base/index.js';
 import type { Message } from './types.js';
 
 const noMessages: readonly Message[] = [];
@@ -18,7 +19,7 @@ export class Outbox {
   }
 
   sendAfterPersist(message: Message): void {
-    this.afterPersist.push(message);
+    this.afterPersist = withItem(this.afterPersist, message);
   }
 
   /** The latest message that waits for the disk. */

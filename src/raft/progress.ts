@@ -4,6 +4,8 @@
  * Invariants: matchIndex < nextIndex. In `probe` at most one append is in flight, in `replicate` at most `maxInflight`,
  * and in `snapshot` none is sent.
  */
+import { withItem, withoutFirst } from '../base/index.js';
+
 export type ProgressState = 'probe' | 'replicate' | 'snapshot';
 
 export class Progress {
@@ -123,7 +125,7 @@ export class Progress {
     if (this.state === 'probe') {
       this.probeSent = true;
     } else if (hasEntries) {
-      this.inflight.push(lastIndex);
+      this.inflight = withItem(this.inflight, lastIndex);
       this.nextIndex = lastIndex + 1;
     }
   }
@@ -170,7 +172,7 @@ export class Progress {
   accepted(index: number): boolean {
     let freed = 0;
     while (freed < this.inflight.length && (this.inflight[freed] as number) <= index) freed++;
-    if (freed > 0) this.inflight.splice(0, freed);
+    if (freed > 0) this.inflight = withoutFirst(this.inflight, freed);
     this.nextIndex = Math.max(this.nextIndex, index + 1);
     if (index <= this.matchIndex) return false;
     this.matchIndex = index;

@@ -4,7 +4,7 @@
  * Invariant: a batch carries only unsettled operations, and the minimum `ackedBelow` of the shards it writes to at the
  * time it is encoded. So no write in a batch has a sequence below the batch's `ackedBelow`.
  */
-import type { RingraftError } from '../../base/index.js';
+import { type RingraftError, withItem } from '../../base/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import type { Operation } from '../../protocol/wire/index.js';
 import type { BatchRouter } from './batch-router.js';
@@ -88,7 +88,7 @@ export class BatchSender {
         bytes = batchOverheadBytes;
       }
       onSend(pending);
-      operations.push(isShared ? { ...pending.operation } : pending.operation);
+      operations = withItem(operations, isShared ? { ...pending.operation } : pending.operation);
       if (pending.isMerging) givenUpMs = Math.min(givenUpMs, pending.dueMs);
       if (pending.takesSequence) ackedBelow = Math.min(ackedBelow, this.sequences.ackedBelow(pending.shard));
       bytes += size;

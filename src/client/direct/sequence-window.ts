@@ -12,7 +12,7 @@
  * 4. A split may move a write to another shard than the one it was numbered for, and the new shard inherits the
  *    sessions of its parent. So `ackedBelow` of all shards waits for the writes that were unsettled at the split.
  */
-import { assert, type ShardId } from '../../base/index.js';
+import { assert, type ShardId, withItem } from '../../base/index.js';
 
 /** Must be less than the number of responses that a node keeps per session. */
 export const maxSpan = 4000;
@@ -37,7 +37,7 @@ class ShardWindow {
   }
 
   take(sequence: number): void {
-    this.taken.push(sequence);
+    this.taken = withItem(this.taken, sequence);
   }
 
   settle(sequence: number): void {

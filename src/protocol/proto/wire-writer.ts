@@ -68,7 +68,8 @@ export class WireWriter {
 
   /** The output so far, as consecutive buffers. */
   get writtenPieces(): Buffer[] {
-    return [...(this.pieces ?? []), this.bytes.subarray(this.pieceStart, this.at)];
+    const last = this.bytes.subarray(this.pieceStart, this.at);
+    return this.pieces === undefined ? [last] : [...this.pieces, last];
   }
 
   /** Like `bytesField`, but large data becomes a piece of its own instead of being copied. */

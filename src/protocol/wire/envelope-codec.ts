@@ -51,8 +51,8 @@ export function envelopeItemBytes({ message }: EnvelopeItem): number {
 /** Entry data of at least this size are not copied into the envelope's buffer. */
 const minApartBytes = 4096;
 
-function apartBytesOf(message: Message): number {
-  let bytes = 0;
+function addApartBytes(sum: number, { message }: EnvelopeItem): number {
+  let bytes = sum;
   if (message.type !== 'AppendRequest') return bytes;
   for (const { data } of message.entries) if (data.length >= minApartBytes) bytes += data.length;
   return bytes;
@@ -76,7 +76,7 @@ export function envelopePieces(
   { diskWriteMs, diskState }: DiskReport = noDiskNews,
   { logMark, heardLogMark, earlierLogMark }: LogCounters = noLogMarks,
 ): readonly Buffer[] {
-  const apartBytes = items.reduce((bytes, { message }) => bytes + apartBytesOf(message), 0);
+  const apartBytes = items.reduce(addApartBytes, 0);
   const writer = writeEnvelope(
     {
       fromNode,
@@ -93,20 +93,23 @@ export function envelopePieces(
     fieldsOfItem,
   );
   writer.varint(checksumTag);
-  const pieces = writer.writtenPieces;
-  writer.fixed32(pieces.reduce((crc, piece) => crc32(piece, crc), 0));
+  writer.fixed32(writer.writtenPieces.reduce(addToChecksum, 0));
   const own = writer.finish();
-  return pieces.length === 1 ? [own] : writer.writtenPieces;
+  return apartBytes === 0 ? [own] : writer.writtenPieces;
 }
+
+const addToChecksum = (crc: number, piece: Buffer): number => crc32(piece, crc);
 
 /** The checksum is protobuf field 15, a `fixed32`. */
 const checksumTag = (15 << 3) | 5;
 const checksumBytes = 4;
+/** The CRC-32 of any bytes that end with their own CRC-32, least significant byte first. */
+const crcResidue = 0x2144df1c;
 
 function isWhole(payload: Buffer): boolean {
   const end = payload.length - checksumBytes;
   if (end < 1 || payload[end - 1] !== checksumTag) return false;
-  return payload.readUInt32LE(end) === crc32(payload.subarray(0, end));
+  return crc32(payload) === crcResidue;
 }
 
 /** Throws BAD_REQUEST for a malformed or corrupted envelope. Skips messages of unknown types. */

@@ -6,7 +6,7 @@
  * Invariant: the pieces of a taken batch do not change until it is passed to `release`.
  */
 import { crc32 } from 'node:zlib';
-import type { ShardId } from '../../base/index.js';
+import { type ShardId, withItem } from '../../base/index.js';
 import {
   batchHeaderBytes,
   type RecordType,
@@ -122,8 +122,8 @@ export class BatchWriter {
   /** Returns the finished batch, and starts the next one. */
   take(): TakenBatch {
     writeBatchHeader(this.first, { number: this.number, bytes: this.batchBytes, records: this.batchRecords });
-    this.pieces.push(this.memory.subarray(this.pieceStart, this.at));
-    const { pieces, memory, batchRecords: records } = this;
+    const { memory, batchRecords: records } = this;
+    const pieces = withItem(this.pieces, memory.subarray(this.pieceStart, this.at));
     const bytes = batchHeaderBytes + this.batchBytes;
     this.memory = this.spare ?? Buffer.allocUnsafeSlow(initialBytes);
     this.spare = undefined;

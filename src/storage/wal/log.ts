@@ -20,6 +20,7 @@ import {
   RingraftError,
   type ShardId,
   type Timer,
+  withItem,
 } from '../../base/index.js';
 import type { Entry, HardState, SnapshotMetadata } from '../../raft/index.js';
 import { BatchWriter } from './batch-writer.js';
@@ -159,7 +160,7 @@ class SegmentedWal implements Wal {
       this.options.clock.defer(() => callback(error));
       return;
     }
-    this.callbacks.push(callback);
+    this.callbacks = withItem(this.callbacks, callback);
     this.write();
   }
 

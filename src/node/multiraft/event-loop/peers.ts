@@ -18,6 +18,7 @@ import {
   type NodeId,
   type ShardId,
   supports,
+  withItem,
 } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
 import {
@@ -45,6 +46,8 @@ type Item = { readonly shardId: ShardId; readonly message: Message };
 /** The size of an envelope without its items. */
 const envelopeOverheadBytes = 160;
 const diskReportIntervalMs = 500;
+
+const addLength = (sum: number, { length }: Buffer): number => sum + length;
 
 type PeerLink = {
   readonly nodeId: NodeId;
@@ -95,6 +98,8 @@ export type PeersEvents = {
 
 export class RaftPeers {
   private readonly links = new Map<NodeId, PeerLink>();
+  /** The values of `links`. Every turn walks them, and an iterator of a `Map` allocates for each step. */
+  private linkList: readonly PeerLink[] = [];
   /**
    * Nodes that a forced recovery has removed get no link. Otherwise they would learn the recovered groups' terms, and
    * elect a leader in a higher term.
@@ -158,6 +163,7 @@ export class RaftPeers {
       knowsThisIncarnation: false,
       hasReported: false,
     });
+    this.linkList = [...this.links.values()];
   }
 
   /** Adds links to the nodes of all of the group's members. */
@@ -171,6 +177,7 @@ export class RaftPeers {
     const nodes = new Set(map.nodes.map(({ id }) => id));
     this.lost = new Set(map.recovery?.lost.filter((nodeId) => !nodes.has(nodeId)));
     for (const nodeId of this.links.keys()) if (!nodes.has(nodeId)) this.links.delete(nodeId);
+    this.linkList = [...this.links.values()];
     for (const nodeId of nodes) this.add(nodeId);
   }
 
@@ -185,7 +192,7 @@ export class RaftPeers {
 
   /** Whether every peer has reported what it remembers of this node, or is known to be down. */
   get haveAllTestified(): boolean {
-    return !this.tellsMarks || [...this.links.values()].every(({ hasReported }) => hasReported);
+    return !this.tellsMarks || this.linkList.every(({ hasReported }) => hasReported);
   }
 
   /** The monotonic time of the last envelope from the peer, or -Infinity if there was none. */
@@ -194,7 +201,7 @@ export class RaftPeers {
   }
 
   status(nowMs: number): readonly PeerStatus[] {
-    return [...this.links.values()].map(({ nodeId, lastHeardMs, isSilent }) => ({
+    return this.linkList.map(({ nodeId, lastHeardMs, isSilent }) => ({
       nodeId,
       heardAgoMs: Number.isFinite(lastHeardMs) ? Math.round(nowMs - lastHeardMs) : null,
       isSilent,
@@ -208,14 +215,14 @@ export class RaftPeers {
   tellDisk({ writeMs, isSlow }: DiskSpeed): void {
     const diskState = isSlow ? DiskState.Slow : DiskState.Well;
     if (diskState !== this.diskNews.diskState) {
-      for (const link of this.links.values()) link.diskReportDueMs = Number.NEGATIVE_INFINITY;
+      for (const link of this.linkList) link.diskReportDueMs = Number.NEGATIVE_INFINITY;
     }
     this.diskNews = { diskWriteMs: writeMs ?? 0, diskState };
   }
 
   /** The disk speeds reported by the peers that are not silent. */
   disks(): readonly (DiskSpeed & { readonly nodeId: NodeId })[] {
-    return [...this.links.values()].flatMap(({ nodeId, disk, isSilent }) =>
+    return this.linkList.flatMap(({ nodeId, disk, isSilent }) =>
       disk === undefined || isSilent ? [] : [{ nodeId, ...disk }],
     );
   }
@@ -234,13 +241,13 @@ export class RaftPeers {
     if (link.outbox.length > 0 && link.outboxBytes + bytes + envelopeOverheadBytes > this.bus.maxPayloadBytes) {
       this.sendEnvelope(link, this.clock.nowMs());
     }
-    link.outbox.push(item);
+    link.outbox = withItem(link.outbox, item);
     link.outboxBytes += bytes;
   }
 
   /** Sends all queued messages at the end of a turn, and a keepalive on each idle link. */
   flush(nowMs: number): void {
-    for (const link of this.links.values()) {
+    for (const link of this.linkList) {
       if (link.outbox.length > 0 || nowMs - link.lastSentMs >= this.keepaliveMs) this.sendEnvelope(link, nowMs);
     }
   }
@@ -252,13 +259,13 @@ export class RaftPeers {
 
   /** Whether any link has been idle for the keepalive interval. */
   isKeepaliveDue(nowMs: number): boolean {
-    for (const link of this.links.values()) if (nowMs - link.lastSentMs >= this.keepaliveMs) return true;
+    for (const link of this.linkList) if (nowMs - link.lastSentMs >= this.keepaliveMs) return true;
     return false;
   }
 
   /** Looks for peers that have fallen silent. */
   check(nowMs: number): void {
-    for (const link of this.links.values()) {
+    for (const link of this.linkList) {
       if (link.isSilent || nowMs - link.lastHeardMs < this.options.raft.electionTimeoutMs) continue;
       link.isSilent = true;
       this.events?.onSuspicion(link.nodeId);
@@ -286,7 +293,7 @@ export class RaftPeers {
     const marks = this.tellsMarks ? link.marks : undefined;
     const pieces = envelopePieces(nodeId, incarnation, link.incarnation, items, news, marks);
     const { bus } = this;
-    const bytes = pieces.reduce((sum, { length }) => sum + length, 0);
+    const bytes = pieces.reduce(addLength, 0);
     if (bytes > bus.maxPayloadBytes)
       this.publishParts(link, partsOf(joined(pieces), bus.maxPayloadBytes, this.wholesParted++));
     else if (pieces.length > 1 && bus.publishPieces !== undefined)

@@ -19,6 +19,7 @@ import {
   type NodeId,
   noReplica,
   type ShardId,
+  withItem,
 } from '../../../base/index.js';
 import type { Entry, Message, Ready, SnapshotRequest } from '../../../raft/index.js';
 import type { AppliedEntry } from '../../../storage/state-machine/index.js';
@@ -108,7 +109,7 @@ export class TurnLoop {
       readAsker.ask(group, nowMs);
       this.takeOutput(group);
     }
-    this.commit();
+    if (this.commitWanted) this.commit();
     for (let at = 0; at < turnEnders.length; at++) turnEnders[at]?.flush(nowMs);
   }
 
@@ -192,7 +193,7 @@ export class TurnLoop {
     const last = entries[entries.length - 1];
     group.persisting++;
     this.commitWanted = true;
-    this.persistWaiters.push({
+    this.persistWaiters = withItem(this.persistWaiters, {
       group,
       lastIndex: last?.index ?? 0,
       lastTerm: last?.term ?? 0,
@@ -202,7 +203,6 @@ export class TurnLoop {
   }
 
   private commit(): void {
-    if (!this.commitWanted) return;
     this.commitWanted = false;
     const waiters = this.persistWaiters;
     this.persistWaiters = [];
@@ -216,7 +216,7 @@ export class TurnLoop {
       this.commits++;
       const now = momentOf(clock.nowMs());
       for (const waiter of waiters) this.onPersisted(waiter, now);
-      for (const group of this.gated.splice(0)) groups.mark(group);
+      if (this.gated.length > 0) for (const group of this.gated.splice(0)) groups.mark(group);
     });
   }
 

@@ -6,7 +6,7 @@
  * 2. An entry exceeds `maxEntryBytes`, or `maxEntryOldBytes` of old values, only if a single command does.
  * 3. In a built entry, `commands[i]` comes from `operations[i]`.
  */
-import { assert, mapKey } from '../../../base/index.js';
+import { assert, mapKey, withItem } from '../../../base/index.js';
 import {
   type Command,
   type CommandBatch,
@@ -53,7 +53,7 @@ type Building = {
   session: number;
   /** The position of each client's session. Created only for a second client, since most entries have one. */
   sessions: Map<string, number> | undefined;
-  readonly operations: PendingOperation[];
+  operations: PendingOperation[];
   bytes: number;
   /** The total size of the old values that the commands must read in full. */
   oldBytes: number;
@@ -76,7 +76,8 @@ function sessionIn(building: Building, clientId: string, ackedBelow: number): nu
     if (reference !== undefined && reference.ackedBelow < ackedBelow) reference.ackedBelow = ackedBelow;
     return known;
   }
-  building.session = sessions.push({ clientId, ackedBelow });
+  building.batch.sessions = withItem(sessions, { clientId, ackedBelow });
+  building.session = building.batch.sessions.length;
   if (building.session === 1) return 1;
   building.sessions ??= new Map([[(sessions[0] as SessionReference).clientId, 1]]);
   building.sessions.set(clientId, building.session);
@@ -92,6 +93,11 @@ export class CommandBuilder {
 
   get isEmpty(): boolean {
     return this.building.length === 0;
+  }
+
+  /** Visits the gathered writes. */
+  forEach(visit: (pending: PendingOperation) => void): void {
+    for (const { operations } of this.building) operations.forEach(visit);
   }
 
   /**
@@ -148,12 +154,12 @@ export class CommandBuilder {
         bytes: 0,
         oldBytes: 0,
       };
-      this.building.push(current);
+      this.building = withItem(this.building, current);
     }
     if (operation.sequence > 0) command.session = sessionIn(current, clientId, ackedBelow);
     if (operation.ttlMs > 0) command.expiresAtMs = current.batch.timeStampMs + operation.ttlMs;
-    current.batch.commands.push(command);
-    current.operations.push(pending);
+    current.batch.commands = withItem(current.batch.commands, command);
+    current.operations = withItem(current.operations, pending);
     current.bytes += bytes;
     current.oldBytes += oldBytes;
   }

@@ -5,7 +5,7 @@
  * 1. A turn processes only marked groups. Code that changes a group, or finds that its core has output, must mark it.
  * 2. A fatal failure is reported once. No turn runs after it, or after the node has stopped.
  */
-import type { Clock, ShardId } from '../../../base/index.js';
+import { type Clock, type ShardId, withItem } from '../../../base/index.js';
 import type { Group } from './group.js';
 
 export type RaftGroupsParts = {
@@ -13,6 +13,8 @@ export type RaftGroupsParts = {
   /** Called at most once. The node must stop immediately and send no more responses. */
   readonly onFatal: (error: unknown) => void;
 };
+
+const noGroups: readonly Group[] = [];
 
 export class RaftGroups implements Iterable<Group> {
   private readonly byShard = new Map<ShardId, Group>();
@@ -50,7 +52,7 @@ export class RaftGroups implements Iterable<Group> {
   mark(group: Group): void {
     if (!group.isMarked) {
       group.isMarked = true;
-      this.marked.push(group);
+      this.marked = withItem(this.marked, group);
     }
     this.schedule();
   }
@@ -58,6 +60,7 @@ export class RaftGroups implements Iterable<Group> {
   /** Returns the marked groups for the turn that is starting, and clears the list. */
   takeMarked(): readonly Group[] {
     const { marked } = this;
+    if (marked.length === 0) return noGroups;
     this.marked = [];
     return marked;
   }

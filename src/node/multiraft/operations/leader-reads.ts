@@ -6,7 +6,7 @@
  * version record is therefore read only when it reaches the front of the send queue, whether it is in memory or in a
  * value file.
  */
-import { type Clock, emptyBytes, momentOf } from '../../../base/index.js';
+import { type Clock, emptyBytes, momentOf, withItem } from '../../../base/index.js';
 import type { Bus, LargeResponses, ResponseTurn } from '../../../protocol/transport/index.js';
 import { type ConsistencyLevel, OperationKind, type OperationResult } from '../../../protocol/wire/index.js';
 import type { ReadKey, ReadValue, StateMachine } from '../../../storage/state-machine/index.js';
@@ -54,7 +54,7 @@ export class LeaderReads {
   constructor(private readonly parts: LeaderReadsParts) {}
 
   add(read: ServableRead): void {
-    this.servable.push(read);
+    this.servable = withItem(this.servable, read);
   }
 
   serve(): void {

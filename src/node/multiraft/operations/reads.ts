@@ -8,7 +8,7 @@
  * 2. It sees every write to its key that was committed before it arrived, including a transaction decided in another
  *    shard.
  */
-import { append, type Clock, type Moment, momentOf } from '../../../base/index.js';
+import { append, type Clock, type Moment, momentOf, withItem } from '../../../base/index.js';
 import type { Bus, LargeResponses } from '../../../protocol/transport/index.js';
 import { ConsistencyLevel, gatesBucket, isLeaseKind, type KeyLock } from '../../../protocol/wire/index.js';
 import type { ReadState } from '../../../raft/index.js';
@@ -90,7 +90,7 @@ export class ShardReads implements ReadIndexRequester, AppliedFollower, TurnEnde
     this.parts.answers.inflight++;
     this.counters.gets++;
     if (pending.operation.level === ConsistencyLevel.Lease) group.newLeaseReads.push(pending);
-    else group.newReads.push(pending);
+    else group.newReads = withItem(group.newReads, pending);
   }
 
   private waitsForTransaction({ pending, group }: ServableRead): boolean {
@@ -122,7 +122,7 @@ export class ShardReads implements ReadIndexRequester, AppliedFollower, TurnEnde
   private takeAgain(group: Group, pending: PendingOperation): void {
     if (group.isRemoved) this.parts.answers.answerNotLeader([pending], group);
     else {
-      group.newReads.push(pending);
+      group.newReads = withItem(group.newReads, pending);
       this.parts.groups.mark(group);
     }
   }
@@ -170,11 +170,14 @@ export class ShardReads implements ReadIndexRequester, AppliedFollower, TurnEnde
 
   /** Combines this turn's reads into one term check or, failing that, one ReadIndex round. */
   ask(group: Group, nowMs: number): void {
-    const { raft } = group;
     // Only a round renews the lease, and tells a follower that waits for a confirmation what is committed.
     const lacksLease = group.newLeaseReads.length > 0 && !this.askLease(group, nowMs);
     const needsRound = lacksLease || group.newConfirmations.length > 0;
-    if (group.newReads.length === 0 && group.newConfirmations.length === 0) return;
+    if (group.newReads.length > 0 || group.newConfirmations.length > 0) this.beginRound(group, needsRound);
+  }
+
+  private beginRound(group: Group, needsRound: boolean): void {
+    const { raft } = group;
     const round: ReadRound = { reads: group.newReads, confirmations: group.newConfirmations };
     group.newReads = [];
     group.newConfirmations = [];

@@ -10,6 +10,7 @@
  * 3. The in-process client gets its responses last, at the end of the turn, so that its callbacks do not delay the
  *    turn's work.
  */
+import { withItem } from '../../../base/index.js';
 import type { Bus, LargeResponses, ReplyTo, ResultListener } from '../../../protocol/transport/index.js';
 import {
   ConsistencyLevel,
@@ -68,7 +69,7 @@ export class ResultOutbox {
     const textBytes = result.message.length + result.leaderHint.length;
     const bytes = valueBytesOf(result) + replicaBytesOf(result) + textBytes + resultOverheadBytes;
     if (mailbox.bytes + bytes > maxPayloadBytes && mailbox.results.length > 0) this.send(mailbox);
-    mailbox.results.push(result);
+    mailbox.results = withItem(mailbox.results, result);
     mailbox.bytes += bytes;
   }
 
@@ -167,7 +168,7 @@ export class ResultOutbox {
       this.messages++;
       this.bus.publish('client', replyTo, encodeResultBatch(batch));
     } else {
-      this.near.push({ tell: replyTo, batch });
+      this.near = withItem(this.near, { tell: replyTo, batch });
       // A queued large value is sent outside a turn of the event loop, so a turn is needed to deliver it.
       if (!this.isFlushing) this.groups.schedule();
     }

@@ -16,6 +16,7 @@ import {
   type ReplicaId,
   type ShardId,
   supports,
+  withItem,
 } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
 import {
@@ -108,8 +109,9 @@ export class TermChecks implements TurnEnder {
     const to = raft.readPartner;
     const peer = this.peerOf(group, to);
     if (peer === undefined) return false;
-    if (peer.gathered.length === 0) this.due.push(peer);
-    peer.gathered.push({ shard, term: raft.currentTerm, from, to, group, asLeader: raft.isLeader, done });
+    if (peer.gathered.length === 0) this.due = withItem(this.due, peer);
+    const check = { shard, term: raft.currentTerm, from, to, group, asLeader: raft.isLeader, done };
+    peer.gathered = withItem(peer.gathered, check);
     return true;
   }
 
@@ -206,7 +208,8 @@ export class TermChecks implements TurnEnder {
     const tookMs = Math.max(0, nowMs - sentMs);
     peer.usualMs += (tookMs - peer.usualMs) * (peer.usualMs === 0 ? 1 : newestWeight);
     if (tookMs < maxLateMs) peer.avoidedUntilMs = 0;
-    for (const [n, check] of checks.entries()) {
+    for (let n = 0; n < checks.length; n++) {
+      const check = checks[n] as Check;
       check.done(this.confirmedIndex(check, answer.results[n]?.index ?? 0), answer.wallMs - sentMs);
     }
     groups.schedule();

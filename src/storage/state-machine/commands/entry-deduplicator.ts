@@ -49,7 +49,9 @@ export class EntryDeduplicator {
     this.clients = this.isLasting && callers.some(isRequest) ? callers.filter((caller) => !isRequest(caller)) : callers;
     const { sessions, sessionTimeMs, outcomes } = shard;
     const parked = this.isLasting ? this.parkedSessions() : undefined;
-    for (const { clientId, ackedBelow } of this.clients) {
+    // Indexed, because `for...of` allocates when it sees lists of several kinds.
+    for (let at = 0; at < this.clients.length; at++) {
+      const { clientId, ackedBelow } = this.clients[at] as SessionTouch;
       sessions.touch(clientId, ackedBelow, sessionTimeMs, parked?.get(clientId));
       if (!this.isLasting) sessions.makeSpace(sessionTimeMs);
     }
@@ -62,7 +64,8 @@ export class EntryDeduplicator {
   private parkedSessions(): ReadonlyMap<string, Session> | undefined {
     const { shard } = this;
     let parked: Map<string, Session> | undefined;
-    for (const { clientId } of this.clients) {
+    for (let at = 0; at < this.clients.length; at++) {
+      const { clientId } = this.clients[at] as SessionTouch;
       if (shard.sessions.find(clientId) !== undefined) continue;
       for (const slot of slotsThatCount(shard.slot)) {
         const bytes = this.lookUp(parkedKey(shard.shardId, clientId, slot));

@@ -12,7 +12,7 @@
  * 4. A session that is evicted for capacity is passed to a callback that parks it on disk (`request-records.ts`). At
  *    the first feature level it is forgotten.
  */
-import { lowerBound } from '../../../base/index.js';
+import { lowerBound, withItem, withoutFirst } from '../../../base/index.js';
 import { codeNumber } from '../../../protocol/wire/index.js';
 import { writeU48 } from '../records/numbers.js';
 import { clientIdBytes } from '../records/remembered-keys.js';
@@ -36,8 +36,8 @@ const sessionHeadBytes = clientIdBytes + 16;
  */
 export class Session {
   ackedBelow = 0;
-  private readonly sequences: number[] = [];
-  private readonly outcomes: Outcome[] = [];
+  private sequences: number[] = [];
+  private outcomes: Outcome[] = [];
 
   constructor(
     readonly clientId: string,
@@ -62,15 +62,15 @@ export class Session {
     const { sequences, outcomes } = this;
     const at = this.placeOf(sequence);
     if (at === sequences.length) {
-      sequences.push(sequence);
-      outcomes.push(outcome);
+      this.sequences = withItem(sequences, sequence);
+      this.outcomes = withItem(outcomes, outcome);
     } else {
       const replaced = sequences[at] === sequence ? 1 : 0;
       sequences.splice(at, replaced, sequence);
       outcomes.splice(at, replaced, outcome);
     }
-    while (sequences.length > maxOutcomes) {
-      this.ackedBelow = Math.max(this.ackedBelow, (sequences[0] as number) + 1);
+    while (this.sequences.length > maxOutcomes) {
+      this.ackedBelow = Math.max(this.ackedBelow, (this.sequences[0] as number) + 1);
       this.dropFirst(1);
     }
   }
@@ -85,8 +85,8 @@ export class Session {
 
   private dropFirst(count: number): void {
     if (count === 0) return;
-    this.sequences.splice(0, count);
-    this.outcomes.splice(0, count);
+    this.sequences = withoutFirst(this.sequences, count);
+    this.outcomes = withoutFirst(this.outcomes, count);
   }
 
   /** The remembered outcomes, in sequence order. */

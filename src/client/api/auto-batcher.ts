@@ -14,6 +14,7 @@ import type { Bus, BusMessage } from '../../protocol/transport/index.js';
 import { encodePublicRequest, type PublicKeyAnswer, streamedHeader } from '../../protocol/wire/index.js';
 import { streamIn } from '../direct/index.js';
 import type { BatchableCall } from './api-call.js';
+import { batchSubject } from './batch-call.js';
 import { protobufHeaders } from './key-call.js';
 import { type PendingRequest, RequestState } from './pending-request.js';
 import { decodeAnswer, errorOf } from './responses.js';
@@ -107,8 +108,9 @@ export class AutoBatcher {
     let bucket = this.buckets.get(name);
     if (bucket !== undefined) return bucket;
     if (this.buckets.size >= maxBuckets) this.buckets.clear();
+    const subject = batchSubject({ prefix: this.parts.prefix, bucket: name });
     bucket = {
-      ...{ name, subject: `${this.parts.prefix}.batch.${name}`, isProven: false, calls: 0, gathering: undefined },
+      ...{ name, subject, isProven: false, calls: 0, gathering: undefined },
       ...{ probeDueMs: Number.NEGATIVE_INFINITY, readsAloneUntilMs: Number.NEGATIVE_INFINITY },
     };
     this.buckets.set(name, bucket);

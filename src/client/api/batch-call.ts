@@ -9,7 +9,8 @@ import { decodeAnswer, errorOf, senseless } from './responses.js';
 /** For admission control, a node counts this many operations of a batch as one request. */
 const operationsPerRequest = 4;
 
-export const batchSubject = ({ prefix, bucket }: Place): string => `${prefix}.batch.${bucket}`;
+export const batchSubject = ({ prefix, bucket }: Pick<Place, 'prefix' | 'bucket'>): string =>
+  `${prefix}.batch.${bucket}`;
 
 /**
  * Marks a write's error as `happened: 'unknown'`, because an earlier attempt may have taken effect and the error

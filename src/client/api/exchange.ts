@@ -77,7 +77,7 @@ export class Exchange {
       nextOrder: () => ++this.sent,
       sendAlone: (pending) => this.send(pending),
       onSent: (pending, nowMs) => this.onSent(pending, nowMs),
-      onResult: (pending, result) => this.onBatchResult(pending, result),
+      onResult: (pending, result) => this.onResponse(pending, result),
       onRefusal: (pending, error) => this.onRefusal(pending, error),
     });
     const subject = `${this.root}.*`;
@@ -236,19 +236,14 @@ export class Exchange {
       return;
     }
     this.reachability.noteResponse(this.parts.clock.nowMs());
-    try {
-      pending.succeed(message);
-    } catch (error) {
-      if (!isRingraftError(error)) throw error;
-      this.onRefusal(pending, error);
-      return;
-    }
-    this.settle(pending);
+    this.onResponse(pending, message);
   }
 
-  private onBatchResult(pending: PendingRequest, result: PublicKeyAnswer): void {
+  /** Takes the response to a request that was sent alone, or its result in a batch. */
+  private onResponse(pending: PendingRequest, response: BusMessage | PublicKeyAnswer): void {
     try {
-      pending.succeedInBatch(result);
+      if ('subject' in response) pending.succeed(response);
+      else pending.succeedInBatch(response);
     } catch (error) {
       if (!isRingraftError(error)) throw error;
       this.onRefusal(pending, error);

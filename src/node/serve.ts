@@ -18,6 +18,7 @@ import { startService, streamNamesSubject, warnOfStreams } from './api/index.js'
 import { beginningOf, ClusterNode, foundingMap, type Origin } from './cluster/index.js';
 import {
   type ClaimedDirectory,
+  CpuContention,
   type DaemonFlags,
   exitCodeOf,
   type Member,
@@ -270,6 +271,7 @@ function startNode(
       diskUsage: () => spaceOf(directory),
       diskSpace,
       memory: guard,
+      cpu: new CpuContention(clock),
       onTraced: tracer && (({ kind, ...traced }) => tracer.note({ ...traced, name: nameOfKind(kind) })),
     },
     {

@@ -1,42 +1,52 @@
 /**
  * Goal: "the write did not happen" is reliable even if the request arrived twice.
- * Method: the leader is paused between proposing and committing a write. When it resumes, it learns of its successor
- * and receives the duplicate in the same turn.
+ * Method: a bare connection sends one message twice, and the leader has a reason to refuse only the second copy.
  */
 import test from '#ava';
+import type { NodeId } from '../../src/base/index.js';
 import {
+  codeNumber,
   decodeResultBatch,
   encodeOperationBatch,
   nodeSubject,
   type OperationResult,
+  okCode,
 } from '../../src/protocol/wire/index.js';
 import { putOperation } from '../support/put-operation.js';
 import { Life } from './life.js';
-import { scenario } from './scenario.js';
+import { type Scenario, scenario } from './scenario.js';
 import { scenarioBucket } from './scenario-client.js';
+
+/** The real client would retry at the next leader. */
+function bareConnection(s: Scenario, node: NodeId) {
+  const bus = s.network.connect('c2', new Life('c2', s.world, { rate: 1, wallOffsetMs: 0 }));
+  const replyTo = bus.newInbox();
+  const results: OperationResult[] = [];
+  bus.subscribe('client', replyTo, ({ payload }) => results.push(...decodeResultBatch(payload).results));
+  const send = (requestId: number): void => {
+    const operations = [putOperation({ requestId, sequence: requestId })];
+    const batch = { clientId: '12345678', ackedBelow: 0, mapEpoch: s.map.epoch, operations };
+    bus.publish('client', nodeSubject(s.map.cluster, node), encodeOperationBatch(batch), { replyTo });
+  };
+  return { send, results };
+}
 
 test(
   'a deposed leader does not refuse the duplicate of a write that it has proposed',
   scenario({}, async (t, s) => {
+    // The leader is paused before the commit. It then learns of its successor and gets the duplicate in one turn.
     const leader = s.leader();
-    // A bare connection, since the real client would retry at the next leader.
-    const bus = s.network.connect('c2', new Life('c2', s.world, { rate: 1, wallOffsetMs: 0 }));
-    const replyTo = bus.newInbox();
-    const results: OperationResult[] = [];
-    bus.subscribe('client', replyTo, ({ payload }) => results.push(...decodeResultBatch(payload).results));
-    const subject = nodeSubject(s.map.cluster, leader.id);
-    const batch = { clientId: '12345678', ackedBelow: 0, mapEpoch: s.map.epoch, operations: [putOperation()] };
-    const send = (): void => bus.publish('client', subject, encodeOperationBatch(batch), { replyTo });
+    const { send, results } = bareConnection(s, leader.id);
 
     const { lastIndex } = s.group(leader, s.shard).raft;
     const stopLosing = s.traffic.lose(({ to, lane }) => to === leader.id && lane === 'raft');
-    send();
+    send(1);
     await s.until(() => s.nodes.every((node) => s.group(node, s.shard).raft.lastIndex > lastIndex), 100, 'appended');
     leader.life?.pause();
     await s.until(() => ![undefined, leader].includes(s.leaderOf(s.shard)), 10_000, 'a new leader');
     stopLosing();
     await s.run(200);
-    send();
+    send(1);
     await s.run(10);
     leader.life?.resume();
     await s.run(100);
@@ -48,3 +58,34 @@ test(
     );
   }),
 );
+
+for (const [state, gapMs] of [
+  ['gathered', 0],
+  ['proposed', 20],
+] as const) {
+  test(
+    `an overloaded leader does not refuse the duplicate of a ${state} write`,
+    scenario({ limits: { maxInflightOperations: 1 } }, async (t, s) => {
+      const leader = s.leader();
+      const { send, results } = bareConnection(s, leader.id);
+      const stopLosing = s.traffic.lose(({ to, lane }) => to === leader.id && lane === 'raft');
+      if (gapMs === 0) leader.life?.pause();
+      send(1);
+      await s.run(gapMs);
+      send(1);
+      send(2);
+      await s.run(10);
+      if (gapMs === 0) leader.life?.resume();
+      await s.run(10);
+      stopLosing();
+      await s.run(500);
+      t.deepEqual(
+        results.map(({ requestId, code }) => [requestId, code]),
+        [
+          [2, codeNumber('BUSY')],
+          [1, okCode],
+        ],
+      );
+    }),
+  );
+}

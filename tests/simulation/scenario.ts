@@ -47,6 +47,7 @@ export type ScenarioOptions = {
   readonly replicas?: number;
   /** Adds leaderless buckets, named after their merge kinds. */
   readonly isLeaderless?: boolean;
+  readonly cpu?: NodeSettings['cpu'];
   /** The feature level. Default: the first. */
   readonly level?: number;
   /** The timeout of each operation, including its retries. */
@@ -133,6 +134,7 @@ export class Scenario {
       limits: { ...usualLimits, ...options.limits },
       segmentBytes: options.segmentBytes ?? 256 * 1024,
       cacheBytes: options.cacheBytes ?? 100_000,
+      cpu: options.cpu,
     };
     const trace = (node: string, what: string, fields: Readonly<Record<string, unknown>> = {}): void =>
       this.trace(node, what, fields);

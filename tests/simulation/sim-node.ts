@@ -50,6 +50,7 @@ export type NodeSettings = {
   readonly upkeep?: Pick<StateMachineOptions, 'removals' | 'minHintsPerPass'>;
   /** If absent, all values stay in the LSM tree. */
   readonly valueLimits?: ValueLimits;
+  readonly cpu?: { readonly isContended: boolean } | undefined;
 };
 
 export type NodeParts = {
@@ -272,6 +273,7 @@ export class SimNode {
       diskSpace,
       directoryLevel,
       program,
+      cpu: this.parts.settings.cpu,
       onFatal,
     };
     const { highestLevel } = this;

@@ -10,7 +10,7 @@
  * 5. Once the client learns that the cluster was rolled back or bootstrapped again, it sends no operation that was
  *    submitted before.
  */
-import { type Clock, type NodeId, type Random, RingraftError } from '../../base/index.js';
+import { type Clock, type NodeId, type Random, RingraftError, withItem } from '../../base/index.js';
 import type { Bus, BusMessage, LocalChannel } from '../../protocol/transport/index.js';
 import { decodeResultBatch, type OperationResult, okCode, type ResultBatch } from '../../protocol/wire/index.js';
 import { AnyNode } from './any-node.js';
@@ -96,7 +96,12 @@ export class OperationPipeline {
     });
     this.sender = new BatchSender(parts.bus, post, this.sequences, (id, error) => this.onTooLarge(id, error));
     const load = () => ({ toSend: this.outgoing.length, inFlight: this.queue.live.size });
-    this.pacing = new SendPacing(parts.clock, load, () => this.flush());
+    this.pacing = new SendPacing(
+      parts.clock,
+      load,
+      () => this.flush(),
+      () => parts.door?.pacesWrites?.() === true,
+    );
   }
 
   /** The number of live and waiting operations. */
@@ -142,7 +147,7 @@ export class OperationPipeline {
 
   private sendSoon(pending: PendingOperation): void {
     pending.state = OperationState.Outgoing;
-    this.outgoing.push(pending);
+    this.outgoing = withItem(this.outgoing, pending);
     this.pacing.request();
   }
 
@@ -168,7 +173,7 @@ export class OperationPipeline {
       const link = isConnected ? this.choose(pending, nowMs) : undefined;
       if (link === undefined) this.backOff(pending);
       else {
-        link.outgoing.push(pending);
+        link.outgoing = withItem(link.outgoing, pending);
         if (pending.isMerging) link.noteTrial(nowMs);
       }
       pending.sentMs = nowMs;

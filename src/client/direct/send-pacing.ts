@@ -16,6 +16,8 @@ const enoughPart = 2 / 3;
 const gatherPart = 3 / 2;
 const minGatherMs = 1;
 const maxGatherMs = 10;
+/** The maximum for a node's own client while the node paces its proposals, since a write would otherwise wait twice. */
+const maxPacedGatherMs = 3;
 /** The weight of a new sample in the moving average of the response time. */
 const answerWeight = 1 / 64;
 
@@ -33,6 +35,7 @@ export class SendPacing {
     private readonly clock: Clock,
     private readonly load: () => SendLoad,
     private readonly send: () => void,
+    private readonly isNodePacing: () => boolean = () => false,
   ) {}
 
   /** Schedules a call of `send`. All requests until then share that call. */
@@ -57,7 +60,8 @@ export class SendPacing {
     const { toSend, inFlight } = this.load();
     if (toSend === 0) return;
     const agoMs = this.clock.nowMs() - this.lastSentMs;
-    const gatherMs = Math.min(Math.max(this.answerMs * gatherPart, minGatherMs), maxGatherMs);
+    const maxMs = this.isNodePacing() ? maxPacedGatherMs : maxGatherMs;
+    const gatherMs = Math.min(Math.max(this.answerMs * gatherPart, minGatherMs), maxMs);
     if (inFlight < manyInFlight || toSend >= inFlight * enoughPart || agoMs >= gatherMs) this.sendNow();
     else this.timer ??= this.clock.after(gatherMs - agoMs, this.sendNow);
   };

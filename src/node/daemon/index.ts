@@ -1,3 +1,4 @@
+export { CpuContention } from './cpu-contention.js';
 export * from './disk-space.js';
 export * from './exit-codes.js';
 export * from './flags.js';

@@ -8,6 +8,7 @@ import type { Program } from './administration/status.js';
 import type { DiskSpaceMonitor } from './disks/disk-space-monitor.js';
 import type { MemoryAdmission } from './groups/memory-admission.js';
 import type { LocalMap } from './map/local-map.js';
+import type { CpuState } from './operations/proposal-pacing.js';
 import type { TracedOperation } from './operations/timed-operations.js';
 import type { DirectoryLevel } from './replicas/directory-level.js';
 
@@ -26,6 +27,8 @@ export type HostParts = {
   readonly diskSpace?: DiskSpaceMonitor;
   /** Absent if the node has no memory limit. */
   readonly memory?: MemoryAdmission | undefined;
+  /** If absent, the node never competes for a core. */
+  readonly cpu?: CpuState | undefined;
   readonly maps: LocalMap;
   /** Persists a copy of the map for the next start. Absent if the map never changes. */
   readonly saveMap?: (map: ClusterMap) => Promise<void>;

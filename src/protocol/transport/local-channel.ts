@@ -27,6 +27,8 @@ export type LocalChannel = {
   take(batch: OperationBatch, tell: ResultListener): void;
   /** Whether the node would serve this read from its follower of the shard, so that it need not go to the leader. */
   servesAsFollower?(operation: Operation, shardId: ShardId): boolean;
+  /** Whether the node gathers writes into large rounds itself, so that its client need not gather them for long. */
+  pacesWrites?(): boolean;
   /** Calls back with each cluster map of the node in which a bucket has changed. */
   followBuckets?(onMap: (map: ClusterMap) => void): void;
 };

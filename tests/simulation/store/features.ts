@@ -34,6 +34,7 @@ const clusterFeatures = [
   'new-cluster',
   'rollback',
   'recovery',
+  'burst',
 ] as const;
 
 export const features = [...bucketFeatures, ...clusterFeatures] as const;

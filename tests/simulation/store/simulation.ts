@@ -102,6 +102,7 @@ class StoreSimulation {
     const { world, run, trace } = this;
     const settings = {
       ...drawNodeSettings(world, run.has('value-files')),
+      cpu: { isContended: run.has('burst') },
       sessions: { ...defaultSessionLimits, maxSessions: world.pick([3, 10_000]), idleMs: run.rememberedMs },
       changeBytes: world.pick([4000, 1_000_000]),
       upkeep: run.rememberedMs === defaultSessionLimits.idleMs ? {} : smallUpkeep,

@@ -2,9 +2,10 @@
  * The client processes of a run and their workloads. Two at each site survive the whole run; a third keeps crashing and
  * pausing.
  */
+import { pause } from '../../../src/base/index.js';
 import type { AtRest } from './at-rest.js';
 import { LeaseLoad } from './lease-load.js';
-import { Program } from './program.js';
+import { expected, Program } from './program.js';
 import { ReadLoad } from './read-load.js';
 import type { Run } from './run.js';
 import { SetLoad } from './set-load.js';
@@ -14,6 +15,10 @@ import { WriteLoad } from './write-load.js';
 
 /** A watcher's maximum lag after the faults end. */
 const maxBehindMs = 20_000;
+
+/** Enough concurrent calls for an application's client to batch them, and for a leader to pace its proposals. */
+const callsPerBurst = 40;
+const burstMs = 3;
 
 export class Workloads {
   readonly survivors: Program[] = [];
@@ -104,8 +109,18 @@ export class Workloads {
     loop(thinkMs, () => this.writes.step(program, bucket()));
     loop(2 * thinkMs, () => reads.step(bucket()));
     if (run.has('leaderless') && site.source === undefined) loop(4 * thinkMs, () => this.sets.step(program));
+    if (run.has('burst') && site.source === undefined) loop(3000, () => this.burst(program, reads, bucket()));
     if (run.has('lock')) void program.repeat(goesOn, 400, () => leases.takeLock(program, bucket()));
     if (run.has('lease')) void program.repeat(goesOn, 400, () => leases.keepSession(program, bucket()));
+  }
+
+  private async burst(program: Program, reads: ReadLoad, bucket: string): Promise<void> {
+    const call = async (at: number): Promise<void> => {
+      await pause(program.clock, program.between(0, burstMs));
+      await (at % 4 === 0 ? reads.step(bucket) : this.writes.step(program, bucket)).catch(expected);
+    };
+    await Promise.all(Array.from({ length: callsPerBurst }, (_, at) => call(at)));
+    this.run.effects.noteForAll('burst');
   }
 
   async judgeAtRest(atRest: AtRest): Promise<void> {

@@ -1,31 +1,37 @@
+/** NATS may deliver a message twice. This module finds the other copy of a write, whose outcome answers both. */
+import type { ReplyTo } from '../../../protocol/transport/index.js';
 import type { Group } from '../groups/group.js';
 import type { PendingOperation, PendingProposal } from '../groups/pending.js';
 
-const noDuplicates: ReadonlySet<PendingOperation> = new Set();
+/** The request ids of one client's writes that the group has accepted, and that may still take effect. */
+function requestsUnderWay(group: Group, client: ReplyTo, own: PendingProposal | undefined): ReadonlySet<number> {
+  const ids = new Set<number>();
+  const note = ({ operation, replyTo }: PendingOperation): void => {
+    if (replyTo === client) ids.add(operation.requestId);
+  };
+  group.builder.forEach(note);
+  for (const proposal of group.proposals) if (proposal !== own) proposal.operations.forEach(note);
+  for (const { pending } of group.lockedWrites) note(pending);
+  return ids;
+}
 
 /**
- * Returns those of `writes` that are also in another undecided proposal of the group. It makes a single pass over the
- * proposals, because thousands of writes may be refused at once.
+ * Checks the writes that are refused at one time. It walks a group's writes once for each client, because thousands
+ * may be refused at once.
  */
-export function proposedAsWell(
-  group: Group,
-  writes: readonly PendingOperation[],
-  own?: PendingProposal,
-): ReadonlySet<PendingOperation> {
-  const others = group.proposals.filter((proposal) => proposal !== own);
-  if (others.length === 0) return noDuplicates;
-  const byRequest = new Map<number, PendingOperation[]>();
-  for (const write of writes) {
-    const { requestId } = write.operation;
-    const same = byRequest.get(requestId);
-    if (same === undefined) byRequest.set(requestId, [write]);
-    else same.push(write);
+export class DuplicateCheck {
+  private readonly known = new Map<Group, Map<ReplyTo, ReadonlySet<number>>>();
+
+  /** `own` is the proposal that the refused writes were in. */
+  constructor(private readonly own?: PendingProposal) {}
+
+  /** Whether another copy of the write is under way in the group. */
+  hasCopy(group: Group, { operation, replyTo }: PendingOperation): boolean {
+    // Nothing duplicates the writes of the in-process client.
+    if (typeof replyTo !== 'string') return false;
+    const byClient = this.known.get(group) ?? new Map<ReplyTo, ReadonlySet<number>>();
+    const ids = byClient.get(replyTo) ?? requestsUnderWay(group, replyTo, this.own);
+    this.known.set(group, byClient.set(replyTo, ids));
+    return ids.has(operation.requestId);
   }
-  const twins = new Set<PendingOperation>();
-  for (const { operations } of others) {
-    for (const { operation, replyTo } of operations) {
-      for (const write of byRequest.get(operation.requestId) ?? []) if (write.replyTo === replyTo) twins.add(write);
-    }
-  }
-  return twins;
 }

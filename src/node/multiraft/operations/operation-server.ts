@@ -68,12 +68,13 @@ export class OperationServer {
 
   /** The in-process channel for this node's own client. */
   get door(): LocalChannel {
-    const { followerReads, groups, options } = this.parts;
+    const { followerReads, groups, options, writes } = this.parts;
     return {
       nodeId: options.nodeId,
       get isOpen() {
         return !groups.hasEnded;
       },
+      pacesWrites: () => writes.pacing.isActive,
       take: (batch, tell) => this.take(batch, tell),
       servesAsFollower: (operation, shardId) => followerReads.accepts(operation, shardId),
       followBuckets: (onMap) => void this.bucketFollowers.push(onMap),
@@ -105,7 +106,7 @@ export class OperationServer {
 
   /**
    * Accepts one client's operations, from NATS or in process. The node takes ownership of the batch, and answers each
-   * operation once.
+   * operation once. The duplicate of a write may share the response of the other copy.
    */
   take(batch: OperationBatch, replyTo: ReplyTo): void {
     const { clock, maps, groups, answers } = this.parts;
@@ -116,6 +117,7 @@ export class OperationServer {
       const takenAt = momentOf(clock.nowMs());
       for (const operation of batch.operations)
         this.accept({ operation, replyTo, takenAt, steps: undefined }, batch, wallMs);
+      this.parts.writes.endBatch();
     } else {
       const code = fault === undefined ? 'WRONG_SHARD' : 'BAD_REQUEST';
       for (const { requestId } of batch.operations) {
@@ -161,7 +163,7 @@ export class OperationServer {
     const bucket = maps.bucket(operation.bucketId);
     const refusal = judge.refusalOf(operation, bucket, batch.mapEpoch);
     if (refusal !== undefined) {
-      answers.refuse(replyTo, refusal);
+      this.refuse(pending, refusal);
       return;
     }
     if (bucket?.merging !== undefined && !isOfTransaction(operation)) {
@@ -176,7 +178,7 @@ export class OperationServer {
     // `bucket` is undefined for a transaction step that names a removed bucket.
     const misfit = bucket && judge.misfitOf(operation, bucket);
     if (misfit !== undefined) {
-      answers.refuse(replyTo, misfit);
+      this.refuse(pending, misfit);
       return;
     }
     const group = groups.get(maps.shardAt(ringHash(operation.key)));
@@ -195,10 +197,8 @@ export class OperationServer {
     }
     const { isParting } = groups;
     if (!group.raft.isLeader || isParting || !maps.isFounded) {
-      // A duplicate of a proposed write is answered by the outcome of that proposal.
-      if (isWrite(operation) && writes.isProposed(group, pending)) return;
       const leader = isParting && group.raft.isLeader ? undefined : group.leaderNode;
-      answers.refuse(replyTo, answers.notLeader(operation.requestId, leader, false));
+      this.refuse(pending, answers.notLeader(operation.requestId, leader, false));
       return;
     }
     const isStep = operation.kind === OperationKind.Transaction;
@@ -206,13 +206,12 @@ export class OperationServer {
       judge.obstacleTo(operation, group) ??
       (isStep ? stepJudge.complete(operation, group.shardId, batch.mapEpoch) : undefined);
     if (obstacle !== undefined) {
-      answers.refuse(replyTo, obstacle);
+      this.refuse(pending, obstacle);
       return;
     }
     const delay = this.parts.bounds?.delayOf(group, operation);
     if (delay !== undefined) {
-      // A duplicate of a proposed write is answered by the outcome of that proposal.
-      if (!writes.isProposed(group, pending)) answers.refuse(replyTo, errorResult(operation.requestId, 'BUSY', delay));
+      this.refuse(pending, errorResult(operation.requestId, 'BUSY', delay));
       return;
     }
     if (!isWrite(operation)) reads.take(group, pending);
@@ -222,5 +221,13 @@ export class OperationServer {
       writes.take(group, pending, batch, bucket, wallMs);
     }
     groups.mark(group);
+  }
+
+  /** A duplicate of a write that is under way gets no refusal, because the client would apply it to both. */
+  private refuse(pending: PendingOperation, refusal: OperationResult): void {
+    const { answers, groups, maps, writes } = this.parts;
+    const { operation, replyTo } = pending;
+    const group = isWrite(operation) ? groups.get(maps.shardAt(ringHash(operation.key))) : undefined;
+    if (group === undefined || !writes.isDuplicate(group, pending)) answers.refuse(replyTo, refusal);
   }
 }

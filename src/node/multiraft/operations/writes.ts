@@ -12,7 +12,7 @@
  * 5. A write that arrived twice is answered by the outcome of the duplicate that may take effect. A client would apply
  *    a refusal of one duplicate to both.
  */
-import { type Clock, emptyBytes, momentOf } from '../../../base/index.js';
+import { type Clock, emptyBytes, momentOf, msBetween } from '../../../base/index.js';
 import {
   type CommandBatch,
   decodeCommandBatch,
@@ -32,7 +32,7 @@ import {
   reusedIdOutcome,
   type StateMachine,
 } from '../../../storage/state-machine/index.js';
-import type { AppliedFollower, Proposer, RoleFollower } from '../event-loop/subscribers.js';
+import type { AppliedFollower, Proposer, RoleFollower, TurnEnder } from '../event-loop/subscribers.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
@@ -40,11 +40,12 @@ import type { PendingOperation, PendingProposal, WriteSteps } from '../groups/pe
 import type { LocalMap } from '../map/local-map.js';
 import type { BucketQuotas } from '../quotas/bucket-quotas.js';
 import type { Answers } from './answers.js';
-import { proposedAsWell } from './duplicate-writes.js';
+import { DuplicateCheck } from './duplicate-writes.js';
 import { LeaseMemory } from './lease-memory.js';
 import { LeaseRules } from './lease-rules.js';
 import { lockedWrite, takeFree, takeGivenUp } from './locked-writes.js';
 import { isRefusedByShard, turnIntoRefusal } from './oversized-writes.js';
+import { type CpuState, ProposalPacing } from './proposal-pacing.js';
 import { errorResult, messageOfOutcome, okResult, reusedIdWords } from './results.js';
 import { givesTime } from './validator.js';
 
@@ -56,18 +57,22 @@ export type ShardWritesParts = {
   readonly groups: RaftGroups;
   readonly maps: LocalMap;
   readonly answers: Answers;
+  readonly cpu?: CpuState | undefined;
   readonly bounds?: Pick<BucketQuotas, 'delayOf' | 'admit' | 'makeSpace' | 'onProposed'>;
 };
 
-export class ShardWrites implements Proposer, AppliedFollower, RoleFollower {
+export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, TurnEnder {
   readonly counters = { puts: 0, deletes: 0, leasesRefused: 0 };
   private mayHaveLockedWrites = false;
+  private arrivals: DuplicateCheck | undefined;
   private readonly leaseRules: LeaseRules;
   private readonly leaseMemory: LeaseMemory;
+  readonly pacing: ProposalPacing;
 
   constructor(private readonly parts: ShardWritesParts) {
     this.leaseRules = new LeaseRules(parts.store);
     this.leaseMemory = new LeaseMemory(parts, this.counters);
+    this.pacing = new ProposalPacing(parts.clock, parts.groups, parts.cpu);
   }
 
   /** `wallMs` is the time that all replicas use when they apply the write. */
@@ -80,12 +85,13 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower {
   ): void {
     const { answers } = this.parts;
     const { operation } = pending;
-    answers.begin(pending);
     if (operation.kind === OperationKind.Delete || operation.kind === OperationKind.Purge) this.counters.deletes++;
     else this.counters.puts++;
     if (bucket !== undefined && isRefusedByShard(operation, bucket, this.parts.maps.featureLevel)) {
       turnIntoRefusal(operation, bucket);
     }
+    // This counts the operation's bytes, so its value must not change afterwards.
+    answers.begin(pending);
     if (operation.ttlMs === 0 && givesTime(operation.kind))
       operation.ttlMs = this.leaseRules.defaultTtlMs(operation, bucket);
     // A lease's TTL runs on the monotonic clock, so it needs no allowance for disagreeing wall clocks.
@@ -93,16 +99,32 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower {
       operation.ttlMs += this.parts.clock.disputedMs ?? 0;
     const whyFull = this.leaseMemory.whyRefused(group.shardId, operation);
     if (whyFull !== undefined) {
-      answers.answer(pending, errorResult(operation.requestId, 'TOO_LARGE', whyFull));
+      this.refuseNew(group, pending, errorResult(operation.requestId, 'TOO_LARGE', whyFull));
       return;
     }
     const why = bucket && this.leaseRules.whyWaits(group.shardId, operation, bucket);
     const isHeld = this.leaseRules.isHeldBack(operation, this.parts.maps.current, wallMs);
     if (why !== undefined || isHeld) {
-      answers.answer(pending, errorResult(operation.requestId, 'BUSY', why ?? locksHeldWords));
+      this.refuseNew(group, pending, errorResult(operation.requestId, 'BUSY', why ?? locksHeldWords));
       return;
     }
     this.gather(group, pending, batch, bucket, wallMs);
+  }
+
+  /** Whether another copy of a newly arrived write is under way. The check is valid until `endBatch`. */
+  isDuplicate(group: Group, pending: PendingOperation): boolean {
+    this.arrivals ??= new DuplicateCheck();
+    return this.arrivals.hasCopy(group, pending);
+  }
+
+  /** Called after the operations of one message have been taken. */
+  endBatch(): void {
+    this.arrivals = undefined;
+  }
+
+  private refuseNew(group: Group, pending: PendingOperation, result: OperationResult): void {
+    if (this.isDuplicate(group, pending)) this.parts.answers.end(pending);
+    else this.parts.answers.answer(pending, result);
   }
 
   private gather(
@@ -116,6 +138,7 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower {
     const fullBuckets = this.parts.bounds?.admit(group, pending.operation);
     if (group.builder.oldBytesOf === undefined) this.weighOldValues(group);
     group.builder.add(pending, session, wallMs, maxValueBytes, bucket?.history, fullBuckets);
+    this.pacing.noteWrite(pending.operation.value.length);
   }
 
   private weighOldValues({ builder, shardId }: Group): void {
@@ -150,21 +173,20 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower {
     }
   }
 
-  /** Whether a duplicate of this write was proposed and is still undecided. */
-  isProposed(group: Group, pending: PendingOperation): boolean {
-    return proposedAsWell(group, [pending]).size > 0;
-  }
-
   hasGathered({ builder }: Group): boolean {
     return !builder.isEmpty;
   }
 
   propose(group: Group): void {
-    if (group.isHeld) return;
+    if (group.isHeld || (!group.builder.isEmpty && !this.pacing.admits(group))) return;
     const { bounds } = this.parts;
     bounds?.makeSpace(group);
     if (!group.builder.isEmpty) this.proposeGathered(group);
     bounds?.onProposed(group);
+  }
+
+  flush(nowMs: number): void {
+    this.pacing.endTurn(nowMs);
   }
 
   private proposeGathered(group: Group): void {
@@ -201,6 +223,8 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower {
         continue;
       }
       proposal.settle?.('applied');
+      const { steps } = proposal;
+      if (steps?.committedAt !== undefined) this.pacing.noteCommit(msBetween(steps.proposedAt, steps.committedAt));
       this.answerApplied(group, proposal.operations, outcomes, entry);
     }
     if (done > 0) proposals.splice(0, done);
@@ -276,8 +300,8 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower {
   }
 
   /**
-   * Refuses writes that will not take effect, except those with a duplicate in another proposal. `own` is the proposal
-   * they were in.
+   * Refuses writes that will not take effect, except those with a duplicate under way. `own` is the proposal they
+   * were in.
    */
   private refuse(
     operations: readonly PendingOperation[],
@@ -286,9 +310,9 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower {
     own?: PendingProposal,
   ): void {
     const { answers } = this.parts;
-    const twins = proposedAsWell(group, operations, own);
+    const duplicates = new DuplicateCheck(own);
     for (const pending of operations) {
-      if (twins.has(pending)) answers.end(pending);
+      if (duplicates.hasCopy(group, pending)) answers.end(pending);
       else answers.answer(pending, result(pending.operation.requestId));
     }
   }

@@ -39,7 +39,7 @@ type Circumstances = {
 /** The code of the response to the operation, or what reached the shards. */
 async function outcomeOf(
   fields: object,
-  { whileFull, fullSinceMs, notAfterMs = 0, merging }: Circumstances = {},
+  { whileFull = 'taken', fullSinceMs, notAfterMs = 0, merging }: Circumstances = {},
 ): Promise<number | 'accepted'> {
   const clock = new VirtualClock();
   const bus = new LocalBus(clock);
@@ -74,12 +74,10 @@ async function outcomeOf(
       },
     }),
     groups: {
-      get: () => {
-        if (whileFull !== undefined)
-          return { raft: { isLeader: true }, builder: { add: () => {} }, newReads: [], whileFull };
-        accepted = true;
-        return undefined;
-      },
+      get: () => ({
+        ...{ raft: { isLeader: true }, builder: { add: () => {}, forEach: () => {} }, whileFull },
+        ...{ newReads: [], proposals: [], lockedWrites: [] },
+      }),
       mark: () => {
         accepted = true;
       },

@@ -3,12 +3,25 @@
  * writes to a group with a fake Raft core.
  */
 import test from '#ava';
-import { nodeId, replicaId, seededRandom, shardId, systemClock } from '../../../../src/base/index.js';
+import {
+  newestFeatureLevel,
+  nodeId,
+  replicaId,
+  seededRandom,
+  shardId,
+  systemClock,
+} from '../../../../src/base/index.js';
 import { Group } from '../../../../src/node/multiraft/groups/group.js';
 import { SpanOpener } from '../../../../src/node/multiraft/groups/span-opener.js';
 import { Answers } from '../../../../src/node/multiraft/operations/answers.js';
 import { ShardWrites } from '../../../../src/node/multiraft/operations/writes.js';
-import { codeNumber, type OperationBatch, type OperationResult } from '../../../../src/protocol/wire/index.js';
+import {
+  codeNumber,
+  type OperationBatch,
+  OperationKind,
+  type OperationResult,
+  wholeBucket,
+} from '../../../../src/protocol/wire/index.js';
 import type { AppliedEntry } from '../../../../src/storage/state-machine/index.js';
 import { putOperation } from '../../../support/put-operation.js';
 
@@ -38,7 +51,7 @@ function fixture() {
       groups: [] as never,
     },
     options: { limits: { maxValueBytes: 100 } } as never,
-    maps: { featureLevel: 0, current: {} } as never,
+    maps: { featureLevel: newestFeatureLevel, current: {} } as never,
     answers,
   });
   const take = (requestId: number): void => {
@@ -91,4 +104,26 @@ test('the refusal of a duplicate write is not definite: the other copy may take 
   apply(1, state.term);
   t.deepEqual(heard(), [[1, ok, false]]);
   t.is(answers.inflight, 0);
+});
+
+test('a duplicate is not refused while the other copy waits for a lock', (t) => {
+  const { state, group, writes, take, heard } = fixture();
+  const pending = { operation: putOperation({ requestId: 1 }), replyTo: 'me' };
+  group.lockedWrites.push({ pending } as never);
+  state.refusal = 'busy';
+  take(1);
+  take(2);
+  writes.propose(group);
+  t.deepEqual(heard(), [[2, busy, false]]);
+});
+
+test('a put with a request id that exceeds the limit of its bucket leaves no bytes in flight', (t) => {
+  const { state, group, answers, writes, apply } = fixture();
+  const operation = putOperation({ clientId: Buffer.from('request1'), value: Buffer.alloc(500) });
+  const batch = { clientId: '12345678', ackedBelow: 0, mapEpoch: 1, operations: [operation] };
+  const bucket = wholeBucket({ id: 1 as never, name: 'small', maxValueBytes: 10 });
+  writes.take(group, { operation, replyTo: 'me', takenAt: 0, steps: undefined }, batch, bucket, 0);
+  writes.propose(group);
+  apply(1, state.term);
+  t.deepEqual([operation.kind, answers.inflight, answers.bytesAheadOf(putOperation())], [OperationKind.Refuse, 0, 0]);
 });

@@ -8,7 +8,7 @@
  * processes, and 0.5 %).
  */
 import type { ChildResult, Figures } from './run-child.js';
-import { directWorkloads, plainWorkloads } from './workload.js';
+import { directWorkloads, newestLevelWorkloads, plainWorkloads, type Workload } from './workload.js';
 
 type Row<Length extends readonly unknown[]> = { readonly [At in keyof Length]: number };
 
@@ -17,9 +17,9 @@ const measured: Readonly<Record<string, Row<[put: 0, get: 0, scan: 0, putAlone: 
   'messages, client to node': [0.01172, 0.01172, 1, 1, 1],
   'messages, node to node': [0.04688, 0.04688, 1.875, 4.031, 4.094],
   'messages, node to client': [0.01172, 0.01172, 1, 1, 1],
-  'Raft messages in them': [0.25, 0.25, 8, 4.344, 4.438],
+  'Raft messages in them': [0.25, 0.25, 8, 4.344, 4.375],
   'bytes, client to node': [286.2, 24.18, 68, 312, 49],
-  'bytes, node to node': [578.5, 4.406, 144.4, 749, 125.6],
+  'bytes, node to node': [578.5, 4.359, 144.4, 749, 121.5],
   'bytes, node to client': [12.02, 275, 13_970, 15, 277],
   'syncs of the log': [0.02344, 0, 0, 3, 0],
   'pieces written to the log': [0.02344, 0, 0, 3, 0],
@@ -31,24 +31,53 @@ const measured: Readonly<Record<string, Row<[put: 0, get: 0, scan: 0, putAlone: 
   'keys walked in the engine': [0, 0, 51, 0, 0],
   'turns of the nodes': [0.05859, 0.03516, 0.75, 7.023, 4.047],
   'timers, client': [0.0007324, 0.0002441, 1, 0.09375, 0.04688],
-  'timers, nodes': [0.01099, 0, 0, 0.3281, 0.1406],
-  'virtual microseconds from first to last': [5.078, 1.563, 43.75, 900, 400],
-  'copies of bytes': [9.417, 5, 310.8, 17.8, 6.07],
+  'timers, nodes': [0.01099, 0, 0, 0.3047, 0.1172],
+  'virtual microseconds from first to last': [5.078, 1.562, 43.75, 900, 400],
+  'copies of bytes': [9.406, 5, 310.8, 17.8, 6.07],
   'bytes copied per byte of value': [11.43, 2.141, 218.5, 13.95, 2.141],
   'buffers made': [0.2749, 1.07, 109.9, 7.578, 7.094],
-  'bytes of buffers made': [1004, 560, 28_600, 1613, 703],
+  'bytes of buffers made': [1004, 559.7, 28_600, 1613, 703],
   'bytes to and from strings': [3.06, 0.1875, 26.25, 60.06, 16.19],
-  'bytes of heap': [7450, 3950, 218_800, 48_650, 29_850],
+  'bytes of heap': [7006, 3418, 214_500, 38_760, 22_210],
+};
+
+/** The direct client's costs of a single put and get at the newest feature level. */
+const newestLevel: Readonly<Record<string, Row<[putAlone: 0, getAlone: 0]>>> = {
+  'messages, client to node': [1, 1],
+  'messages, node to node': [4.063, 2.094],
+  'messages, node to client': [1, 1],
+  'Raft messages in them': [4.063, 0.5],
+  'bytes, client to node': [311, 48],
+  'bytes, node to node': [778.3, 35.78],
+  'bytes, node to client': [13, 275],
+  'syncs of the log': [3, 0],
+  'pieces written to the log': [3, 0],
+  'bytes written to the log': [1137, 0],
+  'batches to the engine': [0.02344, 0],
+  'keys written to the engine': [1.445, 0],
+  'bytes written to the engine': [275, 0],
+  'keys asked of the engine': [0, 0],
+  'keys walked in the engine': [0, 0],
+  'turns of the nodes': [7.039, 2.047],
+  'timers, client': [0.09375, 0.04688],
+  'timers, nodes': [0.3047, 0.1406],
+  'virtual microseconds from first to last': [900, 400],
+  'copies of bytes': [16.49, 6.063],
+  'bytes copied per byte of value': [11.45, 2.175],
+  'buffers made': [9.391, 5.102],
+  'bytes of buffers made': [1825, 614.9],
+  'bytes to and from strings': [61, 8.188],
+  'bytes of heap': [37_880, 13_460],
 };
 
 /** The costs per plain request, which the nodes receive in turn: put and get with 256 in flight, and with one. */
 const plain: Readonly<Record<string, Row<[put: 0, get: 0, putAlone: 0, getAlone: 0]>>> = {
   'messages, client to node': [1, 1, 1, 1],
-  'messages, node to node': [0.1406, 0.2051, 5.406, 5.297],
+  'messages, node to node': [0.1406, 0.04688, 5.406, 2.094],
   'messages, node to client': [1, 1, 1, 1],
-  'Raft messages in them': [0.4961, 0.8086, 4.031, 4.469],
+  'Raft messages in them': [0.4961, 0, 4.031, 0.5],
   'bytes, client to node': [256, 0, 256, 0],
-  'bytes, node to node': [794.4, 211.6, 1001, 341.8],
+  'bytes, node to node': [794.4, 2.855, 1001, 35.78],
   'bytes, node to client': [0, 256, 0, 256],
   'syncs of the log': [0.03516, 0, 3, 0],
   'pieces written to the log': [0.03516, 0, 3, 0],
@@ -58,16 +87,16 @@ const plain: Readonly<Record<string, Row<[put: 0, get: 0, putAlone: 0, getAlone:
   'bytes written to the engine': [81.39, 0, 0, 0],
   'keys asked of the engine': [0, 0, 0, 0],
   'keys walked in the engine': [0, 0, 0, 0],
-  'turns of the nodes': [0.09375, 0.08203, 7.023, 4.047],
+  'turns of the nodes': [0.09375, 0.02344, 7.023, 2.047],
   'timers, client': [0, 0, 0, 0],
-  'timers, nodes': [0.01855, 0.01758, 0.6484, 0.3281],
-  'virtual microseconds from first to last': [7.422, 3.516, 1038, 520.3],
-  'copies of bytes': [8.658, 4.426, 14.41, 4.859],
-  'bytes copied per byte of value': [9.753, 1.79, 10.84, 1.745],
-  'buffers made': [1.373, 2.213, 7.922, 7.297],
-  'bytes of buffers made': [1138, 479.7, 1562, 609.8],
-  'bytes to and from strings': [19.81, 12.57, 69.56, 25],
-  'bytes of heap': [14_490, 12_360, 54_260, 35_880],
+  'timers, nodes': [0.01855, 0.005859, 0.625, 0.2578],
+  'virtual microseconds from first to last': [7.422, 1.563, 1038, 400],
+  'copies of bytes': [8.658, 3.059, 14.39, 3.086],
+  'bytes copied per byte of value': [9.753, 1.096, 10.83, 1.098],
+  'buffers made': [1.373, 2.047, 7.914, 4.109],
+  'bytes of buffers made': [1138, 270.9, 1562, 304],
+  'bytes to and from strings': [19.81, 12, 69.56, 12.19],
+  'bytes of heap': [9420, 5191, 38_490, 12_920],
 };
 
 /** By message: the bytes copied per byte of the message, and the bytes allocated per item in it. */
@@ -123,17 +152,13 @@ const column = (rows: Readonly<Record<string, readonly number[]>>, at: number): 
   Object.fromEntries(Object.entries(rows).map(([figure, row]) => [figure, row[at] as number]));
 
 /** The columns of each table are in the order of its workloads. */
+const budgetsOf = (workloads: Readonly<Record<string, Workload>>, rows: Readonly<Record<string, readonly number[]>>) =>
+  Object.entries(workloads).map(([name, { operations }], at) => ({ name, operations, usual: column(rows, at) }));
+
 const budgets = [
-  ...Object.entries(directWorkloads).map(([name, { operations }], at) => ({
-    name,
-    operations,
-    usual: column(measured, at),
-  })),
-  ...Object.entries(plainWorkloads).map(([name, { operations }], at) => ({
-    name,
-    operations,
-    usual: column(plain, at),
-  })),
+  ...budgetsOf(directWorkloads, measured),
+  ...budgetsOf(newestLevelWorkloads, newestLevel),
+  ...budgetsOf(plainWorkloads, plain),
 ];
 
 const codecUsual = (row: readonly number[]): Figures =>

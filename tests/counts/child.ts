@@ -41,10 +41,11 @@ async function leastAllocated(work: () => Promise<void>): Promise<number> {
 async function workloads(what: 'copies' | 'heap'): Promise<Record<string, Figures>> {
   const { CountedCluster } = await import('./counted-cluster.js');
   const { PlainRunner } = await import('./plain-requests.js');
-  const { DirectRunner, directWorkloads, plainWorkloads } = await import('./workload.js');
+  const { DirectRunner, directWorkloads, newestLevelWorkloads, plainWorkloads } = await import('./workload.js');
   return {
     ...(await costsOf(what, new DirectRunner(await CountedCluster.start()), directWorkloads)),
     ...(await costsOf(what, new PlainRunner(await CountedCluster.startWithApi()), plainWorkloads)),
+    ...(await costsOf(what, new DirectRunner(await CountedCluster.startWithApi()), newestLevelWorkloads)),
   };
 }
 

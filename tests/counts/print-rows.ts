@@ -1,7 +1,7 @@
 /** Prints the current costs of the workloads as rows for the tables of `budget.ts`, then each excess over the budget. */
 import { excessOf } from './budget.js';
 import { countAll } from './run-child.js';
-import { directWorkloads, plainWorkloads } from './workload.js';
+import { directWorkloads, newestLevelWorkloads, plainWorkloads } from './workload.js';
 
 /** The heap varies a little between processes, so its budget lies above one measurement. */
 const heapAllowance = 1.01;
@@ -20,6 +20,8 @@ function rowsOf(workloads: readonly string[]): readonly string[] {
   return [`// ${workloads.join(', ')}`, ...rows];
 }
 
-const tables = [directWorkloads, plainWorkloads].flatMap((workloads) => rowsOf(Object.keys(workloads)));
+const tables = [directWorkloads, newestLevelWorkloads, plainWorkloads].flatMap((workloads) =>
+  rowsOf(Object.keys(workloads)),
+);
 const excess = excessOf(found).map((text) => `// over budget: ${text}`);
 process.stdout.write(`${[...tables, ...excess].join('\n')}\n`);

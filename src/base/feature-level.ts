@@ -112,6 +112,10 @@ export const featureLevels = {
   objectHeads: 15,
   /** A leader and one follower confirm reads by a term check, and the follower may serve them. */
   termChecks: 15,
+  /** A bucket's name may have capitals, and may begin with `-` or `_`. */
+  wideBucketNames: 15,
+  /** A leader lists all removals that it retains, for a JetStream consumer that resumes. */
+  retainedRemovals: 15,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

@@ -9,12 +9,12 @@ import { connectClient } from '../client/direct/index.js';
 import { MirrorKeeper, OtherSites } from '../client/mirror/index.js';
 import type { ClusterConfig } from '../protocol/config/index.js';
 import { nameOfKind } from '../protocol/operations/index.js';
-import { type Bus, CredentialWatch } from '../protocol/transport/index.js';
+import { type Bus, CredentialWatch, LeafLink } from '../protocol/transport/index.js';
 import { announcementRoot, isAnnouncement } from '../protocol/wire/index.js';
 import { isDiskFullError, type WaitingEngine } from '../storage/engine/index.js';
 import { leaderlessPart, NodeMetadata, nodeSnapshotFiles, StateMachine } from '../storage/state-machine/index.js';
 import type { openWal } from '../storage/wal/index.js';
-import { startService, streamNamesSubject, warnOfStreams } from './api/index.js';
+import { startService, streamNamesSubject, usualLimits, warnOfStreams } from './api/index.js';
 import { beginningOf, ClusterNode, foundingMap, type Origin } from './cluster/index.js';
 import {
   type ClaimedDirectory,
@@ -328,6 +328,18 @@ function startWatches({ config: { cluster }, nodeId, bus, clock, host, client }:
   return watches;
 }
 
+/** What JetStream consumers need. */
+function deliveryOf({ config, nodeId, memory, bus, clock, logger }: Serving, watches: Watches) {
+  const { cluster, nats, jetstreamLeafServers: servers } = config;
+  const leaf =
+    servers &&
+    new LeafLink({ ...nats, servers, name: `ringraft ${cluster} ${nodeId}` }, bus, (problem) => {
+      if (problem === undefined) logger.info({}, 'JetStream consumers are served');
+      else logger.warn({ problem }, 'JetStream consumers cannot be served');
+    });
+  return { leaf, watches, clock, cluster, maxBytes: (memory.service.limits ?? usualLimits).maxBytes };
+}
+
 /** Starts the NATS API and, if a domain is configured, the JetStream-compatible API. */
 function startApis(serving: Serving, watches: Watches) {
   const { config, nodeId, version, memory, bus, clock, logger, host, client, tracer } = serving;
@@ -346,7 +358,10 @@ function startApis(serving: Serving, watches: Watches) {
   const { jetstreamDomain: domain } = config;
   const { responder } = service;
   host.counting.push(service.ranges, responder.refusals);
-  const jetStream = domain === undefined ? undefined : startJetStream(bus, client, { domain, responder, logger });
+  const jetStream =
+    domain === undefined
+      ? undefined
+      : startJetStream(bus, client, { domain, responder, logger, delivery: deliveryOf(serving, watches) });
   const roots = [config.subjectPrefix, `_kv.${cluster}`, ...(domain === undefined ? [] : [`$JS.${domain}.API`])];
   const ownSubjects = roots.map((root) => `${root}.>`);
   warnOfStreams(bus, ownSubjects, { clock, logger });

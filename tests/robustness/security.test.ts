@@ -13,7 +13,7 @@ import t from 'tap';
 import { Kvm } from '../../src/client/nats-kv/index.js';
 import { endpoints } from '../../src/node/api/endpoints.js';
 import { loadConfig } from '../../src/protocol/config/index.js';
-import { connectNats } from '../../src/protocol/transport/index.js';
+import { connectNats, LeafLink } from '../../src/protocol/transport/index.js';
 import { readState } from '../../src/tools/local-cluster/state.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { collect } from '../support/kv-checks.js';
@@ -154,13 +154,22 @@ t.test('clients of JetStream buckets have the same rights in the domain', async 
   const orders = await bucketOf(shop, 'orders');
   await orders.put('js', 'own');
   t.equal((await orders.get('js'))?.string(), 'own');
-  await t.rejects(orders.keys(), { message: /kv\.scan\.orders/ }, 'it is told what to use instead');
+  t.same(await collect(orders.keys('js')), ['js']);
   await t.rejects(bucketOf(shop, 'carts'), refused);
   const carts = await bucketOf(web, 'carts');
   await carts.put('web.js', 'own');
   t.equal((await carts.get('web.js'))?.string(), 'own');
   await t.rejects(carts.get('office.1'), refused);
   await t.rejects(carts.put('office.1', 'x'), refused);
+  const consume = (named: string, filter = named): Promise<Msg> => {
+    const config = { ack_policy: 'none', deliver_subject: '_INBOX.app.web.x', filter_subject: `$KV.carts.${filter}` };
+    return ask(web, `$JS.ringraft.API.CONSUMER.CREATE.KV_carts.name.$KV.carts.${named}`, JSON.stringify({ config }));
+  };
+  const delivered = web.subscribe('_INBOX.app.web.x', { max: 1 });
+  t.match((await consume('web.js')).json(), { num_pending: 1 });
+  for await (const message of delivered) t.same([message.subject, textOf(message)], ['$KV.carts.web.js', 'own']);
+  for (const filter of ['>', 'office.>', '*.1']) await t.rejects(consume(filter), refused, filter);
+  t.match(textOf(await consume('web.>', '>')), /did not match filtered subject/);
   const body = JSON.stringify({ last_by_subj: '$KV.carts.office.1' });
   for (const subject of ['STREAM.MSG.GET.KV_carts', 'DIRECT.GET.KV_carts', 'STREAM.LIST']) {
     await t.rejects(ask(web, `$JS.ringraft.API.${subject}`, body), refused, subject);
@@ -168,6 +177,23 @@ t.test('clients of JetStream buckets have the same rights in the domain', async 
   t.match(textOf(await ask(shop, '$JS.ringraft.API.STREAM.MSG.GET.KV_orders', body)), /no message found/);
   await carts.delete('web.js');
   await orders.delete('js');
+});
+
+t.test('only nodes may connect to the leafnode port', async (t) => {
+  const { jetstreamLeafServers: servers = [] } = loadConfig(join(directory, 'cluster.config.json'));
+  const problemOf = async (config: string): Promise<string | undefined> => {
+    const options = { ...loadConfig(config).nats, name: 'test' };
+    const bus = await connectNats(options, ['client']);
+    let leaf: LeafLink | undefined;
+    const problem = await new Promise<string | undefined>((resolve) => {
+      leaf = new LeafLink({ ...options, servers }, bus, resolve);
+    });
+    await leaf?.close();
+    await bus.close();
+    return problem;
+  };
+  t.equal(await problemOf(join(directory, 'cluster.config.json')), undefined);
+  for (const user of ['app-shop', 'admin']) t.match(await problemOf(configOf(user)), /refused the log-in/, user);
 });
 
 t.test('a whole bucket gives every verb on it, and nothing of another bucket through the domain', async (t) => {
@@ -183,7 +209,7 @@ t.test('a whole bucket gives every verb on it, and nothing of another bucket thr
     t.equal((await orders.get('verbs'))?.string(), 'two');
     await orders.purge('verbs');
     t.equal((await orders.status()).bucket, 'orders');
-    await t.rejects(orders.watch(), { message: /kv\.watch\.orders/ });
+    t.same(await collect(orders.history({ key: 'verbs' })), []);
     await t.rejects(orders.destroy(), { message: /kvctl bucket rm orders/ });
   }
   for (const verb of ['CREATE', 'UPDATE']) {

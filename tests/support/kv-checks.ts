@@ -6,7 +6,7 @@ import type { Test } from 'tap';
 import { type KV, KvWatchInclude } from '../../src/client/nats-kv/index.js';
 
 /** The part of the interface that both packages share. */
-export type AnyKv = Omit<KV, 'status' | 'delete' | 'purge'> & {
+export type AnyKv = Omit<KV, 'status' | 'delete' | 'purge' | 'purgeDeletes'> & {
   delete(key: string, options?: { previousSeq: number }): Promise<void>;
   purge(key: string): Promise<void>;
   status(): Promise<{ readonly bucket: string; readonly values: number }>;
@@ -126,7 +126,11 @@ export const kvChecks: Readonly<Record<string, Check>> = {
     t.equal((await kv.get('h.a', { revision: revisions[0] as number }))?.string(), 'one');
     t.equal(await kv.get('h.a', { revision: (revisions[2] as number) + 1000 }).catch(() => null), null);
     await kv.put('h.b', 'x');
-    t.equal((await collect(kv.history({ key: 'h.*' }))).length, 5);
+    const ofBoth = await collect(kv.history({ key: 'h.*' }));
+    t.same(
+      ofBoth.map(({ delta }) => delta),
+      [4, 3, 2, 1, 0],
+    );
 
     const watch = await kv.watch({ key: 'h.a', include: KvWatchInclude.AllHistory });
     const values: string[] = [];
@@ -137,6 +141,14 @@ export const kvChecks: Readonly<Record<string, Check>> = {
     t.same(values, ['PUT one 3', 'PUT two 2', 'DEL  1', 'PUT three 0']);
     await kv.purge('h.a');
     t.equal((await collect(kv.history({ key: 'h.a' }))).filter(({ operation }) => operation === 'PUT').length, 0);
+  },
+  async 'json takes a reviver'(t, kv) {
+    await kv.put('dated', JSON.stringify({ at: 86_400_000 }));
+    const entry = await kv.get('dated');
+    t.strictSame(
+      entry?.json((name, value) => (name === 'at' ? new Date(value) : value)),
+      { at: new Date(86_400_000) },
+    );
   },
   async 'keys that are none are refused before anything is asked'(t, kv) {
     for (const key of ['', '.a', 'a.', 'a b', 'ä', 'a*', 'a$']) {

@@ -6,6 +6,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { jetstream } from '@nats-io/jetstream';
 import { type KV as NatsKv, Kvm as NatsKvm } from '@nats-io/kv';
 import { connect as connectNew } from '@nats-io/transport-node';
 import { connect } from 'nats';
@@ -53,6 +54,17 @@ for (const [who, make] of Object.entries(makers)) {
 }
 
 const kvm = new Kvm(current);
+
+t.test('Kvm takes a JetStream client, a bucket may have capitals, and purgeDeletes has nothing to do', async (t) => {
+  for (const js of [old.jetstream(), jetstream(current)]) {
+    const kv = await new Kvm(js).create('_Shelf');
+    await kv.put('top', 'books');
+    t.same(await kv.purgeDeletes(), { success: true, purged: 0 });
+    t.equal((await kv.get('top'))?.string(), 'books');
+    await kv.destroy();
+  }
+  await t.rejects((await kvm.open('Nowhere')).purgeDeletes(), { code: 10059 });
+});
 
 t.test('a bucket is created with the requested settings, opened if it exists, listed and removed', async (t) => {
   const kv = await kvm.create('made', { history: 2, ttl: 60_000, maxValueSize: 1000, replicas: 3, timeout: 60_000 });

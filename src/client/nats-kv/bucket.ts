@@ -1,19 +1,26 @@
 /** One bucket with the `KV` interface of `@nats-io/kv`. */
 import { described } from '../../base/index.js';
-import { answerHeaders, missingKeyMessage, missingVersionMessage, requestHeaders } from '../../protocol/wire/index.js';
+import {
+  answerHeaders,
+  hasWildcards,
+  type KeyFilter,
+  missingKeyMessage,
+  missingVersionMessage,
+  requestHeaders,
+} from '../../protocol/wire/index.js';
 import { nothing } from './changes.js';
 import type { Cluster } from './cluster.js';
 import { encodeKey, encodeValue, type KvCodecs, type Payload, undecodable } from './codecs.js';
 import { listedEntry, namedEntry, type Stored } from './entries.js';
-import { isStoreError, refused } from './errors.js';
+import { isDenied, isStoreError, refused } from './errors.js';
 import { versionsOf } from './history.js';
 import { Iteration } from './iteration.js';
-import { hasWildcards, type KeyFilter, keyFilter, validateKey } from './keys.js';
+import { keyFilter, validateKey } from './keys.js';
 import { checked, KvWatchInclude, knownKvOptions, type OptionsOfCall, ttlMsOf } from './options.js';
 import { removeAll } from './removal.js';
 import { type Answer, type ApiRequest, oneKeyOf, type Requester, type SendRequest } from './requester.js';
 import { keysOf } from './scanning.js';
-import type { KV, KvEntry, KvStatus, KvWatchEntry, QueuedIterator } from './types.js';
+import type { KV, KvEntry, KvStatus, KvWatchEntry, PurgeResponse, QueuedIterator } from './types.js';
 import { WatchRequests } from './watch-requests.js';
 import { beginWatch, type ReceivedChange, watched } from './watching.js';
 
@@ -123,6 +130,15 @@ export class Bucket implements KV {
     return this.remove(key, checked(options, knownKvOptions.purge), true);
   }
 
+  async purgeDeletes(olderMillis?: number): Promise<PurgeResponse> {
+    checked({ olderMillis }, knownKvOptions.purgeDeletes);
+    await this.check({ operation: 'get', key: 'a' }).catch((error: unknown) => {
+      // This user is limited to some keys of the bucket.
+      if (!isDenied(error)) throw error;
+    });
+    return { success: true, purged: 0 };
+  }
+
   private async remove(key: string, { previousSeq }: OptionsOfCall['delete'], purge?: true): Promise<void> {
     const options = { [requestHeaders.purge]: purge };
     const expected = unlessZero(previousSeq);
@@ -176,10 +192,17 @@ export class Bucket implements KV {
     const versions = (key: string): Promise<readonly Stored[]> => this.versions(key);
     const entry = this.entriesFor(options.headers_only);
     return new Iteration(async function* (signal) {
+      // A key's versions are held until those of the next key are known, since `delta` is 0 only if nothing follows.
+      let held: readonly Stored[] = [];
+      const release = (following: number): readonly KvWatchEntry[] =>
+        held.map((version, at) => entry({ ...version, delta: held.length - 1 - at + following }));
       for await (const key of keysIn(signal)) {
-        const all = await versions(key);
-        for (const [at, version] of all.entries()) yield entry({ ...version, delta: all.length - 1 - at });
+        const next = await versions(key);
+        if (next.length === 0) continue;
+        yield* release(next.length);
+        held = next;
       }
+      yield* release(0);
     });
   }
 

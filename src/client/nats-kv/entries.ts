@@ -50,8 +50,8 @@ class Entry implements KvWatchEntry {
     return decoder.decode(this.value);
   }
 
-  json<T>(): T {
-    return JSON.parse(this.string()) as T;
+  json<T>(reviver?: Parameters<typeof JSON.parse>[1]): T {
+    return JSON.parse(this.string(), reviver) as T;
   }
 }
 

@@ -13,6 +13,7 @@ export {
   type KvWatchOptions,
 } from './options.js';
 export type {
+  JetStreamClient,
   KV,
   KvEntry,
   KvStatus,
@@ -21,6 +22,7 @@ export type {
   NatsConnection,
   NatsHeaders,
   NatsMessage,
+  PurgeResponse,
   QueuedIterator,
   RoKV,
 } from './types.js';

@@ -1,4 +1,5 @@
 /** Keys as in JetStream key-value buckets: dot-separated tokens, and filters with wildcards. */
+import { filterOfAll, type KeyFilter } from '../../protocol/wire/index.js';
 import type { KvCodecs, KvKeyCodec } from './codecs.js';
 import { refused } from './errors.js';
 
@@ -15,8 +16,6 @@ export function validateKey(key: string): void {
 export function validateBucket(name: string): void {
   if (!bucketRule.test(name)) throw new Error(`invalid bucket name: ${name}`);
 }
-
-export const hasWildcards = (key: string): boolean => /(?:^|\.)[*>](?:\.|$)/.test(key);
 
 const perToken =
   (code: (token: string) => string) =>
@@ -37,33 +36,7 @@ export const NoopKvCodecs = (): KvCodecs => ({
   },
 });
 
-/** A filter on stored (encoded) keys. */
-export type KeyFilter = {
-  /** The part that a node can search by: the tokens before the first wildcard with a trailing dot, or one whole key. */
-  readonly prefix: string;
-  readonly isOneKey: boolean;
-  readonly matches: (key: string) => boolean;
-};
-
-function matchesTokens(pattern: readonly string[], key: string): boolean {
-  const tokens = key.split('.');
-  for (const [at, wanted] of pattern.entries()) {
-    if (wanted === '>') return tokens.length > at;
-    if (tokens[at] === undefined || (wanted !== '*' && wanted !== tokens[at])) return false;
-  }
-  return tokens.length === pattern.length;
-}
-
-/** Tokens that all patterns begin with, up to the first wildcard. */
-function sharedTokens(patterns: readonly (readonly string[])[]): readonly string[] {
-  const [first = []] = patterns;
-  const end = first.findIndex(
-    (token, at) => token === '*' || token === '>' || patterns.some((pattern) => pattern[at] !== token),
-  );
-  return end < 0 ? first : first.slice(0, end);
-}
-
-/** Throws for an invalid filter. */
+/** A filter on stored (encoded) keys. Throws for an invalid one. */
 export function keyFilter(filters: string | readonly string[] = '>', encode: (key: string) => string): KeyFilter {
   const all = [filters].flat().map(encode);
   if (all.length === 0) throw refused('a list of keys to filter by is empty');
@@ -71,16 +44,5 @@ export function keyFilter(filters: string | readonly string[] = '>', encode: (ke
     const isMisplaced = /(?:^|\.)>\./.test(filter);
     if (emptyToken.test(filter) || !filterRule.test(filter) || isMisplaced) throw new Error(`invalid key: ${filter}`);
   }
-  const patterns = all.map((filter) => filter.split('.'));
-  const isOneKey = new Set(all).size === 1 && !hasWildcards(all[0] as string);
-  const tokens = sharedTokens(patterns);
-  // A pattern may consist of only the shared tokens, such as `a` next to `a.b`. The prefix must then be one token
-  // shorter.
-  const isWhole = patterns.some(({ length }) => length === tokens.length);
-  const behind = isOneKey ? tokens : isWhole ? tokens.slice(0, -1) : tokens;
-  return {
-    prefix: isOneKey ? tokens.join('.') : behind.map((token) => `${token}.`).join(''),
-    isOneKey,
-    matches: (key) => patterns.some((pattern) => matchesTokens(pattern, key)),
-  };
+  return filterOfAll(all);
 }

@@ -7,7 +7,7 @@ import { isDenied, isStoreError, refused } from './errors.js';
 import { NoopKvCodecs, validateBucket } from './keys.js';
 import { checked, knownKvOptions, type OptionsOfCall } from './options.js';
 import { Requester } from './requester.js';
-import type { KV, KvStatus, Lister, NatsConnection } from './types.js';
+import type { JetStreamClient, KV, KvStatus, Lister, NatsConnection } from './types.js';
 
 type BucketOptions = OptionsOfCall['bucket'];
 
@@ -34,15 +34,20 @@ function checkedBucket(givenName: string, given: BucketOptions): { name: string;
 
 const timeoutMsOf = ({ timeout }: BucketOptions): number | undefined => (timeout ? Number(timeout) : undefined);
 
+/** Both packages keep a JetStream client's connection in `nc`, where `@nats-io/kv` reads it too. */
+function connectionOf(given: unknown): NatsConnection {
+  const connection = ((given as { readonly nc?: unknown } | undefined)?.nc ?? given) as NatsConnection | undefined;
+  if (typeof connection?.request === 'function') return connection;
+  throw refused(`Kvm takes a NATS connection or a JetStream client, not ${described(given)}`);
+}
+
 export class Kvm {
   private readonly asker: Requester;
   private readonly cluster: Cluster;
 
   /** The caller keeps ownership of the connection. */
-  constructor(connection: NatsConnection, options: OptionsOfCall['Kvm'] = {}) {
-    if (typeof connection?.request !== 'function') {
-      throw refused(`Kvm takes a NATS connection, not ${described(connection)}`);
-    }
+  constructor(given: NatsConnection | JetStreamClient, options: OptionsOfCall['Kvm'] = {}) {
+    const connection = connectionOf(given);
     const { prefix = 'kv', cluster } = checked(options, knownKvOptions.Kvm);
     this.asker = new Requester(connection, prefix);
     this.cluster = new Cluster(this.asker, cluster);

@@ -153,7 +153,7 @@ const watchOptions = {
   initializedFn: callback<() => void>(),
 };
 
-/** The options of each call, by its name. For `update` and `keys` they are positional arguments. */
+/** The options of each call, by its name. For `update`, `purgeDeletes` and `keys` they are positional arguments. */
 export const knownKvOptions = {
   Kvm: knownOptions(kvmOptions),
   bucket: knownOptions({ ...bucketOptions, ...olderBucketOptions }),
@@ -162,6 +162,10 @@ export const knownKvOptions = {
   get: knownOptions(getOptions),
   delete: knownOptions(deleteOptions),
   purge: knownOptions(purgeOptions),
+  purgeDeletes: knownOptions(
+    { olderMillis: optionKind<number>('a number', (value) => typeof value === 'number') },
+    'argument',
+  ),
   keys: knownOptions({ filter }, 'argument'),
   history: knownOptions(historyOptions),
   watch: knownOptions(watchOptions),

@@ -1,8 +1,8 @@
 /** Lists the keys of a bucket page by page. */
 
 import { resultUnlessAborted } from '../../base/index.js';
+import type { KeyFilter } from '../../protocol/wire/index.js';
 import { requestHeaders } from '../../protocol/wire/index.js';
-import type { KeyFilter } from './keys.js';
 import { type SendRequest, textOf } from './requester.js';
 
 /** A larger page would count as many requests in a node's admission control. */

@@ -23,6 +23,11 @@ export type NatsConnection = {
   ): Promise<NatsMessage>;
 };
 
+/** A JetStream client of `nats` 2 or `@nats-io/jetstream` 3. `Kvm` uses only the connection inside it. */
+export type JetStreamClient = { readonly apiPrefix: string };
+
+export type PurgeResponse = { success: boolean; purged: number };
+
 export type KvEntry = {
   bucket: string;
   key: string;
@@ -31,13 +36,13 @@ export type KvEntry = {
   created: Date;
   /** Unique within the key, and increasing with each write. */
   revision: number;
-  /** In a watch: 0 for the last initial entry and for every update. */
+  /** At least this many entries follow. It is 0 for the last entry of a history, the last initial entry of a watch, and every update. */
   delta?: number;
   operation: 'PUT' | 'DEL' | 'PURGE';
   length: number;
   /** The key as it is stored, before the codec decodes it. */
   rawKey: string;
-  json<T>(): T;
+  json<T>(reviver?: Parameters<typeof JSON.parse>[1]): T;
   string(): string;
 };
 
@@ -96,6 +101,8 @@ export type KV = RoKV & {
   delete(key: string, options?: OptionsOfCall['delete']): Promise<void>;
   /** Deletes a key with all its versions. */
   purge(key: string, options?: OptionsOfCall['purge']): Promise<void>;
+  /** Purges nothing, because a deletion leaves no marker. It rejects if the bucket does not exist. */
+  purgeDeletes(olderMillis?: number): Promise<PurgeResponse>;
   /** Removes the bucket and all its data, if NATS permits this user to. */
   destroy(): Promise<boolean>;
 };

@@ -3,10 +3,11 @@
  * so it gets no heartbeats. Instead a long poll has a short timeout, and a missing response shows that its node is
  * silent.
  */
+
+import type { KeyFilter } from '../../protocol/wire/index.js';
 import { lineageHeader, maxTokenInHeader, requestHeaders, updatesOnlyHeader } from '../../protocol/wire/index.js';
 import type { Change } from './changes.js';
 import { isDenied } from './errors.js';
-import type { KeyFilter } from './keys.js';
 import { type SendRequest, textOf } from './requester.js';
 
 /** The timeout of a request that may have to read keys. */

@@ -9,10 +9,10 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { resultUnlessAborted } from '../../base/index.js';
+import type { KeyFilter } from '../../protocol/wire/index.js';
 import { bytesOf, type Change, operations } from './changes.js';
 import type { Stored } from './entries.js';
 import { isDenied, isStoreError, JetStreamApiError, refused } from './errors.js';
-import type { KeyFilter } from './keys.js';
 import type { Page, WatchRequests } from './watch-requests.js';
 
 const retryMs = 250;

@@ -38,7 +38,7 @@ const wordsOf = (set: object): string =>
 
 export function createBucket(map: ClusterMap, order: BucketCommand<'createBucket'>): ChangeDraft {
   const { op: _op, name, ...set } = order;
-  checkNewBucketName(name);
+  checkNewBucketName(name, levelOf(map));
   const known = liveBucket(map.buckets, name);
   if (known !== undefined)
     throw new RingraftError('CONFLICT', `there is a bucket ${name} already, with id ${known.id}`);
@@ -123,7 +123,7 @@ function replacing(map: ClusterMap, other: MapBucket | undefined): Pick<MapBucke
 
 export function renameBucket(map: ClusterMap, order: BucketCommand<'renameBucket'>): ChangeDraft | undefined {
   const { name, to, replace = false } = order;
-  checkNewBucketName(to);
+  checkNewBucketName(to, levelOf(map));
   const known = bucketOf(map, name);
   if (!supports(levelOf(map), 'bucketRenames')) {
     throw bad(

@@ -16,6 +16,7 @@ import {
   type ClusterMap,
   type ClusterSettings,
   foundingShards,
+  isNarrowBucketName,
   type MapNode,
   type MapReplica,
   type RaftTimings,
@@ -51,6 +52,7 @@ export function foundingMap(input: FoundingInput): ClusterMap {
   const isLocated = input.nodes.some(({ host, region }) => (host ?? region) !== undefined);
   const features = buckets.flatMap((bucket) => featureOfBucket(bucket) ?? []);
   if (isLocated) features.push('hostsAndRegions');
+  if (!buckets.every(({ name }) => isNarrowBucketName(name))) features.push('wideBucketNames');
   return {
     cluster,
     epoch: 0,

@@ -10,6 +10,12 @@ const refusal = (code: number, errCode: number, description: string): Refusal =>
 
 export const noMessage = refusal(404, 10037, 'no message found');
 export const noStream = refusal(404, 10059, 'stream not found');
+export const noConsumer = refusal(404, 10014, 'consumer not found');
+export const filterMismatch = refusal(
+  400,
+  10131,
+  'Consumer create request did not match filtered subject from create subject',
+);
 export const otherStream = refusal(400, 10060, 'expected stream does not match');
 export const invalidJson = refusal(400, 10025, 'invalid JSON');
 export const badRequest = (what: string): Refusal => refusal(400, 10003, what);
@@ -33,4 +39,8 @@ export function unserved(operation: string, what: string): Refusal {
   return refusal(500, found?.[1] ?? generalNumber, what);
 }
 
-export const refusalOf = (error: RingraftError): Refusal => ({ error: jetStreamErrorOf(error) });
+/** The error has only JetStream's fields, because Python's client raises a TypeError for any other. */
+export function refusalOf(error: RingraftError): Refusal {
+  const { code, err_code, description } = jetStreamErrorOf(error);
+  return refusal(code, err_code, description);
+}

@@ -1,6 +1,7 @@
 /** Gets for JetStream clients, which request the last message of a key's subject. */
 import { isRingraftError } from '../../base/index.js';
 import type { GetResult, RingraftClient } from '../../client/direct/index.js';
+import { hasWildcards } from '../../protocol/wire/index.js';
 import { badRequest, noMessage, noStream, type Refusal, unserved } from './errors.js';
 import { bucketOf, keyOf, leaderlessRefusal } from './streams.js';
 
@@ -17,8 +18,6 @@ export type MessageQuery = {
 
 export type Found = { readonly subject: string; readonly value: GetResult };
 
-const wildcardToken = /(?:^|\.)[*>](?:\.|$)/;
-
 const bySequence =
   'a sequence alone finds no value here: it numbers the writes of a key, and the request names none; leave the revision out';
 
@@ -32,7 +31,7 @@ export async function findMessage(
   const subject = last ?? next;
   if (subject === undefined && seq !== undefined) return unserved(operation, bySequence);
   if (typeof subject !== 'string') return badRequest('last_by_subj is missing: other questions are not served');
-  if (wildcardToken.test(subject)) return badRequest('a value is asked for by its whole subject, without wildcards');
+  if (hasWildcards(subject)) return badRequest('a value is asked for by its whole subject, without wildcards');
   // The response repeats the subject in a header.
   if (/[\r\n]/.test(subject)) return badRequest('a subject has no line break');
   const name = bucketOf(stream);

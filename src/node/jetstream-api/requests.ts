@@ -3,13 +3,18 @@ import type { RingraftError } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import { type Answer, apiAnswer, directAnswer, jsonAnswer, messageAnswer } from './answers.js';
+import type { Consumers } from './consumers/consumers.js';
 import { invalidJson, type Refusal, refusalOf, unserved } from './errors.js';
 import { findMessage, type MessageQuery } from './reads.js';
 import { bucketOf, existingStream, firstToken, type StreamInfo, streamInfo, streamList } from './streams.js';
 import { write } from './writes.js';
 
 /** The dependencies of the handlers. */
-export type HandlerParts = { readonly client: RingraftClient; readonly domain: string };
+export type HandlerParts = {
+  readonly client: RingraftClient;
+  readonly domain: string;
+  readonly consumers: Consumers;
+};
 
 type Body = Readonly<Record<string, unknown>>;
 /** `rest` is the subject after the tokens of the operation, usually a stream name. */
@@ -18,6 +23,9 @@ type Handler = (asking: HandlerParts, rest: string, body: Body) => Promise<objec
 /** The page sizes of listings, which are the same as in nats-server. */
 const maxStreamsListed = 256;
 const maxStreamsNamed = 1024;
+
+/** Clients use per-key TTLs only from this level of the JetStream API on. */
+const apiLevel = 1;
 
 const writeRoot = '$KV.';
 const directGet = 'DIRECT.GET';
@@ -59,9 +67,13 @@ async function named(asking: HandlerParts, body: Body): Promise<Page<string>> {
 }
 
 async function accountInfo({ client, domain }: HandlerParts): Promise<object> {
-  const unlimited = { max_memory: -1, max_storage: -1, max_streams: -1, max_consumers: -1 };
+  const limits = {
+    ...{ max_memory: -1, max_storage: -1, max_streams: -1, max_consumers: -1, max_ack_pending: -1 },
+    ...{ memory_max_stream_bytes: -1, storage_max_stream_bytes: -1, max_bytes_required: false },
+  };
+  const usage = { memory: 0, storage: 0, reserved_memory: 0, reserved_storage: 0 };
   const streams = (await streamList(client)).length;
-  return { memory: 0, storage: 0, streams, consumers: 0, domain, limits: unlimited, api: { total: 0, errors: 0 } };
+  return { ...usage, streams, consumers: 0, domain, limits, api: { level: apiLevel, total: 0, errors: 0 } };
 }
 
 /** The bucket named by the first token that is a key-value stream name. */
@@ -73,8 +85,7 @@ const bucketIn = (rest: string): string =>
 
 /** For each unsupported request, a message that says what to use instead. */
 const refusals: Readonly<Record<string, (bucket: string) => string>> = {
-  CONSUMER: (bucket) =>
-    `keys, history and watch are not served in this domain, since a message has no room for the key: ask kv.scan.${bucket} for keys, kv.watch.${bucket} for changes, kv.history.${bucket} for versions`,
+  CONSUMER: () => 'only ephemeral push consumers are served, as keys, history and watch use them',
   'STREAM.DELETE': (bucket) => `an administrator removes a bucket: kvctl bucket rm ${bucket}`,
   'STREAM.PURGE': (bucket) =>
     `nothing is left of deleted keys that could be purged; kvctl -b ${bucket} del --prefix removes the keys there are`,
@@ -89,8 +100,17 @@ function refused(operation: string): Refusal {
   return unserved(operation, text);
 }
 
+const forConsumer =
+  (verb: Parameters<Consumers['order']>[0]): Handler =>
+  ({ consumers }, rest) =>
+    consumers.order(verb, rest);
+
 const handlers: Readonly<Record<string, Handler>> = {
   INFO: accountInfo,
+  'CONSUMER.CREATE': ({ consumers }, rest, { config }) => consumers.create(rest, config),
+  'CONSUMER.INFO': forConsumer('INFO'),
+  'CONSUMER.DELETE': forConsumer('DELETE'),
+  'CONSUMER.FLOW': forConsumer('FLOW'),
   'STREAM.INFO': ({ client }, stream) => streamInfo(client, stream),
   'STREAM.LIST': (asking, _, body) => listed(asking, body, maxStreamsListed),
   'STREAM.NAMES': (asking, _, body) => named(asking, body),
@@ -119,7 +139,10 @@ async function directValue({ client }: HandlerParts, rest: string, message: BusM
 
 const isDirect = (asked: string): boolean => asked.startsWith(directGetRoot);
 
-/** Whether the request changes nothing. Only a publish to a key's subject is a write. */
+/** Whether it is a client's answer to flow control, which has no reply subject and must not be shed under load. */
+export const isFlowControl = (asked: string): boolean => asked.startsWith('CONSUMER.FLOW.');
+
+/** Whether the request changes no data. Only a publish to a key's subject is a write. */
 export const isRead = (asked: string): boolean => !asked.startsWith(writeRoot);
 
 /**

@@ -5,7 +5,8 @@
  * Invariants:
  * 1. Every request with an allowed reply subject gets exactly one response. An unsupported request is refused with a
  *    message that says what to do instead.
- * 2. A write without a reply subject is still executed. Any other request without one is ignored.
+ * 2. A write without a reply subject is still executed, and so is an answer to flow control. Any other request without
+ *    one is ignored.
  * 3. This API never creates, changes or removes a bucket.
  */
 import { isRingraftError, type Logger } from '../../base/index.js';
@@ -14,13 +15,16 @@ import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/
 import { queueGroup } from '../../protocol/wire/index.js';
 import type { Responder, Ticket } from '../api/index.js';
 import type { Answer } from './answers.js';
-import { answerTo, errorAnswer, type HandlerParts, isRead } from './requests.js';
+import { Consumers, type ConsumersParts } from './consumers/consumers.js';
+import { answerTo, errorAnswer, type HandlerParts, isFlowControl, isRead } from './requests.js';
 
 export type JetStreamOptions = {
   readonly domain: string;
   /** Shared with the NATS API, so that the same admission limits cover both. */
   readonly responder: Responder;
   readonly logger: Logger;
+  /** The service closes the leaf connection when it stops. */
+  readonly delivery: Pick<ConsumersParts, 'leaf' | 'watches' | 'clock' | 'cluster' | 'maxBytes'>;
 };
 
 export type JetStreamApi = {
@@ -45,9 +49,11 @@ class JetStreamService implements JetStreamApi {
   private stopping: Promise<void> | undefined;
   private onIdle: () => void = () => {};
 
-  constructor(bus: Bus, client: RingraftClient, { domain, responder, logger }: JetStreamOptions) {
+  constructor(bus: Bus, client: RingraftClient, { domain, responder, logger, delivery }: JetStreamOptions) {
     this.root = `$JS.${domain}.API.`;
-    this.asking = { client, domain };
+    const mayAnswer = (subject: string): boolean => responder.mayAnswer(subject);
+    const consumers = new Consumers({ ...delivery, bus, client, logger, root: this.root, mayAnswer });
+    this.asking = { client, domain, consumers };
     this.responder = responder;
     if (bus.streamDomain === domain) {
       const what = `nats-server has the JetStream domain ${domain} itself, and answers its requests before this cluster could`;
@@ -60,7 +66,7 @@ class JetStreamService implements JetStreamApi {
   private receive(message: BusMessage): void {
     const { subject, replyTo } = message;
     const asked = subject.slice(this.root.length);
-    if (replyTo === undefined ? isRead(asked) : !this.responder.mayAnswer(replyTo)) return;
+    if (replyTo === undefined ? isRead(asked) && !isFlowControl(asked) : !this.responder.mayAnswer(replyTo)) return;
     void this.serve(asked, replyTo, this.begin(asked, message));
   }
 
@@ -68,7 +74,7 @@ class JetStreamService implements JetStreamApi {
     let ticket: Ticket | undefined;
     try {
       // Admission comes before parsing, so that a refusal costs less than the work.
-      ticket = this.responder.admission.enter(message.payload.length);
+      if (!isFlowControl(asked)) ticket = this.responder.admission.enter(message.payload.length);
       return { ticket, answer: answerTo(this.asking, asked, message) };
     } catch (error) {
       return { ticket, answer: Promise.reject(error) };
@@ -107,9 +113,11 @@ class JetStreamService implements JetStreamApi {
   private async drain(): Promise<void> {
     // Draining serves the requests that NATS has already sent here, since no other node will get them.
     await this.subscription.drain();
-    if (this.inFlight === 0) return;
-    await new Promise<void>((resolve) => {
-      this.onIdle = resolve;
-    });
+    if (this.inFlight > 0) {
+      await new Promise<void>((resolve) => {
+        this.onIdle = resolve;
+      });
+    }
+    await this.asking.consumers.stop();
   }
 }

@@ -1,7 +1,7 @@
 /** Presents buckets to JetStream clients as streams whose subjects are the keys. */
 import type { RingraftClient } from '../../client/direct/index.js';
 import type { ClusterMap, MapBucket } from '../../protocol/wire/index.js';
-import { noStream, otherConfiguration, type Refusal, unserved } from './errors.js';
+import { badRequest, noStream, otherConfiguration, type Refusal, unserved } from './errors.js';
 
 const streamPrefix = 'KV_';
 const nanosecondsOfMs = 1_000_000;
@@ -111,6 +111,8 @@ type WantedStream = {
   readonly republish?: unknown;
 };
 
+const numberSettings = ['max_age', 'max_msgs_per_subject', 'max_msg_size', 'max_bytes'] as const;
+
 /** Describes each requested setting that the bucket does not have. */
 function differences(wanted: WantedStream, { ttlMs, maxValueBytes, history = 1 }: MapBucket): readonly string[] {
   const { max_age: age = 0, max_msgs_per_subject: versions = 1, max_msg_size: size = -1 } = wanted;
@@ -149,6 +151,8 @@ export async function existingStream(
     return unserved(operation, `there is no bucket ${name}; an administrator makes it: kvctl bucket create ${name}`);
   }
   if (bucket.merging !== undefined) return leaderlessRefusal(operation, bucket);
+  const notNumber = numberSettings.find((name) => typeof ((wanted as WantedStream)[name] ?? 0) !== 'number');
+  if (notNumber !== undefined) return badRequest(`${notNumber} is not a number`);
   const different = differences(wanted, bucket);
   if (different.length === 0) return infoOf(bucket, map);
   return otherConfiguration(

@@ -33,7 +33,7 @@ const minScanUseMs = 20;
  */
 const maxReadMs = 5000;
 /** The number of removals that a leader examines for one response. */
-const removalsPerResponse = 1000;
+export const removalsPerResponse = 1000;
 /**
  * The number of values that all backfills of a node together read at a time. The size of a value is known only after it
  * is read.

@@ -1,4 +1,5 @@
 export type { SiteDots } from '../leaderless/index.js';
+export { isPassing } from './bucket-watch.js';
 export type { OwnChanges } from './change-requests.js';
 export type { WatchQuery } from './cursor.js';
 export { hasSeen } from './leaderless-request.js';
@@ -6,5 +7,6 @@ export type { LeaderLocations } from './leaders.js';
 export type { Selection } from './prefix-index.js';
 export type { EventSink, Pages, WatchAnswer, WatchEvent } from './response-format.js';
 export { greatestRevision, hasIdentity, joinedTokens, withoutLineage } from './resume-token.js';
+export type { RetainedRemovals } from './retained-removals.js';
 export type { ResponseSink } from './watcher-groups.js';
 export { type WatchedMap, Watches, type WatchesParts } from './watches.js';

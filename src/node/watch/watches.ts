@@ -21,10 +21,12 @@ import { IdentityCheck, identityIn } from './identity-check.js';
 import { LeaderlessRequest } from './leaderless-request.js';
 import { type LeaderLocations, Leaders } from './leaders.js';
 import { Listeners } from './listeners.js';
+import type { Selection } from './prefix-index.js';
 import { backfillKind, ReadAdmission, ReadQueues } from './read-admission.js';
 import { RecentChanges } from './recent-changes.js';
 import type { WatchAnswer } from './response-format.js';
 import { selectionOf } from './resume-token.js';
+import { RetainedRemovals } from './retained-removals.js';
 import { SharedValues } from './shared-values.js';
 import { WatchRequest } from './watch-request.js';
 import { type ResponseSink, WatcherGroup, type Woken } from './watcher-groups.js';
@@ -145,6 +147,16 @@ export class Watches {
       (reason) => this.askJudged(query, asker, reason),
       (error) => asker.fail(error),
     );
+  }
+
+  /** Throws BUSY below the feature level that it needs. */
+  removals({ id }: MapBucket, selection: Selection): RetainedRemovals {
+    const { map } = this.parts;
+    if (!supports(map.level, 'retainedRemovals')) {
+      const what = `a watch resumes from feature level ${levelFor('retainedRemovals')} on`;
+      throw new RingraftError('BUSY', `${what}: some node is not updated yet`);
+    }
+    return new RetainedRemovals({ questions: this.questions, leaders: this.leaders, map }, id, selection);
   }
 
   private askJudged<Message>(

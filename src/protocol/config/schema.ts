@@ -3,6 +3,8 @@ import * as z from 'zod';
 import {
   type BucketSetting,
   type BucketSettingName,
+  bucketNamePattern,
+  bucketNameWords,
   bucketSettingList,
   type RequestedBucketSettings,
 } from '../wire/index.js';
@@ -73,7 +75,7 @@ const bucketSettings = Object.fromEntries(
 ) as { [Name in BucketSettingName]: z.ZodExactOptional<z.ZodType<Required<RequestedBucketSettings>[Name]>> };
 
 const bucket = z.strictObject({
-  name: token,
+  name: z.string().regex(bucketNamePattern, bucketNameWords).describe('A name that is valid in a NATS subject'),
   id: z.int().min(1).max(65_535).describe('Part of every stored key: never change it'),
   ...bucketSettings,
 });
@@ -135,6 +137,11 @@ const shape = z.strictObject({
   jetstreamDomain: token
     .exactOptional()
     .describe('JetStream domain under which clients of JetStream key-value buckets reach this cluster'),
+  jetstreamLeafServers: z
+    .array(z.string().min(1))
+    .min(1)
+    .exactOptional()
+    .describe('URLs of the leafnode ports of NATS, through which keys, watch and history reach JetStream clients'),
   shards: z.int().min(1).max(4096).default(16).describe('Number of shards at bootstrap; splits add more'),
   replication: z.literal([1, 3, 5]).default(3).describe('Replicas of every shard'),
   nodes: z.array(node).min(1),
@@ -227,6 +234,9 @@ function checkBounds({ buckets }: Shape, issue: Issue): void {
 /** Checks the constraints that span several fields. */
 function crossCheck(config: Shape, issue: Issue): void {
   const { raft: times, nodes, buckets, replication } = config;
+  if (config.jetstreamLeafServers !== undefined && config.jetstreamDomain === undefined) {
+    issue('needs a jetstreamDomain', ['jetstreamLeafServers']);
+  }
   if (replication > nodes.length) {
     issue(`${replication} replicas need as many nodes, there are ${nodes.length}`, ['replication']);
   }

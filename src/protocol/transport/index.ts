@@ -3,6 +3,7 @@ export { CredentialCheck, tlsServersOf } from './credential-check.js';
 export { CredentialWatch } from './credential-watch.js';
 export { type JetStreamEntry, readJetStreamBucket } from './jetstream-bucket.js';
 export * from './large-responses.js';
+export { LeafLink, type LeafPort } from './leaf-link.js';
 export type * from './local-channel.js';
 export { connectNats } from './nats-bus.js';
 export { type NatsOptions, natsLogin, natsOptionNames } from './nats-options.js';

@@ -11,7 +11,7 @@ import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import type { BusMessage, PublishOptions } from './bus.js';
 import { formatHeaders } from './nats-headers.js';
 import { NatsReader, type ServerEvents } from './nats-reader.js';
-import { NatsWriter } from './nats-writer.js';
+import { leafVerbs, NatsWriter } from './nats-writer.js';
 
 /** The fields of the server's `INFO` that Ringraft uses. */
 export type ServerInfo = {
@@ -35,6 +35,8 @@ export type ConnectionEvents = {
   /** The server has sent a new `info`. */
   onInfo(): void;
   onViolation(violation: Violation): void;
+  /** The subject has entered or left `interest`. */
+  onInterest?(subject: string): void;
   /** Any other error that the server reports, unless it refuses the login and so ends the connection. */
   onError(text: string): void;
 };
@@ -90,7 +92,15 @@ export class NatsConnection implements ServerEvents {
   /** The callbacks of the pings that the server has not answered yet, oldest first. */
   private readonly pings: ((isAnswered: boolean) => void)[] = [];
 
-  constructor(address: string, port: number) {
+  /** On a leaf connection: the subjects that have a subscriber outside a queue group. */
+  readonly interest = new Set<string>();
+
+  /** With `isLeaf` it speaks the protocol of a leaf node, and only publishes. */
+  constructor(
+    address: string,
+    port: number,
+    readonly isLeaf = false,
+  ) {
     this.closed = new Promise((resolve) => {
       this.onClosed = resolve;
     });
@@ -113,7 +123,7 @@ export class NatsConnection implements ServerEvents {
       // Under TLS, the secure socket may still have data or an error to deliver.
       if (socket === this.socket) this.destroy(this.lastError === undefined ? undefined : new Error(this.lastError));
     });
-    return new NatsWriter(socket);
+    return new NatsWriter(socket, this.isLeaf ? leafVerbs : undefined);
   }
 
   /** Resolves with undefined if the connection ends before the server's greeting. */
@@ -219,6 +229,7 @@ export class NatsConnection implements ServerEvents {
       else if (name === '-ERR') this.onServerError(argument.replace(/^'(.*)'$/s, '$1'));
       else if (name === 'PING') this.send('PONG');
       else if (name === 'PONG') this.onPong();
+      else if (this.isLeaf && (name === 'LS+' || name === 'LS-')) this.onInterest(argument, name === 'LS+');
       else if (name !== '+OK') this.onMalformed();
     } catch (bug) {
       rethrowLater(bug);
@@ -227,6 +238,14 @@ export class NatsConnection implements ServerEvents {
 
   onMalformed(): void {
     this.destroy(new NotNatsError('the server sent something that is not the NATS protocol'));
+  }
+
+  /** A queue subscription has further fields after its subject. */
+  private onInterest(subject: string, exists: boolean): void {
+    if (subject.includes(' ')) return;
+    if (exists) this.interest.add(subject);
+    else this.interest.delete(subject);
+    this.events?.onInterest?.(subject);
   }
 
   private onPong(): void {

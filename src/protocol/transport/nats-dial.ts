@@ -30,7 +30,12 @@ export type Attempt = NatsConnection | Refusal;
 export const isConnection = (attempt: Attempt): attempt is NatsConnection => attempt instanceof NatsConnection;
 
 /** `timeoutMs` applies to the name lookup, and to each address. */
-export type DialSettings = { readonly lane: Lane; readonly timeoutMs: number; readonly signal: AbortSignal };
+export type DialSettings = {
+  readonly lane: Lane;
+  readonly timeoutMs: number;
+  readonly signal: AbortSignal;
+  readonly isLeaf?: boolean;
+};
 
 /** Returns the credentials for `CONNECT`. */
 type Login = (nonce: string | undefined) => object;
@@ -110,6 +115,14 @@ const connectFields = (name: string, { headers = false }: ServerInfo, isEncrypte
   ...{ headers, no_responders: headers },
 });
 
+/** The server takes a `CONNECT` with `lang` for that of a client, and a leaf node's name must have no spaces. */
+const leafFields = (name: string, isEncrypted: boolean) => ({
+  name: name.replaceAll(' ', '-'),
+  tls_required: isEncrypted,
+  headers: true,
+  verbose: false,
+});
+
 /** Returns undefined once the server has accepted the login. */
 async function handshake(
   connection: NatsConnection,
@@ -132,7 +145,9 @@ async function handshake(
   } catch (cause) {
     return { code: 'DENIED', what: `cannot log in to NATS at PLACES: ${messageOf(cause)}`, cause };
   }
-  const fields = connectFields(`${options.name} (${lane})`, info, connection.isEncrypted);
+  const fields = connection.isLeaf
+    ? leafFields(options.name, connection.isEncrypted)
+    : connectFields(`${options.name} (${lane})`, info, connection.isEncrypted);
   return (await connection.logIn({ ...fields, ...credentials })) ? undefined : refusalOf(connection);
 }
 
@@ -186,7 +201,7 @@ export async function dialNats(server: PooledServer, options: NatsOptions, setti
   try {
     for (const address of await addressesOf(server.host, settings)) {
       if (signal.aborted) break;
-      const connection = new NatsConnection(address, server.port);
+      const connection = new NatsConnection(address, server.port, settings.isLeaf);
       const refusal = await withinTimeout(settings, (end) => {
         end.addEventListener('abort', () => connection.destroy(new DialTimeout('the connection attempt timed out')));
         return handshake(connection, server, options, { lane, login });

@@ -43,6 +43,8 @@ export type LaneEvents = {
   readonly failed: (lane: Lane, error: RingraftError) => void;
   /** Called when `maxPayloadBytes` changes. */
   readonly limitChanged: () => void;
+  /** Present if the lane is a leaf connection. Called when a subject gets its first subscriber or loses its last. */
+  readonly interestChanged?: (subject: string) => void;
 };
 
 function unsubscribe(listener: Listener): void {
@@ -118,7 +120,13 @@ export class NatsLane {
 
   private async dial(server: PooledServer): Promise<Attempt> {
     const { signal } = this.closing;
-    const attempt = await dialNats(server, this.options, { lane: this.name, timeoutMs: this.attemptMs, signal });
+    const settings = {
+      lane: this.name,
+      timeoutMs: this.attemptMs,
+      signal,
+      isLeaf: this.events.interestChanged !== undefined,
+    };
+    const attempt = await dialNats(server, this.options, settings);
     if (!isConnection(attempt)) return attempt;
     const isLeaving = attempt.info?.ldm === true;
     if (!isLeaving && !this.isClosed) return attempt;
@@ -136,6 +144,7 @@ export class NatsLane {
     connection.events = {
       onInfo: () => this.onInfo(connection, server),
       onViolation: (violation) => this.onViolation(violation),
+      onInterest: (subject) => this.events.interestChanged?.(subject),
       onError: (text) => this.report('UNREACHABLE', `NATS reports: ${text}`),
     };
     void this.ping(connection);
@@ -151,9 +160,10 @@ export class NatsLane {
     await former.close();
   }
 
-  private heed({ info }: NatsConnection, server: PooledServer): void {
+  private heed({ info, isLeaf }: NatsConnection, server: PooledServer): void {
     if (info === undefined) return;
-    this.pool.learn(server, info.connect_urls ?? []);
+    // These are the addresses for clients.
+    if (!isLeaf) this.pool.learn(server, info.connect_urls ?? []);
     if (info.max_payload === this.maxPayloadBytes) return;
     this.maxPayloadBytes = info.max_payload;
     this.events.limitChanged();
@@ -223,8 +233,8 @@ export class NatsLane {
     void this.dialOn();
   }
 
-  /** Reconnects, retrying until it succeeds or the lane is closed. */
-  private async dialOn(): Promise<void> {
+  /** Connects, retrying until it succeeds or the lane is closed. */
+  async dialOn(): Promise<void> {
     if (this.isDialling) return;
     this.isDialling = true;
     let told = '';

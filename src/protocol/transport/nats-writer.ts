@@ -8,6 +8,10 @@ import type { Writable } from 'node:stream';
 
 export type Output = Pick<Writable, 'write' | 'cork' | 'uncork' | 'writableLength'>;
 
+type Verbs = { readonly plain: string; readonly withHeaders: string };
+const clientVerbs: Verbs = { plain: 'PUB', withHeaders: 'HPUB' };
+export const leafVerbs: Verbs = { plain: 'LMSG', withHeaders: 'HMSG' };
+
 const bufferBytes = 64 * 1024;
 /** A smaller payload is cheaper to copy than to write separately. */
 const largeBytes = 4 * 1024;
@@ -38,7 +42,11 @@ export class NatsWriter {
   private pieces: Buffer[] = [];
   private isFlushDue = false;
 
-  constructor(private readonly output: Output) {
+  /** `verbs` are the operations that send a message without and with headers. */
+  constructor(
+    private readonly output: Output,
+    private readonly verbs: Verbs = clientVerbs,
+  ) {
     if (!isExitWatched) process.on('exit', flushDue);
     isExitWatched = true;
   }
@@ -58,8 +66,8 @@ export class NatsWriter {
     bytes: number,
   ): void {
     const subjects = replyTo === undefined ? subject : `${subject} ${replyTo}`;
-    if (headerBytes === 0) this.text(`PUB ${subjects} ${bytes}\r\n`);
-    else this.text(`HPUB ${subjects} ${headerBytes} ${headerBytes + bytes}\r\n${headers}`);
+    if (headerBytes === 0) this.text(`${this.verbs.plain} ${subjects} ${bytes}\r\n`);
+    else this.text(`${this.verbs.withHeaders} ${subjects} ${headerBytes} ${headerBytes + bytes}\r\n${headers}`);
     if (payload instanceof Uint8Array) this.bytes(payload);
     else for (const piece of payload) this.bytes(piece);
     this.reserve(2);

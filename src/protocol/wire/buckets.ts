@@ -3,7 +3,16 @@
  * some disk; its name can be reused. The map remembers only the id of a removed bucket. Up to feature level 2 it keeps
  * the whole entry, marked `isRemoved`.
  */
-import { type BucketId, firstFeatureLevel, type IdRange, IdRanges, RingraftError, supports } from '../../base/index.js';
+import {
+  type BucketId,
+  firstFeatureLevel,
+  type IdRange,
+  IdRanges,
+  levelFor,
+  newestFeatureLevel,
+  RingraftError,
+  supports,
+} from '../../base/index.js';
 import { type BucketSettings, storedSettings } from './bucket-settings.js';
 
 export const maxIndexes = 16;
@@ -87,10 +96,17 @@ export function withoutMarks<Map extends WithBuckets>(map: Map): Map {
 export const liveBucket = (buckets: readonly MapBucket[], name: string): MapBucket | undefined =>
   buckets.find((bucket) => bucket.name === name && !bucket.isRemoved);
 
-/** Throws BAD_REQUEST. */
-export function checkNewBucketName(name: string): void {
-  if (/^[a-z0-9][a-z0-9_-]{0,62}$/.test(name)) return;
-  const rule =
-    'a bucket is named with lower-case letters, digits, - and _, beginning with a letter or digit, at most 63';
-  throw new RingraftError('BAD_REQUEST', rule);
+/** The names that JetStream allows, up to a length. `__proto__` is left out, because programs index objects by name. */
+export const bucketNamePattern = /^(?!__proto__$)[A-Za-z0-9_-]{1,63}$/;
+export const bucketNameWords = 'letters, digits, - and _, at most 63';
+/** Release 0.2 accepts no other names in its configuration, its backups and its clients. */
+export const isNarrowBucketName = (name: string): boolean => /^[a-z0-9][a-z0-9_-]*$/.test(name);
+
+/** Throws BAD_REQUEST. Without the cluster's feature `level`, only the name itself is checked. */
+export function checkNewBucketName(name: string, level = newestFeatureLevel): void {
+  if (!bucketNamePattern.test(name))
+    throw new RingraftError('BAD_REQUEST', `a bucket is named with ${bucketNameWords}`);
+  if (isNarrowBucketName(name) || supports(level, 'wideBucketNames')) return;
+  const what = `a bucket name with capitals, or with - or _ first, needs feature level ${levelFor('wideBucketNames')}`;
+  throw new RingraftError('BAD_REQUEST', `${what}, and the cluster has ${level}`);
 }

@@ -19,7 +19,10 @@ export type ChangesRequest = {
    * leadership.
    */
   isFresh: boolean;
-  /** For a single shard: requests the removed keys, as far back as they are recorded. */
+  /**
+   * For a single shard: requests the removed keys, as far back as they are recorded. From feature level 15 on, a `since`
+   * of 0 requests them from the oldest record on.
+   */
   removals: boolean;
   /** Changes in other buckets are skipped. */
   bucketId: number;

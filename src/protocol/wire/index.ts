@@ -17,6 +17,7 @@ export * from './failover-log.js';
 export * from './hot-path-codecs.js';
 export * from './jetstream-errors.js';
 export * from './key-change.js';
+export * from './key-filters.js';
 export * from './last-backup.js';
 export * from './leases.js';
 export * from './lineage.js';

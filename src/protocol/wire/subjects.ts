@@ -17,6 +17,9 @@ export const changesSubject = (cluster: string, node: NodeId): string => `_kv.${
 export const copiesSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.copies.${node}`;
 /** Public requests that another node received for this one. */
 export const relaySubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.relay.${node}`;
+/** Requests for a JetStream consumer that another node received. The node that has the consumer subscribes. */
+export const consumerSubject = (cluster: string, bucket: string, name: string): string =>
+  `_kv.${cluster}.consumer.${bucket}.${name}`;
 export const mapSubject = (cluster: string): string => `_kv.${cluster}.map`;
 export const raftSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.raft.${node}`;
 /** The parts of a Raft envelope that is too large for one message. */

@@ -15,11 +15,12 @@ export async function planBrokerCluster(
   stateDirectory: string,
   count: number,
   natsServer: string,
+  hasLeafPorts: boolean,
 ): Promise<readonly BrokerPlan[]> {
   const directory = join(stateDirectory, 'brokers');
   mkdirSync(directory, { recursive: true });
-  const ports = await freePorts(2 * count);
-  const [clientPorts, routePorts] = [ports.slice(0, count), ports.slice(count)];
+  const ports = await freePorts(3 * count);
+  const [clientPorts, routePorts] = [ports.slice(0, count), ports.slice(count, 2 * count)];
   const routes = routePorts.map((port) => `"nats://${host}:${port}"`).join(', ');
   return clientPorts.map((port, at) => {
     const name = `nats-server-${at + 1}`;
@@ -32,7 +33,14 @@ ${pingSettings}cluster {
   routes: [${routes}]
 }
 `;
-    writeFileSync(path, text);
-    return { name, url: `nats://${host}:${port}`, command: [natsServer, '-c', path] };
+    const leaf = hasLeafPorts ? leafPortAt(ports[2 * count + at] as number) : undefined;
+    writeFileSync(path, text + (leaf?.text ?? ''));
+    return { name, url: `nats://${host}:${port}`, command: [natsServer, '-c', path], leafUrl: leaf?.url };
   });
 }
+
+/** The configuration of a leafnode port on this machine, and its URL. */
+export const leafPortAt = (port: number): { readonly text: string; readonly url: string } => ({
+  text: `leafnodes { listen: "${host}:${port}" }\n`,
+  url: `nats://${host}:${port}`,
+});

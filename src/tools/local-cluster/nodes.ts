@@ -16,14 +16,16 @@ function topologyFlags(stateDirectory: string, { topology }: LocalState, id: str
 }
 
 /**
- * The subject prefix and JetStream domain are per-node settings, so a joining node must be given those of the other
+ * The subject prefix and the JetStream settings are per-node settings, so a joining node must be given those of the other
  * nodes.
  */
 function subjectFlags({ configPath }: LocalState): readonly string[] {
-  const { subjectPrefix, jetstreamDomain } = loadConfig(configPath);
+  const { subjectPrefix, jetstreamDomain, jetstreamLeafServers } = loadConfig(configPath);
   const domain = jetstreamDomain === undefined ? [] : [`jetstreamDomain=${jetstreamDomain}`];
   const prefix = subjectPrefix === 'kv' ? [] : [`subjectPrefix=${subjectPrefix}`];
-  return [...prefix, ...domain].flatMap((setting) => ['--set', setting]);
+  const leaf =
+    jetstreamLeafServers === undefined ? [] : [`jetstreamLeafServers=${JSON.stringify(jetstreamLeafServers)}`];
+  return [...prefix, ...domain, ...leaf].flatMap((setting) => ['--set', setting]);
 }
 
 /** A node in the configuration file starts with that file. A node that was added later starts with `--join`. */

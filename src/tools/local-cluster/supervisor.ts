@@ -12,7 +12,7 @@ import { RingraftError, readTextFile } from '../../base/index.js';
 import { type ClusterConfig, loadConfig } from '../../protocol/config/index.js';
 import { fileNames } from '../security/index.js';
 import { forgetOrigin, foundedSettings, recordOrigin } from './bootstrap-settings.js';
-import { planBrokerCluster } from './broker-cluster.js';
+import { leafPortAt, planBrokerCluster } from './broker-cluster.js';
 import { startBroker, untilAccepts } from './brokers.js';
 import { forgetMembership } from './membership.js';
 import { findNatsServer } from './nats-server.js';
@@ -69,16 +69,22 @@ function nodesOf({ configPath, stateDirectory, nodes, isFounded }: StartOptions)
 
 /** Plans a single shared broker. Throws CONFLICT if its port is in use. */
 async function oneBroker(
-  { port: asked, secureDirectory }: StartOptions,
+  { port: asked, secureDirectory, stateDirectory }: StartOptions,
   natsServer: string,
-  given: readonly string[],
+  given: ClusterConfig,
 ): Promise<BrokerPlan> {
-  const [free = 0] = asked === 0 && secureDirectory === undefined ? await freePorts(1) : [];
-  const port = asked || free || portOf(given);
+  const [free = 0, leafPort = 0] = secureDirectory === undefined ? await freePorts(2) : [];
+  const port = asked || free || portOf(given.nats.servers);
   if (await accepts('127.0.0.1', port))
     throw new RingraftError('CONFLICT', `something listens on port ${port} already`);
-  const configured = secureDirectory === undefined ? [] : ['-c', join(secureDirectory, fileNames.server)];
+  const leaf = secureDirectory === undefined && given.jetstreamDomain !== undefined ? leafPortAt(leafPort) : undefined;
+  const configPath = secureDirectory ? join(secureDirectory, fileNames.server) : join(stateDirectory, 'leafnodes.conf');
+  if (leaf !== undefined) writeFileSync(configPath, leaf.text);
+  const configured = secureDirectory === undefined && leaf === undefined ? [] : ['-c', configPath];
+  // A secured directory has its own leafnode port, if it has one at all.
+  const [ownLeaf] = secureDirectory === undefined ? [] : (given.jetstreamLeafServers ?? []);
   return {
+    leafUrl: leaf?.url ?? (ownLeaf && `tls://127.0.0.1:${portOf([ownLeaf])}`),
     name: 'nats-server',
     url: `${secureDirectory === undefined ? 'nats' : 'tls'}://127.0.0.1:${port}`,
     command: [natsServer, '-a', '127.0.0.1', '-p', String(port), ...configured],
@@ -89,11 +95,11 @@ async function oneBroker(
 const sharedBrokers = async (
   options: StartOptions,
   natsServer: string,
-  given: readonly string[],
+  given: ClusterConfig,
 ): Promise<readonly BrokerPlan[]> =>
   options.brokers === undefined || options.brokers === 1
     ? [await oneBroker(options, natsServer, given)]
-    : planBrokerCluster(options.stateDirectory, options.brokers, natsServer);
+    : planBrokerCluster(options.stateDirectory, options.brokers, natsServer, given.jetstreamDomain !== undefined);
 
 /**
  * Writes the effective configuration: the user's, with this machine's servers and data directory, and the options
@@ -101,12 +107,14 @@ const sharedBrokers = async (
  */
 function writeEffectiveConfig(
   options: StartOptions,
-  servers: readonly string[],
+  brokers: readonly BrokerPlan[],
 ): { path: string; config: ClusterConfig } {
   const { stateDirectory } = options;
   const input = JSON.parse(readTextFile(options.configPath)) as Record<string, unknown>;
   const access = options.secureDirectory === undefined ? {} : loadConfig(options.configPath).nats;
-  input.nats = { ...access, servers };
+  input.nats = { ...access, servers: brokers.map(({ url }) => url) };
+  const leafUrls = brokers.flatMap(({ leafUrl }) => leafUrl ?? []);
+  input.jetstreamLeafServers = leafUrls.length === 0 ? undefined : leafUrls;
   input.dataDirectory = join(stateDirectory, 'data');
   delete input.$schema;
   if (options.isFounded === true) Object.assign(input, foundedSettings(stateDirectory, input));
@@ -137,7 +145,7 @@ export async function startLocalCluster(
     });
   }
   if (before !== undefined) await stopLocalCluster(stateDirectory, ports);
-  const { nats: given } = loadConfig(options.configPath);
+  const given = loadConfig(options.configPath);
   if (options.fresh) {
     rmSync(join(stateDirectory, 'data'), { recursive: true, force: true });
     forgetMembership(stateDirectory);
@@ -148,10 +156,9 @@ export async function startLocalCluster(
   const natsServer = findNatsServer(env);
   const plan =
     options.backend === undefined
-      ? { brokers: await sharedBrokers(options, natsServer, given.servers), topology: undefined }
+      ? { brokers: await sharedBrokers(options, natsServer, given), topology: undefined }
       : await planTopology(stateDirectory, nodesOf(options), natsServer, options.backend);
-  const servers = plan.brokers.map(({ url }) => url);
-  const { path, config } = writeEffectiveConfig(options, servers);
+  const { path, config } = writeEffectiveConfig(options, plan.brokers);
   const { source = options.configPath } = options;
   if (options.isFounded !== true) recordOrigin(stateDirectory, source, loadConfig(options.configPath));
   let state: LocalState = {
@@ -172,7 +179,7 @@ export async function startLocalCluster(
     changeState(stateDirectory, (now) => ({ ...now, topology }));
     await untilShaped(stateDirectory, topology, ports);
   }
-  for (const broker of plan.brokers) state = startBroker(stateDirectory, broker, processes);
+  for (const { leafUrl: _, ...broker } of plan.brokers) state = startBroker(stateDirectory, broker, processes);
   for (const broker of state.brokers) await untilAccepts(stateDirectory, broker, ports);
   for (const id of memberIds(stateDirectory, path)) state = startNode(stateDirectory, id, processes);
   return state;

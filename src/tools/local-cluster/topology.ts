@@ -51,7 +51,10 @@ const netnsPorts = { clientPort: 4222, routePort: 6222 } as const;
 
 const faultServerPath = join(packageRoot(), 'dist', 'bin', 'fault-server.js');
 
-export type BrokerPlan = Omit<LocalBroker, 'pid' | 'startTime'>;
+export type BrokerPlan = Omit<LocalBroker, 'pid' | 'startTime'> & {
+  /** The URL of its leafnode port, if it has one. */
+  readonly leafUrl?: string | undefined;
+};
 
 export type TopologyPlan = {
   readonly brokers: readonly BrokerPlan[];

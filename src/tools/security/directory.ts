@@ -165,12 +165,17 @@ function changed(state: SecurityState, { add, remove }: SecureChange): SecurityS
 
 /** Rewrites all configuration files. They contain absolute paths, and the directory may have been moved. */
 function finish(files: SecureFiles, state: SecurityState, clusterConfig: object, needsRestart: boolean): Secured {
-  const { jetstreamDomain } = clusterConfig as { readonly jetstreamDomain?: string };
+  const { jetstreamDomain, jetstreamLeafServers } = clusterConfig as {
+    readonly jetstreamDomain?: string;
+    readonly jetstreamLeafServers?: unknown;
+  };
   const users = serverUsers(files, state, jetstreamDomain);
   files.write(
     fileNames.server,
     serverConfigText({
       listen: listenOn(state),
+      leafListen: state.leafPort === undefined ? undefined : listenOn({ ...state, port: state.leafPort }),
+      hasLeafPort: state.leafPort !== undefined || jetstreamLeafServers !== undefined,
       certFile: files.pathOf(fileNames.certificate),
       keyFile: files.pathOf(fileNames.certificateKey),
       caFile: files.pathOf(fileNames.authority),
@@ -224,7 +229,11 @@ const serverUsers = (files: SecureFiles, state: SecurityState, domain: string | 
 
 /** Writes only the settings that the user needs. An application gets just those for finding the cluster. */
 function writeClientConfig(files: SecureFiles, state: SecurityState, clusterConfig: object, user: UserName): void {
-  const { dataDirectory, ...shared } = clusterConfig as Readonly<Record<string, unknown>>;
+  const {
+    dataDirectory,
+    jetstreamLeafServers: ownLeafServers,
+    ...shared
+  } = clusterConfig as Readonly<Record<string, unknown>>;
   const { cluster, subjectPrefix, jetstreamDomain, nodes, replication } = shared;
   const nats = {
     servers: serverUrls(state),
@@ -232,7 +241,9 @@ function writeClientConfig(files: SecureFiles, state: SecurityState, clusterConf
     inboxPrefix: inboxPrefixOf(user),
     tls: { caFile: fileNames.authority },
   };
-  const told = { node: { ...shared, dataDirectory }, admin: shared }[user as string] ?? {
+  const hasLeaf = state.leafPort !== undefined && jetstreamDomain !== undefined;
+  const jetstreamLeafServers = hasLeaf ? serverUrls({ ...state, port: state.leafPort }) : ownLeafServers;
+  const told = { node: { ...shared, dataDirectory, jetstreamLeafServers }, admin: shared }[user as string] ?? {
     ...{ cluster, subjectPrefix, jetstreamDomain, nodes, replication },
   };
   files.write(configFileOf(user), `${JSON.stringify({ ...told, nats }, null, 2)}\n`);

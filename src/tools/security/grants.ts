@@ -1,5 +1,6 @@
 /** The grants of an application: access to whole buckets, or to the keys of a bucket that begin with certain tokens. */
 import { RingraftError } from '../../base/index.js';
+import { bucketNamePattern, bucketNameWords } from '../../protocol/wire/index.js';
 
 export type Grant = {
   readonly bucket: string;
@@ -24,7 +25,8 @@ export function parseName(text: string, what: string): string {
 /** Parses a grant such as `orders` or `orders.web.>`. */
 export function parseGrant(text: string): Grant {
   const [bucket = '', ...rest] = text.split('.');
-  parseName(bucket, 'a bucket');
+  if (!bucketNamePattern.test(bucket))
+    throw wrong(`a bucket: ${JSON.stringify(bucket)} is no name: ${bucketNameWords}`);
   if (rest.length === 0) return { bucket, keyTokens: undefined };
   const keyTokens = rest.slice(0, -1);
   const isPrefix = rest.at(-1) === '>' && keyTokens.length > 0 && keyTokens.every((token) => keyTokenRule.test(token));

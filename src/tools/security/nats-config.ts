@@ -11,6 +11,10 @@ export type ServerUser = {
 export type ServerConfig = {
   /** `address:port`. */
   readonly listen: string;
+  /** `address:port` for leaf connections. */
+  readonly leafListen?: string | undefined;
+  /** Whether the server has a leafnode port, from this file or from one that includes it. */
+  readonly hasLeafPort?: boolean;
   /** The paths are absolute, because nats-server resolves relative ones against its working directory. */
   readonly certFile: string;
   readonly keyFile: string;
@@ -26,33 +30,49 @@ const quoted = (text: string): string => `"${text.replaceAll(/["\\]/g, '\\$&')}"
 const list = (subjects: readonly string[]): string =>
   ['[', ...subjects.map((subject) => `          ${quoted(subject)}`), '        ]'].join('\n');
 
-const userText = ({ name, publicKey, permissions }: ServerUser): string => `    # ${name}
+/** Only nodes may connect as leaf nodes, because some nats-servers do not check what a leaf node publishes. */
+const clientsOnly = '\n      allowed_connection_types: ["STANDARD"]';
+
+const userText = ({ name, publicKey, permissions }: ServerUser, hasLeafPort: boolean): string => `    # ${name}
     {
-      nkey: ${publicKey}
+      nkey: ${publicKey}${hasLeafPort && name !== 'node' ? clientsOnly : ''}
       permissions: {
         publish: ${list(permissions.publish)}
         subscribe: ${list(permissions.subscribe)}
       }
     }`;
 
-export const serverConfigText = ({ listen, certFile, keyFile, caFile, users }: ServerConfig): string =>
-  `# Written by kvctl init --secure, and written again when it changes users: put settings of your own into a file
-# that includes this one.
-listen: ${quoted(listen)}
-
-${pingSettings}
-tls {
+const tlsText = ({ certFile, keyFile, caFile }: ServerConfig): string => `tls {
   cert_file: ${quoted(certFile)}
   key_file: ${quoted(keyFile)}
   ca_file: ${quoted(caFile)}
   timeout: ${tlsTimeoutSeconds}
-}
+}`;
 
+const leafText = (config: ServerConfig): string =>
+  config.leafListen === undefined
+    ? ''
+    : `
+# Nodes deliver keys, watch and history to JetStream clients here. Give any user that you add allowed_connection_types.
+leafnodes {
+  listen: ${quoted(config.leafListen)}
+  ${tlsText(config).replaceAll('\n', '\n  ')}
+}
+`;
+
+export const serverConfigText = (config: ServerConfig): string =>
+  `# Written by kvctl init --secure, and written again when it changes users: put settings of your own into a file
+# that includes this one.
+listen: ${quoted(config.listen)}
+
+${pingSettings}
+${tlsText(config)}
+${leafText(config)}
 # One account: an import from another would lose the "no responders" answer.
 accounts {
   RINGRAFT {
     users = [
-${users.map(userText).join('\n')}
+${config.users.map((user) => userText(user, config.hasLeafPort === true)).join('\n')}
     ]
   }
 }

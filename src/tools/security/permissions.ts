@@ -102,21 +102,29 @@ function grantSubjects({ bucket, keyTokens }: Grant, subjectPrefix: string): rea
  */
 function grantInDomain({ bucket, keyTokens }: Grant): readonly string[] {
   const stream = `KV_${bucket}`;
+  const ofConsumers = ['INFO', 'DELETE', 'FLOW'].map((verb) => `CONSUMER.${verb}.${stream}.>`);
   if (keyTokens === undefined) {
     return [
       'INFO',
       ...['INFO', 'CREATE', 'UPDATE', 'MSG.GET'].map((verb) => `STREAM.${verb}.${stream}`),
       ...withAllBelow(`DIRECT.GET.${stream}`),
       `$KV.${bucket}.>`,
-      // These subjects are allowed so that a node can refuse the request with a message that names the alternative. If
-      // NATS denied them, the client would only time out.
+      // These two are allowed so that a node can refuse the request with a message that names the alternative. If NATS
+      // denied them, the client would only time out.
       ...['DELETE', 'PURGE'].map((verb) => `STREAM.${verb}.${stream}`),
       ...withAllBelow(`CONSUMER.CREATE.${stream}`),
-      ...['INFO', 'DELETE'].map((verb) => `CONSUMER.${verb}.${stream}.>`),
+      ...ofConsumers,
     ];
   }
   const keys = ['$KV', bucket, ...keyTokens, '>'].join('.');
-  return ['INFO', `STREAM.INFO.${stream}`, `DIRECT.GET.${stream}.${keys}`, keys];
+  return [
+    'INFO',
+    `STREAM.INFO.${stream}`,
+    `DIRECT.GET.${stream}.${keys}`,
+    keys,
+    `CONSUMER.CREATE.${stream}.*.${keys}`,
+    ...ofConsumers,
+  ];
 }
 
 function announcedTo({ bucket, keyTokens }: Grant, subjectPrefix: string): readonly string[] {

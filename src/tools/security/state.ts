@@ -12,6 +12,8 @@ export type SecurityState = SubjectRoots & {
   /** The server's host names and addresses. Clients try these, or the loopback address if there are none. */
   readonly hosts: readonly string[];
   readonly port: number;
+  /** The server's leafnode port, for the nodes alone. Absent if the directory was created without a JetStream domain. */
+  readonly leafPort?: number;
   readonly applications: readonly Application[];
   /** When the server's listen address last changed, if ever. */
   readonly addressChangedMs?: number;

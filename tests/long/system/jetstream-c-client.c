@@ -9,7 +9,8 @@ int main(int count, char **arguments) {
     jsCtx *context = NULL;
     kvStore *orders = NULL;
     kvEntry *entry = NULL;
-    kvKeysList keys;
+    kvWatcher *watcher = NULL;
+    kvKeysList keys = {0};
     jsOptions options;
     uint64_t created = 0, updated = 0;
 
@@ -31,6 +32,15 @@ int main(int count, char **arguments) {
     say("get", kvStore_Get(&entry, orders, "1001"));
     say("create after delete", kvStore_CreateString(&created, orders, "1001", "anew"));
     say("purge", kvStore_Purge(orders, "1001", NULL));
+    say("put", kvStore_PutString(&created, orders, "c.a", "one"));
     say("keys", kvStore_Keys(&keys, orders, NULL));
+    printf("%d key: %s\n", keys.Count, keys.Count > 0 ? keys.Keys[0] : "");
+    say("watch", kvStore_Watch(&watcher, orders, "c.*", NULL));
+    if (kvWatcher_Next(&entry, watcher, 60000) != NATS_OK || entry == NULL) return 1;
+    printf("%s is %s\n", kvEntry_Key(entry), kvEntry_ValueString(entry));
+    if (kvWatcher_Next(&entry, watcher, 60000) != NATS_OK || entry != NULL) return 1;
+    say("delete", kvStore_Delete(orders, "c.a"));
+    if (kvWatcher_Next(&entry, watcher, 60000) != NATS_OK || entry == NULL) return 1;
+    printf("%s is deleted: %d\n", kvEntry_Key(entry), kvEntry_Operation(entry) == kvOp_Delete);
     return 0;
 }

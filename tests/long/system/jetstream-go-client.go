@@ -58,4 +58,16 @@ func main() {
 	must(kv.Purge("1001"))
 	_, err = kv.Keys()
 	fmt.Println("keys:", err)
+
+	_, err = kv.PutString("go.a", "one")
+	must(err)
+	keys, err := kv.Keys()
+	fmt.Println("keys:", keys, err)
+	watcher, err := kv.Watch("go.*")
+	must(err)
+	fmt.Printf("watch: %s, then the marker: %t\n", (<-watcher.Updates()).Value(), <-watcher.Updates() == nil)
+	must(kv.Delete("go.a"))
+	entry = <-watcher.Updates()
+	fmt.Println("watch:", entry.Key(), entry.Operation())
+	must(watcher.Stop())
 }

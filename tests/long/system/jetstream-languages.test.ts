@@ -12,6 +12,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { allNew, TestCluster } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
+import { freePort } from '../../support/nats-server.js';
 
 type Language = {
   readonly compiler: string;
@@ -41,7 +42,10 @@ revisions rise: true
 delete, too late: true
 get: true
 create after delete: <nil>
-keys: nats: keys, history and watch are not served in this domain, since a message has no room for the key: ask kv.scan.orders for keys, kv.watch.orders for changes, kv.history.orders for versions
+keys: nats: no keys found
+keys: [go.a] <nil>
+watch: one, then the marker: true
+watch: go.a KeyValueDeleteOp
 `,
   },
   C: {
@@ -62,7 +66,13 @@ delete: OK
 get: Not Found
 create after delete: OK
 purge: OK
-keys: Error
+put: OK
+keys: OK
+1 key: c.a
+watch: OK
+c.a is one
+delete: OK
+c.a is deleted: 1
 `,
   },
 };
@@ -96,7 +106,9 @@ for (const [name, language] of Object.entries(languages)) {
     const built = spawnSync(compiler, args(path, binary), { env, encoding: 'utf8' });
     t.equal(built.status, 0, built.stderr);
     const buckets = [{ name: 'orders', id: 1 }];
-    cluster ??= await TestCluster.start({ shards: 2, settings: { jetstreamDomain: 'ringraft', buckets } });
+    const leaf = `127.0.0.1:${await freePort()}`;
+    const settings = { jetstreamDomain: 'ringraft', jetstreamLeafServers: [`nats://${leaf}`], buckets };
+    cluster ??= await TestCluster.start({ shards: 2, natsConfig: `leafnodes { listen: "${leaf}" }`, settings });
     await cluster.untilLed(allNew);
     const ran = spawnSync(binary, [cluster.nats.url], { encoding: 'utf8' });
     t.equal(ran.stdout, prints);

@@ -91,12 +91,15 @@ export class RemovalKeeper {
   }
 
   /**
-   * See `StateMachine.removalsSince`. Rejects if the state is replaced or removed meanwhile, because records may then
-   * be missing.
+   * See `StateMachine.removalsSince`. A negative `after` means the oldest record. Rejects if the state is replaced or
+   * removed meanwhile, because records may then be missing.
    */
-  async since(shard: ShardState, revision: number, count: number): Promise<readonly Removal[] | undefined> {
+  async since(shard: ShardState, after: number, count: number): Promise<readonly Removal[] | undefined> {
     await shard.removals.inheriting;
     await this.waits.written(shard);
+    const revision = after < 0 ? shard.removalsFrom : after;
+    // A shard that has had no write since the feature level rose has no records.
+    if (revision === Number.POSITIVE_INFINITY) return [];
     const removals = await readRemovals(this.parts.engine, shard.shardId, revision, count);
     if (!this.isOpen(shard))
       throw new RingraftError('WRONG_SHARD', `shard ${shard.shardId} was closed while its removals were read`);

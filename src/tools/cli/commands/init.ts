@@ -23,20 +23,25 @@ import { exitCodes, json, write } from '../../terminal/index.js';
 import { type Arguments, type Command, flag, optionalText, texts } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { inKebabCase } from '../frame/yargs.js';
-import { defaultPort, firstConfig, knownConfig, parseHost, portOf } from '../parts/first-config.js';
+import { defaultPort, firstConfig, knownConfig, leafPortOf, parseHost, portOf } from '../parts/first-config.js';
 import { reportRefreshed } from '../parts/refreshed-rights.js';
 import { type ReloadInstructions, reloadInstructions } from '../parts/reload-instructions.js';
 
 const changes = ['addApp', 'removeApp', 'rotateKey', 'renewCertificate'] as const;
 
 /** Returns the path if it wrote the file. The cluster does not need the file, so a failure is only a warning. */
-function writeServerConfig({ configPath, io }: Context, port: number): string | undefined {
+function writeServerConfig(
+  { configPath, io }: Context,
+  port: number,
+  leafPort: number | undefined,
+): string | undefined {
   const path = join(dirname(configPath), fileNames.server);
   if (existsSync(path)) {
     io.err.write(`kept ${path} as it is\n`);
     return undefined;
   }
-  const text = `# Written by kvctl init, for servers that you start yourself.\nport: ${port}\n\n${pingSettings}`;
+  const leaf = leafPort === undefined ? '' : `leafnodes { port: ${leafPort} }\n`;
+  const text = `# Written by kvctl init, for servers that you start yourself.\nport: ${port}\n${leaf}\n${pingSettings}`;
   try {
     writeFileSync(path, text, { flag: 'wx' });
   } catch (error) {
@@ -54,11 +59,18 @@ async function writePlain(context: Context, args: Arguments): Promise<void> {
     throw new RingraftError('CONFLICT', `${configPath} is there already; --force writes it anew`);
   }
   const hosts = texts(args, 'host').map(parseHost);
-  const servers = (hosts.length === 0 ? ['127.0.0.1'] : hosts).map((host) => `nats://${host}:${portOf(args)}`);
-  const config = { ...firstConfig(context, args, undefined), nats: { servers } };
+  const urlsOf = (port: number): string[] =>
+    (hosts.length === 0 ? ['127.0.0.1'] : hosts).map((host) => `nats://${host}:${port}`);
+  const first = firstConfig(context, args, undefined);
+  const leafPort = await leafPortOf(first, portOf(args));
+  const config = {
+    ...first,
+    jetstreamLeafServers: leafPort && urlsOf(leafPort),
+    nats: { servers: urlsOf(portOf(args)) },
+  };
   writeFileSync(configPath, `${JSON.stringify(config, null, 2)}\n`);
   const next = ['kvctl up'];
-  const serverConfig = writeServerConfig(context, portOf(args));
+  const serverConfig = writeServerConfig(context, portOf(args), leafPort);
   if (context.args.output === 'json') await write(io.out, json({ config: configPath, serverConfig, next }));
   else await write(io.out, `wrote ${configPath}; ${next[0]} starts the cluster on this machine\n`);
 }
@@ -94,11 +106,13 @@ async function create(context: Context, args: Arguments, directory: string): Pro
   const known = knownConfig(context);
   const config = firstConfig(context, args, known, applications);
   if (known !== undefined) context.io.err.write(`securing the cluster of ${context.configPath}\n`);
+  const leafPort = await leafPortOf(config, portOf(args));
   const state = {
     cluster: config.cluster,
     subjectPrefix: config.subjectPrefix ?? 'kv',
     hosts: texts(args, 'host').map(parseHost),
     port: portOf(args),
+    ...(leafPort !== undefined && { leafPort }),
     applications,
   };
   const how = { nowMs: context.clock.wallMs(), force: flag(args, 'force') };

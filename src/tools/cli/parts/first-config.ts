@@ -3,12 +3,13 @@ import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { highest, RingraftError, readTextFile } from '../../../base/index.js';
 import { parseCount, parseId, parseNodeId } from '../../../base/text/index.js';
 import { loadConfig } from '../../../protocol/config/index.js';
-import { effectiveConfigOf } from '../../local-cluster/index.js';
+import { effectiveConfigOf, freePorts } from '../../local-cluster/index.js';
 import { type Application, parseName } from '../../security/index.js';
 import { type Arguments, optionalText, texts } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 
 export const defaultPort = 4222;
+const defaultLeafPort = 7422;
 
 const defaultNodes = ['n1', 'n2', 'n3'];
 
@@ -90,3 +91,12 @@ export const portOf = (args: Arguments): number => {
   if (port <= 65_535) return port;
   throw new RingraftError('BAD_REQUEST', `--port is at most 65535, not ${port}`);
 };
+
+/**
+ * The leafnode port for a cluster with a JetStream domain. If the server does not have the usual client port, another
+ * server may have the usual leafnode port too.
+ */
+export async function leafPortOf({ jetstreamDomain }: FirstConfig, port: number): Promise<number | undefined> {
+  if (jetstreamDomain === undefined) return undefined;
+  return port === defaultPort ? defaultLeafPort : (await freePorts(2)).find((free) => free !== port);
+}

@@ -12,7 +12,13 @@ type Limits = NonNullable<Parameters<typeof startServiceFixture>[0]>['limits'];
 async function start(limits?: Limits): Promise<ServiceFixture & { readonly door: ReturnType<typeof startJetStream> }> {
   const fixture = await startServiceFixture(limits === undefined ? {} : { limits });
   const { bus, client, service } = fixture;
-  const door = startJetStream(bus, client, { domain: 'd', responder: service.responder, logger: silentLogger });
+  const delivery = { leaf: undefined, watches: {} as never, clock: fixture.clock, cluster: 'test', maxBytes: 0 };
+  const door = startJetStream(bus, client, {
+    domain: 'd',
+    responder: service.responder,
+    logger: silentLogger,
+    delivery,
+  });
   return { ...fixture, door };
 }
 
@@ -74,4 +80,25 @@ test('a stopping service accepts no more requests, and answers those in flight',
   await clock.until(door.stop());
   t.is(JSON.parse((await clock.until(asked)).payload.toString()).seq, 1);
   t.true((await clock.until(bus.request(put, Buffer.from('late')))).noResponders);
+});
+
+test('errors and the account have the fields of nats-server, which the Python client demands', async (t) => {
+  const { ask } = await start();
+  const { error } = JSON.parse((await ask('$JS.d.API.STREAM.INFO.KV_missing')).body);
+  t.deepEqual(error, { code: 404, err_code: 10059, description: 'stream not found' });
+  t.like(JSON.parse((await ask('$JS.d.API.INFO')).body), {
+    api: { level: 1 },
+    limits: {
+      max_ack_pending: -1,
+      memory_max_stream_bytes: -1,
+      storage_max_stream_bytes: -1,
+      max_bytes_required: false,
+    },
+  });
+});
+
+test('a stream setting that is not a number is refused', async (t) => {
+  const { ask } = await start();
+  const { body } = await ask('$JS.d.API.STREAM.CREATE.KV_cities', { max_msgs_per_subject: { toString: 0 } });
+  t.is(JSON.parse(body).error.description, 'max_msgs_per_subject is not a number');
 });

@@ -4,8 +4,9 @@
  * subjects are sent, with bodies and headers that name other keys, to the real public API and the real JetStream
  * domain. The client behind them records each access.
  */
+
 import test from '#ava';
-import { nodeId, RingraftError } from '../../../../src/base/index.js';
+import { nodeId, RingraftError, systemClock } from '../../../../src/base/index.js';
 import type { RingraftClient, ScanOptions } from '../../../../src/client/direct/index.js';
 import { scanBounds } from '../../../../src/client/direct/scan-bounds.js';
 import { endpoints } from '../../../../src/node/api/endpoints.js';
@@ -114,7 +115,8 @@ function startDoors({ cluster, subjectPrefix: prefix, jetstreamDomain: domain }:
       stop: () => {},
     },
   });
-  startJetStream(bus, client, { domain, responder, logger: silentLogger });
+  const delivery = { leaf: undefined, watches: {} as never, clock: systemClock, cluster, maxBytes: 0 };
+  startJetStream(bus, client, { domain, responder, logger: silentLogger, delivery });
   const send = async (subject: string, { body = '', headers }: Request): Promise<readonly Access[]> => {
     const tokens = subject.split('.');
     const listener = listeners.find(({ pattern }) => matches(pattern, tokens));

@@ -1,0 +1,24 @@
+/** A limit on the memory that all consumers of a node hold for one purpose. */
+import { RingraftError } from '../../../base/index.js';
+
+export class Budget {
+  private usedBytes = 0;
+
+  /** `makeSpace` ends one consumer that is not making progress, and returns false if there is none. */
+  constructor(
+    readonly maxBytes: number,
+    private readonly makeSpace: () => boolean,
+  ) {}
+
+  /** Throws BUSY if the bytes do not fit. Any number fits while nothing else is held. */
+  charge(bytes: number): void {
+    while (this.usedBytes + bytes > this.maxBytes && this.usedBytes > 0 && bytes > 0) {
+      if (!this.makeSpace()) throw new RingraftError('BUSY', 'the consumers of this node hold too many entries');
+    }
+    this.usedBytes += bytes;
+  }
+
+  release(bytes: number): void {
+    this.usedBytes -= bytes;
+  }
+}

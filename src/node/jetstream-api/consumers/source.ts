@@ -1,0 +1,246 @@
+/**
+ * The entries of one consumer: its listing, the retained removals if it resumes, then the changes. A page is fetched only
+ * when the consumer has delivered the last one, so a slow client skips intermediate values.
+ *
+ * Invariants:
+ * 1. The listing reflects every write that was acknowledged before `open` was called.
+ * 2. `next` returns exactly as many entries as the listing has, before any change.
+ * 3. The revisions of a key's puts never decrease, and its last state is always returned.
+ * 4. Nothing is returned once the bucket's name belongs to another bucket, or to none.
+ */
+import { type Clock, isRingraftError, type Logger, pause, RingraftError } from '../../../base/index.js';
+import type { RingraftClient } from '../../../client/direct/index.js';
+import type { MapBucket } from '../../../protocol/wire/index.js';
+import { isPassing, type RetainedRemovals, type Selection, type Watches } from '../../watch/index.js';
+import type { Budget } from './budget.js';
+import { type Entry, entryOf, isDeliverable, type Page, pages, sizeOf } from './entries.js';
+import { Listing } from './listing.js';
+import type { ConsumerSettings } from './settings.js';
+
+export type SourceParts = {
+  readonly client: Pick<RingraftClient, 'bucketNamed' | 'exists' | 'getMany' | 'history'>;
+  readonly watches: Pick<Watches, 'answer' | 'removals'>;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly listingBudget: Budget;
+  /** For the page that each consumer is delivering. */
+  readonly pageBudget: Budget;
+};
+
+/** Clients wait five seconds for the creation of a consumer. */
+const maxListingMs = 4500;
+/** A long poll cannot be cancelled, so it outlives its consumer by up to this time. */
+const pollMs = 10_000;
+const retryMs = 100;
+const historiesAtOnce = 64;
+const linearizable = { consistency: 'linearizable', available: false } as const;
+
+function falseIfTransient(error: unknown): false {
+  if (!isRingraftError(error) || error.code === 'NOT_FOUND') throw error;
+  return false;
+}
+
+export class EntrySource {
+  private readonly listing: Listing;
+  private since: string | undefined;
+  /** The keys whose listed entry may be newer than the changes that follow `since`, with its revision. */
+  private readonly ahead = new Map<string, number>();
+  /** Listed entries that were taken, but whose values could not be read yet. */
+  private unread: readonly Entry[] = [];
+  /** Undefined unless removals remain to be read. */
+  private removals: RetainedRemovals | undefined;
+  /** Removals that were read, but not yet compared with the current keys. */
+  private unchecked: readonly Entry[] | undefined;
+  private readonly selection: Selection;
+  private heldBytes = 0;
+  private isClosed = false;
+  private hasWarned = false;
+  private deadlineMs = 0;
+
+  constructor(
+    private readonly parts: SourceParts,
+    private readonly bucket: MapBucket,
+    private readonly settings: ConsumerSettings,
+  ) {
+    this.listing = new Listing(parts.listingBudget, !settings.isHeadersOnly);
+    this.selection = { prefix: Buffer.from(settings.filter.prefix), isExact: settings.filter.isOneKey };
+  }
+
+  /** The number of listed entries that `next` has not returned. */
+  get pending(): number {
+    return this.listing.count + this.unread.length;
+  }
+
+  /** Builds the listing. The caller must call `close` even if this rejects. */
+  async open(): Promise<void> {
+    const { start, startRevision } = this.settings;
+    if (start === 'resumed') this.removals = this.parts.watches.removals(this.bucket, this.selection);
+    this.deadlineMs = this.parts.clock.nowMs() + maxListingMs;
+    for (let isCaughtUp = false; !isCaughtUp; ) {
+      const page = await this.inTime((leftMs) => this.page(true, leftMs));
+      if (page.isReset) this.listing.clear();
+      if (start !== 'nothing') for (const entry of this.selected(page.entries)) this.listing.setNewest(entry);
+      this.since = page.since;
+      isCaughtUp = page.isCaughtUp;
+    }
+    if (start === 'history' && (this.bucket.history ?? 1) > 1) await this.addHistories();
+    this.listing.seal(start === 'resumed' ? startRevision : 0);
+  }
+
+  /** Repeats a step of the listing after transient errors, until its deadline. */
+  private async inTime<T>(step: (leftMs: number) => Promise<T>): Promise<T> {
+    const { clock } = this.parts;
+    for (;;) {
+      try {
+        return await step(this.leftMs());
+      } catch (error) {
+        if (!isPassing(error) || clock.nowMs() + retryMs >= this.deadlineMs) throw error;
+      }
+      await pause(clock, retryMs);
+    }
+  }
+
+  private leftMs(): number {
+    const leftMs = Math.ceil(this.deadlineMs - this.parts.clock.nowMs());
+    if (leftMs > 0) return leftMs;
+    const why = 'a shard has no leader, or there are too many: use a narrower filter';
+    throw new RingraftError('TIMEOUT', `the keys were not listed within ${maxListingMs} ms: ${why}`);
+  }
+
+  private page(isFresh: boolean, timeoutMs: number): Promise<Page> {
+    const { bucket, since, settings, selection } = this;
+    const isFromNow = since === undefined && settings.start === 'nothing';
+    return this.parts.watches.answer({ bucket, selection, since, timeoutMs, isFresh, isFromNow, pages });
+  }
+
+  private selected(entries: readonly Entry[]): readonly Entry[] {
+    return entries.filter(({ key }) => this.settings.filter.matches(key) && (isDeliverable(key) || this.leaveOut(key)));
+  }
+
+  /** Warns once for each consumer. */
+  leaveOut(key: string): false {
+    const fields = { bucket: this.bucket.name, key: key.slice(0, 200) };
+    if (!this.hasWarned)
+      this.parts.logger.warn(fields, 'a JetStream consumer leaves out a key that no message can carry');
+    this.hasWarned = true;
+    return false;
+  }
+
+  private async addHistories(): Promise<void> {
+    const { prefix, isOneKey } = this.settings.filter;
+    // A deleted key is not listed, so its history is found only by its exact name.
+    const keys = isOneKey && isDeliverable(prefix) ? [prefix] : this.listing.keys;
+    for (let at = 0; at < keys.length; at += historiesAtOnce) {
+      const some = keys.slice(at, at + historiesAtOnce);
+      const read = (timeoutMs: number) =>
+        Promise.all(
+          some.map((key) => this.parts.client.history(this.bucket.name, key, { ...linearizable, timeoutMs })),
+        );
+      for (const [n, found] of (await this.inTime(read)).entries()) {
+        const key = some[n] as string;
+        if (found === undefined || found.versions.length === 0) continue;
+        if (found.revision !== this.listing.newestOf(key)?.revision) this.ahead.set(key, found.revision);
+        const versions = found.versions.map((version) => ({ ...version, key, valueBytes: version.value.length }));
+        this.listing.setVersions(key, versions);
+      }
+    }
+  }
+
+  /**
+   * The next entries, possibly none. Returns undefined if the client must start over, because the watch was reset or the
+   * bucket replaced. After a rejection, the next call continues at the same place.
+   */
+  async next(): Promise<readonly Entry[] | undefined> {
+    this.hold([]);
+    if (!(await this.isSameBucket())) return undefined;
+    const entries = await this.nextOfPhase();
+    // The place has advanced, so an error here must not lead to a retry.
+    return (await this.isSameBucket().catch(falseIfTransient)) ? entries : undefined;
+  }
+
+  /** Rejects with NOT_FOUND if the name has no bucket. */
+  private async isSameBucket(): Promise<boolean> {
+    return (await this.parts.client.bucketNamed(this.bucket.name)).id === this.bucket.id;
+  }
+
+  private nextOfPhase(): Promise<readonly Entry[] | undefined> {
+    if (this.pending > 0) return this.nextListed();
+    return this.removals === undefined ? this.nextChanges() : this.nextRemovals(this.removals);
+  }
+
+  /** Charges the page that the consumer delivers, instead of the last one. Throws BUSY. */
+  private hold(entries: readonly Entry[]): void {
+    const { pageBudget } = this.parts;
+    pageBudget.release(this.heldBytes);
+    this.heldBytes = 0;
+    if (this.isClosed) return;
+    pageBudget.charge(sizeOf(entries));
+    this.heldBytes = sizeOf(entries);
+  }
+
+  private async nextListed(): Promise<readonly Entry[]> {
+    if (this.unread.length === 0) this.unread = this.listing.take();
+    const entries = await this.withCurrentValues(this.unread);
+    this.hold(entries);
+    this.unread = [];
+    return entries;
+  }
+
+  /** Leaves out the keys that exist again. They were listed, or follow as changes. */
+  private async nextRemovals(removals: RetainedRemovals): Promise<readonly Entry[]> {
+    if (this.unchecked === undefined) {
+      const events = await removals.next();
+      if (events === undefined) this.removals = undefined;
+      this.unchecked = this.selected((events ?? []).map(entryOf));
+    }
+    const { unchecked, bucket } = this;
+    const exist = await Promise.all(
+      unchecked.map(({ key }) => this.parts.client.exists(bucket.name, key, linearizable)),
+    );
+    const entries = unchecked.filter((_, at) => exist[at] === undefined);
+    this.hold(entries);
+    this.unchecked = undefined;
+    return entries;
+  }
+
+  private async nextChanges(): Promise<readonly Entry[] | undefined> {
+    // A fresh page covers everything that the listing has seen, so `ahead` is obsolete after it.
+    const { entries, since, isCaughtUp, isReset } = await this.page(this.ahead.size > 0, pollMs);
+    if (isReset) return undefined;
+    const changes = this.selected(entries)
+      .filter(({ key, revision }) => revision > (this.ahead.get(key) ?? 0))
+      .map((entry) => (this.settings.isHeadersOnly ? { ...entry, value: undefined } : entry));
+    this.hold(changes);
+    this.since = since;
+    if (isCaughtUp) this.ahead.clear();
+    return changes;
+  }
+
+  /** Reads the values that the listing did not keep. A key that is gone becomes a removal, so the count stays right. */
+  private async withCurrentValues(entries: readonly Entry[]): Promise<readonly Entry[]> {
+    const keys = entries.filter(({ op, value }) => op === 'put' && value === undefined).map(({ key }) => key);
+    if (this.settings.isHeadersOnly || keys.length === 0) return entries;
+    const results = await this.parts.client.getMany(this.bucket.name, keys, linearizable);
+    const found = new Map(
+      results.map((settled, at) => {
+        if (!settled.ok) throw settled.error;
+        return [keys[at], settled.result];
+      }),
+    );
+    return entries.map((entry): Entry => {
+      const { key } = entry;
+      if (!found.has(key) || entry.value !== undefined) return entry;
+      const current = found.get(key);
+      if (current === undefined) return { ...entry, op: 'del', valueBytes: 0 };
+      const { value, revision } = current;
+      if (revision > entry.revision) this.ahead.set(key, revision);
+      return { op: 'put', key, revision, value, valueBytes: value.length };
+    });
+  }
+
+  close(): void {
+    this.isClosed = true;
+    this.hold([]);
+    this.listing.clear();
+  }
+}

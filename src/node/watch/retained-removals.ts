@@ -1,0 +1,67 @@
+/** Lists the removals that the shards still remember, for a watcher that has no resume token but may have old keys. */
+import { type BucketId, RingraftError, type ShardId } from '../../base/index.js';
+import { ringHash } from '../../protocol/ring/index.js';
+import { changeWords } from '../../protocol/wire/index.js';
+import { removalsPerResponse } from './backfill.js';
+import type { ShardAt } from './bucket-watch.js';
+import type { ChangeRequests } from './change-requests.js';
+import type { Leaders } from './leaders.js';
+import { isSelected, type Selection } from './prefix-index.js';
+import type { WatchEvent } from './response-format.js';
+
+export type RetainedRemovalsParts = {
+  readonly questions: Pick<ChangeRequests, 'ask'>;
+  readonly leaders: Leaders;
+  /** The current shards. The listing starts over after a split. */
+  readonly map: { readonly layout: { readonly shards: readonly ShardId[]; readonly shardAt: ShardAt } };
+};
+
+export class RetainedRemovals {
+  private shardCount = 0;
+  /** The shards that are not finished. The first one is being read. */
+  private shards: ShardId[] = [];
+  /** The position in the first shard, as in a request for changes. */
+  private since = 0;
+
+  constructor(
+    private readonly parts: RetainedRemovalsParts,
+    private readonly bucketId: BucketId,
+    private readonly selection: Selection,
+  ) {}
+
+  /** The next page, possibly empty, or undefined at the end. After NO_LEADER, the next call continues at the same place. */
+  async next(): Promise<readonly WatchEvent[] | undefined> {
+    const { questions, leaders } = this.parts;
+    this.followLayout();
+    const since = this.since;
+    const scope = { bucketId: this.bucketId, shardCount: this.shardCount };
+    const [shardId] = this.shards;
+    if (shardId === undefined) return undefined;
+    const node = leaders.of(shardId);
+    const request = { waitMs: 0, isFresh: false, removals: true, isOver: false, ...scope };
+    const answer =
+      node === undefined ? undefined : await questions.ask(node, { ...request, shards: [shardId], since: [since] });
+    const [page] = answer?.shards ?? [];
+    if (page === undefined) {
+      // A leader that is busy responds without shards, and names none that it does not lead.
+      if (node !== undefined && answer?.notLed.length !== 0) leaders.noteWrong(shardId, node, undefined);
+      throw new RingraftError('NO_LEADER', `the leader of shard ${shardId} does not list its removals`);
+    }
+    // A full page covers at least that many revisions. Any other page ends at the shard's newest revision.
+    const isLast = !page.isForgotten && page.hasMore !== true && page.revision - since + 1 < removalsPerResponse;
+    if (isLast) this.shards.shift();
+    this.since = isLast || page.isForgotten ? 0 : page.revision + 1;
+    return page.changes
+      .filter(({ key }) => isSelected(this.selection, key))
+      .map(({ kind, key, revision }) => ({ op: changeWords[kind], key, revision, expiresAtMs: 0 }));
+  }
+
+  private followLayout(): void {
+    const { shards, shardAt } = this.parts.map.layout;
+    if (shards.length === this.shardCount) return;
+    const { isExact, prefix } = this.selection;
+    this.shardCount = shards.length;
+    this.shards = isExact ? [shardAt(ringHash(prefix))] : [...shards];
+    this.since = 0;
+  }
+}

@@ -1,0 +1,118 @@
+/**
+ * A leaf-node connection to NATS, which can deliver a message to one subject under another. JetStream clients read the
+ * key from the subject of a delivered message, and a client connection cannot set that. If a reply subject from a leaf
+ * node has the form `$JS.ACK.<seven tokens>@<subject>`, nats-server shows the subscriber that subject
+ * (`processMsgResults` in its server/client.go).
+ *
+ * Invariants:
+ * 1. A message is sent only to a subject for which the server has announced a subscriber. The server announces only
+ *    subjects that this login may publish to, and some of its versions check nothing else.
+ * 2. The link is usable only after a test message has arrived under another subject on the current connection.
+ */
+import { emptyBytes, parseNatsAddress, pauseUnlessAborted, systemClock } from '../../base/index.js';
+import type { Bus, PublishOptions } from './bus.js';
+import type { NatsConnection } from './nats-connection.js';
+import { NatsLane } from './nats-lane.js';
+import type { NatsOptions } from './nats-options.js';
+
+/** The interface of a leaf connection to the JetStream consumers. */
+export type LeafPort = {
+  /** Why nothing can be delivered now. Undefined if the link is usable. */
+  readonly problem: string | undefined;
+  /** Called with a subject whose subscribers have changed, or with undefined if those of any subject may have. */
+  onChange: (subject: string | undefined) => void;
+  /** Whether the link is usable, and a client subscribes to exactly this subject. */
+  reaches(subject: string): boolean;
+  /** Requires `reaches(subject)`. Returns false, and sends nothing, if the message exceeds the server's limit. */
+  publish(subject: string, payload: Buffer, options: PublishOptions): boolean;
+  /** Resolves when the server has read everything sent so far, or the connection has ended. */
+  flush(): Promise<unknown>;
+  close(): Promise<void>;
+};
+
+const testSubject = 'ringraft.self-test';
+const testEveryMs = 20;
+/** After this many attempts the test counts as failed, and is repeated more slowly. */
+const quickTests = 150;
+const retestMs = 2000;
+
+export class LeafLink implements LeafPort {
+  problem: string | undefined;
+  onChange: LeafPort['onChange'] = () => {};
+  private readonly lane: NatsLane;
+  private readonly closing = new AbortController();
+
+  /** Connects in the background. `bus` receives the test message. `onProblem` is called when `problem` changes. */
+  constructor(
+    private readonly options: NatsOptions,
+    private readonly bus: Bus,
+    private readonly onProblem: (problem: string | undefined) => void,
+  ) {
+    this.problem = this.notConnected;
+    this.lane = new NatsLane('client', options, {
+      connectionChanged: (_, isConnected) => {
+        if (isConnected) void this.test(this.lane.connection as NatsConnection);
+        else this.note(this.notConnected);
+      },
+      failed: (_, { message }) => {
+        if (this.problem !== undefined) this.note(message);
+      },
+      limitChanged: () => {},
+      interestChanged: (subject) => this.onChange(subject),
+    });
+    void this.lane.dialOn();
+  }
+
+  private get notConnected(): string {
+    const servers = this.options.servers.map((server) => parseNatsAddress(server).shown);
+    return `no leaf connection to NATS at ${servers.join(', ')}`;
+  }
+
+  private note(problem: string | undefined): void {
+    if (problem === this.problem) return;
+    this.problem = problem;
+    this.onProblem(problem);
+    this.onChange(undefined);
+  }
+
+  private async test(connection: NatsConnection): Promise<void> {
+    const { closing } = this;
+    const inbox = this.bus.newInbox();
+    let arrivedAs: string | undefined;
+    const subscription = this.bus.subscribe('client', inbox, ({ subject }) => {
+      arrivedAs = subject;
+    });
+    for (let tests = 1; arrivedAs !== testSubject && !connection.isClosed && !closing.signal.aborted; tests++) {
+      const replyTo = `$JS.ACK.test.test.1.1.1.1.0@${testSubject}`;
+      if (connection.interest.has(inbox)) connection.publish(inbox, emptyBytes, 0, { replyTo });
+      if (tests === quickTests) {
+        const hint = 'it must be in the account of the nodes, and permitted to publish to inboxes';
+        this.note(
+          arrivedAs === undefined
+            ? `a test message on the leaf connection did not arrive: ${hint}`
+            : 'this nats-server does not deliver messages of a leaf connection under another subject',
+        );
+      }
+      await pauseUnlessAborted(systemClock, tests < quickTests ? testEveryMs : retestMs, closing.signal);
+    }
+    subscription.unsubscribe();
+    if (arrivedAs === testSubject && !connection.isClosed) this.note(undefined);
+  }
+
+  reaches(subject: string): boolean {
+    return this.problem === undefined && this.lane.connection?.interest.has(subject) === true;
+  }
+
+  publish(subject: string, payload: Buffer, options: PublishOptions): boolean {
+    return (this.lane.connection as NatsConnection).publish(subject, payload, payload.length, options);
+  }
+
+  async flush(): Promise<unknown> {
+    return this.lane.connection?.flush();
+  }
+
+  close(): Promise<void> {
+    this.closing.abort();
+    return this.lane.close();
+  }
+}

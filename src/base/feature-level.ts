@@ -116,6 +116,8 @@ export const featureLevels = {
   wideBucketNames: 15,
   /** A leader lists all removals that it retains, for a JetStream consumer that resumes. */
   retainedRemovals: 15,
+  /** A bucket may have a description and metadata. */
+  bucketLabels: 15,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

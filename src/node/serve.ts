@@ -7,7 +7,7 @@ import { isRingraftError, type Logger, parseNatsAddress, RingraftError, systemRa
 import { connectForChanges, remoteOf } from '../client/connection/index.js';
 import { connectClient } from '../client/direct/index.js';
 import { MirrorKeeper, OtherSites } from '../client/mirror/index.js';
-import type { ClusterConfig } from '../protocol/config/index.js';
+import { type ClusterConfig, servesJetStream } from '../protocol/config/index.js';
 import { nameOfKind } from '../protocol/operations/index.js';
 import { type Bus, CredentialWatch, LeafLink } from '../protocol/transport/index.js';
 import { announcementRoot, isAnnouncement } from '../protocol/wire/index.js';
@@ -340,7 +340,7 @@ function deliveryOf({ config, nodeId, memory, bus, clock, logger }: Serving, wat
   return { leaf, watches, clock, cluster, maxBytes: (memory.service.limits ?? usualLimits).maxBytes };
 }
 
-/** Starts the NATS API and, if a domain is configured, the JetStream-compatible API. */
+/** Starts the NATS API and, if it is configured, the JetStream-compatible API. */
 function startApis(serving: Serving, watches: Watches) {
   const { config, nodeId, version, memory, bus, clock, logger, host, client, tracer } = serving;
   const { cluster } = config;
@@ -355,13 +355,19 @@ function startApis(serving: Serving, watches: Watches) {
     tracer,
     ...memory.service,
   });
-  const { jetstreamDomain: domain } = config;
+  const { jetstreamDomain: domain, jetstreamDefault: isDefault, jetstreamManagesBuckets: managesBuckets } = config;
   const { responder } = service;
   host.counting.push(service.ranges, responder.refusals);
-  const jetStream =
-    domain === undefined
-      ? undefined
-      : startJetStream(bus, client, { domain, responder, logger, delivery: deliveryOf(serving, watches) });
+  const jetStream = servesJetStream(config)
+    ? startJetStream(bus, client, {
+        domain,
+        isDefault,
+        managesBuckets,
+        responder,
+        logger,
+        delivery: deliveryOf(serving, watches),
+      })
+    : undefined;
   const roots = [config.subjectPrefix, `_kv.${cluster}`, ...(domain === undefined ? [] : [`$JS.${domain}.API`])];
   const ownSubjects = roots.map((root) => `${root}.>`);
   warnOfStreams(bus, ownSubjects, { clock, logger });

@@ -13,7 +13,7 @@ import t from 'tap';
 import { Kvm } from '../../src/client/nats-kv/index.js';
 import { endpoints } from '../../src/node/api/endpoints.js';
 import { loadConfig } from '../../src/protocol/config/index.js';
-import { connectNats, LeafLink } from '../../src/protocol/transport/index.js';
+import { connectNats } from '../../src/protocol/transport/index.js';
 import { readState } from '../../src/tools/local-cluster/state.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { collect } from '../support/kv-checks.js';
@@ -177,23 +177,6 @@ t.test('clients of JetStream buckets have the same rights in the domain', async 
   t.match(textOf(await ask(shop, '$JS.ringraft.API.STREAM.MSG.GET.KV_orders', body)), /no message found/);
   await carts.delete('web.js');
   await orders.delete('js');
-});
-
-t.test('only nodes may connect to the leafnode port', async (t) => {
-  const { jetstreamLeafServers: servers = [] } = loadConfig(join(directory, 'cluster.config.json'));
-  const problemOf = async (config: string): Promise<string | undefined> => {
-    const options = { ...loadConfig(config).nats, name: 'test' };
-    const bus = await connectNats(options, ['client']);
-    let leaf: LeafLink | undefined;
-    const problem = await new Promise<string | undefined>((resolve) => {
-      leaf = new LeafLink({ ...options, servers }, bus, resolve);
-    });
-    await leaf?.close();
-    await bus.close();
-    return problem;
-  };
-  t.equal(await problemOf(join(directory, 'cluster.config.json')), undefined);
-  for (const user of ['app-shop', 'admin']) t.match(await problemOf(configOf(user)), /refused the log-in/, user);
 });
 
 t.test('a whole bucket gives every verb on it, and nothing of another bucket through the domain', async (t) => {

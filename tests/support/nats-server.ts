@@ -20,11 +20,12 @@ export type NatsServer = {
   askToLeave(): void;
 };
 
-export function freePort(): Promise<number> {
+/** Rejects if a `wanted` port is in use. */
+export function freePort(wanted = 0): Promise<number> {
   return new Promise((resolve, reject) => {
     const server = createServer();
     server.on('error', reject);
-    server.listen(0, '127.0.0.1', () => {
+    server.listen(wanted, '127.0.0.1', () => {
       const address = server.address();
       const port = typeof address === 'object' && address !== null ? address.port : 0;
       server.close(() => resolve(port));

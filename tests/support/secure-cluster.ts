@@ -8,6 +8,12 @@ import { kvctlPath, runProgram } from './cluster.js';
 import { kvctl, type RunResult } from './kvctl.js';
 import { freePort } from './nats-server.js';
 
+/** `kvctl init` puts the leafnode port 3200 above the client port. */
+async function freePortWithLeaf(): Promise<number> {
+  const port = await freePort();
+  return freePort(port + 3200).then(() => port, freePortWithLeaf);
+}
+
 export class SecureCluster {
   readonly root = mkdtempSync(join(tmpdir(), 'ringraft secure '));
   readonly keysDirectory = join(this.root, 'keys and all');
@@ -18,7 +24,7 @@ export class SecureCluster {
 
   /** `initArguments` name the applications, such as `--app shop:orders`. */
   static async start(initArguments: readonly string[], upArguments: readonly string[] = []): Promise<SecureCluster> {
-    const cluster = new SecureCluster(await freePort());
+    const cluster = new SecureCluster(await freePortWithLeaf());
     // As a process, since `init` takes the cluster's name from a configuration in the working directory.
     const init = ['init', '--secure', cluster.keysDirectory, '--port', String(cluster.port), ...initArguments];
     const { code, stderr } = await runProgram(kvctlPath, init, { cwd: cluster.root });

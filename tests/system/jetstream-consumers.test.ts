@@ -172,6 +172,7 @@ t.test('what is not served is refused by name', async (t) => {
     [{ filter_subject: '$KV.large.>' }, /begins with \$KV\.Rooms/],
     [{ filter_subject: { toString: 0 } }, /begins with/],
     [{ metadata: { a: [[]] } }, /nested too deeply/],
+    [{ description: '€'.repeat(6000) }, /more than 16384 bytes/],
     [{ name: 'a@b' }, /is named with/],
     [{ filter_subject: '$KV.Rooms.>' }, /did not match filtered subject/, '.name.$KV.Rooms.a.>'],
     [{ filter_subject: '$KV.Rooms.a', filter_subjects: ['$KV.Rooms.b'] }, /did not match/, '.name.$KV.Rooms.a'],

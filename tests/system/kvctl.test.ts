@@ -144,7 +144,7 @@ t.test(
     t.equal(created.code, 0, created.err);
     t.match(JSON.parse(created.out), { bucket: { id: 3, name: 'sessions', ttlMs: 3_600_000, maxValueBytes: 1024 } });
     t.equal((await kvctl('bucket', 'create', 'sessions')).code, 4);
-    t.equal((await kvctl('bucket', 'create', 'Sessions')).code, 2);
+    t.equal((await kvctl('bucket', 'create', 'sess.ions')).code, 2);
     t.equal((await kvctl('-b', 'sessions', 'put', 'k', 'v')).code, 0, 'at once, whichever node is asked');
     const large = await kvctl('-b', 'sessions', 'put', 'large', 'x'.repeat(1025));
     t.equal(large.code, 1);

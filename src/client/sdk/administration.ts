@@ -1,5 +1,6 @@
 /** The SDK's admin API (`store.admin`): buckets, indexes and the cluster. */
 import {
+  anObject,
   checkedOptions,
   type ExactOptionsOf,
   knownOptions,
@@ -43,6 +44,10 @@ const bucketSettings = {
   history: number,
   /** Whether each change is published on a NATS subject. Not for leaderless buckets. */
   announce: flag,
+  /** What the bucket is for. An empty text removes it. */
+  description: text,
+  /** Names and texts for your own use. An empty object removes them. */
+  metadata: anObject<Readonly<Record<string, string>>>(),
   /**
    * Leaderless buckets: how concurrent writes merge (the CRDT type). `newest` is last write wins. It cannot be changed
    * later.
@@ -59,6 +64,7 @@ const bucketSettings = {
 export type BucketSettings = ExactOptionsOf<typeof bucketSettings>;
 
 type OfCaches = 'cacheEvict' | 'maxBytes' | 'evict';
+type Labels = 'description' | 'metadata';
 type OfLeaderless = 'merge' | 'writeQuorum' | 'readQuorum' | 'strict';
 
 /** A secondary index of a bucket. */
@@ -94,8 +100,8 @@ export const knownAdministration = {
   index: knownOptions(indexOptions),
 };
 
-export type BucketInfo = Required<Omit<BucketSettings, 'ttl' | 'history' | OfCaches | OfLeaderless>> &
-  Pick<BucketSettings, 'history' | OfCaches | OfLeaderless> & {
+export type BucketInfo = Required<Omit<BucketSettings, 'ttl' | 'history' | OfCaches | Labels | OfLeaderless>> &
+  Pick<BucketSettings, 'history' | OfCaches | Labels | OfLeaderless> & {
     readonly name: string;
     readonly ttlMs: number;
     /** Absent if the bucket has no indexes. */

@@ -6,6 +6,7 @@ import { bucketId, type Feature, type IdRange, IdRanges, levelFor, RingraftError
 import {
   bucketSettingList,
   type ClusterMap,
+  checkLabels,
   checkNewBucketName,
   levelOf,
   liveBucket,
@@ -33,7 +34,7 @@ export function bucketOf(map: ClusterMap, name: string): MapBucket {
 /** Formats the given settings for the change history. */
 const wordsOf = (set: object): string =>
   Object.entries(set)
-    .map(([name, value]) => `${name}=${JSON.stringify(value)}`)
+    .map(([name, value]) => (name === 'description' || name === 'metadata' ? name : `${name}=${JSON.stringify(value)}`))
     .join(', ');
 
 export function createBucket(map: ClusterMap, order: BucketCommand<'createBucket'>): ChangeDraft {
@@ -46,6 +47,7 @@ export function createBucket(map: ClusterMap, order: BucketCommand<'createBucket
   const settings = requestedSettings(set, map.replication, undefined, map.epoch + 1);
   const bucket = wholeBucket({ ...settings, id: unusedId(map), name });
   checkLevel(map, bucket);
+  checkLabels([...map.buckets, bucket]);
   const words = wordsOf(set);
   return {
     kind: 'bucketCreated',
@@ -79,6 +81,7 @@ const needWords: Partial<Record<Feature, string>> = {
   mirrors: 'mirrors need',
   leaderlessBuckets: 'leaderless buckets need',
   history: 'a history needs',
+  bucketLabels: 'description and metadata need',
   announcements: 'buckets that announce their changes need',
 };
 
@@ -110,6 +113,7 @@ export function configureBucket(map: ClusterMap, order: BucketCommand<'configure
   const bucket = wholeBucket({ ...settings, id: known.id, name });
   if (JSON.stringify(bucket) === JSON.stringify(wholeBucket(known))) return undefined;
   checkLevel(map, bucket);
+  checkLabels(map.buckets.map((other) => (other === known ? bucket : other)));
   return { kind: 'bucketChanged', summary: `bucket ${name} (${known.id}): ${wordsOf(set)}`, buckets: [bucket] };
 }
 

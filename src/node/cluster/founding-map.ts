@@ -15,6 +15,7 @@ import { equalArcs, place, ringSize } from '../../protocol/ring/index.js';
 import {
   type ClusterMap,
   type ClusterSettings,
+  checkLabels,
   foundingShards,
   isNarrowBucketName,
   type MapNode,
@@ -47,6 +48,7 @@ export function foundingMap(input: FoundingInput): ClusterMap {
   const buckets = input.buckets
     .map(({ id, name, ...wish }) => wholeBucket({ ...requestedSettings(wish, replication), id: bucketId(id), name }))
     .sort((a, b) => a.id - b.id);
+  checkLabels(buckets);
   // The map can start at the feature level that the configured buckets, hosts and regions need. Every founding node
   // supports that level, because an older version could not have read this configuration.
   const isLocated = input.nodes.some(({ host, region }) => (host ?? region) !== undefined);

@@ -65,8 +65,9 @@ const indexName = required('the name of an index', isText);
 const oneOf = (words: readonly unknown[]) => optional(`one of ${words.join(', ')}`, (value) => words.includes(value));
 
 function checkOf(setting: BucketSetting): FieldCheck {
-  const { words, expected = 'true or false', max = Number.POSITIVE_INFINITY } = setting;
-  return words ? oneOf(words) : optional(expected, (value) => hasSettingType(setting, value) && Number(value) <= max);
+  const { words, expected = 'true or false', max } = setting;
+  if (words !== undefined) return oneOf(words);
+  return optional(expected, (value) => hasSettingType(setting, value) && (max === undefined || Number(value) <= max));
 }
 const bucketSettings = Object.fromEntries(bucketSettingList.map((setting) => [setting.name, checkOf(setting)]));
 

@@ -1,18 +1,19 @@
 /** Routes each JetStream API request to its handler. */
 import type { RingraftError } from '../../base/index.js';
-import type { RingraftClient } from '../../client/direct/index.js';
+import { jetStreamRoot } from '../../protocol/config/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import { type Answer, apiAnswer, directAnswer, jsonAnswer, messageAnswer } from './answers.js';
 import type { Consumers } from './consumers/consumers.js';
 import { invalidJson, type Refusal, refusalOf, unserved } from './errors.js';
 import { findMessage, type MessageQuery } from './reads.js';
-import { bucketOf, existingStream, firstToken, type StreamInfo, streamInfo, streamList } from './streams.js';
+import { configureStream, deleteStream } from './stream-commands.js';
+import { bucketOf, firstToken, type StreamInfo, type StreamParts, streamInfo, streamList } from './streams.js';
 import { write } from './writes.js';
 
 /** The dependencies of the handlers. */
-export type HandlerParts = {
-  readonly client: RingraftClient;
-  readonly domain: string;
+export type HandlerParts = StreamParts & {
+  /** Undefined for a request on the default subjects. */
+  readonly domain: string | undefined;
   readonly consumers: Consumers;
 };
 
@@ -25,7 +26,7 @@ const maxStreamsListed = 256;
 const maxStreamsNamed = 1024;
 
 /** Clients use per-key TTLs only from this level of the JetStream API on. */
-const apiLevel = 1;
+const apiVersion = 1;
 
 const writeRoot = '$KV.';
 const directGet = 'DIRECT.GET';
@@ -50,13 +51,13 @@ type Page<Item> = {
 };
 
 async function listed(
-  { client }: HandlerParts,
+  asking: HandlerParts,
   { subject, offset: asked }: Body,
   limit: number,
 ): Promise<Page<StreamInfo>> {
   const isWanted = ({ config }: StreamInfo): boolean =>
     typeof subject !== 'string' || subject === '' || config.subjects.some((own) => overlap(subject, own));
-  const all = (await streamList(client)).filter(isWanted);
+  const all = (await streamList(asking)).filter(isWanted);
   const offset = typeof asked === 'number' && asked > 0 ? Math.floor(asked) : 0;
   return { total: all.length, offset, limit, streams: all.slice(offset, offset + limit) };
 }
@@ -66,14 +67,15 @@ async function named(asking: HandlerParts, body: Body): Promise<Page<string>> {
   return { ...page, streams: page.streams.map(({ config }) => config.name) };
 }
 
-async function accountInfo({ client, domain }: HandlerParts): Promise<object> {
+async function accountInfo(asking: HandlerParts): Promise<object> {
+  const { domain } = asking;
   const limits = {
     ...{ max_memory: -1, max_storage: -1, max_streams: -1, max_consumers: -1, max_ack_pending: -1 },
     ...{ memory_max_stream_bytes: -1, storage_max_stream_bytes: -1, max_bytes_required: false },
   };
   const usage = { memory: 0, storage: 0, reserved_memory: 0, reserved_storage: 0 };
-  const streams = (await streamList(client)).length;
-  return { ...usage, streams, consumers: 0, domain, limits, api: { level: apiLevel, total: 0, errors: 0 } };
+  const streams = (await streamList(asking)).length;
+  return { ...usage, streams, consumers: 0, domain, limits, api: { level: apiVersion, total: 0, errors: 0 } };
 }
 
 /** The bucket named by the first token that is a key-value stream name. */
@@ -86,7 +88,6 @@ const bucketIn = (rest: string): string =>
 /** For each unsupported request, a message that says what to use instead. */
 const refusals: Readonly<Record<string, (bucket: string) => string>> = {
   CONSUMER: () => 'only ephemeral push consumers are served, as keys, history and watch use them',
-  'STREAM.DELETE': (bucket) => `an administrator removes a bucket: kvctl bucket rm ${bucket}`,
   'STREAM.PURGE': (bucket) =>
     `nothing is left of deleted keys that could be purged; kvctl -b ${bucket} del --prefix removes the keys there are`,
   'STREAM.MSG.DELETE': (bucket) => `a value is removed by its key: kv.del.${bucket}`,
@@ -107,15 +108,16 @@ const forConsumer =
 
 const handlers: Readonly<Record<string, Handler>> = {
   INFO: accountInfo,
-  'CONSUMER.CREATE': ({ consumers }, rest, { config }) => consumers.create(rest, config),
+  'CONSUMER.CREATE': ({ consumers, domain }, rest, { config }) => consumers.create(rest, config, jetStreamRoot(domain)),
   'CONSUMER.INFO': forConsumer('INFO'),
   'CONSUMER.DELETE': forConsumer('DELETE'),
   'CONSUMER.FLOW': forConsumer('FLOW'),
-  'STREAM.INFO': ({ client }, stream) => streamInfo(client, stream),
+  'STREAM.INFO': streamInfo,
   'STREAM.LIST': (asking, _, body) => listed(asking, body, maxStreamsListed),
   'STREAM.NAMES': (asking, _, body) => named(asking, body),
-  'STREAM.CREATE': ({ client }, stream, body) => existingStream(client, 'STREAM.CREATE', stream, body),
-  'STREAM.UPDATE': ({ client }, stream, body) => existingStream(client, 'STREAM.UPDATE', stream, body),
+  'STREAM.CREATE': (asking, stream, body) => configureStream(asking, 'STREAM.CREATE', stream, body),
+  'STREAM.UPDATE': (asking, stream, body) => configureStream(asking, 'STREAM.UPDATE', stream, body),
+  'STREAM.DELETE': deleteStream,
 };
 
 /** Returns undefined if the body is not a JSON object. */
@@ -139,14 +141,14 @@ async function directValue({ client }: HandlerParts, rest: string, message: BusM
 
 const isDirect = (asked: string): boolean => asked.startsWith(directGetRoot);
 
-/** Whether it is a client's answer to flow control, which has no reply subject and must not be shed under load. */
+/** Whether it is a client's answer to flow control, which has no reply subject. */
 export const isFlowControl = (asked: string): boolean => asked.startsWith('CONSUMER.FLOW.');
 
-/** Whether the request changes no data. Only a publish to a key's subject is a write. */
+/** Whether the request writes no key. Only a publish to a key's subject does. */
 export const isRead = (asked: string): boolean => !asked.startsWith(writeRoot);
 
 /**
- * `asked` is the subject without the domain's prefix. Rejects with a RingraftError if the store refuses the request.
+ * `asked` is the subject without the API's prefix. Rejects with a RingraftError if the store refuses the request.
  */
 export function answerTo(asking: HandlerParts, asked: string, message: BusMessage): Promise<Answer> {
   if (!isRead(asked)) return write(asking, asked.slice(writeRoot.length), message).then(jsonAnswer);

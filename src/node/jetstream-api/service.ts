@@ -1,25 +1,29 @@
 /**
- * JetStream compatibility: serves the domain `$JS.<domain>.API`, so that JetStream key-value clients that use this
- * domain read and write Ringraft buckets. Any node serves any request.
+ * JetStream compatibility: serves a domain (`$JS.<domain>.API`), the default subjects, or both, so that JetStream
+ * key-value clients read and write Ringraft buckets. Any node serves any request.
  *
  * Invariants:
  * 1. Every request with an allowed reply subject gets exactly one response. An unsupported request is refused with a
  *    message that says what to do instead.
  * 2. A write without a reply subject is still executed, and so is an answer to flow control. Any other request without
  *    one is ignored.
- * 3. This API never creates, changes or removes a bucket.
  */
 import { isRingraftError, type Logger } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
+import { jetStreamRoot } from '../../protocol/config/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import { queueGroup } from '../../protocol/wire/index.js';
 import type { Responder, Ticket } from '../api/index.js';
 import type { Answer } from './answers.js';
 import { Consumers, type ConsumersParts } from './consumers/consumers.js';
+import { DefaultSubjects } from './default-subjects.js';
 import { answerTo, errorAnswer, type HandlerParts, isFlowControl, isRead } from './requests.js';
 
 export type JetStreamOptions = {
-  readonly domain: string;
+  readonly domain: string | undefined;
+  /** Whether to serve the default subjects too. */
+  readonly isDefault?: boolean | undefined;
+  readonly managesBuckets?: boolean | undefined;
   /** Shared with the NATS API, so that the same admission limits cover both. */
   readonly responder: Responder;
   readonly logger: Logger;
@@ -38,44 +42,62 @@ export const startJetStream = (bus: Bus, client: RingraftClient, options: JetStr
 
 type Started = { readonly ticket: Ticket | undefined; readonly answer: Promise<Answer> };
 
+/** Below this many requests in flight, answers to flow control skip admission. A consumer repeats a lost request. */
+const maxInFlightForFlow = 8192;
 const narrowestForm = 'clients that ask directly (allow_direct) need the least room';
 
 class JetStreamService implements JetStreamApi {
-  private readonly root: string;
-  private readonly asking: HandlerParts;
+  private readonly consumers: Consumers;
   private readonly responder: Responder;
-  private readonly subscription: BusSubscription;
+  private readonly subscriptions: Pick<BusSubscription, 'drain'>[] = [];
   private inFlight = 0;
   private stopping: Promise<void> | undefined;
   private onIdle: () => void = () => {};
 
-  constructor(bus: Bus, client: RingraftClient, { domain, responder, logger, delivery }: JetStreamOptions) {
-    this.root = `$JS.${domain}.API.`;
+  constructor(bus: Bus, client: RingraftClient, options: JetStreamOptions) {
+    const { domain, isDefault, managesBuckets = false, responder, logger, delivery } = options;
     const mayAnswer = (subject: string): boolean => responder.mayAnswer(subject);
-    const consumers = new Consumers({ ...delivery, bus, client, logger, root: this.root, mayAnswer });
-    this.asking = { client, domain, consumers };
+    const consumers = new Consumers({ ...delivery, bus, client, logger, mayAnswer });
+    this.consumers = consumers;
     this.responder = responder;
+    const handlerFor = (domain: string | undefined) => {
+      const asking = { client, domain, consumers, managesBuckets };
+      const root = jetStreamRoot(domain);
+      return (message: BusMessage): void => {
+        const { subject } = message;
+        this.receive(asking, subject.startsWith(root) ? subject.slice(root.length) : subject, message);
+      };
+    };
+    if (isDefault === true) {
+      this.subscriptions.push(
+        new DefaultSubjects({ ...delivery, bus, logger, mayAnswer, handle: handlerFor(undefined) }),
+      );
+    }
+    if (domain === undefined) return;
     if (bus.streamDomain === domain) {
       const what = `nats-server has the JetStream domain ${domain} itself, and answers its requests before this cluster could`;
       logger.warn({ domain }, `${what}: set jetstreamDomain to a different name`);
     }
-    const handle = (message: BusMessage): void => this.receive(message);
-    this.subscription = bus.subscribe('client', `${this.root}>`, handle, { queue: queueGroup });
+    this.subscriptions.push(
+      bus.subscribe('client', `${jetStreamRoot(domain)}>`, handlerFor(domain), { queue: queueGroup }),
+    );
   }
 
-  private receive(message: BusMessage): void {
-    const { subject, replyTo } = message;
-    const asked = subject.slice(this.root.length);
+  private receive(asking: HandlerParts, asked: string, message: BusMessage): void {
+    const { replyTo } = message;
     if (replyTo === undefined ? isRead(asked) && !isFlowControl(asked) : !this.responder.mayAnswer(replyTo)) return;
-    void this.serve(asked, replyTo, this.begin(asked, message));
+    void this.serve(asked, replyTo, this.begin(asking, asked, message));
   }
 
-  private begin(asked: string, message: BusMessage): Started {
+  private begin(asking: HandlerParts, asked: string, message: BusMessage): Started {
     let ticket: Ticket | undefined;
     try {
       // Admission comes before parsing, so that a refusal costs less than the work.
-      if (!isFlowControl(asked)) ticket = this.responder.admission.enter(message.payload.length);
-      return { ticket, answer: answerTo(this.asking, asked, message) };
+      const { payload, replyTo } = message;
+      const isFree =
+        isFlowControl(asked) && payload.length === 0 && replyTo === undefined && this.inFlight < maxInFlightForFlow;
+      if (!isFree) ticket = this.responder.admission.enter(payload.length);
+      return { ticket, answer: answerTo(asking, asked, message) };
     } catch (error) {
       return { ticket, answer: Promise.reject(error) };
     }
@@ -112,12 +134,12 @@ class JetStreamService implements JetStreamApi {
 
   private async drain(): Promise<void> {
     // Draining serves the requests that NATS has already sent here, since no other node will get them.
-    await this.subscription.drain();
+    await Promise.all(this.subscriptions.map((subscription) => subscription.drain()));
     if (this.inFlight > 0) {
       await new Promise<void>((resolve) => {
         this.onIdle = resolve;
       });
     }
-    await this.asking.consumers.stop();
+    await this.consumers.stop();
   }
 }

@@ -18,7 +18,7 @@ const headerNames = {
 } as const;
 const known: ReadonlySet<string> = new Set(Object.values(headerNames));
 
-type PublishAck = { readonly stream: string; readonly seq: number; readonly domain: string };
+type PublishAck = { readonly stream: string; readonly seq: number; readonly domain: string | undefined };
 
 /** An unknown `Nats-` header is refused. It may be a condition, and ignoring it would make the write unconditional. */
 const unknownHeader = (headers: BusHeaders): string | undefined =>
@@ -50,7 +50,7 @@ function optionsOf(headers: BusHeaders, isDeletion: boolean): WriteOptions | Ref
  * write.
  */
 export async function write(
-  { client, domain }: { readonly client: RingraftClient; readonly domain: string },
+  { client, domain }: { readonly client: RingraftClient; readonly domain: string | undefined },
   target: string,
   { payload, headers = {}, hasBadHeaders }: BusMessage,
 ): Promise<PublishAck | Refusal> {

@@ -6,8 +6,10 @@ import {
   bucketNamePattern,
   bucketNameWords,
   bucketSettingList,
+  hasSettingType,
   type RequestedBucketSettings,
 } from '../wire/index.js';
+import { servesJetStream } from './jetstream.js';
 import { describeQuantities } from './quantities.js';
 
 const token = z
@@ -54,7 +56,12 @@ const node = z.strictObject({
   weight: z.number().positive().max(1000).default(1).describe('Share of replicas, relative to the other nodes'),
 });
 
-function typeOf({ kind, words, max }: BucketSetting): z.ZodType {
+function typeOf(setting: BucketSetting): z.ZodType {
+  const { kind, words, max, expected } = setting;
+  if (kind === 'text' || kind === 'labels') {
+    const type: z.ZodType = kind === 'text' ? z.string() : z.record(z.string(), z.string());
+    return type.refine((value) => hasSettingType(setting, value), expected);
+  }
   if (words !== undefined) return z.enum(words);
   if (kind === 'switch' || kind === 'boolean') return z.boolean();
   const number = kind === 'fraction' ? z.number().min(0) : kind === 'count' ? positive : count;
@@ -137,6 +144,14 @@ const shape = z.strictObject({
   jetstreamDomain: token
     .exactOptional()
     .describe('JetStream domain under which clients of JetStream key-value buckets reach this cluster'),
+  jetstreamDefault: z
+    .boolean()
+    .exactOptional()
+    .describe('Whether JetStream key-value clients also reach this cluster without a domain, if NATS has no JetStream'),
+  jetstreamManagesBuckets: z
+    .boolean()
+    .exactOptional()
+    .describe('Whether JetStream key-value clients may create, change and remove buckets'),
   jetstreamLeafServers: z
     .array(z.string().min(1))
     .min(1)
@@ -234,8 +249,8 @@ function checkBounds({ buckets }: Shape, issue: Issue): void {
 /** Checks the constraints that span several fields. */
 function crossCheck(config: Shape, issue: Issue): void {
   const { raft: times, nodes, buckets, replication } = config;
-  if (config.jetstreamLeafServers !== undefined && config.jetstreamDomain === undefined) {
-    issue('needs a jetstreamDomain', ['jetstreamLeafServers']);
+  for (const name of ['jetstreamLeafServers', 'jetstreamManagesBuckets'] as const) {
+    if (config[name] && !servesJetStream(config)) issue('needs jetstreamDomain or jetstreamDefault', [name]);
   }
   if (replication > nodes.length) {
     issue(`${replication} replicas need as many nodes, there are ${nodes.length}`, ['replication']);

@@ -5,7 +5,7 @@
 import type { Feature } from '../../base/index.js';
 import type { Mirroring } from './mirrors.js';
 import { defaultEvictionPolicy, type EvictionPolicy, type PolicyName, policyWords } from './quotas.js';
-import { type Fields, isCount, isFlag, isNumber, isPositive } from './request-checks.js';
+import { type Fields, isCount, isFlag, isNumber, isObject, isPositive } from './request-checks.js';
 
 export const bucketModes = ['consistent', 'available', 'leaderless'] as const;
 export type BucketMode = (typeof bucketModes)[number];
@@ -69,6 +69,9 @@ export type BucketSettings = {
   readonly history?: number;
   /** Whether each change is published (`announcements.ts`). Absent instead of false. */
   readonly announce?: boolean;
+  /** For people and programs; the store does not interpret these two. Absent instead of empty. */
+  readonly description?: string;
+  readonly metadata?: Readonly<Record<string, string>>;
   /** Present if and only if the bucket is leaderless. */
   readonly merging?: Merging;
   /** Present if the bucket is a mirror of another bucket. */
@@ -96,7 +99,17 @@ export type BucketSetting = {
   /** The field in admin commands, the configuration and the cluster map. */
   readonly name: BucketSettingName;
   /** A `count` starts at 1. A `switch` and a `boolean` differ only in `kvctl`, where a switch takes `on` or `off`. */
-  readonly kind: 'choice' | 'policy' | 'duration' | 'size' | 'count' | 'fraction' | 'switch' | 'boolean';
+  readonly kind:
+    | 'choice'
+    | 'policy'
+    | 'duration'
+    | 'size'
+    | 'count'
+    | 'fraction'
+    | 'switch'
+    | 'boolean'
+    | 'text'
+    | 'labels';
   /** The values of a choice or a policy. */
   readonly words?: readonly string[];
   readonly max?: number;
@@ -131,6 +144,8 @@ export const maxTtlMs = 10 * 366 * 24 * 3_600_000;
 /** A value must fit into one message. */
 const maxValueBytes = 900_000;
 const maxVersions = 64;
+/** For a description, and for metadata, as JSON. */
+const maxLabelBytes = 1024;
 
 /** The order is that of the JSON fields, the help and the output. */
 const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'> } = {
@@ -239,6 +254,22 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
     help: 'Publish each change on NATS; off disables it',
     column: 'ANNOUNCE',
   },
+  description: {
+    kind: 'text',
+    expected: `a text of at most ${maxLabelBytes} bytes as JSON`,
+    feature: 'bucketLabels',
+    about: 'What the bucket is for',
+    flag: 'description',
+    help: 'What the bucket is for; an empty text removes it',
+  },
+  metadata: {
+    kind: 'labels',
+    expected: `an object of texts, of at most ${maxLabelBytes} bytes as JSON`,
+    feature: 'bucketLabels',
+    about: 'Names and texts for your own use',
+    flag: 'metadata',
+    help: 'A JSON object of texts for your own use; {} removes it',
+  },
   merge: {
     kind: 'choice',
     words: mergeKinds,
@@ -280,10 +311,19 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
 
 export const bucketSettingList = Object.entries(table).map(([name, entry]) => ({ name, ...entry }) as BucketSetting);
 
-/** Whether a value has the type of the setting. The maximum is not checked. */
+/** The size of a description or of metadata in the cluster map. */
+export const labelBytes = (value: unknown): number =>
+  value === undefined ? 0 : Buffer.byteLength(JSON.stringify(value));
+
+const isTexts = (value: unknown): boolean =>
+  isObject(value) && Object.values(value).every((text) => typeof text === 'string');
+
+/** Whether a value has the type of the setting. The maximum of a number is not checked. */
 export function hasSettingType({ kind, words }: BucketSetting, value: unknown): boolean {
   if (words !== undefined) return words.includes(value as string);
   if (kind === 'switch' || kind === 'boolean') return isFlag(value);
+  if (kind === 'text') return typeof value === 'string' && labelBytes(value) <= maxLabelBytes;
+  if (kind === 'labels') return isTexts(value) && labelBytes(value) <= maxLabelBytes;
   if (kind === 'fraction') return isNumber(value) && (value as number) >= 0;
   return kind === 'count' ? isPositive(value) : isCount(value);
 }
@@ -291,6 +331,8 @@ export function hasSettingType({ kind, words }: BucketSetting, value: unknown): 
 /** Whether the bucket uses the setting: its value is neither the default nor off. */
 export function usesSetting(bucket: Fields, setting: BucketSetting): boolean {
   const value = bucket[setting.name];
+  if (setting.kind === 'text') return Boolean(value);
+  if (setting.kind === 'labels') return Object.keys(value ?? {}).length > 0;
   return Boolean(value) && value !== 'none' && value !== setting.default;
 }
 

@@ -13,7 +13,7 @@ import {
   RingraftError,
   supports,
 } from '../../base/index.js';
-import { type BucketSettings, storedSettings } from './bucket-settings.js';
+import { type BucketSettings, labelBytes, storedSettings } from './bucket-settings.js';
 
 export const maxIndexes = 16;
 /** The limit exists because the cluster map must fit into one message. */
@@ -47,6 +47,21 @@ export type MapBucket = BucketSettings & {
 export const maxBuckets = 1000;
 /** The maximum number of buckets over a cluster's lifetime, because ids are never reused. */
 export const maxBucketsEver = 0xfffe;
+
+const maxLabelBytesOfCluster = 128 * 1024;
+
+/** Throws BAD_REQUEST if the descriptions and metadata would make the map too large for one message. */
+export function checkLabels(buckets: readonly BucketSettings[]): void {
+  const bytes = buckets.reduce(
+    (sum, { description, metadata }) => sum + labelBytes(description) + labelBytes(metadata),
+    0,
+  );
+  if (bytes <= maxLabelBytesOfCluster) return;
+  throw new RingraftError(
+    'BAD_REQUEST',
+    `the descriptions and metadata of all buckets have at most ${maxLabelBytesOfCluster} bytes together`,
+  );
+}
 
 export type PartialBucket = { readonly [Name in keyof MapBucket]?: MapBucket[Name] | undefined };
 

@@ -89,6 +89,8 @@ function rulesIn(found: Fields, indexes: readonly IndexRule[]): BucketRules {
     const { name, kind, needs } = setting;
     // `cacheShare` is not taken over from the source, because each site divides its own cache.
     if (name === 'cacheShare' || setting.isLeaderless || (needs && !rules[needs])) continue;
+    // A description and metadata are not rules, and the mirror's cluster may not support them.
+    if (setting.feature === 'bucketLabels') continue;
     if (!hasSettingType(setting, found[name]) || !usesSetting(found, setting)) continue;
     rules[name] = kind === 'policy' ? policyOf(found[name] as PolicyName) : found[name];
   }

@@ -20,12 +20,13 @@ function topologyFlags(stateDirectory: string, { topology }: LocalState, id: str
  * nodes.
  */
 function subjectFlags({ configPath }: LocalState): readonly string[] {
-  const { subjectPrefix, jetstreamDomain, jetstreamLeafServers } = loadConfig(configPath);
-  const domain = jetstreamDomain === undefined ? [] : [`jetstreamDomain=${jetstreamDomain}`];
-  const prefix = subjectPrefix === 'kv' ? [] : [`subjectPrefix=${subjectPrefix}`];
-  const leaf =
-    jetstreamLeafServers === undefined ? [] : [`jetstreamLeafServers=${JSON.stringify(jetstreamLeafServers)}`];
-  return [...prefix, ...domain, ...leaf].flatMap((setting) => ['--set', setting]);
+  const config = loadConfig(configPath);
+  const prefix = config.subjectPrefix === 'kv' ? [] : [`subjectPrefix=${config.subjectPrefix}`];
+  const domain = config.jetstreamDomain === undefined ? [] : [`jetstreamDomain=${config.jetstreamDomain}`];
+  const others = (['jetstreamDefault', 'jetstreamManagesBuckets', 'jetstreamLeafServers'] as const)
+    .filter((name) => config[name] !== undefined)
+    .map((name) => `${name}=${JSON.stringify(config[name])}`);
+  return [...prefix, ...domain, ...others].flatMap((setting) => ['--set', setting]);
 }
 
 /** A node in the configuration file starts with that file. A node that was added later starts with `--join`. */

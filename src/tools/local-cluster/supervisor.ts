@@ -9,7 +9,7 @@
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { RingraftError, readTextFile } from '../../base/index.js';
-import { type ClusterConfig, loadConfig } from '../../protocol/config/index.js';
+import { type ClusterConfig, loadConfig, servesJetStream } from '../../protocol/config/index.js';
 import { fileNames } from '../security/index.js';
 import { forgetOrigin, foundedSettings, recordOrigin } from './bootstrap-settings.js';
 import { leafPortAt, planBrokerCluster } from './broker-cluster.js';
@@ -77,7 +77,7 @@ async function oneBroker(
   const port = asked || free || portOf(given.nats.servers);
   if (await accepts('127.0.0.1', port))
     throw new RingraftError('CONFLICT', `something listens on port ${port} already`);
-  const leaf = secureDirectory === undefined && given.jetstreamDomain !== undefined ? leafPortAt(leafPort) : undefined;
+  const leaf = secureDirectory === undefined && servesJetStream(given) ? leafPortAt(leafPort) : undefined;
   const configPath = secureDirectory ? join(secureDirectory, fileNames.server) : join(stateDirectory, 'leafnodes.conf');
   if (leaf !== undefined) writeFileSync(configPath, leaf.text);
   const configured = secureDirectory === undefined && leaf === undefined ? [] : ['-c', configPath];
@@ -99,7 +99,7 @@ const sharedBrokers = async (
 ): Promise<readonly BrokerPlan[]> =>
   options.brokers === undefined || options.brokers === 1
     ? [await oneBroker(options, natsServer, given)]
-    : planBrokerCluster(options.stateDirectory, options.brokers, natsServer, given.jetstreamDomain !== undefined);
+    : planBrokerCluster(options.stateDirectory, options.brokers, natsServer, servesJetStream(given));
 
 /**
  * Writes the effective configuration: the user's, with this machine's servers and data directory, and the options

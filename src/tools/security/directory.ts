@@ -6,8 +6,10 @@
  * 1. `nats-server.conf` has exactly the users of `security.json`, each with the public key of its seed file.
  * 2. A change does not touch the seeds of users that it does not name.
  */
+
 import { isIP } from 'node:net';
 import { messageOf, RingraftError } from '../../base/index.js';
+import { type JetStreamSubjects, servesJetStream } from '../../protocol/config/index.js';
 import { SecureFiles } from './files.js';
 import type { Application } from './grants.js';
 import { type ServerUser, serverConfigText } from './nats-config.js';
@@ -165,11 +167,8 @@ function changed(state: SecurityState, { add, remove }: SecureChange): SecurityS
 
 /** Rewrites all configuration files. They contain absolute paths, and the directory may have been moved. */
 function finish(files: SecureFiles, state: SecurityState, clusterConfig: object, needsRestart: boolean): Secured {
-  const { jetstreamDomain, jetstreamLeafServers } = clusterConfig as {
-    readonly jetstreamDomain?: string;
-    readonly jetstreamLeafServers?: unknown;
-  };
-  const users = serverUsers(files, state, jetstreamDomain);
+  const { jetstreamLeafServers } = clusterConfig as { readonly jetstreamLeafServers?: unknown };
+  const users = serverUsers(files, state, clusterConfig);
   files.write(
     fileNames.server,
     serverConfigText({
@@ -197,19 +196,22 @@ function finish(files: SecureFiles, state: SecurityState, clusterConfig: object,
 
 type UserRights = { readonly name: UserName; readonly permissions: Permissions };
 
-/** Reads the JetStream domain from the nodes' configuration, which the operator may have edited. */
-export function jetstreamDomainIn(files: SecureFiles): string | undefined {
-  if (!files.has(fileNames.nodes)) return undefined;
+/** Reads the JetStream settings from the nodes' configuration, which the operator may have edited. */
+export function jetStreamSubjectsIn(files: SecureFiles): JetStreamSubjects {
+  if (!files.has(fileNames.nodes)) return {};
   try {
-    return (JSON.parse(files.read(fileNames.nodes)) as { readonly jetstreamDomain?: string }).jetstreamDomain;
+    return JSON.parse(files.read(fileNames.nodes)) ?? {};
   } catch (cause) {
     throw new RingraftError('CONFIG', `${files.pathOf(fileNames.nodes)} is not JSON: ${messageOf(cause)}`, { cause });
   }
 }
 
 /** Returns the permissions that this version grants each user. It reads no file. */
-export function permissionsOf(state: SecurityState, jetstreamDomain: string | undefined): readonly UserRights[] {
-  const roots = { ...state, jetstreamDomain };
+export function permissionsOf(
+  state: SecurityState,
+  { jetstreamDomain, jetstreamDefault }: JetStreamSubjects,
+): readonly UserRights[] {
+  const roots = { ...state, jetstreamDomain, jetstreamDefault };
   return [
     { name: 'node', permissions: nodePermissions(roots) },
     { name: 'admin', permissions: adminPermissions(roots) },
@@ -220,8 +222,8 @@ export function permissionsOf(state: SecurityState, jetstreamDomain: string | un
   ];
 }
 
-const serverUsers = (files: SecureFiles, state: SecurityState, domain: string | undefined): readonly ServerUser[] =>
-  permissionsOf(state, domain).map(({ name, permissions }) => ({
+const serverUsers = (files: SecureFiles, state: SecurityState, subjects: JetStreamSubjects): readonly ServerUser[] =>
+  permissionsOf(state, subjects).map(({ name, permissions }) => ({
     name,
     publicKey: publicKeyOf(files.read(seedFileOf(name)), seedFileOf(name)),
     permissions,
@@ -241,7 +243,7 @@ function writeClientConfig(files: SecureFiles, state: SecurityState, clusterConf
     inboxPrefix: inboxPrefixOf(user),
     tls: { caFile: fileNames.authority },
   };
-  const hasLeaf = state.leafPort !== undefined && jetstreamDomain !== undefined;
+  const hasLeaf = state.leafPort !== undefined && servesJetStream(clusterConfig);
   const jetstreamLeafServers = hasLeaf ? serverUrls({ ...state, port: state.leafPort }) : ownLeafServers;
   const told = { node: { ...shared, dataDirectory, jetstreamLeafServers }, admin: shared }[user as string] ?? {
     ...{ cluster, subjectPrefix, jetstreamDomain, nodes, replication },

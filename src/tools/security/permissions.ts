@@ -9,6 +9,7 @@
  * 4. An application's subjects have no wildcard before the bucket. A wildcard in place of the verb would also match
  *    other kinds of subject, in which the same tokens name another bucket.
  */
+import { type JetStreamSubjects, jetStreamSubjects } from '../../protocol/config/index.js';
 import { operationNames } from '../../protocol/operations/index.js';
 import type { Application, Grant } from './grants.js';
 
@@ -16,11 +17,9 @@ export type UserName = 'node' | 'admin' | `app-${string}`;
 
 export type Permissions = { readonly publish: readonly string[]; readonly subscribe: readonly string[] };
 
-export type SubjectRoots = {
+export type SubjectRoots = JetStreamSubjects & {
   readonly cluster: string;
   readonly subjectPrefix: string;
-  /** Undefined if the JetStream KV API is not served. */
-  readonly jetstreamDomain?: string | undefined;
 };
 
 const inboxes = '_INBOX';
@@ -56,12 +55,17 @@ const announcements = (subjectPrefix: string): string => `${subjectPrefix}-chang
 
 const ownInbox = (user: UserName): string => `${inboxPrefixOf(user)}.>`;
 
-/** Returns subjects in the API of the JetStream domain, or none if there is no domain. */
-const domainSubjects = ({ jetstreamDomain }: SubjectRoots, rests: readonly string[]): readonly string[] =>
-  jetstreamDomain === undefined ? [] : rests.map((rest) => `$JS.${jetstreamDomain}.API.${rest}`);
+const domainSubjects = (roots: SubjectRoots, rests: readonly string[]): readonly string[] =>
+  rests.flatMap((rest) => jetStreamSubjects(roots, rest));
 
 export const nodePermissions = (roots: SubjectRoots): Permissions => ({
-  publish: [`_kv.${roots.cluster}.>`, `${inboxes}.>`, `${announcements(roots.subjectPrefix)}.>`],
+  publish: [
+    `_kv.${roots.cluster}.>`,
+    `${inboxes}.>`,
+    `${announcements(roots.subjectPrefix)}.>`,
+    // A node asks whether something else answers the default subjects.
+    ...jetStreamSubjects({ jetstreamDefault: roots.jetstreamDefault }, 'INFO'),
+  ],
   subscribe: [
     ...[`_kv.${roots.cluster}.>`, `${roots.subjectPrefix}.>`, '$SRV.>', ownInbox('node')],
     ...domainSubjects(roots, ['>']),
@@ -109,8 +113,8 @@ function grantInDomain({ bucket, keyTokens }: Grant): readonly string[] {
       ...['INFO', 'CREATE', 'UPDATE', 'MSG.GET'].map((verb) => `STREAM.${verb}.${stream}`),
       ...withAllBelow(`DIRECT.GET.${stream}`),
       `$KV.${bucket}.>`,
-      // These two are allowed so that a node can refuse the request with a message that names the alternative. If NATS
-      // denied them, the client would only time out.
+      // A node refuses a purge, and without `jetstreamManagesBuckets` a deletion, with a message that names the
+      // alternative. If NATS denied them, the client would only time out.
       ...['DELETE', 'PURGE'].map((verb) => `STREAM.${verb}.${stream}`),
       ...withAllBelow(`CONSUMER.CREATE.${stream}`),
       ...ofConsumers,

@@ -8,7 +8,7 @@
  */
 import { append, assert, messageOf, RingraftError } from '../../base/index.js';
 import { isCovered } from './covering.js';
-import { fileNames, jetstreamDomainIn, permissionsOf, seedFileOf } from './directory.js';
+import { fileNames, jetStreamSubjectsIn, permissionsOf, seedFileOf } from './directory.js';
 import { SecureFiles } from './files.js';
 import {
   applicationUser,
@@ -177,12 +177,12 @@ const hasChanged = ({ added, removed }: RefreshedUser): boolean =>
 export function refreshSecureDirectory(directory: string): Refreshed {
   const files = new SecureFiles(directory);
   const state = readSecurityState(directory);
-  const domain = jetstreamDomainIn(files);
+  const subjects = jetStreamSubjectsIn(files);
   const path = files.pathOf(fileNames.server);
   const source = files.read(fileNames.server);
   const refresh = (text: string): readonly Found[] => {
     const config = readServerConfig(text, path);
-    return permissionsOf(state, domain).map(({ name, permissions }) =>
+    return permissionsOf(state, subjects).map(({ name, permissions }) =>
       refreshUser(text, userIn(config, name, files), name, permissions),
     );
   };

@@ -32,7 +32,7 @@ const languages: Readonly<Record<string, Language>> = {
     client: join(goPackages, 'src', 'github.com', 'nats-io', 'nats.go'),
     args: (source, binary) => ['build', '-o', binary, source],
     prints: `a bucket that is not there: nats: bucket not found
-making it: nats: there is no bucket nowhere; an administrator makes it: kvctl bucket create nowhere
+making it: nats: there is no bucket nowhere; an administrator makes it: kvctl bucket create nowhere, or sets jetstreamManagesBuckets
 making one that is there: orders
 get: true
 get: two chairs, its revision: true, written in 1970

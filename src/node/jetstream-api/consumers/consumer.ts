@@ -132,9 +132,9 @@ export class Consumer {
     }
   }
 
-  /** The client has answered the flow control request with this subject. */
+  /** The client has answered the flow control request with this subject, which is given without its root. */
   onConfirmed(subject: string): void {
-    if (subject !== this.unconfirmed) return;
+    if (this.parts.root + subject !== this.unconfirmed) return;
     this.unconfirmed = undefined;
     this.wake();
   }

@@ -12,7 +12,7 @@ import { bucketNamePattern, consumerSubject } from '../../../protocol/wire/index
 import { badRequest, noConsumer, noStream, type Refusal, unserved } from '../errors.js';
 import { bucketOf, leaderlessRefusal } from '../streams.js';
 import { Budget } from './budget.js';
-import { Consumer } from './consumer.js';
+import { Consumer, type ConsumerParts } from './consumer.js';
 import { type ConsumerSettings, consumerNamePattern, settingsOf } from './settings.js';
 import { EntrySource, type SourceParts } from './source.js';
 
@@ -25,8 +25,6 @@ export type ConsumersParts = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly cluster: string;
-  /** The prefix of the API's subjects, with its trailing dot. */
-  readonly root: string;
   readonly mayAnswer: (subject: string) => boolean;
   /** The memory for all listings, and as much again for the pages being delivered. */
   readonly maxBytes: number;
@@ -79,8 +77,11 @@ export class Consumers {
     return false;
   }
 
-  /** `rest` is `<stream>[.<name>[.<filter>]]`. Rejects with a RingraftError if the store refuses the listing. */
-  async create(rest: string, config: unknown): Promise<object | Refusal> {
+  /**
+   * `rest` is `<stream>[.<name>[.<filter>]]`, and `root` the prefix under which the client reaches the API. Rejects with a
+   * RingraftError if the store refuses the listing.
+   */
+  async create(rest: string, config: unknown, root: string): Promise<object | Refusal> {
     const { client, leaf, clock, mayAnswer } = this.parts;
     const [stream = '', name, ...filter] = rest.split('.');
     const bucketName = bucketOf(stream);
@@ -109,16 +110,26 @@ export class Consumers {
     } finally {
       this.opening--;
     }
-    return this.add(leaf, bucketName, settings, source);
+    return this.add({ leaf, root }, bucketName, settings, source);
   }
 
   /** Returns the consumer's info from before its first delivery. */
-  private add(leaf: LeafPort, bucket: string, settings: ConsumerSettings, source: EntrySource): object {
+  private add(
+    route: Pick<ConsumerParts, 'leaf' | 'root'>,
+    bucket: string,
+    settings: ConsumerSettings,
+    source: EntrySource,
+  ): object {
     const { bus, cluster } = this.parts;
     const subject = consumerSubject(cluster, bucket, settings.name);
     // A client that repeats its request replaces the first consumer.
     this.held.get(subject)?.consumer.end('deleted');
-    const consumer = new Consumer({ ...this.parts, leaf, onEnd: () => this.remove(subject) }, bucket, settings, source);
+    const consumer = new Consumer(
+      { ...this.parts, ...route, onEnd: () => this.remove(subject) },
+      bucket,
+      settings,
+      source,
+    );
     const subscription = bus.subscribe('client', subject, ({ payload, replyTo }) => {
       void this.execute(consumer, payload.toString()).then((answer) => {
         if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify(answer)));
@@ -146,13 +157,13 @@ export class Consumers {
 
   /** `rest` is `<stream>.<name>`, and for `FLOW` the rest of the flow control subject. */
   async order(verb: 'INFO' | 'DELETE' | 'FLOW', rest: string): Promise<object | Refusal> {
-    const { cluster, clock, root } = this.parts;
+    const { cluster, clock } = this.parts;
     const [stream = '', name = ''] = rest.split('.');
     const bucket = bucketOf(stream) ?? '';
     if (!bucketNamePattern.test(bucket)) return noStream;
     if (!consumerNamePattern.test(name)) return noConsumer;
     const subject = consumerSubject(cluster, bucket, name);
-    const command = verb === 'FLOW' ? `${root}CONSUMER.FLOW.${rest}` : verb;
+    const command = verb === 'FLOW' ? `CONSUMER.FLOW.${rest}` : verb;
     const own = this.held.get(subject);
     if (own !== undefined) return this.execute(own.consumer, command);
     for (const pauseMs of [0, ...relayPausesMs]) {
@@ -166,7 +177,7 @@ export class Consumers {
     return noConsumer;
   }
 
-  /** `command` is `INFO`, `DELETE`, or the subject on which the client answered a flow control request. */
+  /** `command` is `INFO`, `DELETE`, or the subject, without its root, on which the client answered flow control. */
   private async execute(consumer: Consumer, command: string): Promise<object> {
     if (command === 'INFO') {
       const { info } = consumer;

@@ -47,7 +47,7 @@ const usualInactiveMs = 5000;
 /** Clients ask for minutes, and do not delete the consumer of a finished `keys`. They recreate one that is gone. */
 const maxInactiveMs = 60_000;
 /** The configuration is kept for as long as the consumer. */
-const maxConfigLength = 16 * 1024;
+const maxConfigBytes = 16 * 1024;
 const maxSubjectLength = 1024;
 
 const refuse = (what: string): Refusal => unserved('CONSUMER.CREATE', what);
@@ -84,8 +84,8 @@ function filterOf({ filter_subject: one, filter_subjects: many }: Config, bucket
 export function settingsOf(bucket: string, named: Named, given: unknown, newName: string): ConsumerSettings | Refusal {
   if (typeof given !== 'object' || given === null) return badRequest('config is missing');
   if (!isShallow(given)) return badRequest('config has a setting that is nested too deeply');
-  if (JSON.stringify(given).length > maxConfigLength)
-    return badRequest(`config has more than ${maxConfigLength} characters`);
+  if (Buffer.byteLength(JSON.stringify(given)) > maxConfigBytes)
+    return badRequest(`config has more than ${maxConfigBytes} bytes`);
   const config = given as Config;
   const why = unservedIn(config);
   if (why !== undefined) return refuse(why);

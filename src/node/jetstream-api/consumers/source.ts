@@ -8,12 +8,12 @@
  * 3. The revisions of a key's puts never decrease, and its last state is always returned.
  * 4. Nothing is returned once the bucket's name belongs to another bucket, or to none.
  */
-import { type Clock, isRingraftError, type Logger, pause, RingraftError } from '../../../base/index.js';
+import { append, type Clock, isRingraftError, type Logger, pause, RingraftError } from '../../../base/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import { isPassing, type RetainedRemovals, type Selection, type Watches } from '../../watch/index.js';
 import type { Budget } from './budget.js';
-import { type Entry, entryOf, isDeliverable, type Page, pages, sizeOf } from './entries.js';
+import { type Entry, entryOf, isDeliverable, type Page, pageBytes, pages, sizeOf } from './entries.js';
 import { Listing } from './listing.js';
 import type { ConsumerSettings } from './settings.js';
 
@@ -33,6 +33,8 @@ const maxListingMs = 4500;
 const pollMs = 10_000;
 const retryMs = 100;
 const historiesAtOnce = 64;
+/** Values may have grown since they were listed, so a page can exceed its size by this many. */
+const valuesAtOnce = 32;
 const linearizable = { consistency: 'linearizable', available: false } as const;
 
 function falseIfTransient(error: unknown): false {
@@ -180,9 +182,13 @@ export class EntrySource {
 
   private async nextListed(): Promise<readonly Entry[]> {
     if (this.unread.length === 0) this.unread = this.listing.take();
-    const entries = await this.withCurrentValues(this.unread);
+    const entries: Entry[] = [];
+    while (entries.length < this.unread.length && sizeOf(entries) < pageBytes) {
+      const some = this.unread.slice(entries.length, entries.length + valuesAtOnce);
+      append(entries, await this.withCurrentValues(some));
+    }
     this.hold(entries);
-    this.unread = [];
+    this.unread = this.unread.slice(entries.length);
     return entries;
   }
 

@@ -399,7 +399,9 @@ export class ChangeServer {
         return;
       }
       const last = removals?.at(-1)?.revision ?? newest;
-      const revision = (removals?.length ?? 0) < maxRemovalsPerResponse ? Math.max(newest, last) : last;
+      const covered = (removals?.length ?? 0) < maxRemovalsPerResponse ? Math.max(newest, last) : last;
+      // Revision 0 ends a listing of all records. A shard that has never had one would refuse any later position.
+      const revision = known < 0 && removals?.length === 0 ? 0 : covered;
       const wanted = [...this.ownOf(shardId, removals ?? [])].filter((removal) => removal.bucketId === bucketId);
       const head = { shard: shardId, revision, isForgotten: removals === undefined };
       done({ shards: [fitting(head, wanted, wireRemoval, this.capacityFor(request))], notLed: [], leaders: [] });

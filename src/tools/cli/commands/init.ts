@@ -62,9 +62,11 @@ async function writePlain(context: Context, args: Arguments): Promise<void> {
   const urlsOf = (port: number): string[] =>
     (hosts.length === 0 ? ['127.0.0.1'] : hosts).map((host) => `nats://${host}:${port}`);
   const first = firstConfig(context, args, undefined);
-  const leafPort = await leafPortOf(first, portOf(args));
+  const leafPort = leafPortOf(first, portOf(args));
   const config = {
     ...first,
+    // Without users, every client may run admin commands anyway.
+    ...(first.jetstreamDefault && { jetstreamManagesBuckets: true }),
     jetstreamLeafServers: leafPort && urlsOf(leafPort),
     nats: { servers: urlsOf(portOf(args)) },
   };
@@ -91,11 +93,14 @@ function changeOf(args: Arguments): SecureChange | undefined {
 }
 
 function checkChange(args: Arguments): void {
-  const made = ['app', 'port', 'nodes', 'jetstreamDomain', 'force'].find((name) => args[name] !== undefined);
+  const made = ['app', 'port', 'nodes', 'jetstreamDomain', 'jetstreamDefault', 'force'].find(
+    (name) => args[name] !== undefined,
+  );
   if (made === undefined) return;
   const hows: Readonly<Record<string, string>> = {
     app: '--app makes a directory, a change keeps it: use --add-app',
     jetstreamDomain: `the directory has a ${fileNames.nodes}: set jetstreamDomain there, and --refresh adds the rights`,
+    jetstreamDefault: `the directory has a ${fileNames.nodes}: set jetstreamDefault there, and --refresh adds the rights`,
   };
   const how = hows[made] ?? `--${made} makes a directory, a change keeps it: use --force without it`;
   throw new RingraftError('BAD_REQUEST', how);
@@ -106,7 +111,10 @@ async function create(context: Context, args: Arguments, directory: string): Pro
   const known = knownConfig(context);
   const config = firstConfig(context, args, known, applications);
   if (known !== undefined) context.io.err.write(`securing the cluster of ${context.configPath}\n`);
-  const leafPort = await leafPortOf(config, portOf(args));
+  if (config.jetstreamManagesBuckets === true) {
+    context.io.err.write('note: with jetstreamManagesBuckets, an application can change and remove its buckets\n');
+  }
+  const leafPort = leafPortOf(config, portOf(args));
   const state = {
     cluster: config.cluster,
     subjectPrefix: config.subjectPrefix ?? 'kv',
@@ -157,7 +165,7 @@ async function report(context: Context, secured: Secured, { hint, next, notes }:
 
 /** `--refresh` cannot be combined with other changes. It need not be, because they rewrite all permissions anyway. */
 async function refresh(context: Context, args: Arguments, directory: string): Promise<void> {
-  const other = ['app', 'host', 'port', 'nodes', 'jetstreamDomain', 'force', ...changes].find(
+  const other = ['app', 'host', 'port', 'nodes', 'jetstreamDomain', 'jetstreamDefault', 'force', ...changes].find(
     (name) => args[name] !== undefined,
   );
   if (other !== undefined) {
@@ -217,6 +225,10 @@ export const init: Command = {
         type: 'string',
         requiresArg: true,
         describe: 'JetStream domain under which to serve JetStream key-value clients',
+      })
+      .option('jetstream-default', {
+        type: 'boolean',
+        describe: 'Serve JetStream key-value clients without a domain; NATS must have no JetStream',
       })
       .option('force', { type: 'boolean', describe: 'Overwrite existing files; the old keys stop working' })
       .option('add-app', {

@@ -40,7 +40,14 @@ function valueGiven(args: Arguments, { kind, words = [], flag }: BucketSetting):
   if (text === undefined) return undefined;
   switch (kind) {
     case 'choice':
+    case 'text':
       return text;
+    case 'labels':
+      try {
+        return JSON.parse(text);
+      } catch {
+        throw new RingraftError('BAD_REQUEST', `--${flag} is a JSON object, such as {"owner":"shop"}, not ${text}`);
+      }
     case 'boolean':
       return optionalFlag(args, flag);
     case 'switch':
@@ -70,6 +77,7 @@ function textOf(bucket: ShownBucket, { name, kind, unsetText = '-' }: BucketSett
   const value = bucket[name];
   if (typeof value === 'boolean') return value ? 'yes' : 'no';
   if (!value) return unsetText;
+  if (kind === 'text' || kind === 'labels') return JSON.stringify(value);
   if (kind === 'duration') return formatDuration(Number(value));
   return kind === 'size' ? formatSize(Number(value)) : String(value);
 }

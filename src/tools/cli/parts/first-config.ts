@@ -2,20 +2,20 @@
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { highest, RingraftError, readTextFile } from '../../../base/index.js';
 import { parseCount, parseId, parseNodeId } from '../../../base/text/index.js';
-import { loadConfig } from '../../../protocol/config/index.js';
-import { effectiveConfigOf, freePorts } from '../../local-cluster/index.js';
+import { type JetStreamSubjects, loadConfig, servesJetStream } from '../../../protocol/config/index.js';
+import { effectiveConfigOf } from '../../local-cluster/index.js';
 import { type Application, parseName } from '../../security/index.js';
 import { type Arguments, optionalText, texts } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 
 export const defaultPort = 4222;
-const defaultLeafPort = 7422;
+const leafPortOffset = 3200;
 
 const defaultNodes = ['n1', 'n2', 'n3'];
 
 const hostRule = /^[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?$|^[0-9a-fA-F:]*:[0-9a-fA-F:.]*$/;
 
-type FirstConfig = {
+type FirstConfig = JetStreamSubjects & {
   readonly cluster: string;
   readonly subjectPrefix?: string;
   readonly nodes: readonly { readonly id: string }[];
@@ -70,19 +70,21 @@ export function firstConfig(
     ...(cluster === undefined ? {} : { cluster: parseName(cluster, '--cluster') }),
     ...(nodes.length === 0 ? {} : membersOf(parseNodes(nodes))),
     ...(domain === undefined ? {} : { jetstreamDomain: parseName(domain, '--jetstream-domain') }),
+    ...(args.jetstreamDefault === true && { jetstreamDefault: true }),
     buckets,
   };
 }
 
 /**
  * Writes a default configuration for a local cluster into its state directory, where the nodes read it. Returns the
- * path.
+ * path. Such a cluster has its own nats-server without JetStream or users, so JetStream KV programs can use it as it is.
  */
 export function writeFirstConfig(context: Context, args: Arguments): string {
   const { stateDirectory } = context;
   const path = effectiveConfigOf(stateDirectory);
   mkdirSync(stateDirectory, { recursive: true });
-  writeFileSync(path, `${JSON.stringify(firstConfig(context, args, undefined), null, 2)}\n`);
+  const config = { ...firstConfig(context, args, undefined), jetstreamDefault: true, jetstreamManagesBuckets: true };
+  writeFileSync(path, `${JSON.stringify(config, null, 2)}\n`);
   return path;
 }
 
@@ -92,11 +94,8 @@ export const portOf = (args: Arguments): number => {
   throw new RingraftError('BAD_REQUEST', `--port is at most 65535, not ${port}`);
 };
 
-/**
- * The leafnode port for a cluster with a JetStream domain. If the server does not have the usual client port, another
- * server may have the usual leafnode port too.
- */
-export async function leafPortOf({ jetstreamDomain }: FirstConfig, port: number): Promise<number | undefined> {
-  if (jetstreamDomain === undefined) return undefined;
-  return port === defaultPort ? defaultLeafPort : (await freePorts(2)).find((free) => free !== port);
+/** The leafnode port for a cluster that serves JetStream clients: 7422 for 4222, and as far from any other client port. */
+export function leafPortOf(config: FirstConfig, port: number): number | undefined {
+  if (!servesJetStream(config)) return undefined;
+  return port + leafPortOffset <= 65_535 ? port + leafPortOffset : port - leafPortOffset;
 }

@@ -91,7 +91,9 @@ test('a wrong argument or option is refused by name, and nothing is sent', async
     await t.throwsAsync(call(target, method, ...args), { name: 'JetStreamApiError', code: 10003, message });
   }
   t.throws(() => Reflect.construct(Kvm, [connection, { prefx: 'a' }]), { message: /did you mean prefix/ });
-  t.throws(() => Reflect.construct(Kvm, [Promise.resolve(connection)]), { message: /connection, not a Promise/ });
+  t.throws(() => Reflect.construct(Kvm, [Promise.resolve(connection)]), {
+    message: /connection or a JetStream client, not a Promise/,
+  });
   t.deepEqual(sent, []);
 });
 

@@ -125,6 +125,18 @@ test('reads of removals take turns, and those whose sender has given up are drop
   t.deepEqual([counts.removalReads, server.counters.changeQuestionsRefused], [12, 88]);
 });
 
+test('a listing of all removals ends at once if a shard has none, however high its revision is', async (t) => {
+  const { ask, write, clock, told } = started();
+  for (let at = 0; at < 2000; at++) write(1, 'a');
+  ask({ removals: true, since: [0] });
+  ask({ removals: true, since: [1] });
+  await clock.advance(200);
+  t.deepEqual(
+    told().map(({ revision }) => revision),
+    [0, 2000],
+  );
+});
+
 test('only so many requests wait at a leader', (t) => {
   const { ask, answers, server } = started();
   for (let at = 0; at <= maxWaitingRequests; at++) ask({ waitMs: 1000 });

@@ -99,10 +99,16 @@ function startDoors({ cluster, subjectPrefix: prefix, jetstreamDomain: domain }:
   const bus = {
     maxPayloadBytes: 1 << 20,
     newInbox: () => '_INBOX.node.1',
+    onError: () => () => {},
     subscribe: (_lane: string, subject: string, handle: (message: BusMessage) => void) => {
       listeners.push({ pattern: subject.split('.'), handle });
+      return {};
     },
-    publish: (_lane: string, _subject: string, payload: Buffer) => onResponse(payload),
+    publish: (_lane: string, subject: string, payload: Buffer) => {
+      // No other node has a consumer.
+      if (subject.startsWith('_kv.')) throw stopped;
+      onResponse(payload);
+    },
   } as unknown as Bus;
   const client = recordingClient(accesses);
   const { responder } = startService(bus, client, {

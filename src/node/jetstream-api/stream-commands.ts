@@ -1,0 +1,109 @@
+/**
+ * Creates, updates and deletes buckets for JetStream clients.
+ *
+ * Invariant: without `managesBuckets` nothing changes, because the logins of release 0.2 permit these subjects to every
+ * application of a bucket. A request for the settings that the bucket has still succeeds, since many programs create their
+ * bucket at every start.
+ */
+import { isRingraftError } from '../../base/index.js';
+import { runBucketCommand } from '../../client/admin/index.js';
+import { type ClusterMap, liveBucket, type MapBucket } from '../../protocol/wire/index.js';
+import { noStream, otherConfiguration, type Refusal, unserved } from './errors.js';
+import {
+  differences,
+  labelDifferences,
+  type StreamConfig,
+  type WantedSettings,
+  wantedSettings,
+  whyUnserved,
+} from './stream-config.js';
+import { bucketOf, infoOf, leaderlessRefusal, type StreamInfo, type StreamParts } from './streams.js';
+
+type Operation = 'STREAM.CREATE' | 'STREAM.UPDATE';
+
+/** Clients wait five seconds. */
+const managerMs = 4500;
+const orAllow = 'or sets jetstreamManagesBuckets';
+
+export async function configureStream(
+  parts: StreamParts,
+  operation: Operation,
+  stream: string,
+  config: StreamConfig,
+): Promise<StreamInfo | Refusal> {
+  const name = bucketOf(stream);
+  if (name === undefined) {
+    return unserved(operation, 'Ringraft keeps no streams: only key-value buckets are served in this domain');
+  }
+  const { map } = await parts.client.map();
+  const known = liveBucket(map.buckets, name);
+  if (known === undefined && !parts.managesBuckets) {
+    return unserved(
+      operation,
+      `there is no bucket ${name}; an administrator makes it: kvctl bucket create ${name}, ${orAllow}`,
+    );
+  }
+  if (known?.merging !== undefined) return leaderlessRefusal(operation, known);
+  const wanted = wantedSettings(config);
+  if ('error' in wanted) return wanted;
+  const isUpdate = operation === 'STREAM.UPDATE' && parts.managesBuckets;
+  if (known !== undefined && !isUpdate) return unchanged(parts, map, known, config, wanted);
+  if (known === undefined && isUpdate) return noStream;
+  const why = whyUnserved(name, config, map.replication);
+  if (why !== undefined) return unserved(operation, why);
+  const command =
+    known === undefined
+      ? ({ op: 'createBucket', name, ...wanted } as const)
+      : ({ op: 'configureBucket', name, ...withoutLabels(known), ...wanted } as const);
+  try {
+    return infoOf((await runBucketCommand(parts.client, command, managerMs)).bucket, map, parts);
+  } catch (error) {
+    if (!isRingraftError(error, 'CONFLICT')) throw error;
+    // Another client has created it meanwhile.
+    const { map: newer } = await parts.client.map();
+    const created = liveBucket(newer.buckets, name);
+    if (created === undefined)
+      return unserved(operation, `bucket ${name} was created and removed meanwhile: try again`);
+    return created.merging === undefined
+      ? unchanged(parts, newer, created, config, wanted)
+      : leaderlessRefusal(operation, created);
+  }
+}
+
+/** An update replaces the labels. A manager of release 0.2 refuses these fields, so they are sent only if needed. */
+const withoutLabels = ({ description, metadata }: MapBucket) => ({
+  ...(description && { description: '' }),
+  ...(metadata && { metadata: {} }),
+});
+
+function unchanged(
+  parts: StreamParts,
+  map: ClusterMap,
+  bucket: MapBucket,
+  config: StreamConfig,
+  wanted: WantedSettings,
+): StreamInfo | Refusal {
+  const { name } = bucket;
+  const different = [
+    ...differences(config, wanted, bucket),
+    ...(parts.managesBuckets ? labelDifferences(wanted, bucket) : []),
+  ];
+  if (different.length === 0) return infoOf(bucket, map, parts);
+  const how = parts.managesBuckets ? 'Update it instead' : `An administrator changes it: kvctl bucket config ${name}`;
+  return otherConfiguration(`bucket ${name} is there, and is not what was asked for: ${different.join('; ')}. ${how}`);
+}
+
+export async function deleteStream({ client, managesBuckets }: StreamParts, stream: string): Promise<object | Refusal> {
+  const name = bucketOf(stream);
+  if (!managesBuckets) {
+    return unserved(
+      'STREAM.DELETE',
+      `an administrator removes a bucket: kvctl bucket rm ${name ?? '<bucket>'}, ${orAllow}`,
+    );
+  }
+  const bucket = name === undefined ? undefined : liveBucket((await client.map()).map.buckets, name);
+  if (bucket === undefined) return noStream;
+  if (bucket.merging !== undefined) return leaderlessRefusal('STREAM.DELETE', bucket);
+  await runBucketCommand(client, { op: 'removeBucket', name: bucket.name }, managerMs);
+  return { success: true };
+}

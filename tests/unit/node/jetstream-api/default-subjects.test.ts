@@ -1,0 +1,83 @@
+/** Goal: a node answers JetStream's default subjects only while nothing else does. */
+import test from '#ava';
+import { DefaultSubjects } from '../../../../src/node/jetstream-api/default-subjects.js';
+import { silentLogger } from '../../../support/silent-logger.js';
+
+type Handler = (message: object) => void;
+
+function start(keepsStreams = false) {
+  const handlers = new Map<string, Handler>();
+  const published: { subject: string; headers?: object }[] = [];
+  const handled: string[] = [];
+  let due = () => {};
+  const bus = {
+    keepsStreams,
+    newInbox: () => 'inbox',
+    publish: (_: string, subject: string, __: Buffer, { headers }: { headers: object }) =>
+      published.push({ subject, headers }),
+    subscribe(_: string, subject: string, handler: Handler) {
+      handlers.set(subject, handler);
+      return { unsubscribe: () => handlers.delete(subject) };
+    },
+  };
+  const clock = {
+    after(_: number, run: () => void) {
+      due = run;
+    },
+  };
+  const handle = ({ subject }: { subject: string }) => handled.push(subject);
+  new DefaultSubjects({ bus, clock, logger: silentLogger, cluster: 'own', handle, mayAnswer: () => true } as never);
+  const send = (subject: string, message: object) => handlers.get(subject)?.(message);
+  return {
+    bus,
+    published,
+    handled,
+    send,
+    tick: () => due(),
+    isServing: () => handlers.has('$KV.>') && handlers.has('$JS.API.>'),
+  };
+}
+
+const from = (cluster: string) => ({ headers: { 'Ringraft-Probe': cluster } });
+
+test('it serves if nothing or its own cluster responds to the probe, and responds to probes itself', (t) => {
+  for (const response of [{ noResponders: true }, from('own'), undefined]) {
+    const { send, tick, isServing, published, handled } = start();
+    t.false(isServing());
+    if (response === undefined) tick();
+    else send('inbox', response);
+    t.true(isServing());
+    send('$JS.API.>', { subject: '$JS.API.INFO', replyTo: 'other', ...from('?') });
+    send('$JS.API.>', { subject: '$JS.API.INFO', replyTo: 'program' });
+    t.deepEqual([published.at(-1), handled], [{ subject: 'other', ...from('own') }, ['$JS.API.INFO']]);
+  }
+});
+
+test('it stops for JetStream or another cluster, until a probe has gone without their response', (t) => {
+  for (const response of [{}, from('other')]) {
+    const { send, tick, isServing } = start();
+    send('inbox', from('own'));
+    send('inbox', response);
+    send('inbox', from('own'));
+    tick();
+    t.false(isServing());
+    tick();
+    send('inbox', { noResponders: true });
+    t.false(isServing());
+    tick();
+    t.true(isServing());
+  }
+});
+
+test('it never serves on a server with JetStream, even one that has just got it', (t) => {
+  const { bus, send, tick, isServing, handled } = start(true);
+  tick();
+  t.false(isServing());
+  bus.keepsStreams = false;
+  tick();
+  tick();
+  t.true(isServing());
+  bus.keepsStreams = true;
+  send('$KV.>', { subject: '$KV.a.b' });
+  t.deepEqual([isServing(), handled], [false, []]);
+});

@@ -2,8 +2,8 @@
  * Decides whether a node answers JetStream's default subjects. It must not where something else does, because a client
  * would take whichever response comes first, and its data would be split between two stores.
  *
- * Invariant: the node does not answer while one of its servers has JetStream, or after something other than this cluster
- * has responded to its last probe. That finds JetStream on another server, and another cluster of Ringraft.
+ * Invariant: the node stops answering for good once one of its servers has JetStream, or something other than this cluster
+ * responds to its probe, such as JetStream on another server. It must not take over while that responder restarts.
  */
 import { type Clock, emptyBytes, type Logger, type Timer } from '../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
@@ -29,9 +29,6 @@ export class DefaultSubjects {
   private readonly inbox: string;
   private readonly responses: BusSubscription;
   private timer: Timer | undefined;
-  /** Why the node does not answer. Undefined while it does, and until the first probe has a result. */
-  private problem: string | undefined;
-  private isAnsweredElsewhere = false;
 
   constructor(private readonly parts: DefaultSubjectsParts) {
     this.inbox = parts.bus.newInbox();
@@ -41,28 +38,29 @@ export class DefaultSubjects {
 
   private probe(): void {
     const { bus, clock } = this.parts;
-    this.isAnsweredElsewhere = false;
-    if (bus.keepsStreams === true) this.refuse(serverHasJetStream);
-    else bus.publish('client', probeSubject, emptyBytes, { replyTo: this.inbox, headers: { [probeHeader]: '?' } });
+    if (bus.keepsStreams === true) {
+      this.refuse(serverHasJetStream);
+      return;
+    }
+    bus.publish('client', probeSubject, emptyBytes, { replyTo: this.inbox, headers: { [probeHeader]: '?' } });
     this.timer = clock.after(responseMs, () => {
-      if (!this.isAnsweredElsewhere) this.serve();
+      this.serve();
       this.timer = clock.after(probeEveryMs, () => this.probe());
     });
   }
 
   private onResponse({ noResponders, headers }: BusMessage): void {
     const other = headers?.[probeHeader];
-    if (!noResponders && other !== this.parts.cluster) {
+    if (noResponders || other === this.parts.cluster) this.serve();
+    else
       this.refuse(
         other === undefined ? 'JetStream answers on another server' : `cluster ${other.slice(0, 64)} answers them`,
       );
-    } else if (this.problem === undefined) this.serve();
   }
 
   private serve(): void {
     const { bus, cluster, logger } = this.parts;
-    if (this.subscriptions.length > 0 || bus.keepsStreams === true) return;
-    this.problem = undefined;
+    if (this.subscriptions.length > 0) return;
     // Each cluster has its own queue group, so that a probe reaches all of them.
     const options = { queue: `ringraft-${cluster}` };
     this.subscriptions = ['$JS.API.>', '$KV.>'].map((subject) =>
@@ -72,14 +70,16 @@ export class DefaultSubjects {
   }
 
   private refuse(problem: string): void {
-    this.isAnsweredElsewhere = true;
-    for (const subscription of this.subscriptions.splice(0)) subscription.unsubscribe();
-    if (problem === this.problem) return;
-    this.problem = problem;
-    this.parts.logger.warn(
-      { problem },
-      'jetstreamDefault is set, but the default subjects are not served: use jetstreamDomain',
-    );
+    for (const subscription of this.stopProbing()) subscription.unsubscribe();
+    const what = 'jetstreamDefault is set, but the default subjects are not served until the node restarts';
+    this.parts.logger.warn({ problem }, `${what}: use jetstreamDomain`);
+  }
+
+  /** Returns the subscriptions to the default subjects, which the caller must end. */
+  private stopProbing(): readonly BusSubscription[] {
+    this.timer?.cancel();
+    this.responses.unsubscribe();
+    return this.subscriptions.splice(0);
   }
 
   private receive(message: BusMessage): void {
@@ -95,8 +95,6 @@ export class DefaultSubjects {
 
   /** Resolves when the requests that NATS has already sent here have been handed over. */
   async drain(): Promise<void> {
-    this.timer?.cancel();
-    this.responses.unsubscribe();
-    await Promise.all(this.subscriptions.splice(0).map((subscription) => subscription.drain()));
+    await Promise.all(this.stopProbing().map((subscription) => subscription.drain()));
   }
 }

@@ -65,7 +65,9 @@ class JetStreamService implements JetStreamApi {
       const root = jetStreamRoot(domain);
       return (message: BusMessage): void => {
         const { subject } = message;
-        this.receive(asking, subject.startsWith(root) ? subject.slice(root.length) : subject, message);
+        // Without a domain, a write has no prefix. With the prefix it would get past permissions that deny the key.
+        const isWhole = domain === undefined && (subject.startsWith('$KV.') || subject.startsWith(`${root}$KV.`));
+        this.receive(asking, isWhole ? subject : subject.slice(root.length), message);
       };
     };
     if (isDefault === true) {

@@ -9,14 +9,7 @@ import { isRingraftError } from '../../base/index.js';
 import { runBucketCommand } from '../../client/admin/index.js';
 import { type ClusterMap, liveBucket, type MapBucket } from '../../protocol/wire/index.js';
 import { noStream, otherConfiguration, type Refusal, unserved } from './errors.js';
-import {
-  differences,
-  labelDifferences,
-  type StreamConfig,
-  type WantedSettings,
-  wantedSettings,
-  whyUnserved,
-} from './stream-config.js';
+import { differences, type StreamConfig, type WantedSettings, wantedSettings, whyUnserved } from './stream-config.js';
 import { bucketOf, infoOf, leaderlessRefusal, type StreamInfo, type StreamParts } from './streams.js';
 
 type Operation = 'STREAM.CREATE' | 'STREAM.UPDATE';
@@ -44,13 +37,17 @@ export async function configureStream(
     );
   }
   if (known?.merging !== undefined) return leaderlessRefusal(operation, known);
-  const wanted = wantedSettings(config);
+  // Labels are ignored if they cannot be stored, as they were in release 0.2.
+  const wanted = wantedSettings(parts.managesBuckets ? config : { ...config, description: null, metadata: null });
   if ('error' in wanted) return wanted;
   const isUpdate = operation === 'STREAM.UPDATE' && parts.managesBuckets;
   if (known !== undefined && !isUpdate) return unchanged(parts, map, known, config, wanted);
   if (known === undefined && isUpdate) return noStream;
   const why = whyUnserved(name, config, map.replication);
   if (why !== undefined) return unserved(operation, why);
+  if (known?.evict !== undefined && wanted.maxBytes === 0) {
+    return unserved(operation, `bucket ${name} is a cache, and would lose its eviction policy: keep max_bytes`);
+  }
   const command =
     known === undefined
       ? ({ op: 'createBucket', name, ...wanted } as const)
@@ -84,10 +81,7 @@ function unchanged(
   wanted: WantedSettings,
 ): StreamInfo | Refusal {
   const { name } = bucket;
-  const different = [
-    ...differences(config, wanted, bucket),
-    ...(parts.managesBuckets ? labelDifferences(wanted, bucket) : []),
-  ];
+  const different = differences(config, wanted, bucket);
   if (different.length === 0) return infoOf(bucket, map, parts);
   const how = parts.managesBuckets ? 'Update it instead' : `An administrator changes it: kvctl bucket config ${name}`;
   return otherConfiguration(`bucket ${name} is there, and is not what was asked for: ${different.join('; ')}. ${how}`);

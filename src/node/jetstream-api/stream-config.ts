@@ -1,6 +1,11 @@
 /** Compares the configuration of a requested stream with a bucket, and translates it into bucket settings. Pure. */
 import { isDeepStrictEqual } from 'node:util';
-import type { MapBucket, RequestedBucketSettings } from '../../protocol/wire/index.js';
+import {
+  bucketSettingList,
+  hasSettingType,
+  type MapBucket,
+  type RequestedBucketSettings,
+} from '../../protocol/wire/index.js';
 import { badRequest, type Refusal } from './errors.js';
 import { nanosecondsOfMs, streamOf, subjectOf } from './streams.js';
 
@@ -13,6 +18,7 @@ export type WantedSettings = Required<
   Pick<RequestedBucketSettings, 'description' | 'metadata'>;
 
 const numberFields = ['max_age', 'max_msgs_per_subject', 'max_msg_size', 'max_bytes', 'max_msgs', 'num_replicas'];
+const labelSettings = bucketSettingList.filter(({ feature }) => feature === 'bucketLabels');
 const copyingFields = ['mirror', 'sources', 'republish'];
 const unservedFields = [
   ...copyingFields,
@@ -31,10 +37,14 @@ const isSet = (value: unknown): boolean =>
 /** In JetStream, 0 and -1 both mean no limit. */
 const limitOf = (value: unknown): number => Math.max(0, (value ?? 0) as number);
 
-/** The manager checks the ranges, and the types of the description and the metadata. */
+/** The manager checks the ranges of the numbers. */
 export function wantedSettings(config: StreamConfig): WantedSettings | Refusal {
   const notNumber = numberFields.find((name) => typeof (config[name] ?? 0) !== 'number');
   if (notNumber !== undefined) return badRequest(`${notNumber} is not a number`);
+  const wrong = labelSettings.find(
+    (setting) => config[setting.name] != null && !hasSettingType(setting, config[setting.name]),
+  );
+  if (wrong !== undefined) return badRequest(`${wrong.name} must be ${wrong.expected}`);
   const { description, metadata } = config as Pick<WantedSettings, 'description' | 'metadata'>;
   return {
     ttlMs: Math.ceil(limitOf(config.max_age) / nanosecondsOfMs),
@@ -79,10 +89,8 @@ export function differences(config: StreamConfig, wanted: WantedSettings, bucket
   }
   if (copyingFields.some((field) => isSet(config[field])))
     found.push('it has no mirror, no sources and no republishing');
+  for (const name of ['description', 'metadata'] as const) {
+    if (wanted[name] !== undefined && !isDeepStrictEqual(wanted[name], bucket[name])) found.push(`its ${name} differs`);
+  }
   return found;
 }
-
-export const labelDifferences = (wanted: WantedSettings, bucket: MapBucket): readonly string[] =>
-  (['description', 'metadata'] as const)
-    .filter((name) => wanted[name] !== undefined && !isDeepStrictEqual(wanted[name], bucket[name]))
-    .map((name) => `its ${name} differs`);

@@ -109,10 +109,12 @@ function checkChange(args: Arguments): void {
 async function create(context: Context, args: Arguments, directory: string): Promise<Secured> {
   const applications = parseApplications(texts(args, 'app'));
   const known = knownConfig(context);
-  const config = firstConfig(context, args, known, applications);
+  const { jetstreamManagesBuckets, ...config } = firstConfig(context, args, known, applications);
   if (known !== undefined) context.io.err.write(`securing the cluster of ${context.configPath}\n`);
-  if (config.jetstreamManagesBuckets === true) {
-    context.io.err.write('note: with jetstreamManagesBuckets, an application can change and remove its buckets\n');
+  if (jetstreamManagesBuckets === true) {
+    context.io.err.write(
+      'note: jetstreamManagesBuckets is left out, because it would let applications remove their buckets\n',
+    );
   }
   const leafPort = leafPortOf(config, portOf(args));
   const state = {

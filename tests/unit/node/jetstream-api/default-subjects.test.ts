@@ -23,6 +23,11 @@ function start(keepsStreams = false) {
   const clock = {
     after(_: number, run: () => void) {
       due = run;
+      return {
+        cancel() {
+          due = () => {};
+        },
+      };
     },
   };
   const handle = ({ subject }: { subject: string }) => handled.push(subject);
@@ -53,28 +58,25 @@ test('it serves if nothing or its own cluster responds to the probe, and respond
   }
 });
 
-test('it stops for JetStream or another cluster, until a probe has gone without their response', (t) => {
+test('it stops for JetStream or another cluster, and does not take over when that is silent', (t) => {
   for (const response of [{}, from('other')]) {
     const { send, tick, isServing } = start();
     send('inbox', from('own'));
-    send('inbox', response);
-    send('inbox', from('own'));
-    tick();
-    t.false(isServing());
-    tick();
-    send('inbox', { noResponders: true });
-    t.false(isServing());
-    tick();
     t.true(isServing());
+    send('inbox', response);
+    for (let ticks = 0; ticks < 4; ticks++) {
+      send('inbox', { noResponders: true });
+      tick();
+      t.false(isServing());
+    }
   }
 });
 
 test('it never serves on a server with JetStream, even one that has just got it', (t) => {
-  const { bus, send, tick, isServing, handled } = start(true);
-  tick();
-  t.false(isServing());
-  bus.keepsStreams = false;
-  tick();
+  const beside = start(true);
+  beside.tick();
+  t.false(beside.isServing());
+  const { bus, send, tick, isServing, handled } = start();
   tick();
   t.true(isServing());
   bus.keepsStreams = true;

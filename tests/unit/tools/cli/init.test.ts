@@ -56,6 +56,15 @@ test('init writes ping settings for nats-server, and keeps an existing server co
   t.is(readFileSync(server, 'utf8'), 'port: 1\n');
 });
 
+test('securing a cluster keeps the default JetStream subjects, but does not let applications manage buckets', async (t) => {
+  const { config, path, run } = place(t);
+  await kvctl(['init', '-c', config, '--force', '--jetstream-default', '--port', '5222']);
+  const leaf = ['nats://127.0.0.1:8422'];
+  t.like(loadConfig(config), { jetstreamDefault: true, jetstreamManagesBuckets: true, jetstreamLeafServers: leaf });
+  t.regex((await run()).err, /jetstreamManagesBuckets is left out/);
+  t.like(loadConfig(path('cluster.config.json')), { jetstreamDefault: true, jetstreamManagesBuckets: undefined });
+});
+
 test('every user has its own seed, a configuration that loads, and its public key in the server configuration', async (t) => {
   const { directory, path, read, init } = place(t);
   const { files, users } = await init('--app', 'shop:orders,carts', '--app', 'web:carts.web.>');

@@ -83,7 +83,9 @@ function unchanged(
   const { name } = bucket;
   const different = differences(config, wanted, bucket);
   if (different.length === 0) return infoOf(bucket, map, parts);
-  const how = parts.managesBuckets ? 'Update it instead' : `An administrator changes it: kvctl bucket config ${name}`;
+  const how = parts.managesBuckets
+    ? 'Update it instead'
+    : `An administrator changes it: kvctl bucket config ${name}, ${orAllow}`;
   return otherConfiguration(`bucket ${name} is there, and is not what was asked for: ${different.join('; ')}. ${how}`);
 }
 

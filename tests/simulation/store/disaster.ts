@@ -198,6 +198,8 @@ export class Disaster {
     const { cluster } = site;
     await this.until(() => !site.hasFaults && cluster.members.every(({ isServing }) => isServing));
     await this.sleep(1000);
+    // A survivor that was still stopping a moment ago is restarting now.
+    await this.until(() => cluster.members.every(({ isServing }) => isServing));
     const returning = lost.filter(({ lastMap }) => lastMap?.lineage !== undefined);
     for (const node of returning) this.revive(node);
     const isExcluded = (node: SimNode): boolean => {

@@ -122,6 +122,8 @@ const ownFlags: Readonly<Record<string, readonly string[]>> = {
   scan: ['after-encoding'],
   keys: ['after-encoding'],
   find: ['count', 'rank'],
+  'bucket create': ['description', 'metadata'],
+  'bucket config': ['description', 'metadata'],
   'bucket rm': ['yes'],
   'bucket index': ['drop'],
 };

@@ -236,6 +236,8 @@ export function storeDoor(role: 'administrator' | 'application', store: Store, r
     // NATS lets only administrators name several buckets in one transaction.
     names: (op) => (isAdministrator ? names(op) : { ...names(op), inBucket: undefined as never }),
     lacks: { count: ['limit'] },
+    // The model has no labels. tests/system/jetstream-default.test.ts checks them.
+    ownNames: (op) => (op.endsWith('Bucket') ? ['description', 'metadata'] : []),
     ignores: (op) => (op === 'findCount' ? ['reverse'] : []),
     omits: (op) => (queryOps.includes(op) ? ['more', 'consistency'] : []),
     // A lease is an object with a name and a revision.

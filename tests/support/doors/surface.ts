@@ -60,7 +60,12 @@ function classes({ direct, admin }: Opened['doors']): Comparison[] {
       `${ofNodes} comparisons leases inspectSource traffic mapEpoch scanReplicas askForBackup askForRecovery restoreMany takeOverMany bucketNamed hasSingleServer homeDoor close`,
     ],
     ['client/nats-kv', 'Kvm', [], 'open create list'],
-    ['client/nats-kv', 'Bucket', [], 'create update put get delete purge keys history watch status destroy'],
+    [
+      'client/nats-kv',
+      'Bucket',
+      [],
+      'create update put get delete purge purgeDeletes keys history watch status destroy',
+    ],
     ['client/nats-kv', 'Iteration', [], 'stop getProcessed getPending getReceived asyncIterator'],
   ];
   return rows.map(([folder, name, modelled, others]) => ({
@@ -83,9 +88,9 @@ async function descriptions({ direct, admin }: Opened['doors']): Promise<Compari
   const outside = Object.values(optionsOutsideModel).flatMap(words);
   const rows = [
     // `createBucket` accepts what `buckets` returned.
-    ['client/sdk', [...namesIn(admin), 'ttlMs', 'mirror']],
+    ['client/sdk', [...namesIn(admin), 'ttlMs', 'mirror', 'description', 'metadata']],
     ['client/direct', namesIn(direct)],
-    ['client/nats-kv', words('filter')],
+    ['client/nats-kv', words('filter olderMillis')],
   ] as const;
   const comparisons: Comparison[] = [];
   for (const [folder, known] of rows) {

@@ -234,6 +234,22 @@ export const featureCases: LimitCases = {
     },
   },
   buckets: { file: 'tests/unit/node/cluster/bucket-commands.test.ts', title: '1000 buckets at a time' },
+  'description, and metadata, of a bucket': {
+    file: 'tests/unit/node/cluster/bucket-commands.test.ts',
+    title: 'the labels of all buckets',
+  },
+  'JetStream consumers of a node': {
+    file: 'tests/unit/node/jetstream-api/consumers.test.ts',
+    title: '4,096 consumers',
+  },
+  "keys that a node's JetStream consumers have yet to deliver": {
+    file: 'tests/unit/node/jetstream-api/listing.test.ts',
+    title: 'TOO_LARGE on its own',
+  },
+  'pages that JetStream consumers are delivering': {
+    file: 'tests/unit/node/jetstream-api/consumers.test.ts',
+    title: 'a stalled consumer gives way',
+  },
   'buckets ever created': { file: 'tests/unit/node/cluster/bucket-commands.test.ts', title: 'and 65,534 in a life' },
   shards: {
     async run(p) {

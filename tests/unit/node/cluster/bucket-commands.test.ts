@@ -1,6 +1,6 @@
 /** Goal: a bucket command does what it says, and an invalid one is refused with a code and a message that say why. */
 import test from '#ava';
-import { bucketId, isRingraftError } from '../../../../src/base/index.js';
+import { bucketId, isRingraftError, newestFeatureLevel } from '../../../../src/base/index.js';
 import {
   configureBucket,
   createBucket,
@@ -230,4 +230,22 @@ test('a bucket takes the name, and the place, of another one in one change', (t)
   t.is(renameBucket(map, { ...order, to: 'restored' }), undefined);
   t.throws(() => renameBucket(map, { ...order, to: 'A' }), { code: 'BAD_REQUEST' });
   t.throws(() => renameBucket({ ...map, level: 9 }, order), { message: /from feature level 10 on/ });
+});
+
+test('the labels of all buckets have at most 128 KiB, and need their feature level', (t) => {
+  const description = 'x'.repeat(1022);
+  const buckets = Array.from({ length: 128 }, (_, at) =>
+    aBucket({ id: bucketId(at + 1), name: `b${at}`, description }),
+  );
+  const full = aMap(1, [n1, n2, n3], { buckets, level: newestFeatureLevel });
+  const create = { op: 'createBucket', name: 'more', description: 'x' } as const;
+  t.throws(() => createBucket(full, create), { message: /131072 bytes together/ });
+  t.throws(() => configureBucket(full, { op: 'configureBucket', name: 'b0', metadata: { a: 'b' } }), {
+    message: /together/,
+  });
+  const freed = after(full, configureBucket(full, { op: 'configureBucket', name: 'b0', description: '' }));
+  t.is(after(freed, createBucket(freed, create)).buckets.at(-1)?.description, 'x');
+  t.throws(() => createBucket(aMap(1, [n1, n2, n3]), create), {
+    message: /description and metadata need feature level/,
+  });
 });

@@ -1,0 +1,77 @@
+/** Goal: a node's consumers stay within their limits, and those that make no progress give way to the others. */
+import test from '#ava';
+import { Consumers } from '../../../../src/node/jetstream-api/consumers/consumers.js';
+import { silentLogger } from '../../../support/silent-logger.js';
+import { VirtualClock } from '../../../support/virtual-clock.js';
+
+/** Each consumer first gets `changes` values of 200,000 bytes in one page. */
+function start(changes: number, maxBytes: number) {
+  const clock = new VirtualClock();
+  const heard = new Map<string, number>();
+  const live = new Set<string>();
+  const value = Buffer.alloc(200_000);
+  const entries = Array.from({ length: changes }, (_, at) => ({
+    op: 'put',
+    key: `k${at}`,
+    revision: at + 1,
+    value,
+    valueBytes: value.length,
+  }));
+  const consumers = new Consumers({
+    ...{ clock, logger: silentLogger, cluster: 'test', mayAnswer: () => true, maxBytes },
+    bus: {
+      newInbox: () => 'inbox',
+      onError: () => () => {},
+      subscribe: (_: string, subject: string) => {
+        const name = subject.split('.').at(-1) as string;
+        live.add(name);
+        return { unsubscribe: () => live.delete(name) };
+      },
+    },
+    client: { bucketNamed: async () => ({ id: 1, name: 'b' }) },
+    watches: {
+      answer: ({ since }: { since?: string }) =>
+        since === undefined || (since === 'listed' && changes > 0)
+          ? Promise.resolve({ entries: since ? entries : [], since: since ? 'all' : 'listed', isCaughtUp: true })
+          : new Promise(() => {}),
+    },
+    leaf: {
+      reaches: (subject: string) => subject !== 'to.idle',
+      publish: (subject: string, payload: Buffer) =>
+        heard.set(subject, (heard.get(subject) ?? 0) + Math.sign(payload.length)),
+      flush: async () => {},
+    },
+  } as never);
+  const create = (name: string) => {
+    const config = {
+      ack_policy: 'none',
+      deliver_subject: `to.${name}`,
+      flow_control: true,
+      idle_heartbeat: 30e9,
+      inactive_threshold: 60e9,
+    };
+    return consumers.create(`KV_b.${name}`, config, '$JS.API.');
+  };
+  return { clock, heard, live, create };
+}
+
+test('a node has 4,096 consumers, and ends one without a subscriber before it refuses', async (t) => {
+  const { clock, live, create } = start(0, 1_000_000);
+  await create('idle');
+  for (let at = 1; at < 4096; at++) await create(`c${at}`);
+  await clock.advance(2000);
+  t.like(await create('late'), { name: 'late' });
+  t.false(live.has('idle'));
+  await t.throwsAsync(create('later'), { code: 'BUSY' });
+});
+
+test('a stalled consumer gives way to one that needs room for its page', async (t) => {
+  const { clock, heard, live, create } = start(6, 1_500_000);
+  await create('first');
+  await clock.advance(100);
+  await create('second');
+  await clock.advance(1000);
+  t.deepEqual([heard.get('to.first'), heard.get('to.second'), live.has('first')], [4, undefined, true]);
+  await clock.advance(2000);
+  t.deepEqual([heard.get('to.second'), live.has('first')], [4, false]);
+});

@@ -159,7 +159,8 @@ export class OperationPipeline {
     const nowMs = clock.nowMs();
     const wallMs = clock.wallMs();
     const isConnected = bus.isConnected('client');
-    for (const pending of outgoing) {
+    for (let at = 0; at < outgoing.length; at++) {
+      const pending = outgoing[at] as PendingOperation;
       if (pending.state !== OperationState.Outgoing) continue;
       if (this.stranded?.has(pending)) {
         this.fail(pending, errorOfLostHistory(happenedSoFar(pending)));

@@ -115,7 +115,12 @@ export class ResultOutbox {
   }
 
   private sendGathered(): void {
-    if (this.mailboxes.size > 0) {
+    const { last } = this;
+    if (last === undefined) return;
+    if (this.mailboxes.size === 1 && !last.isLarge) {
+      // The mailbox stays, because a lone client's next request needs it again.
+      if (last.results.length > 0) this.send(last);
+    } else if (this.mailboxes.size > 0) {
       for (const mailbox of this.mailboxes.values()) if (mailbox.results.length > 0) this.send(mailbox);
       // The `Map` is replaced instead of cleared, because its old backing table would keep the next one alive through
       // garbage collections (see the client's `NumberedTable`).

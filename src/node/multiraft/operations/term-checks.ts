@@ -58,7 +58,7 @@ type Peer = {
   readonly inbox: string;
   gathered: Check[];
   /** The unanswered requests, oldest first. A late one stays without its checks, so that its time is still measured. */
-  readonly requests: Request[];
+  requests: Request[];
   usualMs: number;
   avoidedUntilMs: number;
 };
@@ -71,6 +71,13 @@ export type TermChecksParts = {
   readonly groups: RaftGroups;
   readonly maps: Pick<LocalMap, 'featureLevel'>;
 };
+
+/** Removes and returns the request with this id, which is nearly always the oldest. */
+function takeRequest(requests: Request[], id: number): Request | undefined {
+  let at = 0;
+  while (at < requests.length && requests[at]?.id !== id) at++;
+  return at === 0 ? requests.shift() : requests.splice(at, 1)[0];
+}
 
 export class TermChecks implements TurnEnder {
   private readonly subscriptions: BusSubscription[] = [];
@@ -134,7 +141,8 @@ export class TermChecks implements TurnEnder {
     if (this.due.length === 0) return;
     const { due } = this;
     this.due = [];
-    for (const peer of due) {
+    for (let at = 0; at < due.length; at++) {
+      const peer = due[at] as Peer;
       const { gathered } = peer;
       peer.gathered = [];
       if (gathered.length <= maxChecksPerRequest) this.send(peer, gathered, nowMs);
@@ -144,7 +152,7 @@ export class TermChecks implements TurnEnder {
 
   private send(peer: Peer, checks: Check[], sentMs: number): void {
     const id = ++this.lastId;
-    peer.requests.push({ id, sentMs, checks });
+    peer.requests = withItem(peer.requests, { id, sentMs, checks });
     this.counters.termChecks++;
     this.parts.bus.publish('raft', peer.subject, encodeTermCheckRequest({ id, checks }), { replyTo: peer.inbox });
   }
@@ -202,9 +210,9 @@ export class TermChecks implements TurnEnder {
       return;
     }
     const answer = this.decoded(payload, decodeTermCheckAnswer);
-    const at = requests.findIndex(({ id }) => id === answer?.id);
-    if (answer === undefined || at < 0) return;
-    const [{ sentMs, checks }] = requests.splice(at, 1) as [Request];
+    const request = answer === undefined ? undefined : takeRequest(requests, answer.id);
+    if (answer === undefined || request === undefined) return;
+    const { sentMs, checks } = request;
     const tookMs = Math.max(0, nowMs - sentMs);
     peer.usualMs += (tookMs - peer.usualMs) * (peer.usualMs === 0 ? 1 : newestWeight);
     if (tookMs < maxLateMs) peer.avoidedUntilMs = 0;

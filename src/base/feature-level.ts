@@ -118,6 +118,8 @@ export const featureLevels = {
   retainedRemovals: 15,
   /** A bucket may have a description and metadata. */
   bucketLabels: 15,
+  /** A bucket may have one position on the ring, and one sequence of revisions. */
+  orderedBuckets: 15,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

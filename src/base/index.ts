@@ -18,6 +18,7 @@ export * from './missing-file.js';
 export * from './nats-address.js';
 export * from './nats-pings.js';
 export * from './options.js';
+export * from './ordered-keys.js';
 export * from './package-root.js';
 export * from './random.js';
 export { repeatedField } from './repeated-field.js';

@@ -4,7 +4,7 @@ import { ringHash } from '../../protocol/ring/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import type { MapBucket, Operation, OperationResult } from '../../protocol/wire/index.js';
 import { type BucketNames, isGone } from './bucket-names.js';
-import { checkSize } from './operation-builder.js';
+import { checkSize, placedIn } from './operation-builder.js';
 import type { OperationPipeline } from './operation-pipeline.js';
 import { isWriteKind, type OutcomeSink, type PendingOperation } from './pending-operation.js';
 import { isPlain, type Reads } from './reads.js';
@@ -98,7 +98,7 @@ export class Batches {
     } catch (error) {
       return buckets.refuse(found, error, (next) => this.runIn(next, count, begin, convert));
     }
-    const settled = await this.allIn(found, count, asked, convert);
+    const settled = await this.runOn(found, count, asked, convert);
     const hasGone = settled.some((one) => !one.ok && isGone(one.error));
     if (!hasGone && refused.size === 0) return settled;
     const places = [...settled.keys()].filter(
@@ -109,7 +109,7 @@ export class Batches {
       const next = await (hasGone ? buckets.after(found) : buckets.successorOf(found));
       if (next === undefined) return settled;
       const { build, optionsAt } = begin(next);
-      const again = await this.allIn(
+      const again = await this.runOn(
         next,
         places.length,
         { build: (at) => build(placeOf(at)), optionsAt: (at) => optionsAt(placeOf(at)) },
@@ -124,7 +124,8 @@ export class Batches {
     return settled;
   }
 
-  private async allIn<T>(
+  /** Like `run`, but for exactly this bucket: nothing is retried in another one that has its name. */
+  async runOn<T>(
     bucket: MapBucket,
     count: number,
     { build, optionsAt }: BatchOf,
@@ -134,7 +135,7 @@ export class Batches {
     // bootstrapped again in between.
     const buildIfPresent = (at: number): Operation => {
       this.parts.buckets.checkHistory(bucket);
-      return build(at);
+      return placedIn(bucket, build(at));
     };
     const asked = { build: buildIfPresent, optionsAt };
     const settled = await this.manyIn(bucket, count, asked, convert);

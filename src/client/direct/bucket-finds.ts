@@ -1,5 +1,13 @@
 /** Secondary index queries (`find`, `findCount`, `findRank`): scans over all shards in index order. */
-import { asBuffer, checkedOptions, emptyBytes, isRingraftError, keyAfter, RingraftError } from '../../base/index.js';
+import {
+  asBuffer,
+  checkedOptions,
+  emptyBytes,
+  isRingraftError,
+  keyAfter,
+  RingraftError,
+  storedKeyIn,
+} from '../../base/index.js';
 import {
   entriesOf,
   type IndexSelection,
@@ -113,12 +121,13 @@ export class BucketFinds {
     const { timeoutMs, consistency, available } = options;
     const stored = await this.parts.get(found.bucket.name, bytes, { timeoutMs, consistency, available } as ReadOptions);
     if (stored === undefined) return undefined;
-    const [entries = []] = entriesOf([parseSource(found.index.on)], bytes, stored.value);
+    const storedKey = storedKeyIn(found.bucket, bytes);
+    const [entries = []] = entriesOf([parseSource(found.index.on)], storedKey, stored.value);
     const met = entries.filter((entry) => entry.compare(places.gte) >= 0 && entry.compare(places.lt) < 0);
     const entry = met.at(options.reverse === true ? -1 : 0);
     if (entry === undefined) return undefined;
-    const place = Buffer.concat([entry, bytes]);
-    const { gte, lt } = restOf(withKeyPrefix(places, found.isOneValue, options), options);
+    const place = Buffer.concat([entry, storedKey]);
+    const { gte, lt } = restOf(withKeyPrefix(places, found, options), options);
     if (place.compare(gte) < 0 || place.compare(lt) >= 0) return undefined;
     const before = options.reverse === true ? { gte: keyAfter(place), lt } : { gte, lt: place };
     const rank = await this.countIn(found, options, before);
@@ -150,7 +159,7 @@ export class BucketFinds {
       counts,
       everyPlace,
     };
-    const bounds = part ?? restOf(withKeyPrefix(places, isOneValue, options), options);
+    const bounds = part ?? restOf(withKeyPrefix(places, { bucket, isOneValue }, options), options);
     yield* this.parts.scans.read(bucket, bounds, limit, others, show, query);
   }
 
@@ -198,8 +207,9 @@ const tokenOf = (place: Buffer): string => place.toString('base64url');
  * For one indexed value, the keys with the prefix are adjacent, so the range is narrowed. For a range of values the
  * nodes filter.
  */
-function withKeyPrefix(places: Places, isOneValue: boolean, { prefix }: FindOptions): Places {
-  return isOneValue && prefix != null ? placesOfEntry(Buffer.concat([places.gte, asBuffer(prefix)])) : places;
+function withKeyPrefix(places: Places, found: Pick<Found, 'bucket' | 'isOneValue'>, { prefix }: FindOptions): Places {
+  if (!found.isOneValue || prefix == null) return places;
+  return placesOfEntry(Buffer.concat([places.gte, storedKeyIn(found.bucket, asBuffer(prefix))]));
 }
 
 function restOf({ gte, lt }: Places, { after, reverse }: FindOptions): Places {

@@ -1,5 +1,15 @@
 /** Scans a bucket in key order, over all shards that may hold keys of the range. */
-import { type Clock, checkedOptions, isNodeId, type NodeId, type Random, RingraftError } from '../../base/index.js';
+import {
+  type Clock,
+  checkedOptions,
+  isNodeId,
+  type NodeId,
+  orderedPrefix,
+  type Random,
+  RingraftError,
+  storedKeyIn,
+  userKeyOf,
+} from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import { ConsistencyLevel, type IndexQuery, type MapBucket, type ScanPair } from '../../protocol/wire/index.js';
 import { replicaScanOptions, scanOptions } from './accepted-options.js';
@@ -11,7 +21,7 @@ import { addExpiries } from './page-expiries.js';
 import type { Presence } from './presence.js';
 import type { RoutingTable } from './routing-table.js';
 import { mergedScan, toScanItem } from './scan.js';
-import { oneOfSamePlace, type ScanBounds, scanBounds, scanLimit } from './scan-bounds.js';
+import { boundsIn, oneOfSamePlace, type ScanBounds, scanBounds, scanLimit } from './scan-bounds.js';
 import { onPassed, timeLeft } from './scan-hooks.js';
 import { ScanProgress } from './scan-progress.js';
 import type { RingRange, ScanItem, ScanOptions } from './types.js';
@@ -89,18 +99,21 @@ export class BucketScans {
     return keys;
   }
 
-  /** With a `query`, the bounds and the keys of the returned pairs are index positions. */
+  /** With an `index` query, the bounds and the keys of the returned pairs are index positions. */
   read<T>(
     bucket: MapBucket,
-    bounds: ScanBounds,
+    asked: ScanBounds,
     limit: number,
     options: ScanOptions,
     show: (pair: ScanPair) => T,
-    query?: IndexQuery,
+    index?: IndexQuery,
     replicas?: Replicas,
   ): AsyncGenerator<T> {
     const { cluster, inbox, routes, presence, clock, random, onMapDoubted, batch } = this.parts;
-    const { id: bucketId, name, defaultLevel, mode, merging } = bucket;
+    const { id: bucketId, name, defaultLevel, mode, merging, ringTag } = bucket;
+    const bounds = index === undefined ? boundsIn(bucket, asked) : asked;
+    const query = index && { ...index, prefix: storedKeyIn(bucket, index.prefix) };
+    const passed = options[onPassed];
     const { consistency } = options;
     if (consistency != null && lacksLevel(bucket, options)) throw notOrdered(bucket, consistency);
     // A leaderless bucket has no leader to ask, so it is always scanned at level `one`.
@@ -111,7 +124,8 @@ export class BucketScans {
     const stallTimeoutMs = options.stallTimeoutMs ?? timeoutMs;
     onLevel(isOne ? 'one' : 'linearizable');
     // Index positions do not show where the keys are on the ring.
-    const place = query === undefined ? oneOfSamePlace(bounds) : undefined;
+    const place =
+      query === undefined ? oneOfSamePlace(bounds) : ringTag === undefined ? undefined : orderedPrefix(ringTag);
     const isMerging = merging !== undefined;
     const allRoutes = isMerging ? routes.mergingShards : routes.shards;
     const routeAt = (position: number) => (isMerging ? routes.mergingRouteAt(position) : routes.routeAt(position));
@@ -139,7 +153,7 @@ export class BucketScans {
         clock,
         random,
         onMapDoubted,
-        onPassed: options[onPassed],
+        onPassed: passed && query === undefined ? (key) => passed(userKeyOf(key)) : passed,
         checkHistory: () => this.parts.buckets.checkHistory(bucket),
         addExpiries:
           options.withExpiry === true ? (pairs) => addExpiries((asked) => batch(name, asked), pairs) : undefined,

@@ -1,4 +1,5 @@
 /** The interface of the direct client. The options and results of its methods are in `types.ts`. */
+
 import type { Where } from '../../protocol/indexes/index.js';
 import type {
   BackupAnswer,

@@ -1,4 +1,5 @@
 /** The direct client. `OperationPipeline` runs single-key operations, `mergedScan` scans, `Administration` the rest. */
+
 import {
   type Clock,
   checkedOptions,
@@ -15,8 +16,6 @@ import {
   type Operation,
   OperationKind,
   type OperationResult,
-  type RestoredKey,
-  type TakenKey,
 } from '../../protocol/wire/index.js';
 import { checkedTimeoutMs, noOptions, wrongBatchOperation } from './accepted-options.js';
 import { AdministeredClient } from './administered-client.js';
@@ -28,6 +27,7 @@ import { BucketNames, isGone, mapFreshMs, optionsIn } from './bucket-names.js';
 import { BucketScans } from './bucket-scans.js';
 import { newClientId } from './client-id.js';
 import type { RingraftClient } from './client-interface.js';
+import { copyCalls } from './copy-calls.js';
 import { LevelWait, prepareForLevel, wantsNewerMap } from './feature-gates.js';
 import type { Inbox } from './inbox.js';
 import type { ManyKeys } from './many-methods.js';
@@ -35,9 +35,9 @@ import type { MapSource } from './map-source.js';
 import { mergingOperation, onlyLeaderless } from './merging.js';
 import { type Method, methods } from './methods.js';
 import { OldValues } from './old-values.js';
-import { checkSize, readOperation, restoreOperation, takeOverOperation, writeOperation } from './operation-builder.js';
+import { checkSize, placedIn, readOperation, writeOperation } from './operation-builder.js';
 import { OperationPipeline } from './operation-pipeline.js';
-import { toPutResult } from './outcome.js';
+import { OrderedCalls } from './ordered-calls.js';
 import { type OutcomeSink, PendingOperation } from './pending-operation.js';
 import { Presence } from './presence.js';
 import { isPlain, Reads } from './reads.js';
@@ -57,7 +57,6 @@ import type {
   BatchResult,
   ConnectOptions,
   Key,
-  PutResult,
   ReadOptions,
   ScanItem,
   ScanOptions,
@@ -100,6 +99,10 @@ export class Client extends AdministeredClient implements RingraftClient {
   readonly find: RingraftClient['find'];
   readonly findCount: RingraftClient['findCount'];
   readonly findRank: RingraftClient['findRank'];
+  readonly restoreMany: RingraftClient['restoreMany'];
+  readonly takeOverMany: RingraftClient['takeOverMany'];
+  /** See `orderedCallsOf`. */
+  readonly ordered: OrderedCalls;
   private readonly levels: LevelWait;
   private readonly oldValues: OldValues;
   private readonly transactions: Transactions;
@@ -153,6 +156,8 @@ export class Client extends AdministeredClient implements RingraftClient {
       pending: (operation, forMs, sink, at, isMerging) => this.pending(operation, forMs, sink, at, isMerging),
       lookingFor: (operation, deadlineMs) => this.steps.unique.write(operation, deadlineMs),
     });
+    ({ restoreMany: this.restoreMany, takeOverMany: this.takeOverMany } = copyCalls(this.batches));
+    this.ordered = new OrderedCalls({ batches: this.batches, submit: lead, timeoutMs });
     const submit = levels.onceKnown('transactions', lead);
     this.homeDoor = new PrimaryClient(submit, new Coordinator({ clock, random, routes, submit, newIdentity }));
     const endings = () => this.steps.coordinator.endings;
@@ -267,7 +272,7 @@ export class Client extends AdministeredClient implements RingraftClient {
   private writing<T>(bucket: MapBucket, method: Method<T>, key: Key, value: Key, options: WriteOptions): Promise<T> {
     try {
       const operation = writeOperation(method.kind, bucket.id, key, value, options, method.tellsOldValue);
-      return this.submit(operation, options.timeoutMs, method.convert, (error) =>
+      return this.submit(placedIn(bucket, operation), options.timeoutMs, method.convert, (error) =>
         this.buckets.again(bucket, error, (next) => this.askIn(next, method, key, value, options)),
       );
     } catch (error) {
@@ -285,7 +290,7 @@ export class Client extends AdministeredClient implements RingraftClient {
   ): Promise<T> {
     try {
       const operation = readOperation(bucket.id, key, asked, method.kind);
-      return this.submit(operation, options.timeoutMs, method.convert, (error) =>
+      return this.submit(placedIn(bucket, operation), options.timeoutMs, method.convert, (error) =>
         this.buckets.again(bucket, error, (next) => this.askIn(next, method, key, '', options)),
       );
     } catch (error) {
@@ -301,7 +306,7 @@ export class Client extends AdministeredClient implements RingraftClient {
     asked: ReadOptions,
   ): Promise<T> {
     this.ending.checkOpen();
-    const operation = readOperation(bucket.id, key, asked, method.kind);
+    const operation = placedIn(bucket, readOperation(bucket.id, key, asked, method.kind));
     nameTrace(operation, this.traceparent);
     checkSize(operation, this.parts.bus.maxPayloadBytes);
     const { timeoutMs = this.timeoutMs } = options;
@@ -459,25 +464,6 @@ export class Client extends AdministeredClient implements RingraftClient {
   protected openAdministration(): Administration {
     this.ending.checkOpen();
     return this.administration;
-  }
-
-  async restoreMany(bucket: string, keys: readonly RestoredKey[], timeoutMs?: number): Promise<Settled<PutResult>[]> {
-    const options = timeoutMs === undefined ? noOptions : { timeoutMs: checkedTimeoutMs(timeoutMs) };
-    const begin = ({ id }: MapBucket): BatchOf => ({
-      build: (at) => restoreOperation(id, keys[at] as RestoredKey),
-      optionsAt: () => options,
-    });
-    return this.batches.run(bucket, keys.length, begin, toPutResult);
-  }
-
-  /** Merges another site's state of these keys, in storage format, into a leaderless bucket. */
-  async takeOverMany(bucket: string, keys: readonly TakenKey[], timeoutMs: number): Promise<Settled<void>[]> {
-    checkedTimeoutMs(timeoutMs);
-    const begin = ({ id }: MapBucket): BatchOf => ({
-      build: (at) => takeOverOperation(id, keys[at] as TakenKey),
-      optionsAt: () => ({ timeoutMs }),
-    });
-    return this.batches.run(bucket, keys.length, begin, () => {});
   }
 
   get hasSingleServer(): boolean {

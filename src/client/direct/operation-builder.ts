@@ -1,10 +1,12 @@
 /** Validates a caller's arguments and builds the wire operation. */
 import { createHash } from 'node:crypto';
-import { asBuffer, type BucketId, described, emptyBytes, RingraftError } from '../../base/index.js';
+import { asBuffer, type BucketId, described, emptyBytes, RingraftError, storedKeyIn } from '../../base/index.js';
 import {
   ConditionKind,
+  decodeLease,
   encodeLease,
   encodeRestored,
+  type MapBucket,
   type Operation,
   OperationKind,
   type RestoredKey,
@@ -87,6 +89,16 @@ export function writeOperation(
   setCondition(operation, options);
   if (options.lease !== undefined || options.leaseRevision !== undefined) operation.lease = leaseIn(options);
   if (options.requestId !== undefined) Object.assign(operation, identityOf(options.requestId));
+  return operation;
+}
+
+/** Puts the prefix of an ordered bucket before the key and the lease name of a new operation. Hot path. */
+export function placedIn(bucket: MapBucket, operation: Operation): Operation {
+  if (bucket.ringTag === undefined) return operation;
+  operation.key = storedKeyIn(bucket, operation.key);
+  if (operation.lease === undefined) return operation;
+  const { name, revision } = decodeLease(operation.lease);
+  operation.lease = encodeLease({ name: storedKeyIn(bucket, name), revision });
   return operation;
 }
 

@@ -1,6 +1,8 @@
 /** Converts a scan's options into one half-open key range. */
-import { asBuffer, emptyBytes, keyAfter, prefixEnd, RingraftError } from '../../base/index.js';
+
+import { asBuffer, emptyBytes, keyAfter, prefixEnd, RingraftError, storedKeyIn } from '../../base/index.js';
 import { placingPrefix } from '../../protocol/ring/index.js';
+import type { MapBucket } from '../../protocol/wire/index.js';
 import type { ScanOptions } from './types.js';
 
 /** An undefined `lt` means the end of the bucket. */
@@ -17,6 +19,16 @@ export function scanBounds({ prefix, gte, lt }: ScanOptions): ScanBounds | undef
     if (end !== undefined && (high === undefined || Buffer.compare(end, high) < 0)) high = end;
   }
   return high !== undefined && Buffer.compare(low, high) >= 0 ? undefined : { gte: low, lt: high };
+}
+
+/** Converts a range of user keys into one of stored keys, which differ in an ordered bucket. */
+export function boundsIn(bucket: MapBucket, bounds: ScanBounds): ScanBounds {
+  if (bucket.ringTag === undefined) return bounds;
+  const { gte, lt } = bounds;
+  return {
+    gte: storedKeyIn(bucket, gte),
+    lt: lt ? storedKeyIn(bucket, lt) : prefixEnd(storedKeyIn(bucket, emptyBytes)),
+  };
 }
 
 /** If all keys of the range hash to the same ring position, returns a key with that position. */

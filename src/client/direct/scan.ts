@@ -3,6 +3,7 @@
  * ordered index over all its replicas. If each node were asked only for the shards it leads, each would walk all keys
  * of the range to return its share.
  */
+import { userKeyOf } from '../../base/index.js';
 import { ConsistencyLevel, decodeLease, type ScanPair } from '../../protocol/wire/index.js';
 import type { ScanBounds } from './scan-bounds.js';
 import { type ScanContext, type ScanPart, ScanSource, type SourceItem } from './scan-source.js';
@@ -54,9 +55,14 @@ export async function* mergedScan<T>(
 }
 
 /** Copies the public fields, because a decoded pair also has internal ones. */
-export function toScanItem({ key, value, revision, expiresAtMs, beside, lease, memberExpiries }: ScanPair): ScanItem {
+export function toScanItem(pair: ScanPair): ScanItem {
+  const { value, revision, expiresAtMs, beside, lease, memberExpiries } = pair;
+  const key = userKeyOf(pair.key);
   const item = expiresAtMs === 0 ? { key, value, revision } : { key, value, revision, expiresAtMs };
-  if (lease != null) return { ...item, lease: decodeLease(lease) };
+  if (lease != null) {
+    const { name, revision: granted } = decodeLease(lease);
+    return { ...item, lease: { name: userKeyOf(name), revision: granted } };
+  }
   if (memberExpiries != null) return { ...item, memberExpiries: JSON.parse(memberExpiries) };
   return beside == null ? item : { ...item, siblings: [value, ...beside.values] };
 }

@@ -42,6 +42,10 @@ const bucketSettings = {
   evict: policy,
   /** The number of versions kept per key, including the newest: 1 to 64. Not for leaderless buckets. */
   history: number,
+  /** Whether all keys are in one shard and share one sequence of revisions. It cannot be changed later. */
+  ordered: flag,
+  /** Ordered buckets: how long the marker of an expired key is kept, in milliseconds. 0 means the default. */
+  markerTtlMs: number,
   /** Whether each change is published on a NATS subject. Not for leaderless buckets. */
   announce: flag,
   /** What the bucket is for. An empty text removes it. */
@@ -59,12 +63,16 @@ const bucketSettings = {
   readQuorum: number,
   /** Leaderless buckets: use a strict quorum, so an operation fails if too few of the key's own replicas take part. */
   strict: flag,
-} satisfies Record<Exclude<keyof ShownBucket, 'id' | 'name' | 'indexes' | 'mirror' | 'ttlMs'> | 'ttl', unknown>;
+} satisfies Record<
+  Exclude<keyof ShownBucket, 'id' | 'name' | 'indexes' | 'mirror' | 'ttlMs' | 'ringTag' | 'createdAtMs'> | 'ttl',
+  unknown
+>;
 
 export type BucketSettings = ExactOptionsOf<typeof bucketSettings>;
 
 type OfCaches = 'cacheEvict' | 'maxBytes' | 'evict';
 type Labels = 'description' | 'metadata';
+type OfOrdered = 'ordered' | 'markerTtlMs';
 type OfLeaderless = 'merge' | 'writeQuorum' | 'readQuorum' | 'strict';
 
 /** A secondary index of a bucket. */
@@ -100,8 +108,10 @@ export const knownAdministration = {
   index: knownOptions(indexOptions),
 };
 
-export type BucketInfo = Required<Omit<BucketSettings, 'ttl' | 'history' | OfCaches | Labels | OfLeaderless>> &
-  Pick<BucketSettings, 'history' | OfCaches | Labels | OfLeaderless> & {
+export type BucketInfo = Required<
+  Omit<BucketSettings, 'ttl' | 'history' | OfCaches | Labels | OfOrdered | OfLeaderless>
+> &
+  Pick<BucketSettings, 'history' | OfCaches | Labels | OfOrdered | OfLeaderless> & {
     readonly name: string;
     readonly ttlMs: number;
     /** Absent if the bucket has no indexes. */
@@ -195,7 +205,7 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
   }
 }
 
-const infoOf = ({ id: _id, ...info }: ShownBucket): BucketInfo => info;
+const infoOf = ({ id: _id, ringTag: _tag, createdAtMs: _at, ...info }: ShownBucket): BucketInfo => info;
 
 export const noAdministrator = (): RingraftError =>
   new RingraftError(

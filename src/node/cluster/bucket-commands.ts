@@ -37,15 +37,16 @@ const wordsOf = (set: object): string =>
     .map(([name, value]) => (name === 'description' || name === 'metadata' ? name : `${name}=${JSON.stringify(value)}`))
     .join(', ');
 
-export function createBucket(map: ClusterMap, order: BucketCommand<'createBucket'>): ChangeDraft {
-  const { op: _op, name, ...set } = order;
+export function createBucket(map: ClusterMap, order: BucketCommand<'createBucket'>, wallMs?: number): ChangeDraft {
+  const { op: _op, name, ringTag, ...set } = order;
   checkNewBucketName(name, levelOf(map));
   const known = liveBucket(map.buckets, name);
   if (known !== undefined)
     throw new RingraftError('CONFLICT', `there is a bucket ${name} already, with id ${known.id}`);
   checkBucketCount(map);
   const settings = requestedSettings(set, map.replication, undefined, map.epoch + 1);
-  const bucket = wholeBucket({ ...settings, id: unusedId(map), name });
+  const createdAtMs = settings.ordered === true ? wallMs : undefined;
+  const bucket = wholeBucket({ ...settings, id: unusedId(map), name, ringTag, createdAtMs });
   checkLevel(map, bucket);
   checkLabels([...map.buckets, bucket]);
   const words = wordsOf(set);
@@ -81,6 +82,7 @@ const needWords: Partial<Record<Feature, string>> = {
   mirrors: 'mirrors need',
   leaderlessBuckets: 'leaderless buckets need',
   history: 'a history needs',
+  orderedBuckets: 'ordered buckets need',
   bucketLabels: 'description and metadata need',
   announcements: 'buckets that announce their changes need',
 };

@@ -6,6 +6,7 @@ import {
   type PartialBucket,
   policyOf,
   type RequestedBucketSettings,
+  whyNotOrdered,
 } from '../../protocol/wire/index.js';
 import { bad } from './admin-commands.js';
 
@@ -22,6 +23,8 @@ export function requestedSettings(
   if (known !== undefined) checkImmutable(wish, known);
   checkQuota(wish, known);
   const wanted = { ...known, ...wish };
+  const conflict = whyNotOrdered(wanted);
+  if (conflict !== undefined) throw bad(conflict);
   const policies = { evict: policyOf(wanted.evict), cacheEvict: policyOf(wanted.cacheEvict) };
   const settings = { ...wanted, ...policies, mirror: wanted.mirror ?? undefined };
   if (settings.mode === 'leaderless') {
@@ -54,10 +57,14 @@ export function requestedSettings(
 }
 
 /**
- * A bucket cannot become or stop being leaderless, or change its merge kind, because its stored values could not be
+ * A bucket cannot become or stop being leaderless or ordered, or change its merge kind, because its stored values could not be
  * read as another kind.
  */
-function checkImmutable({ mode, merge }: RequestedBucketSettings, { name, mode: former, merging }: MapBucket): void {
+function checkImmutable({ mode, merge, ordered }: RequestedBucketSettings, known: MapBucket): void {
+  const { name, mode: former, merging } = known;
+  if (ordered !== undefined && ordered !== (known.ordered === true)) {
+    throw bad(`bucket ${name} is ${ordered ? 'not ordered' : 'ordered'} for good: create another one`);
+  }
   if (mode !== undefined && mode !== former && (mode === 'leaderless' || former === 'leaderless')) {
     throw bad(`bucket ${name} has mode ${former} for good: create another one with mode ${mode}`);
   }

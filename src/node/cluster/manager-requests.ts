@@ -19,6 +19,7 @@ import {
   listOf,
   type ManagerRequest,
   maxBackupLocationLength,
+  maxBucketsEver,
   type OperationChecks,
   optional,
   parseRequest,
@@ -103,6 +104,7 @@ const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknow
   createBucket: {
     name: bucketName,
     ...bucketSettings,
+    ringTag: optional('the ring tag of a bucket', (tag) => isCount(tag) && (tag as number) <= maxBucketsEver),
     mirror: optional('an object of from and bucket', isMirroring),
   },
   configureBucket: {

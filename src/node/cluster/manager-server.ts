@@ -360,7 +360,9 @@ export class ManagerServer {
       }
       case 'createBucket':
         await this.untilSupported(manager, bucketOrders.featureOfBucket(request));
-        return ofBucket(request.name, (map) => bucketOrders.createBucket(map, request));
+        return ofBucket(request.name, (map) =>
+          bucketOrders.createBucket(map, request, Math.floor(this.parts.clock.wallMs())),
+        );
       case 'configureBucket':
         await this.untilSupported(manager, bucketOrders.featureOfBucket(request));
         return ofBucket(request.name, (map) => bucketOrders.configureBucket(map, request));

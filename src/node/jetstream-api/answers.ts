@@ -3,7 +3,7 @@ import { emptyBytes } from '../../base/index.js';
 import type { BusHeaders, MessageStatus } from '../../protocol/transport/index.js';
 import { noMessage, type Refusal } from './errors.js';
 import type { Found } from './reads.js';
-import { unknownTime } from './streams.js';
+import { timeOf } from './streams.js';
 
 export type Answer = { readonly payload: Buffer; readonly headers: BusHeaders; readonly status?: MessageStatus };
 
@@ -22,8 +22,10 @@ export const apiAnswer = (operation: string, body: object): Answer => jsonAnswer
 
 export const messageAnswer = (operation: string, found: Found | Refusal): Answer => {
   if ('error' in found) return apiAnswer(operation, found);
-  const { subject, value } = found;
-  const message = { subject, seq: value.revision, data: value.value.toString('base64'), time: unknownTime };
+  const { subject, revision: seq, value, writtenAtMs, headers = {} } = found;
+  const lines = Object.entries(headers).map(([name, text]) => `${name}: ${text}\r\n`);
+  const hdrs = lines.length === 0 ? undefined : Buffer.from(`NATS/1.0\r\n${lines.join('')}\r\n`).toString('base64');
+  const message = { subject, seq, hdrs, data: value.toString('base64'), time: timeOf(writtenAtMs) };
   return apiAnswer(operation, { message });
 };
 
@@ -40,12 +42,13 @@ export function directAnswer(stream: string, found: Found | Refusal): Answer {
     const line = description.replaceAll(/[^\x20-\x7e]+/g, ' ').slice(0, longestDescription);
     return { payload: emptyBytes, headers: {}, status: { code: code === 404 ? 400 : code, description: line } };
   }
-  const { subject, value } = found;
+  const { subject, revision, value, writtenAtMs } = found;
   const headers = {
+    ...found.headers,
     'Nats-Stream': stream,
     'Nats-Subject': subject,
-    'Nats-Sequence': String(value.revision),
-    'Nats-Time-Stamp': unknownTime,
+    'Nats-Sequence': String(revision),
+    'Nats-Time-Stamp': timeOf(writtenAtMs),
   };
-  return { payload: value.value, headers };
+  return { payload: value, headers };
 }

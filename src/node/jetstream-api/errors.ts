@@ -17,6 +17,7 @@ export const filterMismatch = refusal(
   'Consumer create request did not match filtered subject from create subject',
 );
 export const otherStream = refusal(400, 10060, 'expected stream does not match');
+export const mirrorDirectWithoutMirror = refusal(500, 10052, 'stream has no mirror but does have mirror direct');
 export const invalidJson = refusal(400, 10025, 'invalid JSON');
 export const badRequest = (what: string): Refusal => refusal(400, 10003, what);
 export const otherConfiguration = (what: string): Refusal => refusal(400, 10058, what);
@@ -41,6 +42,7 @@ export function unserved(operation: string, what: string): Refusal {
 
 /** The error has only JetStream's fields, because Python's client raises a TypeError for any other. */
 export function refusalOf(error: RingraftError): Refusal {
+  if (error.code === 'BUCKET_FULL') return refusal(503, 10077, 'maximum bytes exceeded');
   const { code, err_code, description } = jetStreamErrorOf(error);
   return refusal(code, err_code, description);
 }

@@ -1,13 +1,17 @@
 /** Routes each JetStream API request to its handler. */
-import type { RingraftError } from '../../base/index.js';
+
+import { isRingraftError, type RingraftError } from '../../base/index.js';
 import { jetStreamRoot } from '../../protocol/config/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
+import type { ClusterMap, MapBucket } from '../../protocol/wire/index.js';
 import { type Answer, apiAnswer, directAnswer, jsonAnswer, messageAnswer } from './answers.js';
 import type { Consumers } from './consumers/consumers.js';
 import { invalidJson, type Refusal, refusalOf, unserved } from './errors.js';
+import { purgeStream } from './purges.js';
 import { findMessage, type MessageQuery } from './reads.js';
 import { configureStream, deleteStream } from './stream-commands.js';
-import { bucketOf, firstToken, type StreamInfo, type StreamParts, streamInfo, streamList } from './streams.js';
+import { infoOf, streamInfo, streamsIn } from './stream-info.js';
+import { bucketOf, firstToken, type StreamParts, streamOf, subjectOf } from './streams.js';
 import { write } from './writes.js';
 
 /** The dependencies of the handlers. */
@@ -50,21 +54,32 @@ type Page<Item> = {
   readonly streams: readonly Item[];
 };
 
-async function listed(
-  asking: HandlerParts,
-  { subject, offset: asked }: Body,
-  limit: number,
-): Promise<Page<StreamInfo>> {
-  const isWanted = ({ config }: StreamInfo): boolean =>
-    typeof subject !== 'string' || subject === '' || config.subjects.some((own) => overlap(subject, own));
-  const all = (await streamList(asking)).filter(isWanted);
+function pageOf(map: ClusterMap, { subject, offset: asked }: Body, limit: number): Page<MapBucket> {
+  const isWanted = ({ name }: MapBucket): boolean =>
+    typeof subject !== 'string' || subject === '' || overlap(subject, subjectOf(name, '>'));
+  const all = streamsIn(map).filter(isWanted);
   const offset = typeof asked === 'number' && asked > 0 ? Math.floor(asked) : 0;
   return { total: all.length, offset, limit, streams: all.slice(offset, offset + limit) };
 }
 
-async function named(asking: HandlerParts, body: Body): Promise<Page<string>> {
-  const page = await listed(asking, body, maxStreamsNamed);
-  return { ...page, streams: page.streams.map(({ config }) => config.name) };
+/** As in JetStream, a stream whose state cannot be read now is named in `missing`. */
+async function listed(asking: HandlerParts, body: Body): Promise<object> {
+  const { map } = await asking.client.map();
+  const page = pageOf(map, body, maxStreamsListed);
+  const missing: string[] = [];
+  const describe = (bucket: MapBucket) =>
+    infoOf(bucket, map, asking).catch((error: unknown) => {
+      if (!isRingraftError(error)) throw error;
+      missing.push(streamOf(bucket.name));
+      return [];
+    });
+  const streams = (await Promise.all(page.streams.map(describe))).flat();
+  return { ...page, streams, ...(missing.length > 0 && { missing }) };
+}
+
+async function named({ client }: HandlerParts, body: Body): Promise<Page<string>> {
+  const page = pageOf((await client.map()).map, body, maxStreamsNamed);
+  return { ...page, streams: page.streams.map(({ name }) => streamOf(name)) };
 }
 
 async function accountInfo(asking: HandlerParts): Promise<object> {
@@ -74,7 +89,7 @@ async function accountInfo(asking: HandlerParts): Promise<object> {
     ...{ memory_max_stream_bytes: -1, storage_max_stream_bytes: -1, max_bytes_required: false },
   };
   const usage = { memory: 0, storage: 0, reserved_memory: 0, reserved_storage: 0 };
-  const streams = (await streamList(asking)).length;
+  const streams = streamsIn((await asking.client.map()).map).length;
   return { ...usage, streams, consumers: 0, domain, limits, api: { level: apiVersion, total: 0, errors: 0 } };
 }
 
@@ -88,8 +103,6 @@ const bucketIn = (rest: string): string =>
 /** For each unsupported request, a message that says what to use instead. */
 const refusals: Readonly<Record<string, (bucket: string) => string>> = {
   CONSUMER: () => 'only ephemeral push consumers are served, as keys, history and watch use them',
-  'STREAM.PURGE': (bucket) =>
-    `nothing is left of deleted keys that could be purged; kvctl -b ${bucket} del --prefix removes the keys there are`,
   'STREAM.MSG.DELETE': (bucket) => `a value is removed by its key: kv.del.${bucket}`,
 };
 
@@ -113,11 +126,12 @@ const handlers: Readonly<Record<string, Handler>> = {
   'CONSUMER.DELETE': forConsumer('DELETE'),
   'CONSUMER.FLOW': forConsumer('FLOW'),
   'STREAM.INFO': streamInfo,
-  'STREAM.LIST': (asking, _, body) => listed(asking, body, maxStreamsListed),
+  'STREAM.LIST': (asking, _, body) => listed(asking, body),
   'STREAM.NAMES': (asking, _, body) => named(asking, body),
   'STREAM.CREATE': (asking, stream, body) => configureStream(asking, 'STREAM.CREATE', stream, body),
   'STREAM.UPDATE': (asking, stream, body) => configureStream(asking, 'STREAM.UPDATE', stream, body),
   'STREAM.DELETE': deleteStream,
+  'STREAM.PURGE': purgeStream,
 };
 
 /** Returns undefined if the body is not a JSON object. */
@@ -132,11 +146,11 @@ function bodyOf({ payload }: BusMessage): Body | undefined {
 }
 
 /** A direct get. The key's subject follows the stream name, where permissions can match it, or is in the body. */
-async function directValue({ client }: HandlerParts, rest: string, message: BusMessage): Promise<Answer> {
+async function directValue(asking: HandlerParts, rest: string, message: BusMessage): Promise<Answer> {
   const stream = firstToken(rest);
   const subject = rest.slice(stream.length + 1);
   const query: MessageQuery | undefined = subject === '' ? bodyOf(message) : { last_by_subj: subject };
-  return directAnswer(stream, query === undefined ? invalidJson : await findMessage(client, directGet, stream, query));
+  return directAnswer(stream, query === undefined ? invalidJson : await findMessage(asking, directGet, stream, query));
 }
 
 const isDirect = (asked: string): boolean => asked.startsWith(directGetRoot);
@@ -163,7 +177,7 @@ async function apiCall(asking: HandlerParts, asked: string, message: BusMessage)
   if (body === undefined) return apiAnswer(operation, invalidJson);
   const rest = asked.slice(operation.length + 1);
   const { [operation]: handler } = handlers;
-  if (handler === undefined) return messageAnswer(operation, await findMessage(asking.client, operation, rest, body));
+  if (handler === undefined) return messageAnswer(operation, await findMessage(asking, operation, rest, body));
   return apiAnswer(operation, await handler(asking, rest, body));
 }
 

@@ -61,7 +61,7 @@ class JetStreamService implements JetStreamApi {
     this.consumers = consumers;
     this.responder = responder;
     const handlerFor = (domain: string | undefined) => {
-      const asking = { client, domain, consumers, managesBuckets };
+      const asking = { client, domain, consumers, managesBuckets, ordered: delivery.watches.ordered };
       const root = jetStreamRoot(domain);
       return (message: BusMessage): void => {
         const { subject } = message;

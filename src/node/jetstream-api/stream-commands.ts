@@ -5,12 +5,23 @@
  * application of a bucket. A request for the settings that the bucket has still succeeds, since many programs create their
  * bucket at every start.
  */
+
 import { isRingraftError } from '../../base/index.js';
 import { runBucketCommand } from '../../client/admin/index.js';
-import { type ClusterMap, liveBucket, type MapBucket } from '../../protocol/wire/index.js';
-import { noStream, otherConfiguration, type Refusal, unserved } from './errors.js';
-import { differences, type StreamConfig, type WantedSettings, wantedSettings, whyUnserved } from './stream-config.js';
-import { bucketOf, infoOf, leaderlessRefusal, type StreamInfo, type StreamParts } from './streams.js';
+import { type ClusterMap, filterOfAll, liveBucket, type MapBucket } from '../../protocol/wire/index.js';
+import { isOrdered } from '../watch/index.js';
+import { mirrorDirectWithoutMirror, noStream, otherConfiguration, type Refusal, unserved } from './errors.js';
+import { dropMessages } from './purges.js';
+import {
+  differences,
+  type StreamConfig,
+  settingsFor,
+  type WantedSettings,
+  wantedSettings,
+  whyUnserved,
+} from './stream-config.js';
+import { infoOf, type StreamInfo } from './stream-info.js';
+import { bucketOf, leaderlessRefusal, type StreamParts } from './streams.js';
 
 type Operation = 'STREAM.CREATE' | 'STREAM.UPDATE';
 
@@ -23,7 +34,9 @@ export async function configureStream(
   operation: Operation,
   stream: string,
   config: StreamConfig,
+  isRepeated = false,
 ): Promise<StreamInfo | Refusal> {
+  if (config.mirror_direct && !config.mirror) return mirrorDirectWithoutMirror;
   const name = bucketOf(stream);
   if (name === undefined) {
     return unserved(operation, 'Ringraft keeps no streams: only key-value buckets are served in this domain');
@@ -48,38 +61,30 @@ export async function configureStream(
   if (known?.evict !== undefined && wanted.maxBytes === 0) {
     return unserved(operation, `bucket ${name} is a cache, and would lose its eviction policy: keep max_bytes`);
   }
-  const command =
-    known === undefined
-      ? ({ op: 'createBucket', name, ...wanted } as const)
-      : ({ op: 'configureBucket', name, ...withoutLabels(known), ...wanted } as const);
+  const op = known === undefined ? 'createBucket' : 'configureBucket';
   try {
-    return infoOf((await runBucketCommand(parts.client, command, managerMs)).bucket, map, parts);
+    const { bucket } = await runBucketCommand(
+      parts.client,
+      { op, name, ...settingsFor(config, wanted, known) },
+      managerMs,
+    );
+    if (isOrdered(bucket) && wanted.history < (known?.history ?? 1))
+      await dropMessages(parts, bucket, filterOfAll(['>']), (revisions) => revisions.slice(0, -wanted.history));
+    return await infoOf(bucket, map, parts, known === undefined);
   } catch (error) {
-    if (!isRingraftError(error, 'CONFLICT')) throw error;
+    if (!isRingraftError(error, 'CONFLICT') || isRepeated) throw error;
     // Another client has created it meanwhile.
-    const { map: newer } = await parts.client.map();
-    const created = liveBucket(newer.buckets, name);
-    if (created === undefined)
-      return unserved(operation, `bucket ${name} was created and removed meanwhile: try again`);
-    return created.merging === undefined
-      ? unchanged(parts, newer, created, config, wanted)
-      : leaderlessRefusal(operation, created);
+    return configureStream(parts, operation, stream, config, true);
   }
 }
 
-/** An update replaces the labels. A manager of release 0.2 refuses these fields, so they are sent only if needed. */
-const withoutLabels = ({ description, metadata }: MapBucket) => ({
-  ...(description && { description: '' }),
-  ...(metadata && { metadata: {} }),
-});
-
-function unchanged(
+async function unchanged(
   parts: StreamParts,
   map: ClusterMap,
   bucket: MapBucket,
   config: StreamConfig,
   wanted: WantedSettings,
-): StreamInfo | Refusal {
+): Promise<StreamInfo | Refusal> {
   const { name } = bucket;
   const different = differences(config, wanted, bucket);
   if (different.length === 0) return infoOf(bucket, map, parts);

@@ -1,4 +1,5 @@
 /** Compares the configuration of a requested stream with a bucket, and translates it into bucket settings. Pure. */
+
 import { isDeepStrictEqual } from 'node:util';
 import {
   bucketSettingList,
@@ -6,6 +7,7 @@ import {
   type MapBucket,
   type RequestedBucketSettings,
 } from '../../protocol/wire/index.js';
+import { echoEntry, encodeEchoed, mistypedField, withoutEcho } from './echoed-settings.js';
 import { badRequest, type Refusal } from './errors.js';
 import { nanosecondsOfMs, streamOf, subjectOf } from './streams.js';
 
@@ -15,9 +17,16 @@ export type StreamConfig = Readonly<Record<string, unknown>>;
 export type WantedSettings = Required<
   Pick<RequestedBucketSettings, 'ttlMs' | 'history' | 'maxValueBytes' | 'maxBytes'>
 > &
-  Pick<RequestedBucketSettings, 'description' | 'metadata'>;
+  Pick<RequestedBucketSettings, 'description' | 'metadata' | 'markerTtlMs'>;
 
-const numberFields = ['max_age', 'max_msgs_per_subject', 'max_msg_size', 'max_bytes', 'max_msgs', 'num_replicas'];
+const numberFields = [
+  'max_age',
+  'max_msgs_per_subject',
+  'max_msg_size',
+  'max_bytes',
+  'max_msgs',
+  'subject_delete_marker_ttl',
+];
 const labelSettings = bucketSettingList.filter(({ feature }) => feature === 'bucketLabels');
 const copyingFields = ['mirror', 'sources', 'republish'];
 const unservedFields = [
@@ -41,18 +50,23 @@ const limitOf = (value: unknown): number => Math.max(0, (value ?? 0) as number);
 export function wantedSettings(config: StreamConfig): WantedSettings | Refusal {
   const notNumber = numberFields.find((name) => typeof (config[name] ?? 0) !== 'number');
   if (notNumber !== undefined) return badRequest(`${notNumber} is not a number`);
+  const mistyped = mistypedField(config);
+  if (mistyped !== undefined) return badRequest(`${mistyped} has the wrong type`);
   const wrong = labelSettings.find(
     (setting) => config[setting.name] != null && !hasSettingType(setting, config[setting.name]),
   );
   if (wrong !== undefined) return badRequest(`${wrong.name} must be ${wrong.expected}`);
-  const { description, metadata } = config as Pick<WantedSettings, 'description' | 'metadata'>;
+  const { description, metadata: given } = config as Pick<WantedSettings, 'description' | 'metadata'>;
+  const metadata = withoutEcho(given);
+  const markerTtlMs = Math.ceil(limitOf(config.subject_delete_marker_ttl) / nanosecondsOfMs);
   return {
     ttlMs: Math.ceil(limitOf(config.max_age) / nanosecondsOfMs),
     history: Math.max(1, limitOf(config.max_msgs_per_subject)),
     maxValueBytes: limitOf(config.max_msg_size),
     maxBytes: limitOf(config.max_bytes),
     ...(description && { description }),
-    ...(metadata && Object.keys(metadata).length > 0 && { metadata }),
+    ...(metadata && { metadata }),
+    ...(markerTtlMs > 0 && { markerTtlMs }),
   };
 }
 
@@ -89,8 +103,25 @@ export function differences(config: StreamConfig, wanted: WantedSettings, bucket
   }
   if (copyingFields.some((field) => isSet(config[field])))
     found.push('it has no mirror, no sources and no republishing');
+  if (bucket.ordered === true && wanted.markerTtlMs !== bucket.markerTtlMs) found.push('its markers have another TTL');
+  const labels = { description: bucket.description, metadata: withoutEcho(bucket.metadata) };
   for (const name of ['description', 'metadata'] as const) {
-    if (wanted[name] !== undefined && !isDeepStrictEqual(wanted[name], bucket[name])) found.push(`its ${name} differs`);
+    if (wanted[name] !== undefined && !isDeepStrictEqual(wanted[name], labels[name])) found.push(`its ${name} differs`);
   }
   return found;
+}
+
+/** The settings of an admin command that gives a bucket the requested configuration. `known` is the bucket, if it exists. */
+export function settingsFor(
+  config: StreamConfig,
+  wanted: WantedSettings,
+  known: MapBucket | undefined,
+): RequestedBucketSettings {
+  if (known === undefined || known.ordered === true) {
+    const metadata = { ...wanted.metadata, [echoEntry]: encodeEchoed(config) };
+    return { description: '', markerTtlMs: 0, ...wanted, metadata, ordered: true };
+  }
+  // An update replaces the labels. A manager of release 0.2 refuses these fields, so they are sent only if needed.
+  const { markerTtlMs: _, ...ofSharded } = wanted;
+  return { ...(known.description && { description: '' }), ...(known.metadata && { metadata: {} }), ...ofSharded };
 }

@@ -1,7 +1,10 @@
 /** Presents buckets to JetStream clients as streams whose subjects are the keys. */
+
+import { isRingraftError } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
-import type { ClusterMap, MapBucket } from '../../protocol/wire/index.js';
-import { noStream, type Refusal, unserved } from './errors.js';
+import type { MapBucket } from '../../protocol/wire/index.js';
+import type { OrderedReads } from '../watch/index.js';
+import { type Refusal, unserved } from './errors.js';
 
 const streamPrefix = 'KV_';
 export const nanosecondsOfMs = 1_000_000;
@@ -10,6 +13,8 @@ export const nanosecondsOfMs = 1_000_000;
  * response.
  */
 export const unknownTime = '1970-01-01T00:00:01Z';
+
+export const timeOf = (ms: number | undefined): string => (ms ? new Date(ms).toISOString() : unknownTime);
 
 export const streamOf = (bucket: string): string => `${streamPrefix}${bucket}`;
 export const subjectOf = (bucket: string, key: string): string => `$KV.${bucket}.${key}`;
@@ -38,78 +43,28 @@ export const leaderlessRefusal = (operation: string, { name }: MapBucket): Refus
 
 export type StreamParts = {
   readonly client: RingraftClient;
+  readonly ordered: Pick<OrderedReads, 'read'>;
   /** Whether requests may create, change and remove buckets. */
   readonly managesBuckets: boolean;
 };
 
-export const infoOf = (
-  { name, ttlMs, maxValueBytes, maxBytes = -1, history = 1, description, metadata }: MapBucket,
-  { replication }: ClusterMap,
-  { managesBuckets }: StreamParts,
-) => ({
-  config: {
-    name: streamOf(name),
-    // A client that manages the bucket would send this hint back with its next update.
-    description:
-      description ??
-      (managesBuckets ? undefined : `a bucket of Ringraft; the number of its values is told by kv.count.${name}`),
-    metadata,
-    subjects: [subjectOf(name, '>')],
-    retention: 'limits',
-    max_consumers: -1,
-    max_msgs: -1,
-    max_bytes: maxBytes,
-    max_age: ttlMs * nanosecondsOfMs,
-    max_msgs_per_subject: history,
-    max_msg_size: maxValueBytes === 0 ? -1 : maxValueBytes,
-    discard: 'new',
-    storage: 'file',
-    num_replicas: replication,
-    duplicate_window: 0,
-    allow_direct: true,
-    mirror_direct: false,
-    sealed: false,
-    deny_delete: true,
-    deny_purge: true,
-    allow_rollup_hdrs: true,
-    allow_msg_ttl: true,
-  },
-  created: unknownTime,
-  // Placeholders, because some clients require these fields. Real values would need a scan of all keys whenever a
-  // client opens the bucket.
-  state: {
-    messages: 0,
-    bytes: 0,
-    first_seq: 0,
-    first_ts: unknownTime,
-    last_seq: 0,
-    last_ts: unknownTime,
-    consumer_count: 0,
-  },
-});
-
-export type StreamInfo = ReturnType<typeof infoOf>;
-
-/** Looks the bucket up in a freshly fetched cluster map. Throws NOT_FOUND. */
-async function found(
+/**
+ * Calls `use` with the bucket of this name. The cached map may be stale, so if that bucket turns out to be removed, `use`
+ * is called again with its successor. Rejects with NOT_FOUND if there is none.
+ */
+export async function onBucket<T>(
   client: RingraftClient,
   name: string,
-): Promise<{ readonly bucket: MapBucket; readonly map: ClusterMap }> {
-  const { map } = await client.map();
-  return { map, bucket: await client.bucketNamed(name) };
-}
-
-export async function streamInfo(parts: StreamParts, stream: string): Promise<StreamInfo | Refusal> {
-  const name = bucketOf(stream);
-  if (name === undefined) return noStream;
-  const { bucket, map } = await found(parts.client, name);
-  return bucket.merging === undefined ? infoOf(bucket, map, parts) : leaderlessRefusal('STREAM.INFO', bucket);
-}
-
-/** Lists the buckets that JetStream clients can use. */
-export async function streamList(parts: StreamParts): Promise<readonly StreamInfo[]> {
-  const { map } = await parts.client.map();
-  return map.buckets
-    .filter(({ isRemoved, merging }) => !isRemoved && merging === undefined)
-    .map((bucket) => infoOf(bucket, map, parts));
+  use: (bucket: MapBucket) => Promise<T>,
+): Promise<T> {
+  const bucket = await client.bucketNamed(name);
+  try {
+    return await use(bucket);
+  } catch (error) {
+    if (!isRingraftError(error, 'NOT_FOUND') || error.happened !== 'no' || bucket.ordered !== true) throw error;
+    await client.map();
+    const next = await client.bucketNamed(name);
+    if (next.id === bucket.id) throw error;
+    return use(next);
+  }
 }

@@ -1,12 +1,15 @@
 /**
  * Writes from JetStream clients, which publish to the subject of a key. Their headers become conditions and options.
  */
+
 import { messageTtlOf } from '../../base/index.js';
-import type { RingraftClient, WriteOptions } from '../../client/direct/index.js';
+import { orderedCallsOf, type WriteOptions } from '../../client/direct/index.js';
 import type { BusHeaders, BusMessage } from '../../protocol/transport/index.js';
-import { unfitForSubject } from '../../protocol/wire/index.js';
+import { filterOfAll, hasWildcards, Mark, unfitForSubject } from '../../protocol/wire/index.js';
+import { isOrdered, type OrderedBucket } from '../watch/index.js';
 import { badRequest, otherStream, type Refusal } from './errors.js';
-import { firstToken, leaderlessRefusal, streamOf } from './streams.js';
+import { dropMessages } from './purges.js';
+import { firstToken, leaderlessRefusal, onBucket, type StreamParts, streamOf } from './streams.js';
 
 const headerNames = {
   operation: 'KV-Operation',
@@ -37,7 +40,7 @@ function optionsOf(headers: BusHeaders, isDeletion: boolean): WriteOptions | Ref
     ...(last === undefined ? {} : { ifRevision: Number(last) }),
     ...(requestId === undefined ? {} : { requestId }),
   };
-  // On a deletion the TTL applies to JetStream's tombstone. This store leaves none, so it is ignored.
+  // On a deletion the TTL is that of the marker: see `markOf`.
   if (ttl === undefined || isDeletion) return conditions;
   const ttlMs = ttlOf(ttl);
   return ttlMs === undefined
@@ -50,7 +53,7 @@ function optionsOf(headers: BusHeaders, isDeletion: boolean): WriteOptions | Ref
  * write.
  */
 export async function write(
-  { client, domain }: { readonly client: RingraftClient; readonly domain: string | undefined },
+  parts: StreamParts & { readonly domain: string | undefined },
   target: string,
   { payload, headers = {}, hasBadHeaders }: BusMessage,
 ): Promise<PublishAck | Refusal> {
@@ -69,10 +72,42 @@ export async function write(
   const isDeletion = operation !== 'PUT';
   const options = optionsOf(headers, isDeletion);
   if ('error' in options) return options;
-  const bucket = await client.bucketNamed(name);
-  if (bucket.merging !== undefined) return leaderlessRefusal('STREAM.', bucket);
-  const { revision } = isDeletion
-    ? await client.delete(name, key, operation === 'PURGE' ? { ...options, purge: true } : options)
-    : await client.put(name, key, payload, options);
-  return { stream, seq: revision, domain };
+  const { client, domain } = parts;
+  return onBucket(client, name, async (bucket) => {
+    if (bucket.merging !== undefined) return leaderlessRefusal('STREAM.', bucket);
+    if (isOrdered(bucket)) {
+      const what = isDeletion ? markOf(operation, headers) : payload;
+      if (operation === 'PURGE' && hasWildcards(key)) {
+        const refusal = await purgeMatching(parts, bucket, key, options);
+        if (refusal !== undefined) return refusal;
+      }
+      return { stream, seq: await orderedCallsOf(client).write(bucket, key, what, options), domain };
+    }
+    const { revision } = isDeletion
+      ? await client.delete(name, key, operation === 'PURGE' ? { ...options, purge: true } : options)
+      : await client.put(name, key, payload, options);
+    return { stream, seq: revision, domain };
+  });
+}
+
+/** A marker has no TTL of its own. One that asks for a TTL stays for the bucket's `markerTtlMs`. */
+function markOf(operation: string, headers: BusHeaders): Mark {
+  if (operation === 'DEL') return Mark.Plain;
+  return headers[headerNames.ttl] === undefined ? Mark.Purge : Mark.Transient;
+}
+
+/**
+ * In JetStream, a purge of a key with wildcards also removes the keys that match. `>` is refused, because NATS lets a user
+ * with a permission for one token (`*`) publish to it.
+ */
+async function purgeMatching(
+  parts: StreamParts,
+  bucket: OrderedBucket,
+  key: string,
+  { ifRevision }: WriteOptions,
+): Promise<Refusal | undefined> {
+  if (key.split('.').includes('>') || ifRevision !== undefined)
+    return badRequest('a purge of several keys has no > and no expected sequence: purge the stream with a filter');
+  await dropMessages(parts, bucket, filterOfAll([key]), (revisions) => revisions);
+  return undefined;
 }

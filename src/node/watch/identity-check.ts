@@ -56,7 +56,7 @@ export class IdentityCheck {
       identity === undefined
         ? verdictOfId(map, bucket.id, bucketId as BucketId)
         : verdictOfIdentity(map, bucket.id, identity);
-    if (verdict === 'own' && !selection.isExact && shards !== map.shards.length) {
+    if (verdict === 'own' && !selection.isExact && bucket.ordered !== true && shards !== map.shards.length) {
       if (shards > map.shards.length) verdict = 'unknown';
       else if (shards < foundingShards(map).length) verdict = 'diverged';
     }

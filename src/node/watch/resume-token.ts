@@ -97,6 +97,9 @@ export function partsOfToken(token: string): { readonly identity: Identity | und
   return { identity: { cluster: hex.slice(4, 20), bucket: hex.slice(20) }, rest: token.slice(identityLength) };
 }
 
+/** The revision that a watcher of an ordered bucket gives in place of a token. No token begins with a digit. */
+export const revisionIn = (since: string): number | undefined => (/^\d{1,15}$/.test(since) ? Number(since) : undefined);
+
 export const hasIdentity = (token: string): boolean => partsOfToken(token).identity !== undefined;
 
 /** A hash of the cluster name and the watched keys. */
@@ -220,6 +223,7 @@ export function headOf(token: string): TokenHead | undefined {
 /** Throws BAD_REQUEST if the text is not a token. Returns undefined for the token of a leaderless bucket. */
 export function decodePlace(text: string): Place | undefined {
   if (!/^[\w-]+$/.test(text)) throw wrong('it has characters that none has');
+  if (revisionIn(text) !== undefined) throw wrong('only a watch of an ordered bucket resumes from a revision');
   const { identity, rest } = partsOfToken(text);
   const reader = new Reader(Buffer.from(rest, 'base64url'));
   const given = reader.count();

@@ -2,6 +2,7 @@
  * The entry point for watches on a node: serves the long polls of `kv.watch`. The feed of a bucket is stopped after it
  * has had no watcher for a while.
  */
+
 import {
   type BucketId,
   levelFor,
@@ -21,6 +22,9 @@ import { IdentityCheck, identityIn } from './identity-check.js';
 import { LeaderlessRequest } from './leaderless-request.js';
 import { type LeaderLocations, Leaders } from './leaders.js';
 import { Listeners } from './listeners.js';
+import { OrderedReads } from './ordered/ordered-reads.js';
+import { OrderedRequest } from './ordered/ordered-request.js';
+import { isOrdered, type OrderedBucket } from './ordered/version-requests.js';
 import type { Selection } from './prefix-index.js';
 import { backfillKind, ReadAdmission, ReadQueues } from './read-admission.js';
 import { RecentChanges } from './recent-changes.js';
@@ -94,12 +98,14 @@ export class Watches {
   private readonly reads: ReadQueues;
   private readonly recent: RecentChanges;
   private readonly values: SharedValues;
+  readonly ordered: OrderedReads;
   private readonly identities = new IdentityCheck(() => this.questions.askForMap());
 
   constructor(private readonly parts: WatchesParts) {
     this.listeners = new Listeners(parts.clock);
     parts.map.followLeaders((shardId) => {
       for (const { watch } of this.buckets.values()) watch.feed.onLeader(shardId);
+      this.ordered.onLeader(shardId);
     });
     parts.copies?.follow((bucketId, key) => this.listeners.onChange(bucketId, key));
     this.reads = new ReadQueues(parts.clock, (name) => parts.own.countLimit?.(name));
@@ -108,12 +114,17 @@ export class Watches {
     this.values = new SharedValues(parts.clock);
     this.questions = new ChangeRequests(parts);
     this.leaders = new Leaders(parts.map, parts.clock, (node) => this.questions.isResting(node));
+    this.ordered = new OrderedReads({
+      ...{ clock: parts.clock, questions: this.questions, leaders: this.leaders },
+      shardAt: (position) => parts.map.layout.shardAt(position),
+      check: (bucket) => this.check(bucket),
+    });
     this.sweepLater();
   }
 
   /** The number of requests that wait for a change. */
   get waiting(): number {
-    let waiting = this.listeners.size;
+    let waiting = this.listeners.size + this.ordered.waiting;
     for (const { watch } of this.buckets.values()) waiting += watch.watcherGroups.size;
     return waiting;
   }
@@ -171,12 +182,18 @@ export class Watches {
     }
   }
 
+  private check(bucket: MapBucket): void {
+    if (this.isStopped) throw new RingraftError('BUSY', 'this node is stopping');
+    // The caller may have found the bucket in an older cluster map, and no later map change would end this watch.
+    if (this.parts.map.isRemoved(bucket)) throw this.errorOfRemoved(bucket.id, bucket.name);
+  }
+
   private askNow<Message>(
     query: WatchQuery<Message>,
     asker: ResponseSink<Message>,
     foreign: ResetReason | undefined,
   ): void {
-    if (this.isStopped) throw new RingraftError('BUSY', 'this node is stopping');
+    this.check(query.bucket);
     if (!supports(this.parts.map.level, 'watches')) {
       throw new RingraftError(
         'BUSY',
@@ -184,15 +201,14 @@ export class Watches {
       );
     }
     const { bucket, selection, pages, timeoutMs } = query;
-    // The caller may have found the bucket in an older cluster map, and no later map change would end this watch.
-    if (this.parts.map.isRemoved(bucket)) throw this.errorOfRemoved(bucket.id, bucket.name);
     if (query.isForSite === true) checkSite(bucket, this.parts.map.follows(bucket));
-    if (isLeaderless(bucket)) {
+    if (isLeaderless(bucket) || isOrdered(bucket)) {
       const events = pages.begin();
       const turns = new ReadAdmission(this.reads, this.parts.clock.nowMs() + timeoutMs);
       const hasLineage = pages.hasLineage === true && query.isForSite !== true;
       const identity = hasLineage ? identityIn(this.parts.map.current, bucket.id) : undefined;
-      this.answerLeaderless({ ...query, bucket, events, turns, identity, foreign })
+      const active = { ...query, events, turns, identity, foreign };
+      (isOrdered(bucket) ? this.answerOrdered({ ...active, bucket }) : this.answerLeaderless({ ...active, bucket }))
         .then((answer) => events.finish(this.withOtherNodes(this.counted(answer))))
         .then(
           (message) => turns.close([asker.answer(message)]),
@@ -296,6 +312,12 @@ export class Watches {
     return feed.isRewound || feed.shards.length !== map.layout.shards.length;
   }
 
+  private answerOrdered(query: ActiveWatchQuery & { readonly bucket: OrderedBucket }): Promise<WatchAnswer> {
+    const { clock, cluster } = this.parts;
+    const selectionNumber = selectionOf(cluster, query.selection);
+    return new OrderedRequest({ clock, reads: this.ordered, selectionNumber }, query).answer();
+  }
+
   private answerLeaderless(query: ActiveWatchQuery & { readonly bucket: LeaderlessBucket }): Promise<WatchAnswer> {
     const { clock, copies, map, cluster } = this.parts;
     const { bucket, selection } = query;
@@ -382,6 +404,7 @@ export class Watches {
 
   /** Called when the cluster map has changed. */
   onMap(): void {
+    this.ordered.release((bucket) => this.parts.map.isRemoved(bucket));
     for (const id of this.listeners.bucketIds) {
       if (!this.parts.map.isRemoved({ id: id as BucketId })) continue;
       this.listeners.release(id, this.errorOfRemoved(id as BucketId));
@@ -402,6 +425,7 @@ export class Watches {
     this.reads.refuseWaiting();
     for (const [id, { watch }] of this.buckets) this.end(id, watch);
     this.listeners.release();
+    this.ordered.release(() => true);
     this.questions.close();
   }
 }

@@ -8,6 +8,7 @@ import {
   bucketSettingList,
   hasSettingType,
   type RequestedBucketSettings,
+  whyNotOrdered,
 } from '../wire/index.js';
 import { servesJetStream } from './jetstream.js';
 import { describeQuantities } from './quantities.js';
@@ -217,10 +218,12 @@ function checkDuplicates(
   });
 }
 
-/** Checks the settings that only leaderless buckets may have, and those that they may not. */
+/** Checks the settings that only leaderless or ordered buckets may have, and those that they may not. */
 function checkMerging({ buckets, replication }: Shape, issue: Issue): void {
   for (const [at, bucket] of buckets.entries()) {
     const wrong = (name: keyof typeof bucket, message: string): void => issue(message, ['buckets', at, name]);
+    const conflict = whyNotOrdered(bucket);
+    if (conflict !== undefined) wrong('ordered', conflict);
     if (bucket.mode !== 'leaderless') {
       for (const { name, isLeaderless } of bucketSettingList)
         if (isLeaderless && bucket[name] !== undefined) wrong(name, 'is for buckets with "mode": "leaderless"');

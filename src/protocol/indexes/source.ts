@@ -3,7 +3,7 @@
  * `$['first name']`, `$.lines[0].sku`, `$.lines[*].sku` for every element, `$` for a value that is itself a number or
  * string, and `key:2` for the second part of a key split at `/` or `.`.
  */
-import { RingraftError } from '../../base/index.js';
+import { RingraftError, userKeyOf } from '../../base/index.js';
 
 /** The path step `[*]`. */
 const everyElement = Symbol('every element');
@@ -68,7 +68,8 @@ const slash = 0x2f;
 const dot = 0x2e;
 
 /** Returns the given part (from 0) of a key split at `/` or `.`, or undefined if it has fewer parts. */
-export function partOfKey(key: Buffer, part: number): Buffer | undefined {
+export function partOfKey(stored: Buffer, part: number): Buffer | undefined {
+  const key = userKeyOf(stored);
   let start = 0;
   let left = part;
   for (let at = 0; at <= key.length; at++) {

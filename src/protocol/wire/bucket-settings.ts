@@ -67,6 +67,13 @@ export type BucketSettings = {
    * bucket.
    */
   readonly history?: number;
+  /** Whether all keys are in one shard and share one sequence of revisions. Absent instead of false. It never changes. */
+  readonly ordered?: boolean;
+  /**
+   * In an ordered bucket, how long the marker of an expired key is kept. Absent: for `usualMarkerTtlMs`, and JetStream
+   * clients do not see it if the bucket has a TTL.
+   */
+  readonly markerTtlMs?: number;
   /** Whether each change is published (`announcements.ts`). Absent instead of false. */
   readonly announce?: boolean;
   /** For people and programs; the store does not interpret these two. Absent instead of empty. */
@@ -245,6 +252,25 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
     help: `Number of versions to keep per key, including the current one: 1 to ${maxVersions} [default: 1]`,
     column: 'HISTORY',
   },
+  ordered: {
+    kind: 'boolean',
+    feature: 'orderedBuckets',
+    about: 'Whether all keys are in one shard and share one sequence of revisions; cannot be changed later',
+    flag: 'ordered',
+    help: 'Keep all keys in one shard, with one sequence of revisions, as JetStream does; cannot be changed later',
+    column: 'ORDERED',
+  },
+  markerTtlMs: {
+    kind: 'duration',
+    max: maxTtlMs,
+    expected: `milliseconds, at most ${maxTtlMs}`,
+    needs: 'ordered',
+    feature: 'orderedBuckets',
+    about:
+      'How long an ordered bucket keeps the marker of an expired key; 0 means its TTL, from one minute to one hour',
+    flag: 'marker-ttl',
+    help: 'Ordered buckets: how long the marker of an expired key is kept, such as 10m; 0 for the default',
+  },
   announce: {
     kind: 'switch',
     default: false,
@@ -346,4 +372,11 @@ export function storedSettings(bucket: Fields): BucketSettings {
   }
   if (bucket.mode === 'leaderless') stored.defaultLevel = bucket.defaultLevel ?? 'quorum';
   return stored as BucketSettings;
+}
+
+/** Why these settings contradict each other with regard to `ordered`; undefined if they do not. */
+export function whyNotOrdered({ ordered, markerTtlMs, mode, evict = 'none' }: Fields): string | undefined {
+  if (ordered !== true) return markerTtlMs ? 'markerTtlMs is for ordered buckets: no other has markers' : undefined;
+  if (mode === 'leaderless') return 'a leaderless bucket cannot be ordered: no node sees all of its writes';
+  return evict === 'none' ? undefined : 'an ordered bucket takes no evict: each eviction would leave a marker';
 }

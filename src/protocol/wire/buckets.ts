@@ -41,6 +41,13 @@ export type MapBucket = BucketSettings & {
   readonly indexes?: readonly BucketIndex[];
   /** The most recent buckets that had this name and were replaced, newest first. Their leases may still be held. */
   readonly replaces?: readonly BucketId[];
+  /**
+   * Present if and only if the bucket is ordered. It determines the bucket's ring position (`ordered-keys.ts`). It is the
+   * bucket's id, or the tag of the bucket that this one was created to replace, whose leases must be in the same shard.
+   */
+  readonly ringTag?: number;
+  /** When an admin command created this ordered bucket. */
+  readonly createdAtMs?: number;
 };
 
 /** The maximum number of buckets in the map, including those marked as removed. The map must fit into one message. */
@@ -77,6 +84,8 @@ export const wholeBucket = (bucket: Pick<MapBucket, 'id' | 'name'> & PartialBuck
   ...(bucket.mirror ? { mirror: bucket.mirror } : {}),
   ...((bucket.indexes?.length ?? 0) > 0 ? { indexes: bucket.indexes as readonly BucketIndex[] } : {}),
   ...(bucket.replaces === undefined ? {} : { replaces: bucket.replaces }),
+  ...(bucket.ordered === true && { ringTag: bucket.ringTag ?? bucket.id }),
+  ...(bucket.createdAtMs !== undefined && { createdAtMs: bucket.createdAtMs }),
   isRemoved: bucket.isRemoved ?? false,
 });
 

@@ -2,9 +2,11 @@
  * The change feed between nodes, which serves watches (docs/protocol.md). Decoders throw BAD_REQUEST for malformed
  * input. Decoded bytes are views of the input.
  */
+
 import { messages } from '../proto/index.js';
 import type { KeyChange } from './key-change.js';
 import { codec, decode, encode } from './message-codec.js';
+import type { VersionPage, VersionQuery } from './ordered.js';
 
 /** `true` on a watch request without a token: the existing keys are not sent. Release 0.2 ignores it, and sends them. */
 export const updatesOnlyHeader = 'Ringraft-Updates-Only';
@@ -45,6 +47,8 @@ export type ChangesRequest = {
    * empty: no log is requested.
    */
   failoverNumbers?: number[];
+  /** For a single shard: requests versions of an ordered bucket instead of changes. `prefix` is a stored key then. */
+  versions?: VersionQuery | null;
 };
 
 export type ShardChange = {
@@ -78,6 +82,7 @@ export type ChangesAnswer = {
   notLed: number[];
   /** The leader of each shard in `notLed`; an empty string if it is unknown. */
   leaders: string[];
+  versions?: VersionPage | null;
 };
 
 const changesRequest = codec<ChangesRequest>(messages.ChangesRequest);

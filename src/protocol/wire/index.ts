@@ -29,6 +29,7 @@ export * from './mirror-sources.js';
 export * from './mirrors.js';
 export * from './named-requests.js';
 export * from './operations.js';
+export * from './ordered.js';
 export * from './public-api.js';
 export * from './quotas.js';
 export * from './recovery.js';

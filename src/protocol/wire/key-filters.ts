@@ -6,6 +6,7 @@ export type KeyFilter = {
   /** The part that a node can search by: the tokens before the first wildcard with a trailing dot, or one whole key. */
   readonly prefix: string;
   readonly isOneKey: boolean;
+  readonly isEverything: boolean;
   readonly matches: (key: string) => boolean;
 };
 
@@ -39,6 +40,7 @@ export function filterOfAll(all: readonly string[]): KeyFilter {
   return {
     prefix: isOneKey ? tokens.join('.') : behind.map((token) => `${token}.`).join(''),
     isOneKey,
+    isEverything: all.includes('>'),
     matches: (key) => patterns.some((pattern) => matchesTokens(pattern, key)),
   };
 }

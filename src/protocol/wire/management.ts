@@ -177,8 +177,11 @@ export type ManagerRequest =
    */
   | { readonly op: 'split'; readonly shard: number; readonly at: number }
   | { readonly op: 'settings'; readonly set: Partial<ClusterSettings> }
-  /** Fails with CONFLICT if the name is taken. Omitted settings get their defaults. */
-  | ({ readonly op: 'createBucket'; readonly name: string } & RequestedBucketSettings)
+  /**
+   * Fails with CONFLICT if the name is taken. Omitted settings get their defaults. An ordered bucket that is to replace
+   * another gets that one's `ringTag`.
+   */
+  | ({ readonly op: 'createBucket'; readonly name: string; readonly ringTag?: number } & RequestedBucketSettings)
   | ({ readonly op: 'configureBucket'; readonly name: string } & RequestedBucketSettings)
   /**
    * Fails with CONFLICT if the new name is taken. With `replace`, the bucket of that name and its data are removed in

@@ -9,6 +9,7 @@ import type { BucketId } from '../../base/index.js';
  * - `Purge` removes a key with all its versions.
  * - `Evict` removes a key to keep its bucket within the quota.
  * - `Refuse` changes nothing. It records the outcome TOO_LARGE under the request id.
+ * - `Trim` drops old versions of a key in an ordered bucket, and `Replay` writes one with a given revision and time.
  * - `ExpireLeased` removes a key whose lease has ended.
  * - `DropBucket` deletes the shard's data of a removed bucket.
  * - `Digest` changes nothing. The replicas are compared as of this entry.
@@ -25,6 +26,8 @@ export const CommandKind = {
   Purge: 7,
   Evict: 8,
   Refuse: 9,
+  Trim: 10,
+  Replay: 11,
   Transaction: 20,
   GrantLease: 30,
   EndLease: 31,
@@ -40,7 +43,8 @@ export const CommandKind = {
 } as const;
 export type CommandKind = (typeof CommandKind)[keyof typeof CommandKind];
 
-export const ConditionKind = { None: 0, Absent: 1, Revision: 2, Value: 3 } as const;
+/** `LastRevision` is for ordered buckets: unlike `Revision`, it also matches the marker of a removed key. */
+export const ConditionKind = { None: 0, Absent: 1, Revision: 2, Value: 3, LastRevision: 4 } as const;
 export type ConditionKind = (typeof ConditionKind)[keyof typeof ConditionKind];
 
 /**
@@ -65,6 +69,7 @@ export const OperationKind = {
   History: 14,
   Refuse: 15,
   Edit: 16,
+  Trim: 17,
   Transaction: 20,
   Decision: 21,
   GrantLease: 30,
@@ -73,6 +78,7 @@ export const OperationKind = {
   ShowLease: 33,
   Restore: 40,
   TakeOver: 41,
+  Replay: 42,
 } as const;
 export type OperationKind = (typeof OperationKind)[keyof typeof OperationKind];
 

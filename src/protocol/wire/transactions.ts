@@ -16,7 +16,7 @@ export type StepKind = (typeof StepKind)[keyof typeof StepKind];
 export const Branch = { None: 0, Then: 1, Else: 2 } as const;
 export type Branch = (typeof Branch)[keyof typeof Branch];
 
-export const ComparedPart = { Revision: 1, Value: 2, Number: 3 } as const;
+export const ComparedPart = { Revision: 1, Value: 2, Number: 3, LastRevision: 4 } as const;
 export type ComparedPart = (typeof ComparedPart)[keyof typeof ComparedPart];
 
 export const ComparisonOperator = {

@@ -4,6 +4,15 @@ import { encoded, messages } from '../proto/index.js';
 import { KeyChange } from './key-change.js';
 import { decode } from './message-codec.js';
 
+/**
+ * The kinds of marker that a removal leaves in an ordered bucket. The numbers are on the wire and on disk.
+ * - `Plain` keeps the key's older versions. All others drop them.
+ * - `Plain` and `Purge` stay for the bucket's TTL, and the others for its `markerTtlMs`.
+ * - `Hidden` is for a removal that leaves no trace in JetStream. Only Ringraft's own watchers see it.
+ */
+export const Mark = { Plain: 0, Purge: 1, Transient: 2, Hidden: 3 } as const;
+export type Mark = (typeof Mark)[keyof typeof Mark];
+
 export type Version = {
   readonly revision: number;
   /** The shard's log time of the write; 0: the bucket kept no history at that time. */
@@ -12,6 +21,8 @@ export type Version = {
   readonly kind: KeyChange;
   /** Empty if the change removed the key. */
   readonly value: Buffer;
+  /** Absent means `Plain`. */
+  readonly mark?: Mark;
 };
 
 export type Versions = {
@@ -28,11 +39,12 @@ export const encodeVersions = ({ versions, more }: Versions): Buffer =>
 export function decodeVersions(bytes: Buffer): Versions {
   const { versions, more } = decode(messages.Versions, bytes, 'the versions of a value do not read');
   return {
-    versions: (versions ?? []).map(({ revision, writtenAtMs, kind, value }) => ({
+    versions: (versions ?? []).map(({ revision, writtenAtMs, kind, value, mark }) => ({
       revision: revision ?? 0,
       writtenAtMs: writtenAtMs ?? 0,
       kind: (kind ?? KeyChange.Put) as KeyChange,
       value: (value ?? emptyBytes) as Buffer,
+      ...(mark ? { mark: mark as Mark } : {}),
     })),
     more: more ?? false,
   };

@@ -6,6 +6,7 @@
  * 1. What `apply` reports is visible to every read that starts afterwards.
  * 2. A failed engine write stops the node (`onFailure`), and nothing is reported as applied after it.
  */
+
 import { type BucketId, type IdRanges, messageOf, RingraftError, type ShardId } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import type { CommandBatch, MapBucket } from '../../protocol/wire/index.js';
@@ -29,6 +30,8 @@ import { IndexKeeper } from './maintenance/index-keeper.js';
 import { RemovalKeeper } from './maintenance/removal-keeper.js';
 import { ShardCleaner } from './maintenance/shard-cleaner.js';
 import { TallyKeeper } from './maintenance/tally-keeper.js';
+import { RecentVersions } from './ordered/recent-versions.js';
+import { VersionReader } from './ordered/version-reader.js';
 import { isUnreadable, readAllSoundly } from './records/isolated-reads.js';
 import { type Arc, dataRange, SystemKind, systemKey } from './records/keys.js';
 import { bytesOfRange } from './records/ranges.js';
@@ -83,6 +86,8 @@ export class StateMachine {
   private readonly knownIndexes = new KnownIndexes();
   readonly indexes: IndexKeeper;
   readonly tallies: TallyKeeper;
+  /** Reads of ordered buckets. */
+  readonly versions: VersionReader;
   private readonly compactor: Compactor | undefined;
 
   private constructor(
@@ -118,23 +123,17 @@ export class StateMachine {
       onRemoved: (bucketId) => buckets.forget(bucketId),
     });
     const onDropped = (shard: ShardState, bucketId: BucketId): void => {
-      if (buckets.noteDropped(bucketId)) this.cleaner.removeBucket(shard, bucketId);
+      if (buckets.noteDropped(bucketId) || shard.heads.of(bucketId)) this.cleaner.removeBucket(shard, bucketId);
     };
-    const writer = new KeyWriter({
-      pipeline,
-      values,
-      reader,
-      buckets,
-      changes: this.changes,
-      hints,
-      removals,
-      onDropped,
-    });
+    const recent = new RecentVersions();
+    this.versions = new VersionReader({ engine, clock, pipeline, reader, recent, shardOf: (id) => this.shard(id) });
+    const { changes } = this;
+    const writer = new KeyWriter({ pipeline, values, reader, buckets, changes, recent, hints, removals, onDropped });
     this.writer = writer;
     const digests = new Digests({ engine, clock, pipeline, buckets, damage, shards, onFailure });
     this.digests = digests;
     const demand = (): number => this.entryCount + reader.statistics.hits + reader.statistics.misses;
-    const copies = new Checkpoints({ engine, clock, pipeline, buckets, damage, changes: this.changes, demand });
+    const copies = new Checkpoints({ engine, clock, pipeline, buckets, damage, changes, demand });
     this.copies = copies;
     const onSlotOver = (shard: ShardState): void => {
       this.cleaner.forgetWrites(shard);
@@ -479,6 +478,7 @@ export class StateMachine {
     await this.cleaner.stop();
     await this.digests.stop();
     await this.copies.stop();
+    await this.versions.stop();
     try {
       await this.syncApplied();
     } finally {

@@ -5,7 +5,7 @@
  * 1. Layers are read from newest to oldest, each completely before the next: first its keys, then its `gone` lines.
  * 2. A line is superseded if a newer layer names its key, or holds its ring range or bucket in full.
  */
-import { append } from '../../base/index.js';
+import { append, storedKeyIn } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
 import { KeySet } from './key-set.js';
 import type { Manifest, Whole } from './manifest.js';
@@ -15,6 +15,7 @@ export class LatestLines {
   private readonly known = new KeySet();
   private readonly buckets = new Set<number>();
   private readonly arcs: Whole['arcs'][number][] = [];
+  private readonly ordered = new Map<number, Manifest['buckets'][number]>();
   private isNewest = true;
 
   /** `older` is the number of layers still to be read after the current one. */
@@ -43,14 +44,15 @@ export class LatestLines {
   private isCovered(bucket: number, key: Buffer): boolean {
     if (this.buckets.has(bucket)) return true;
     if (this.arcs.length > 0) {
-      const ring = ringHash(key);
+      const ring = ringHash(storedKeyIn(this.ordered.get(bucket) ?? {}, key));
       if (this.arcs.some(([start, end]) => ring >= start && ring < end)) return true;
     }
     return this.known.has(bucket, key);
   }
 
   /** Moves on to the next older layer, after the current one has been read completely. */
-  next({ whole }: Pick<Manifest, 'whole'>): void {
+  next({ whole, buckets = [] }: Pick<Manifest, 'whole'> & Partial<Pick<Manifest, 'buckets'>>): void {
+    for (const bucket of buckets) if (bucket.ordered === true) this.ordered.set(bucket.id, bucket);
     this.isNewest = false;
     this.older--;
     for (const id of whole?.buckets ?? []) this.buckets.add(id);

@@ -1,12 +1,14 @@
 /** The line format of a backup's data files, and its conversion to restorable keys. */
 import { type MemberExpiries, RingraftError } from '../../base/index.js';
-import { changeOfWord, KeyChange, type RestoredKey, type Version } from '../../protocol/wire/index.js';
+import { changeOfWord, KeyChange, type Mark, type RestoredKey, type Version } from '../../protocol/wire/index.js';
 
 type VersionLine = {
   readonly revision?: number;
   readonly writtenAtMs?: number;
   /** The kind of change, such as a deletion, if this version of the key has no value. */
   readonly op?: string;
+  /** The kind of marker that a removal left in an ordered bucket. */
+  readonly mark?: Mark;
   readonly value?: string;
   readonly valueB64?: string;
 };
@@ -48,6 +50,7 @@ const versionIn = (line: VersionLine): Version => ({
   writtenAtMs: line.writtenAtMs ?? 0,
   kind: line.op === undefined ? KeyChange.Put : (changeOfWord(line.op) ?? KeyChange.Delete),
   value: valueIn(line),
+  ...(line.mark ? { mark: line.mark } : {}),
 });
 
 /**

@@ -109,7 +109,7 @@ export async function planRestore(
   options: RestoreOptions,
 ): Promise<readonly PlannedBucket[]> {
   const chosen = chosenIn(chain, options);
-  const targets = chosen.map(({ name }) => ({ name: options.as ?? name }));
+  const targets = chosen.map((bucket) => ({ bucket, name: options.as ?? bucket.name }));
   const isPartial = options.prefix !== undefined;
   if (isPartial) for (const { name } of targets) await client.bucketNamed(name);
   else if (options.as !== undefined) checkNewBucketName(options.as);
@@ -199,17 +199,23 @@ async function restoreKeys(parts: RestoringParts, chain: Chain, wanted: Wanted, 
   return { bucket: name, keys, ...leftOutOf(leftOut) };
 }
 
-/** Throws CONFLICT if a target bucket has keys and `replaces` is false. Returns the cluster's buckets. */
+/**
+ * Throws CONFLICT if a target bucket has keys and `replaces` is false, or only one of the two buckets is ordered. Locks
+ * would then move to other shards, which do not know who still holds them. Returns the cluster's buckets.
+ */
 async function checkNames(
   client: RingraftClient,
-  wanted: readonly Pick<Wanted, 'name'>[],
+  wanted: readonly Pick<Wanted, 'name' | 'bucket'>[],
   replaces: boolean,
 ): Promise<readonly MapBucket[]> {
   const { buckets } = await fetchBuckets(client, managerMs);
-  for (const { name } of wanted) {
-    if (replaces || liveBucket(buckets, name) === undefined) continue;
+  for (const { name, bucket } of wanted) {
+    const known = liveBucket(buckets, name);
+    const isAlike = known?.ordered === bucket.ordered;
+    if (known === undefined || (replaces && isAlike)) continue;
     for await (const _ of client.scan(name, { keysOnly: true, limit: 1 })) {
-      const message = `there is a bucket ${name} already, and it has keys: replace it, or restore under another name`;
+      const how = isAlike ? 'replace it' : 'only one of the two is ordered, so remove it';
+      const message = `there is a bucket ${name} already, and it has keys: ${how}, or restore under another name`;
       throw new RingraftError('CONFLICT', message);
     }
   }
@@ -226,16 +232,17 @@ async function removeIfThere(client: RingraftClient, name: string): Promise<void
 
 async function createInterim(
   client: RingraftClient,
-  { bucket, interim }: Wanted,
+  { bucket, name: finalName, interim }: Wanted,
   known: readonly MapBucket[],
 ): Promise<void> {
   // These temporary buckets were left by an interrupted restore.
   const left = known.filter(({ name }) => isInterim(name) && name.startsWith(interimName(bucket.id, '')));
   for (const { name } of left) await removeIfThere(client, name);
   const { map } = await client.map();
+  const ringTag = bucket.ordered === true ? liveBucket(known, finalName)?.ringTag : undefined;
   await runBucketCommand(
     client,
-    { op: 'createBucket', name: interim, ...settingsOf(bucket, map.replication) },
+    { op: 'createBucket', name: interim, ...settingsOf(bucket, map.replication), ...(ringTag && { ringTag }) },
     managerMs,
   );
 }

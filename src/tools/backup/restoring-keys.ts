@@ -62,9 +62,17 @@ export class RestoringKeys {
     this.floor = floorOf(chain.newest.manifest, parts.clock.wallMs());
   }
 
-  /** Raises each shard's revision floor by sending it a dummy key without versions, which is not stored. */
+  /**
+   * Raises the revision floor of each ordered bucket and each shard by sending it a dummy key without versions, which is
+   * not stored.
+   */
   async raiseFloors(): Promise<void> {
-    const [target] = this.targets.values();
+    let target: string | undefined;
+    for (const { id, ordered } of this.chain.newest.manifest.buckets) {
+      const name = this.targets.get(id);
+      if (name === undefined || ordered !== true) target ??= name;
+      else await this.send(name, [{ key: Buffer.from('floor'), versions: [], floor: this.floor, expiresAtMs: 0 }]);
+    }
     if (target === undefined) return;
     const { map } = await this.parts.client.map();
     const missing = new Set(map.shards);

@@ -61,7 +61,7 @@ export function recordChanges(site: Site, store: StateMachine, node: SimNode): v
   const isOfEndedGeneration = (): boolean =>
     node.host !== undefined && generationOf(node.host.maps.current) < generationOf(site.cluster.map);
   const writer = Reflect.get(store, 'writer') as KeyWriter;
-  const { put, restore, noteGone } = writer;
+  const { put, store: restore, noteGone } = writer;
   const { world } = site;
   /** The state machine must not see the checkers' exceptions. */
   const record = (
@@ -91,10 +91,11 @@ export function recordChanges(site: Site, store: StateMachine, node: SimNode): v
     record(shard, of, { revision, value: text, expiresAtMs, isRestored: false });
     return revision;
   };
-  writer.restore = (shard, of, newest, endMs, ...rest) => {
+  writer.store = (shard, of, before, after, endMs) => {
+    const [newest] = after;
     const value = newest.kind === KeyChange.Put ? newest.value.toString() : undefined;
     record(shard, of, { revision: newest.revision, value, expiresAtMs: endMs, isRestored: true });
-    return restore.call(writer, shard, of, newest, endMs, ...rest);
+    return restore.call(writer, shard, of, before, after, endMs);
   };
   writer.noteGone = (shard, of, kind, ...rest) => {
     const revision = noteGone.call(writer, shard, of, kind, ...rest);

@@ -1,7 +1,8 @@
 /**
  * Converts a transaction request to its wire form, and outcomes back. The request must have passed `checkTransaction`.
  */
-import { ConflictError, emptyBytes, RingraftError } from '../../../base/index.js';
+
+import { ConflictError, emptyBytes, RingraftError, storedKeyIn, userKeyOf } from '../../../base/index.js';
 import {
   ComparedPart,
   type Comparison,
@@ -17,6 +18,7 @@ import {
   type TransactionOperation,
 } from '../../../protocol/wire/index.js';
 import { keyBytes, toBytes } from '../operation-builder.js';
+import type { Key } from '../types.js';
 import type {
   ComparisonSign,
   TransactionComparison,
@@ -71,11 +73,15 @@ export type WriteCondition = Comparison & { readonly branch: 'then' | 'else'; re
 /** Resolves a bucket name. undefined stands for the bucket of the transaction. */
 export type BucketOf = (name: string | undefined) => MapBucket;
 
+const keyNameOf = (bucket: MapBucket, key: Key): KeyName => ({
+  bucketId: bucket.id,
+  key: storedKeyIn(bucket, keyBytes(key)),
+});
+
 function comparisonOf(asked: TransactionComparison, bucketOf: BucketOf): Comparison {
   const { bucket, key, is = '=', revision, value, number } = asked;
   const compared = (part: ComparedPart, wanted: number, bytes: Buffer): Comparison => ({
-    bucketId: bucketOf(bucket).id,
-    key: keyBytes(key),
+    ...keyNameOf(bucketOf(bucket), key),
     part,
     operator: operators[is],
     revision: wanted,
@@ -92,10 +98,11 @@ function bytesOf(work: TransactionWork): Buffer {
 }
 
 function operationOf(work: TransactionWork, place: number, bucketOf: BucketOf): TransactionOperation {
+  const { bucketId, key } = keyNameOf(bucketOf(work.bucket), work.key);
   return {
     kind: kinds[work.op],
-    bucketId: bucketOf(work.bucket).id,
-    key: keyBytes(work.key),
+    bucketId,
+    key,
     value: bytesOf(work),
     ttlMs: 'ttlMs' in work ? (work.ttlMs ?? 0) : 0,
     place,
@@ -113,7 +120,7 @@ function checkBranch(operations: readonly TransactionOperation[]): void {
   for (const operation of operations) {
     if (!isWrite(operation)) continue;
     const name = nameOf(operation);
-    if (written.has(name)) throw badRequest(`a transaction writes a key once: ${operation.key}`);
+    if (written.has(name)) throw badRequest(`a transaction writes a key once: ${userKeyOf(operation.key)}`);
     written.add(name);
   }
 }
@@ -143,7 +150,7 @@ function withReceipt(
     comparisons: comparisons.map((comparison) => ({ ...comparison, isNeeded: true })),
     thenDo,
     elseDo,
-    home: { bucketId: bucketOf(bucket).id, key: keyBytes(key) },
+    home: keyNameOf(bucketOf(bucket), key),
     receipt: { ...receipt, value: toBytes(value, 'value') },
   };
 }

@@ -230,6 +230,8 @@ function resultOf({ status, branch, outcomes }: TransactionAnswer): OperationRes
 function conditionOf(operation: Operation): readonly Comparison[] {
   const { condition, expectedRevision, expectedValue } = operation;
   if (condition === ConditionKind.None) return [];
+  if (condition === ConditionKind.LastRevision)
+    return [{ ...revisionIs(operation, expectedRevision), part: ComparedPart.LastRevision }];
   if (condition !== ConditionKind.Value) return [revisionIs(operation, expectedRevision)];
   return [{ ...revisionIs(operation, 0), part: ComparedPart.Value, value: expectedValue }];
 }

@@ -12,7 +12,7 @@ import { isPassing } from '../../watch/index.js';
 import { streamOf, subjectOf, unknownTime } from '../streams.js';
 import type { Entry } from './entries.js';
 import type { ConsumerSettings } from './settings.js';
-import type { EntrySource } from './source.js';
+import type { Source } from './source.js';
 
 export type ConsumerParts = {
   readonly leaf: LeafPort;
@@ -50,7 +50,9 @@ export class Consumer {
   private readonly createdMs: number;
   /** The number of entries in the listing. */
   private readonly listed: number;
-  private listedLeft: number;
+  /** The source's `pending` when it returned the entries that are being delivered. */
+  private unfetched: number;
+  private isListed: boolean;
   private sequence = 0;
   private revision = 0;
   /** The entries that were taken from the source and are not delivered yet. */
@@ -71,11 +73,12 @@ export class Consumer {
     private readonly parts: ConsumerParts,
     readonly bucket: string,
     readonly settings: ConsumerSettings,
-    private readonly source: EntrySource,
+    private readonly source: Source,
   ) {
     this.stream = streamOf(bucket);
     this.listed = source.pending;
-    this.listedLeft = this.listed;
+    this.unfetched = this.listed;
+    this.isListed = this.listed === 0;
     this.createdMs = parts.clock.wallMs();
     this.lastSentMs = parts.clock.nowMs();
   }
@@ -93,7 +96,7 @@ export class Consumer {
 
   /** Whether a client is waiting for the rest of its listing. */
   get isListing(): boolean {
-    return this.listedLeft > 0 && !this.isIdle && !this.isStuck;
+    return !this.isListed && !this.isIdle && !this.isStuck;
   }
 
   /** JetStream's `ConsumerInfo`. */
@@ -108,7 +111,7 @@ export class Consumer {
   }
 
   private get pending(): number {
-    return Math.max(this.listedLeft, this.undelivered);
+    return this.undelivered + this.unfetched;
   }
 
   start(): void {
@@ -194,6 +197,7 @@ export class Consumer {
       await this.until(() => this.hasSubscriber);
       const entries = this.hasEnded ? [] : await this.fetch();
       this.undelivered = entries.length;
+      if (entries.length > 0 || this.source.pending === 0) this.unfetched = this.source.pending;
       for (const entry of entries) {
         if (this.windowUsedBytes >= windowBytes) await this.nextWindow();
         if (!this.hasSubscriber) await this.until(() => this.hasSubscriber);
@@ -238,13 +242,22 @@ export class Consumer {
     await leaf.flush();
   }
 
-  private deliver({ op, key, revision, value, valueBytes, writtenAtMs = Date.parse(unknownTime) }: Entry): void {
+  private deliver(entry: Entry): void {
+    const {
+      op,
+      key,
+      revision,
+      value,
+      valueBytes,
+      writtenAtMs = Date.parse(unknownTime),
+      headers: own = markers[op],
+    } = entry;
     const { name, isHeadersOnly } = this.settings;
     this.undelivered--;
-    if (this.listedLeft > 0) this.listedLeft--;
+    this.isListed ||= this.pending === 0;
     const numbers = `1.${revision}.${this.sequence + 1}.${writtenAtMs}000000.${this.pending}`;
     const replyTo = `$JS.ACK.${this.stream}.${name}.${numbers}@${subjectOf(this.bucket, key)}`;
-    const headers = isHeadersOnly ? { ...markers[op], 'Nats-Msg-Size': String(valueBytes) } : markers[op];
+    const headers = isHeadersOnly ? { ...own, 'Nats-Msg-Size': String(valueBytes) } : own;
     const payload = isHeadersOnly || op !== 'put' ? emptyBytes : (value ?? emptyBytes);
     if (!this.send({ payload, options: { replyTo, headers } })) {
       this.source.leaveOut(key);

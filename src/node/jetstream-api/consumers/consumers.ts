@@ -4,17 +4,20 @@
  *
  * Invariant: nothing is delivered to a subject that a response could not go to.
  */
+
 import { randomBytes } from 'node:crypto';
 import { type Clock, isRingraftError, type Logger, pause, RingraftError } from '../../../base/index.js';
 import { Inbox, type RingraftClient } from '../../../client/direct/index.js';
 import type { Bus, BusSubscription, LeafPort } from '../../../protocol/transport/index.js';
-import { bucketNamePattern, consumerSubject } from '../../../protocol/wire/index.js';
+import { bucketNamePattern, consumerSubject, type MapBucket } from '../../../protocol/wire/index.js';
+import { isOrdered } from '../../watch/index.js';
 import { badRequest, noConsumer, noStream, type Refusal, unserved } from '../errors.js';
-import { bucketOf, leaderlessRefusal } from '../streams.js';
+import { bucketOf, leaderlessRefusal, onBucket } from '../streams.js';
 import { Budget } from './budget.js';
 import { Consumer, type ConsumerParts } from './consumer.js';
+import { OrderedSource } from './ordered-source.js';
 import { type ConsumerSettings, consumerNamePattern, settingsOf } from './settings.js';
-import { EntrySource, type SourceParts } from './source.js';
+import { EntrySource, type Source, type SourceParts } from './source.js';
 
 export type ConsumersParts = {
   readonly bus: Bus;
@@ -100,17 +103,25 @@ export class Consumers {
     if (this.held.size + this.opening >= maxConsumers && !this.endOldest('isIdle')) {
       throw new RingraftError('BUSY', `this node has ${maxConsumers} consumers`);
     }
-    const source = new EntrySource({ ...this.parts, ...this.budgets }, bucket, settings);
+    const source = await onBucket(client, bucketName, (current) => this.open(current, settings));
+    return this.add({ leaf, root }, bucketName, settings, source);
+  }
+
+  private async open(bucket: MapBucket, settings: ConsumerSettings): Promise<Source> {
+    const parts = { ...this.parts, ...this.budgets };
+    const source = isOrdered(bucket)
+      ? new OrderedSource(parts, bucket, settings)
+      : new EntrySource(parts, bucket, settings);
     this.opening++;
     try {
       await source.open();
+      return source;
     } catch (error) {
       source.close();
       throw error;
     } finally {
       this.opening--;
     }
-    return this.add({ leaf, root }, bucketName, settings, source);
   }
 
   /** Returns the consumer's info from before its first delivery. */
@@ -118,7 +129,7 @@ export class Consumers {
     route: Pick<ConsumerParts, 'leaf' | 'root'>,
     bucket: string,
     settings: ConsumerSettings,
-    source: EntrySource,
+    source: Source,
   ): object {
     const { bus, cluster } = this.parts;
     const subject = consumerSubject(cluster, bucket, settings.name);

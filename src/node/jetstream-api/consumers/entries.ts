@@ -1,4 +1,5 @@
 /** The versions of keys that a consumer delivers, and the format in which it takes them from the node's watches. */
+import type { BusHeaders } from '../../../protocol/transport/index.js';
 import { type ChangeName, hasWildcards, unfitForSubject } from '../../../protocol/wire/index.js';
 import type { Pages, WatchAnswer, WatchEvent } from '../../watch/index.js';
 
@@ -11,6 +12,8 @@ export type Entry = {
   /** The size of the value, even if it is not kept. */
   readonly valueBytes: number;
   readonly writtenAtMs?: number | undefined;
+  /** Those of a marker in an ordered bucket. Absent: they follow from `op`. */
+  readonly headers?: BusHeaders;
 };
 
 export type Page = WatchAnswer & { readonly entries: readonly Entry[] };

@@ -4,8 +4,8 @@ import { badRequest, filterMismatch, type Refusal, unserved } from '../errors.js
 import { keyOf } from '../streams.js';
 
 /**
- * What a consumer delivers before the changes. `resumed` is the newest value of each key, and the removals that the
- * shards retain: revisions of two keys have no order, so a start sequence cannot say what the client has.
+ * What a consumer delivers before the changes. In a sharded bucket, `resumed` is the newest value of each key, and the
+ * removals that the shards retain: revisions of two keys have no order, so a start sequence cannot say what the client has.
  */
 export type Start = 'history' | 'newest' | 'resumed' | 'nothing';
 
@@ -66,7 +66,7 @@ function unservedIn(config: Config): string | undefined {
   if (config.ack_policy !== 'none') return 'a consumer of a Ringraft bucket needs ack_policy none';
   if (config.replay_policy === 'original') return 'a consumer of a Ringraft bucket needs replay_policy instant';
   if (starts.has(config.deliver_policy ?? 'all')) return undefined;
-  return `the keys of a bucket have no common order, so deliver_policy is one of ${[...starts.keys()].join(', ')}`;
+  return `the deliver_policy of a consumer of a Ringraft bucket is one of ${[...starts.keys()].join(', ')}`;
 }
 
 function filterOf({ filter_subject: one, filter_subjects: many }: Config, bucket: string): KeyFilter | Refusal {

@@ -1,5 +1,5 @@
 /**
- * The entries of one consumer: its listing, the retained removals if it resumes, then the changes. A page is fetched only
+ * The entries of one consumer of a sharded bucket: its listing, the retained removals if it resumes, then the changes. A page is fetched only
  * when the consumer has delivered the last one, so a slow client skips intermediate values.
  *
  * Invariants:
@@ -19,13 +19,22 @@ import type { ConsumerSettings } from './settings.js';
 
 export type SourceParts = {
   readonly client: Pick<RingraftClient, 'bucketNamed' | 'exists' | 'getMany' | 'history'>;
-  readonly watches: Pick<Watches, 'answer' | 'removals'>;
+  readonly watches: Pick<Watches, 'answer' | 'removals' | 'ordered'>;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly listingBudget: Budget;
   /** For the page that each consumer is delivering. */
   readonly pageBudget: Budget;
 };
+
+/** What a consumer delivers. `EntrySource` documents the members. */
+export type Source = Pick<EntrySource, 'pending' | 'open' | 'next' | 'leaveOut' | 'close'>;
+
+export const warnOfKey = (logger: Logger, { name }: MapBucket, key: string): void =>
+  logger.warn(
+    { bucket: name, key: key.slice(0, 200) },
+    'a JetStream consumer leaves out a key that no message can carry',
+  );
 
 /** Clients wait five seconds for the creation of a consumer. */
 const maxListingMs = 4500;
@@ -121,9 +130,7 @@ export class EntrySource {
 
   /** Warns once for each consumer. */
   leaveOut(key: string): false {
-    const fields = { bucket: this.bucket.name, key: key.slice(0, 200) };
-    if (!this.hasWarned)
-      this.parts.logger.warn(fields, 'a JetStream consumer leaves out a key that no message can carry');
+    if (!this.hasWarned) warnOfKey(this.parts.logger, this.bucket, key);
     this.hasWarned = true;
     return false;
   }

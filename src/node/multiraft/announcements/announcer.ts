@@ -7,7 +7,7 @@
  *    applies the entry. There is one such node, and it applies an entry once per incarnation.
  * 2. If no bucket announces changes, writes have no extra cost.
  */
-import { type BucketId, type Clock, isRingraftError, type Logger } from '../../../base/index.js';
+import { type BucketId, type Clock, isRingraftError, type Logger, userKeyOf } from '../../../base/index.js';
 import type { Bus } from '../../../protocol/transport/index.js';
 import {
   announcementOf,
@@ -76,7 +76,9 @@ export class Announcer implements AppliedFollower, RoleFollower {
     const { revisionBefore } = applied[first] as AppliedEntry;
     const changes = this.parts.store.changedKeysSince(shardId, revisionBefore, this.names);
     if (changes === undefined) this.counters.announcementsLost++;
-    else for (const change of changes) if (change.revision <= lastRevision) this.announce(change);
+    else
+      for (const change of changes)
+        if (change.revision <= lastRevision && change.orderedRevision !== 0) this.announce(change);
   }
 
   private onRefused(): void {
@@ -89,14 +91,14 @@ export class Announcer implements AppliedFollower, RoleFollower {
     logger.warn({}, `NATS refuses change announcements on ${this.root}.>: ${hint}`);
   }
 
-  private announce({ bucketId, kind, key, revision }: ChangedKey): void {
+  private announce({ bucketId, kind, key, revision, orderedRevision = revision }: ChangedKey): void {
     const { bus, clock } = this.parts;
     if (clock.nowMs() < this.refusedUntilMs || !bus.isConnected('client')) {
       this.counters.announcementsLost++;
       return;
     }
     const name = this.names.get(bucketId) as string;
-    const { subject, payload } = announcementOf(this.root, name, changeWords[kind], key, revision);
+    const { subject, payload } = announcementOf(this.root, name, changeWords[kind], userKeyOf(key), orderedRevision);
     try {
       bus.publish('client', subject, payload);
       this.counters.announcements++;

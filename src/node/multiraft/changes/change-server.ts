@@ -14,6 +14,7 @@
  * 5. A request that the node has no capacity for gets a response without shards. The sender retries after a pause.
  * 6. A response fits into one message. The shards that do not fit are omitted, and the sender requests them again.
  */
+
 import {
   type BucketId,
   type Clock,
@@ -32,18 +33,27 @@ import {
   changesSubject,
   decodeChangesRequest,
   encodeChangesAnswer,
-  KeyChange,
   type ResetReason,
   type ShardChange,
   type ShardChanges,
 } from '../../../protocol/wire/index.js';
-import type { Change, Removal, StateMachine } from '../../../storage/state-machine/index.js';
+import type { Change, StateMachine } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { ShardReads } from '../operations/reads.js';
+import {
+  bytesOf,
+  firstShardOf,
+  fitting,
+  heedsHasMore,
+  wireChange,
+  wireRemoval,
+  withValueUpTo,
+} from './change-responses.js';
 import { QuietShards } from './quiet-shards.js';
+import { VersionServer } from './version-server.js';
 
 /** The maximum wait of a long poll. It limits how long the request of a vanished node is kept. */
 const maxWaitMs = 10_000;
@@ -61,8 +71,6 @@ const removalsTimeoutMs = 500;
 const watchedMs = 60_000;
 /** A longer value is left out of the response, and the requester reads it separately. */
 const maxValueBytes = 64 * 1024;
-/** The encoded size of a change without its key and value. */
-const changeOverheadBytes = 40;
 /** The encoded size of a shard in a response, without its changes and its failover log. */
 const shardOverheadBytes = 24;
 /** The encoded size of a shard that another node leads, without that node's name. */
@@ -106,6 +114,7 @@ export class ChangeServer {
   private readonly waiting = new Set<Poll>();
   private readonly quiet: QuietShards<Poll>;
   private readonly removalReads: WorkQueue;
+  private readonly versions: VersionServer;
   /** The waiting requests to recheck at the end of this turn, because one of their shards changed. */
   private readonly stirred = new Set<Poll>();
   private askedMs = Number.NEGATIVE_INFINITY;
@@ -118,6 +127,12 @@ export class ChangeServer {
   constructor(private readonly parts: ChangeServerParts) {
     this.quiet = new QuietShards(parts.store);
     this.removalReads = new WorkQueue(parts.clock, 'reads of removals', { ...defaultWorkLimits, maxRunning: 4 });
+    this.versions = new VersionServer({
+      ...parts,
+      ledGroup: (shardId) => this.ledGroup(shardId),
+      confirm: (shardId, done) => this.confirm({ shards: [shardId] }, (led) => done(led.size > 0)),
+      onRefused: () => this.counters.changeQuestionsRefused++,
+    });
   }
 
   start(): void {
@@ -145,6 +160,10 @@ export class ChangeServer {
   /** Handles one request. This node's own watchers call it directly, without NATS. */
   ask(request: ChangesRequest, done: Done): void {
     this.counters.changeQuestions++;
+    if (request.versions) {
+      this.versions.ask(request, request.versions, this.capacityFor(request), done);
+      return;
+    }
     this.askedMs = this.parts.clock.nowMs();
     this.parts.store.rememberValues(true);
     if (request.removals || request.isOver) this.admitRemovals(request, done);
@@ -199,7 +218,7 @@ export class ChangeServer {
    * before the request. A slow shard does not hold up the others beyond `maxConfirmMs`: its leader may have lost its
    * quorum or its disk.
    */
-  private confirm({ shards }: ChangesRequest, done: (led: ReadonlySet<ShardId>) => void): void {
+  private confirm({ shards }: Pick<ChangesRequest, 'shards'>, done: (led: ReadonlySet<ShardId>) => void): void {
     const led = new Set<ShardId>();
     let open = 1;
     const timer = this.parts.clock.after(maxConfirmMs, () => {
@@ -249,6 +268,7 @@ export class ChangeServer {
   }
 
   onApplied({ shardId }: Group): void {
+    this.versions.onApplied(shardId);
     if (this.waiting.size === 0) return;
     for (const question of this.quiet.advance(shardId)) this.stirred.add(question);
   }
@@ -275,6 +295,7 @@ export class ChangeServer {
 
   /** Answers the requests whose wait time has ended or whose shards are no longer led here. Called periodically. */
   check(nowMs: number): void {
+    this.versions.check(nowMs);
     for (const question of [...this.waiting]) {
       if (question.dueMs <= nowMs) this.end(question, this.found(question));
     }
@@ -413,72 +434,8 @@ export class ChangeServer {
   }
 }
 
-/**
- * Whether the requester understands `hasMore`. A node of release 0.2, which sends neither of these fields, treats every
- * response as complete and tells its watchers that they have caught up.
- */
-const heedsHasMore = ({ maxBytes = 0, failoverNumbers = [] }: ChangesRequest): boolean =>
-  maxBytes > 0 || failoverNumbers.length > 0;
-
-/**
- * The position of the shard that comes first in a response. It is a hash of the requester's revisions, so it varies with
- * every response, and a shard that fills each message cannot starve those after it.
- */
-function firstShardOf({ shards, since }: ChangesRequest): number {
-  const hash = since.reduce((sum, revision) => Math.imul((sum ^ (sum >>> 15)) + revision, 0x9e3779b1), 0);
-  return Math.floor(((hash >>> 0) / 2 ** 32) * shards.length);
-}
-
 const pollOf = (request: ChangesRequest, dueMs: number, done: Done): Poll => ({
   ...{ request, dueMs, done, bucketId: request.bucketId as BucketId },
   looked: new Map((request.shards as ShardId[]).map((shard, at) => [shard, (request.since[at] ?? 0) - 1])),
   hasNews: false,
 });
-
-const bytesOf = (changes: readonly ShardChange[]): number => {
-  let bytes = 0;
-  for (const { key, value } of changes) bytes += changeOverheadBytes + key.length + value.length;
-  return bytes;
-};
-
-/**
- * Takes as many changes as fit into `bytesLeft` bytes, and at least one. The values of the remaining changes are not read.
- */
-function fitting<Kind>(
-  head: Omit<ShardChanges, 'changes'>,
-  all: Iterable<Kind>,
-  told: (change: Kind) => ShardChange,
-  bytesLeft: number,
-  maxCount = Number.POSITIVE_INFINITY,
-): ShardChanges {
-  const changes: ShardChange[] = [];
-  let bytes = 0;
-  for (const one of all) {
-    const change = told(one);
-    const last = changes.at(-1);
-    bytes += bytesOf([change]);
-    const isFull = bytes > bytesLeft || changes.length === maxCount;
-    if (isFull && last !== undefined) return { ...head, changes, revision: last.revision, hasMore: true };
-    changes.push(change);
-  }
-  return { ...head, changes };
-}
-
-const wireChange = ({ revision, kind, bucketId, key, value, expiresAtMs, isLeased }: Change): ShardChange => ({
-  revision,
-  kind,
-  bucketId,
-  key,
-  value: value ?? emptyBytes,
-  lacksValue: value === undefined && kind === KeyChange.Put,
-  expiresAtMs,
-  ...(isLeased && { isLeased }),
-});
-
-/** Leaves out a value that no message could carry. The requester then reads it separately. */
-const withValueUpTo = (maxBytes: number, change: ShardChange): ShardChange =>
-  change.value.length > Math.max(0, maxBytes - change.key.length)
-    ? { ...change, value: emptyBytes, lacksValue: true }
-    : change;
-
-const wireRemoval = (removal: Removal): ShardChange => wireChange({ ...removal, value: undefined, expiresAtMs: 0 });

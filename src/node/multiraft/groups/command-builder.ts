@@ -31,6 +31,8 @@ const commandKinds = {
   [OperationKind.Transaction]: CommandKind.Transaction,
   [OperationKind.Restore]: CommandKind.Restore,
   [OperationKind.Refuse]: CommandKind.Refuse,
+  [OperationKind.Trim]: CommandKind.Trim,
+  [OperationKind.Replay]: CommandKind.Replay,
 } as const;
 
 /** The command kind for an operation. Undefined for reads and unknown operations. */

@@ -12,7 +12,7 @@
  * 4. The leader proposes to delete the keys of an ended lease until none is left: one entry at a time, with at most
  *    `maxCommands`.
  */
-import { type BucketId, type Clock, supports, systemShardId } from '../../../base/index.js';
+import { type BucketId, type Clock, supports, systemShardId, userKeyOf } from '../../../base/index.js';
 import {
   areLocksHeld,
   type Command,
@@ -279,7 +279,7 @@ export class LeaseKeeper implements AppliedFollower, RoleFollower {
     for (const { key } of lease.keys) {
       bytes += key.length;
       if (bytes > maxShownBytes) break;
-      keys.push(key);
+      keys.push(userKeyOf(key));
     }
     const leftMs = led.leftMs(lease, this.now());
     const value = encodeLeaseFacts({ ttlMs: lease.ttlMs, leftMs, keys, keyCount: lease.keys.size });

@@ -1,5 +1,5 @@
 /** Paginates the leases for `kvctl lease ls`, ordered by shard id and then by revision. */
-import type { BucketId } from '../../../base/index.js';
+import { type BucketId, userKeyOf } from '../../../base/index.js';
 import type { LeasePosition, ListedLease, ListedLeases } from '../../../protocol/wire/index.js';
 import type { Lease } from '../../../storage/state-machine/index.js';
 
@@ -30,7 +30,13 @@ export function leasePage(
       const { revision, ttlMs: grantedMs, keys, name } = lease;
       if (revision <= known || lease.bucketId !== bucketId || lease.isOver) continue;
       if (found.length === maxListed || nameBytes >= maxNameBytes) return { leases: found, more: true, last };
-      found.push({ name: name.toString('base64'), revision, leftMs: leftMs(lease), grantedMs, keyCount: keys.size });
+      found.push({
+        name: userKeyOf(name).toString('base64'),
+        revision,
+        leftMs: leftMs(lease),
+        grantedMs,
+        keyCount: keys.size,
+      });
       nameBytes += name.length;
       last = { shard: shardId, revision };
     }

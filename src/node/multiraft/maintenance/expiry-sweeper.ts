@@ -16,7 +16,7 @@ import type { ExpiredKey, StateMachine } from '../../../storage/state-machine/in
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import { proposeOwn } from '../groups/own-entries.js';
-import { keptVersions } from '../map/kept-versions.js';
+import { encodeMarkerTtl, keptVersions } from '../map/kept-versions.js';
 import type { LocalMap } from '../map/local-map.js';
 
 const everyMs = 1000;
@@ -138,4 +138,8 @@ export class ExpirySweeper {
 }
 
 const reclaimOf = ({ bucketId, key, expiresAtMs }: ExpiredKey, bucket: MapBucket | undefined): Command =>
-  ownCommand(CommandKind.Reclaim, bucketId, key, { expiresAtMs, ...keptVersions(bucket) });
+  ownCommand(CommandKind.Reclaim, bucketId, key, {
+    expiresAtMs,
+    value: encodeMarkerTtl(bucket?.markerTtlMs),
+    ...keptVersions(bucket),
+  });

@@ -7,7 +7,7 @@
  * in the table.
  */
 import { crc32 } from 'node:zlib';
-import type { Clock, ShardId } from '../../../base/index.js';
+import { type Clock, isOrderedKey, type ShardId, userKeyOf } from '../../../base/index.js';
 import { placementBytes, ringHash } from '../../../protocol/ring/index.js';
 import type { KeyTraffic, NodeTraffic, Operation, ShardTraffic } from '../../../protocol/wire/index.js';
 import type { LocalMap } from '../map/local-map.js';
@@ -94,8 +94,8 @@ export class HotKeys<Answered extends { readonly operation: Operation }> {
     this.onCounted(answered, shardId, position);
     const ofShard = this.shards.get(shardId) ?? { reads: 0, writes: 0 };
     this.shards.set(shardId, ofShard);
-    const tag = placementBytes(key);
-    const ofKey = countsIn(this.keys, crc32(key, bucketId), key, bucketId, position);
+    const tag = isOrderedKey(key) ? key : placementBytes(key);
+    const ofKey = countsIn(this.keys, crc32(key, bucketId), userKeyOf(key), bucketId, position);
     const ofTag = tag === key ? undefined : countsIn(this.tags, position, tag, bucketId, position);
     for (const each of [ofKey, ofTag, ofShard]) {
       if (each === undefined) continue;

@@ -1,5 +1,5 @@
 /** The checks that a leader makes before it proposes a put that attaches its key to a lease. */
-import type { ShardId } from '../../../base/index.js';
+import { type ShardId, userKeyOf } from '../../../base/index.js';
 import {
   areLocksHeld,
   type ClusterMap,
@@ -46,7 +46,7 @@ export class LeaseRules {
         return `nothing was written: bucket ${name} was replaced a moment ago`;
       for (const orphan of this.store.leasesOf(shardId).orphansBeside(id, key)) {
         if (isInTheWay(orphan))
-          return `${heldLeaseWords} ${orphan.name} was held, which has to end or be revoked first`;
+          return `${heldLeaseWords} ${userKeyOf(orphan.name)} was held, which has to end or be revoked first`;
       }
     }
     return undefined;

@@ -49,6 +49,7 @@ export function readNow(
 export function readKeyOf(operation: Operation, maxPayloadBytes: number): ReadKey {
   const { kind, bucketId, key, condition, expectedRevision } = operation;
   if (kind !== OperationKind.History) return operation;
+  if (condition === ConditionKind.LastRevision) return { bucketId, key, versions: { isLast: true } };
   const isOne = condition === ConditionKind.Revision;
   const versions = isOne
     ? { revision: expectedRevision }

@@ -11,6 +11,7 @@
  * 4. A page is admitted by `ScanAdmission` only after the leaders have responded, so an admitted page never waits for
  *    another node.
  */
+
 import { type Clock, emptyBytes, isRingraftError, type Logger, messageOf, type ShardId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
@@ -37,6 +38,7 @@ import type { HostOptions } from '../groups/options.js';
 import { HistoryCheck, otherHistoryWords } from '../map/history-check.js';
 import type { LocalMap } from '../map/local-map.js';
 import { IndexQueries, type ResolvedIndexQuery } from './index-queries.js';
+import { faultOfPrefix } from './ordered-checks.js';
 import type { ReadIndexes } from './read-indexes.js';
 import { ScanAdmission } from './scan-admission.js';
 import { ScanLayouts } from './scan-layouts.js';
@@ -179,7 +181,8 @@ export class ScanServer {
       return;
     }
     const shardCount = this.layouts.shardCountOf(request, replyTo, maps.current);
-    if (request.shards.length === 0) answer(failure('BAD_REQUEST', 'a scan names its shards'));
+    const fault = bucket?.ordered && faultOfPrefix(bucket, request.query?.prefix ?? request.gte);
+    if (fault || request.shards.length === 0) answer(failure('BAD_REQUEST', fault || 'a scan names its shards'));
     else if (shardCount === undefined) answer(emptyPage(request.shards));
     else {
       const noteAndAnswer: Answer = (page) => {

@@ -2,7 +2,7 @@
  * The slow operation log: the slowest few operations of every five minutes in the last hour. The latency breakdown is
  * computed only for these.
  */
-import { type Clock, type Moment, momentOf, msBetween } from '../../../base/index.js';
+import { type Clock, type Moment, momentOf, msBetween, userKeyOf } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import type { SlowOperation } from '../../../protocol/wire/index.js';
 import type { PendingOperation } from '../groups/pending.js';
@@ -68,7 +68,7 @@ export class SlowOperations {
       atMs: this.clock.wallMs(),
       kind,
       bucketId,
-      key: key.subarray(0, maxKeyBytes).toString('base64'),
+      key: userKeyOf(key).subarray(0, maxKeyBytes).toString('base64'),
       shardId: this.maps.shardAt(ringHash(key)),
       tookMs,
       ...(waitedMs !== undefined && { waitedMs }),

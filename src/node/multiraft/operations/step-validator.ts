@@ -4,6 +4,7 @@
  *
  * Invariant: as with other writes, a step that the state machine could not process is refused here.
  */
+
 import { emptyBytes, mapKey, messageOf, type ShardId, systemBucketId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
@@ -38,6 +39,7 @@ import {
 } from '../../../storage/state-machine/index.js';
 import type { HostLimits } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
+import { faultOfKey } from './ordered-checks.js';
 import { errorResult } from './results.js';
 import { faultOfSize, followsWords, givesTime } from './validator.js';
 
@@ -221,7 +223,8 @@ export class StepValidator {
     if (bucket.merging !== undefined) {
       return errorResult(requestId, 'BAD_REQUEST', `bucket ${bucket.name} is leaderless: it has no transactions`);
     }
-    if (key.length === 0) return errorResult(requestId, 'BAD_REQUEST', 'the key is empty');
+    const fault = key.length === 0 ? 'the key is empty' : faultOfKey(bucket, key);
+    if (fault !== undefined) return errorResult(requestId, 'BAD_REQUEST', fault);
     // Keys are checked against the shards as they were at bootstrap. A key that a split has since moved away is left to
     // the state machine, which may already have applied this step.
     return maps.founding.shardAt(ringHash(key)) === maps.founding.shardAt(maps.arcOf(shardId).start)

@@ -4,7 +4,8 @@
  * Invariant: an operation that the state machine could not process or store is refused here. Once in the log, it would
  * crash every replica at every restart.
  */
-import { emptyBytes, levelFor, type NodeId, supports } from '../../../base/index.js';
+
+import { emptyBytes, levelFor, type NodeId, orderedPrefixBytes, supports } from '../../../base/index.js';
 import {
   ConditionKind,
   ConsistencyLevel,
@@ -27,6 +28,7 @@ import type { HostLimits, HostOptions } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
 import { type Answers, writtenBytesOf } from './answers.js';
 import { faultOfLease, needsLeases } from './lease-checks.js';
+import { faultOfOrder } from './ordered-checks.js';
 import { bucketLimitWords, exceedsBucketLimit, isRefusedByShard } from './oversized-writes.js';
 import { errorResult } from './results.js';
 
@@ -84,7 +86,8 @@ export function faultOfSize(
   bucket: MapBucket,
   limits: HostLimits,
 ): string | undefined {
-  if (operation.key.length > limits.maxKeyBytes) return `a key has at most ${limits.maxKeyBytes} bytes`;
+  const prefixBytes = bucket.ringTag === undefined ? 0 : orderedPrefixBytes;
+  if (operation.key.length - prefixBytes > limits.maxKeyBytes) return `a key has at most ${limits.maxKeyBytes} bytes`;
   if (Math.max(operation.value.length, operation.expectedValue.length) > limits.maxValueBytes) {
     return `a value has at most ${limits.maxValueBytes} bytes`;
   }
@@ -110,6 +113,7 @@ const takesMemory = ({ kind, maxOldValueBytes }: Operation): boolean =>
   !isLeaseKind(kind) &&
   (kind !== OperationKind.Delete || maxOldValueBytes > 0) &&
   kind !== OperationKind.Purge &&
+  kind !== OperationKind.Trim &&
   kind !== OperationKind.Decision;
 
 export type ValidatorParts = {
@@ -137,6 +141,8 @@ export class Validator {
       return errorResult(requestId, code, message);
     }
     if (operation.key.length === 0) return errorResult(requestId, 'BAD_REQUEST', 'the key is empty');
+    const disorder = bucket === undefined ? undefined : faultOfOrder(operation, bucket);
+    if (disorder !== undefined) return errorResult(requestId, 'BAD_REQUEST', disorder);
     const size = bucket === undefined ? undefined : this.faultOfSize(operation, bucket);
     if (size !== undefined) return errorResult(requestId, 'TOO_LARGE', size);
     const delay = this.delayOf(operation);
@@ -213,7 +219,7 @@ export class Validator {
 
   /** Whether a node with a full disk accepts this write, because it frees space and the log can hold it. */
   isTakenWhileFull({ kind, maxOldValueBytes }: Operation): boolean {
-    const isRemoval = kind === OperationKind.Delete || kind === OperationKind.Purge;
+    const isRemoval = kind === OperationKind.Delete || kind === OperationKind.Purge || kind === OperationKind.Trim;
     // A removal that returns the old value keeps that value on disk, with its request record.
     return isRemoval && maxOldValueBytes === 0 && this.parts.wal.fullSinceMs === undefined;
   }

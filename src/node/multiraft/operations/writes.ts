@@ -85,7 +85,9 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
   ): void {
     const { answers } = this.parts;
     const { operation } = pending;
-    if (operation.kind === OperationKind.Delete || operation.kind === OperationKind.Purge) this.counters.deletes++;
+    const { kind } = operation;
+    if (kind === OperationKind.Delete || kind === OperationKind.Purge || kind === OperationKind.Trim)
+      this.counters.deletes++;
     else this.counters.puts++;
     if (bucket !== undefined && isRefusedByShard(operation, bucket, this.parts.maps.featureLevel)) {
       turnIntoRefusal(operation, bucket);

@@ -22,7 +22,7 @@ const none: readonly Addition[] = [];
 function additionOf({ kind, bucketId, key, value }: Write, bounded: BucketsWithQuota): readonly Addition[] {
   const bucket = bounded.get(bucketId);
   if (bucket === undefined) return none;
-  const hasVersions = bucket.history !== undefined;
+  const hasVersions = bucket.history !== undefined || bucket.ordered === true;
   const isValue = kind === OperationKind.Put || kind === OperationKind.Append;
   if (!isValue && kind !== OperationKind.Increment && !(kind === OperationKind.Touch && hasVersions)) return none;
   const valueBytes = kind === OperationKind.Increment ? maxNumberBytes : value.length;

@@ -62,8 +62,8 @@ export class BucketQuotas {
   private lookAtAll(): void {
     const { groups, store } = this.parts;
     const leading = [...groups].filter(({ raft, shardId }) => raft.isLeader && shardId !== systemShardId);
-    const ordered = [...this.bounded.values()].filter(({ evict, history }) => (evict ?? history) !== undefined);
-    this.memoryBytes = store.tallies.orderMemoryBytes / Math.max(1, leading.length * ordered.length);
+    const freeing = [...this.bounded.values()].filter(({ evict, history, ordered }) => evict ?? history ?? ordered);
+    this.memoryBytes = store.tallies.orderMemoryBytes / Math.max(1, leading.length * freeing.length);
     for (const [group, buckets] of this.led) {
       for (const [id, led] of buckets) {
         if (this.bounded.has(id) && group.raft.isLeader && !group.isRemoved) continue;

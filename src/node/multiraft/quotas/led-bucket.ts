@@ -12,8 +12,9 @@
  * 4. Without a policy no key is evicted, but the history of deleted keys is dropped for a write that fits without it.
  *    No listing shows those keys, so a user could not purge them by name.
  */
-import { type Clock, highest, mapKey } from '../../../base/index.js';
-import { ringSize } from '../../../protocol/ring/index.js';
+
+import { type Clock, highest, mapKey, orderedPrefix } from '../../../base/index.js';
+import { ringHash, ringSize } from '../../../protocol/ring/index.js';
 import { type Command, CommandKind, type MapBucket, ownCommand } from '../../../protocol/wire/index.js';
 import {
   type AppliedEntry,
@@ -25,6 +26,7 @@ import {
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import { proposeOwn } from '../groups/own-entries.js';
+import { encodeMarkerTtl } from '../map/kept-versions.js';
 import type { LocalMap } from '../map/local-map.js';
 import type { Addition } from './additions.js';
 
@@ -138,9 +140,13 @@ export class LedBucket {
     return keys - this.expected.leavingKeys - this.locked.length;
   }
 
-  /** The shard's fraction of the ring, and therefore of the quota. */
+  /** The shard's fraction of the quota: its fraction of the ring, or all of it if it holds an ordered bucket. */
   get part(): number {
-    return (this.tally.arc.end - this.tally.arc.start) / ringSize;
+    const { start, end } = this.tally.arc;
+    const { ringTag } = this.bucket;
+    if (ringTag === undefined) return (end - start) / ringSize;
+    const position = ringHash(orderedPrefix(ringTag));
+    return Number(position >= start && position < end);
   }
 
   get shareBytes(): number {
@@ -291,8 +297,9 @@ export class LedBucket {
    * leaves a live key alone, and does not report the removal to watchers a second time.
    */
   private commandFor({ key, revision }: SizedKey): Command {
-    const { id } = this.bucket;
-    if (!this.hasPolicy) return ownCommand(CommandKind.Reclaim, id, key, {});
+    const { id, ordered } = this.bucket;
+    const atOnce = ordered ? { versionsTtlMs: 1, value: encodeMarkerTtl(1) } : {};
+    if (!this.hasPolicy) return ownCommand(CommandKind.Reclaim, id, key, atOnce);
     return ownCommand(CommandKind.Evict, id, key, { expectedRevision: revision });
   }
 

@@ -11,16 +11,20 @@
  * 4. A replica is not forced once its shard has other replicas again, because it would become a second, independent
  *    leader.
  */
+
 import {
   type Clock,
   emptyBytes,
   type NodeId,
   noReplica,
+  orderedPrefix,
   type Random,
   systemBucketId,
   systemShardId,
 } from '../../../base/index.js';
+import { ringHash } from '../../../protocol/ring/index.js';
 import {
+  type ClusterMap,
   CommandKind,
   encodeCommandBatch,
   type ForcedReplica,
@@ -154,7 +158,11 @@ function force(
   );
   const leap = ownCommand(CommandKind.Recover, systemBucketId, emptyBytes, { expectedRevision: recovery.revision });
   // The log may lack the rules of unique indexes, and writes can arrive before the leader's periodic check adds them.
-  const commands = [leap, ...(shard.id === systemShardId ? [] : uniqueRuleCommands(maps.current))];
+  const ofBuckets =
+    shard.id === systemShardId
+      ? []
+      : [...uniqueRuleCommands(maps.current), ...orderedLeaps(maps.current, shard, recovery.revision)];
+  const commands = [leap, ...ofBuckets];
   const batch = { timeStampMs: clock.wallMs(), featureLevel: maps.featureLevel, sessions: [], commands };
   const configuration = encodeConfiguration({ ...soleVoter(forced), epoch: shard.epoch });
   const all: readonly Entry[] = [
@@ -174,3 +182,12 @@ function force(
   wal.appendEntries(shard.id, all.slice(all.findIndex((entry, at) => entry !== entries[at])));
   return { hardState: raised, snapshot, entries: all };
 }
+
+/** Makes the shard's ordered buckets leap too, including those of which no write has survived. */
+const orderedLeaps = ({ buckets }: ClusterMap, { arcStart, arcEnd }: MapShard, expectedRevision: number) =>
+  buckets.flatMap(({ id, ringTag, isRemoved }) => {
+    if (ringTag === undefined || isRemoved) return [];
+    const key = orderedPrefix(ringTag);
+    const isHere = ringHash(key) >= arcStart && ringHash(key) < arcEnd;
+    return isHere ? [ownCommand(CommandKind.Restore, id, key, { expectedRevision })] : [];
+  });

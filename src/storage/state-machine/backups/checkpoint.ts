@@ -14,13 +14,16 @@
  *    - only a key's last write can attach it to a lease: `gone` then names the key, and leased keys are always reported
  *      in full;
  *    - a restored key has an old revision, but a bucket gets its name only once it is restored, and until then all its
- *      keys are included.
+ *      keys are included;
+ *    - the revisions of an ordered bucket cannot be compared with the shard's, so all its keys are included unless the
+ *      change ring knows which have changed.
  */
 import {
   BackgroundWork,
   type BucketId,
   type Clock,
   emptyBytes,
+  isOrderedKey,
   keyAfter,
   mapKey,
   RingraftError,
@@ -59,7 +62,7 @@ import { decodeValue, isLive, revisionOfValueAt, type StoredValue, versionsIn } 
 import { readTransactionKey, transactionRange } from '../records/transaction-records.js';
 import { isRemoved } from '../records/versions.js';
 import { decisionLine, goneLine, keyLine, type LeaseOfLine, leaseLine, lockLine } from './record-lines.js';
-import { settledIn, settledValue } from './settled-keys.js';
+import { settledIn, settledOrderedValue, settledValue } from './settled-keys.js';
 
 const pairsPerRead = 64;
 const changesPerRead = 1000;
@@ -111,6 +114,8 @@ type Range = EngineRange & { readonly isOneKey?: boolean };
 
 type IsWanted = (bucketId: BucketId) => boolean;
 type LineOf = (pair: EnginePair) => Promise<string | undefined> | string | undefined;
+/** The names of the keys that the `settled` part reports, each with its number within its bucket, from 1. */
+type Settled = ReadonlyMap<string, number>;
 type Leases = {
   /** The names of the leases that have not ended, by the revision of their grant. */
   readonly names: ReadonlyMap<number, Buffer>;
@@ -197,10 +202,12 @@ export class Checkpoint {
     switch (part) {
       case 'transactions':
         return this.collect([transactionRange(arc)], after, maxBytes, transactionLine);
-      case 'settled':
+      case 'settled': {
+        const settled = await this.settledKeys(branches);
         return this.collect([transactionRange(arc)], after, maxBytes, (pair) =>
-          this.settledLine(pair, branches, isWanted),
+          this.settledLine(pair, branches, settled, isWanted),
         );
+      }
       case 'leases': {
         const ranges = [SystemKind.Leases, SystemKind.LeasedKeys].map((kind) => systemRange(facts.shardId, kind));
         const leases = await this.leasesHere();
@@ -232,10 +239,9 @@ export class Checkpoint {
             return changed === undefined || isWhole.has(id) ? [all] : (changed.get(id) ?? []);
           });
         return this.collect(ranges, after, maxBytes, ([key, value]) => {
-          if (since !== undefined && revisionOfValueAt(value, 0) <= since && !isWhole.has(bucketOfDataKey(key))) {
-            return undefined;
-          }
           const name = { bucketId: bucketOfDataKey(key), key: userKeyOfDataKey(key) };
+          const isOld = since !== undefined && revisionOfValueAt(value, 0) <= since && !isOrderedKey(name.key);
+          if (isOld && !isWhole.has(name.bucketId)) return undefined;
           if (leases.hanging.size + settled.size > 0) {
             const text = nameOf(name);
             if (leases.hanging.has(text) || settled.has(text)) return undefined;
@@ -381,7 +387,7 @@ export class Checkpoint {
   private async leasedLine(
     [key, record]: EnginePair,
     { names }: Leases,
-    settled: ReadonlySet<string>,
+    settled: Settled,
     isWanted: IsWanted,
   ): Promise<string | undefined> {
     if (key[3] === SystemKind.Leases) {
@@ -398,13 +404,16 @@ export class Checkpoint {
     return stored && this.lineOfKey(name, stored, { name: lease, isLegacy: name.isLegacy });
   }
 
-  /** The names of the keys that the `settled` part reports. */
-  private async settledKeys(branches: ReadonlyMap<string, number>): Promise<ReadonlySet<string>> {
-    const names = new Set<string>();
+  private async settledKeys(branches: ReadonlyMap<string, number>): Promise<Settled> {
+    const names = new Map<string, number>();
+    const counts = new Map<BucketId, number>();
     if (branches.size === 0) return names;
     for await (const pair of this.pairsOf(transactionRange(this.parts.arc))) {
-      const settled = settledIn(pair, branches);
-      if (settled !== undefined) names.add(nameOf(settled.name));
+      const name = settledIn(pair, branches)?.name;
+      if (name === undefined) continue;
+      const number = (counts.get(name.bucketId) ?? 0) + 1;
+      counts.set(name.bucketId, number);
+      names.set(nameOf(name), number);
     }
     return names;
   }
@@ -412,12 +421,18 @@ export class Checkpoint {
   private async settledLine(
     pair: EnginePair,
     branches: ReadonlyMap<string, number>,
+    numbers: Settled,
     isWanted: IsWanted,
   ): Promise<string | undefined> {
     const settled = settledIn(pair, branches);
     if (settled === undefined || !isWanted(settled.name.bucketId)) return undefined;
     const { name, plan } = settled;
-    const stored = settledValue(plan, await this.valueOf(name), this.parts.facts);
+    const { facts } = this.parts;
+    const held = await this.valueOf(name);
+    // No revision of an ordered bucket is above the shard's.
+    const stored = isOrderedKey(name.key)
+      ? settledOrderedValue(plan, held, facts.revision + (numbers.get(nameOf(name)) as number), facts.timeMs)
+      : settledValue(plan, held, facts);
     return stored === undefined ? undefined : this.lineOfKey(name, stored);
   }
 }
@@ -456,5 +471,5 @@ function goneIn(pair: EnginePair, branches: ReadonlyMap<string, number>, since: 
     return removal.revision > since || isForgotten(key) ? removal : undefined;
   }
   const hanging = decodeAttachedKey(key, record);
-  return hanging.revision > since ? hanging : undefined;
+  return hanging.revision > since || isOrderedKey(hanging.key) ? hanging : undefined;
 }

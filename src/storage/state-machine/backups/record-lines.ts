@@ -1,6 +1,6 @@
 /** Encodes a shard's records for a backup, as self-describing JSON lines (docs/data-format.md, "Backups"). */
 import { isUtf8 } from 'node:buffer';
-import type { BucketId } from '../../../base/index.js';
+import { type BucketId, userKeyOf } from '../../../base/index.js';
 import { changeWords, KeyChange, type Version } from '../../../protocol/wire/index.js';
 import { type StoredValue, valueIn, versionsIn } from '../records/stored-values.js';
 import { versionsOf } from '../records/versions.js';
@@ -14,10 +14,11 @@ const bytesText = (name: string, bytes: Buffer): string =>
   isUtf8(bytes) ? `"${name}":${JSON.stringify(bytes.toString())}` : `"${name}B64":"${bytes.toString('base64')}"`;
 
 /** A version that is a deletion or an expiry has `op` instead of a value. */
-const versionFields = ({ revision, writtenAtMs, kind, value }: Version): object => ({
+const versionFields = ({ revision, writtenAtMs, kind, value, mark }: Version): object => ({
   revision,
   ...(writtenAtMs > 0 ? { writtenAtMs } : {}),
   ...(kind === KeyChange.Put ? bytesField('value', value) : { op: changeWords[kind] }),
+  ...(mark ? { mark } : {}),
 });
 
 export type KeyOfLine = { readonly bucketId: BucketId; readonly key: Buffer };
@@ -31,16 +32,16 @@ export function keyLine({ bucketId, key }: KeyOfLine, stored: StoredValue, lease
   if (lease === undefined && stored.expiresAtMs === 0 && versionsIn(stored).length === 0) {
     // The fast path for nearly all keys: it builds the same line without allocating objects.
     const value = bytesText('value', valueIn(stored));
-    return `{"bucket":${bucketId},${bytesText('key', key)},"revision":${stored.revision},${value}}`;
+    return `{"bucket":${bucketId},${bytesText('key', userKeyOf(key))},"revision":${stored.revision},${value}}`;
   }
   const [newest, ...older] = [...versionsOf(stored)] as [Version, ...Version[]];
   const isValue = newest.kind === KeyChange.Put;
   return JSON.stringify({
     bucket: bucketId,
-    ...bytesField('key', key),
+    ...bytesField('key', userKeyOf(key)),
     ...versionFields(newest),
     ...(isValue && stored.expiresAtMs > 0 ? { expiresAtMs: stored.expiresAtMs } : {}),
-    ...(lease === undefined ? {} : bytesField('lease', lease.name)),
+    ...(lease === undefined ? {} : bytesField('lease', userKeyOf(lease.name))),
     ...(isValue && stored.expiresAtMs > 0 && lease?.isLegacy === false ? { isOwnExpiry: true } : {}),
     ...(older.length === 0 ? {} : { history: older.map(versionFields) }),
   });
@@ -48,10 +49,10 @@ export function keyLine({ bucketId, key }: KeyOfLine, stored: StoredValue, lease
 
 /** A line that cancels what an earlier backup has of the key. */
 export const goneLine = ({ bucketId, key }: KeyOfLine): string =>
-  JSON.stringify({ bucket: bucketId, ...bytesField('key', key), gone: true });
+  JSON.stringify({ bucket: bucketId, ...bytesField('key', userKeyOf(key)), gone: true });
 
 export const leaseLine = (bucketId: BucketId, name: Buffer, ttlMs: number): string =>
-  JSON.stringify({ bucket: bucketId, ...bytesField('lease', name), ttlMs });
+  JSON.stringify({ bucket: bucketId, ...bytesField('lease', userKeyOf(name)), ttlMs });
 
 export const lockLine = (attempt: Buffer): string =>
   JSON.stringify({ attempt: attempt.toString('base64'), isOpen: true });

@@ -2,6 +2,7 @@
  * Resolves keys that were locked by transactions when a backup was taken, using the decisions that other shards had
  * made by then.
  */
+
 import { emptyBytes } from '../../../base/index.js';
 import {
   Branch,
@@ -13,9 +14,10 @@ import {
   type KeyPlan,
 } from '../../../protocol/wire/index.js';
 import type { EnginePair } from '../../engine/index.js';
+import { versionsAfterWrite } from '../records/ordered-versions.js';
 import { decodeValue, encodedValueBytes, isLive, type StoredValue, writeValue } from '../records/stored-values.js';
 import { readTransactionKey } from '../records/transaction-records.js';
-import { isRemoved, removedAtMs, versionsAfter } from '../records/versions.js';
+import { isRemoved, removedAtMs, versionsAfter, versionsBehind } from '../records/versions.js';
 
 const planOf = ({ thenPlan, elsePlan }: KeyLock, branch: number): KeyPlan | null =>
   branch === Branch.Then ? thenPlan : elsePlan;
@@ -55,8 +57,24 @@ export function settledValue(
     ? versionsAfter({ writtenAtMs: timeMs, kind }, value.length, held, maxVersions, ended)
     : emptyBytes;
   if (isGone && versions.length === 0) return undefined;
-  const endMs = isGone ? removedAtMs : expiresAtMs;
+  return storedValueOf(Math.max(revision, ended) + 1, isGone ? removedAtMs : expiresAtMs, value, versions);
+}
+
+/** Like `settledValue`, in an ordered bucket, where no two versions may share a `revision`. Mirrors `OrderedWriter`. */
+export function settledOrderedValue(
+  { isRemoved: isGone, value, expiresAtMs, maxVersions }: KeyPlan,
+  held: StoredValue | undefined,
+  revision: number,
+  timeMs: number,
+): StoredValue | undefined {
+  if (isGone && (held === undefined || isRemoved(held))) return held;
+  const newest = { revision, writtenAtMs: timeMs, kind: isGone ? KeyChange.Delete : KeyChange.Put, value };
+  const versions = versionsBehind(versionsAfterWrite(newest, held, maxVersions, timeMs));
+  return storedValueOf(revision, isGone ? removedAtMs : expiresAtMs, value, versions);
+}
+
+function storedValueOf(revision: number, endMs: number, value: Buffer, versions: Buffer): StoredValue {
   const encoded = Buffer.alloc(encodedValueBytes(endMs, value, false, versions));
-  writeValue(encoded, 0, Math.max(revision, ended) + 1, endMs, value, false, versions);
+  writeValue(encoded, 0, revision, endMs, value, false, versions);
   return decodeValue(encoded);
 }

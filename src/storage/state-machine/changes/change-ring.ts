@@ -8,10 +8,12 @@
  * 2. A change counts as lost as soon as any of it may be overwritten, so every change for which `isKept` is true can be
  *    read.
  *
+ * For a key of an ordered bucket, `expires` holds the bucket's own revision. Only announcements and backups read those.
+ *
  *   change = revision:u48 previous:u48 expires:u48 kind:u8 bucket:u16 key length:u16 value length:u32 key value
  */
-import type { BucketId } from '../../../base/index.js';
-import type { KeyChange } from '../../../protocol/wire/index.js';
+import { type BucketId, isOrderedKey } from '../../../base/index.js';
+import type { KeyChange, KeyName } from '../../../protocol/wire/index.js';
 import { copyBytes } from '../records/keys.js';
 import { u16At, u32At, u48At, writeU16, writeU32, writeU48 } from '../records/numbers.js';
 
@@ -28,7 +30,10 @@ export type Change = {
   readonly isLeased?: true;
 };
 
-export type ChangedKey = Pick<Change, 'revision' | 'kind' | 'bucketId' | 'key'>;
+export type ChangedKey = Pick<Change, 'revision' | 'kind' | 'bucketId' | 'key'> & {
+  /** In an ordered bucket: the revision of the new version, or 0 if the change only dropped versions. */
+  readonly orderedRevision?: number;
+};
 
 /** Selects changes by their keys. */
 export type ChangeFilter = { readonly prefix: Buffer; readonly isExact: boolean };
@@ -124,6 +129,10 @@ export class ChangeRing {
     if (isKept) copyBytes(value, bytes, at + headerBytes + key.length);
     head.lastChange = this.next + 1;
     this.next += size;
+  }
+
+  noteOrdered(head: ChangeHead, kind: KeyChange, { bucketId, key }: KeyName, orderedRevision: number): void {
+    this.note(head, kind, bucketId, key, undefined, orderedRevision);
   }
 
   /** Flags the shard's newest change, which was just appended, as one that attached its key to a lease. */
@@ -251,12 +260,13 @@ export class ChangeRing {
   /** Copies the key, because the ring will overwrite it. */
   private readKey(at: number): ChangedKey {
     const { bytes } = this;
-    return {
+    const changed = {
       revision: u48At(bytes, at),
       kind: ((bytes[at + kindAt] as number) & ~leasedBit) as KeyChange,
       bucketId: this.bucketAt(at),
       key: Buffer.from(bytes.subarray(at + headerBytes, this.keyEnd(at))),
     };
+    return isOrderedKey(changed.key) ? { ...changed, orderedRevision: u48At(bytes, at + expiresAt) } : changed;
   }
 
   private read(at: number): Change {

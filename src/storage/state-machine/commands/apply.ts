@@ -33,7 +33,7 @@ import type { WritePipeline } from '../shards/write-pipeline.js';
 import type { Reader } from '../values/reader.js';
 import { isElsewhere, scatteredOutcome, withoutAcknowledgements } from './after-split.js';
 import { effectOf, hasKey, needsOldValue, outlivesBucket } from './command-kinds.js';
-import { holds } from './conditions.js';
+import { comparedRevision, holds } from './conditions.js';
 import { ofDroppedBucket, refused } from './effect.js';
 import { EntryDeduplicator } from './entry-deduplicator.js';
 import { overfills } from './full-bucket.js';
@@ -200,7 +200,10 @@ export class Applier {
   private applyDecided(shard: ShardState, command: Command, lookedUp: Prefetched): Outcome {
     const before = this.before(command, lookedUp);
     const current = before !== undefined && isLive(before, shard.timeMs) ? before : undefined;
-    if (command.condition !== ConditionKind.None && !holds(command, current)) return refused(conflict, current);
+    if (command.condition !== ConditionKind.None) {
+      const revision = comparedRevision(command, before, current, shard.timeMs);
+      if (!holds(command, current, revision)) return { code: conflict, revision, found: current !== undefined };
+    }
     if (overfills(shard, command, before, current)) return refused(bucketFull, current);
     if (addsUncheckedValue(shard, command, before, current)) return refused(notUnique, current);
     const effect = effectOf(command.kind);

@@ -1,9 +1,10 @@
 /** The table of commands by kind, and predicates on commands. */
-import { assert } from '../../../base/index.js';
+
+import { assert, isOrderedKey } from '../../../base/index.js';
 import { type Command, CommandKind, ConditionKind } from '../../../protocol/wire/index.js';
 import { append } from './append.js';
 import { barrier } from './barrier.js';
-import { deleteKey } from './delete.js';
+import { deleteOrMark } from './delete.js';
 import { digest } from './digest.js';
 import { dropBucket } from './drop-bucket.js';
 import type { Effect } from './effect.js';
@@ -18,15 +19,17 @@ import { put } from './put.js';
 import { reclaim } from './reclaim.js';
 import { recover } from './recover.js';
 import { refuse } from './refuse.js';
+import { replay } from './replay.js';
 import { restore } from './restore.js';
 import { setUniqueFields } from './set-unique-fields.js';
 import { split } from './split.js';
 import { touch } from './touch.js';
+import { trim } from './trim.js';
 
 /** Every kind except transactions, which involve several keys. */
 const effects: Readonly<Partial<Record<CommandKind, Effect>>> = {
   [CommandKind.Put]: put,
-  [CommandKind.Delete]: deleteKey,
+  [CommandKind.Delete]: deleteOrMark,
   [CommandKind.Increment]: increment,
   [CommandKind.Append]: append,
   [CommandKind.Touch]: touch,
@@ -34,6 +37,8 @@ const effects: Readonly<Partial<Record<CommandKind, Effect>>> = {
   [CommandKind.Purge]: purge,
   [CommandKind.Evict]: evict,
   [CommandKind.Refuse]: refuse,
+  [CommandKind.Trim]: trim,
+  [CommandKind.Replay]: replay,
   [CommandKind.GrantLease]: grantLease,
   [CommandKind.EndLease]: endLease,
   [CommandKind.ExpireLeased]: expireLeased,
@@ -57,16 +62,17 @@ export function effectOf(kind: CommandKind): Effect {
 const isOfLease = (kind: CommandKind): boolean => kind === CommandKind.GrantLease || kind === CommandKind.EndLease;
 
 /** Whether the outcome of a command depends on the key's old value. */
-export const needsOldValue = ({ kind, condition, maxOldValueBytes, maxVersions, fullBuckets }: Command): boolean =>
+export const needsOldValue = ({ kind, key, condition, maxOldValueBytes, maxVersions, fullBuckets }: Command): boolean =>
   (kind !== CommandKind.Put && kind !== CommandKind.Restore && !isOfLease(kind)) ||
   condition !== ConditionKind.None ||
   maxOldValueBytes > 0 ||
   maxVersions > 1 ||
-  fullBuckets !== undefined;
+  fullBuckets !== undefined ||
+  (isOrderedKey(key) && !isOfLease(kind));
 
 /** Whether a command reads the bytes of the old value, in a bucket without indexes. Others need its revision, expiry time and size. */
-export function needsOldBytes({ kind, condition, maxOldValueBytes, maxVersions, fullBuckets }: Command): boolean {
-  if (condition === ConditionKind.Value || maxOldValueBytes > 0) return true;
+export function needsOldBytes({ kind, key, condition, maxOldValueBytes, maxVersions, fullBuckets }: Command): boolean {
+  if (condition === ConditionKind.Value || maxOldValueBytes > 0 || isOrderedKey(key)) return true;
   switch (kind) {
     case CommandKind.Purge:
     case CommandKind.Evict:

@@ -2,11 +2,21 @@
  * Delete: removes the key, and leaves its history if the bucket keeps one. An expired key is removed too, but reported
  * as not found.
  */
-import { type KeyEffect, notFound } from './effect.js';
+import { isOrderedKey } from '../../../base/index.js';
+import { KeyChange, type Mark } from '../../../protocol/wire/index.js';
+import { type Effect, type KeyEffect, notFound } from './effect.js';
 
 export const deleteKey: KeyEffect = (writer, shard, command, before, current) => {
   if (before === undefined) return notFound;
   if (current !== undefined) return { code: 0, revision: writer.remove(shard, command, before), found: true };
   writer.expire(shard, command, before);
   return notFound;
+};
+
+/** A delete outside a transaction. In an ordered bucket it may name a marker, which is written even for a missing key. */
+export const deleteOrMark: Effect = (writer, shard, command, before, current) => {
+  const { key, value } = command;
+  if (value.length === 0 || !isOrderedKey(key)) return deleteKey(writer, shard, command, before, current);
+  const revision = writer.ordered.mark(shard, command, before, KeyChange.Delete, value[0] as Mark);
+  return { code: 0, revision, found: current !== undefined };
 };

@@ -1,18 +1,21 @@
 /**
  * Applies key changes to a shard. It writes the value to the value table, from which it reaches the engine, and updates
  * what derives from it: indexes, expiry hints, leases and the change ring. Hot path: a put allocates nothing but its
- * bytes.
+ * bytes. `OrderedWriter` decides what a change of a key in an ordered bucket writes.
  */
-import { type BucketId, emptyBytes, supports, systemBucketId } from '../../../base/index.js';
+
+import { type BucketId, emptyBytes, isOrderedKey, supports, systemBucketId } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
-import { type Barrier, type Command, KeyChange, type Version } from '../../../protocol/wire/index.js';
+import { type Barrier, type Command, KeyChange, Mark } from '../../../protocol/wire/index.js';
 import type { ChangeRing } from '../changes/change-ring.js';
 import { encodeRemoval, encodeRemovalsFrom, forgottenKey, removalKey } from '../changes/removals.js';
 import { type Held, heldIn } from '../indexes/field-entries.js';
 import type { Lease } from '../leases/lease-records.js';
+import type { RecentVersions } from '../ordered/recent-versions.js';
 import { dataKey, expiryKey, indexValue, SystemKind, systemKey } from '../records/keys.js';
+import type { VersionList } from '../records/ordered-versions.js';
 import { type StoredValue, storedBytesOf, valueIn, versionsIn } from '../records/stored-values.js';
-import { isRemoved, removedAtMs } from '../records/versions.js';
+import { isRemoved, removedAtMs, versionsBehind } from '../records/versions.js';
 import type { HeldBuckets } from '../shards/held-buckets.js';
 import { encodeDroppedBuckets } from '../shards/shard-records.js';
 import type { ShardState } from '../shards/shard-state.js';
@@ -20,6 +23,7 @@ import type { WritePipeline } from '../shards/write-pipeline.js';
 import type { Reader } from '../values/reader.js';
 import type { ValueTable } from '../values/value-table.js';
 import { type HistorySettings, versionsEndMs, versionsWith } from './kept-versions.js';
+import { OrderedWriter } from './ordered-writer.js';
 
 /** An existing key's old value as read from the engine. It is complete if the bucket keeps history. */
 type Known = Pick<StoredValue, 'expiresAtMs'> & Partial<StoredValue>;
@@ -35,6 +39,7 @@ export type KeyWriterParts = {
   readonly reader: Reader;
   readonly buckets: HeldBuckets;
   readonly changes: ChangeRing;
+  readonly recent: RecentVersions;
   /** See `ExpiryHints`. */
   readonly hints: { noteGrowth(hints: number): void };
   /** See `RemovalKeeper`. */
@@ -43,7 +48,11 @@ export type KeyWriterParts = {
 };
 
 export class KeyWriter {
-  constructor(private readonly parts: KeyWriterParts) {}
+  readonly ordered: OrderedWriter;
+
+  constructor(private readonly parts: KeyWriterParts) {
+    this.ordered = new OrderedWriter(parts, this);
+  }
 
   /**
    * Returns the new revision. `before` is the old value if it was looked up, since memory may not know the key.
@@ -52,6 +61,7 @@ export class KeyWriter {
   put(shard: ShardState, of: KeyOf, expiresAtMs: number, value: Buffer, before?: Known, field?: number): number {
     const { values, pipeline, reader, buckets, changes } = this.parts;
     const { bucketId, key } = of;
+    if (isOrderedKey(key)) return this.ordered.put(shard, of, expiresAtMs, value, before as StoredValue | undefined);
     const reference = values.find(bucketId, key);
     const isKnown = reference !== 0 && !values.isDeleted(reference);
     const expiredAtMs = isKnown ? values.expiresAtMs(reference) : (before?.expiresAtMs ?? 0);
@@ -76,33 +86,45 @@ export class KeyWriter {
   }
 
   /** A put that attaches the key to a lease. */
-  putLeased(shard: ShardState, command: Command, lease: Lease, before?: Known): number {
-    const revision = this.put(shard, command, shard.expiryOf(command.expiresAtMs), command.value, before);
+  putLeased(shard: ShardState, command: Command, lease: Lease, before?: StoredValue): number {
+    const expiresAtMs = shard.expiryOf(command.expiresAtMs);
+    const revision = isOrderedKey(command.key)
+      ? this.ordered.put(shard, command, expiresAtMs, command.value, before, true)
+      : this.put(shard, command, expiresAtMs, command.value, before);
     this.parts.changes.noteLeased(shard);
     this.hang(shard, lease, command, revision);
     return revision;
   }
 
-  /** Writes a key from a backup with its original revision. Watchers are not notified. */
-  restore(shard: ShardState, of: KeyOf, newest: Version, endMs: number, versions: Buffer): void {
+  /**
+   * Stores a key's record with these versions, and notifies no watcher. `endMs` is its expiry time, or `removedAtMs`.
+   * `before` may be unknown only for a key from a backup.
+   */
+  store(shard: ShardState, of: KeyOf, before: StoredValue | undefined, after: VersionList, endMs: number): void {
     const { values, pipeline, reader, buckets } = this.parts;
     const { bucketId, key } = of;
-    const { revision, value, writtenAtMs } = newest;
+    const [{ revision, value, writtenAtMs }] = after;
     const reference = values.find(bucketId, key);
-    const isAdded = reference === 0 || values.isDeleted(reference);
+    const isAdded = before === undefined && (reference === 0 || values.isDeleted(reference));
     const pending = pipeline.pendingOf(shard);
-    const { hasChecksums } = shard;
-    values.put(pending.values, reference, bucketId, key, revision, endMs, value, isAdded, hasChecksums, versions);
+    const { values: into } = pending;
+    const [versions, oldBytes] = [versionsBehind(after), before && storedBytesOf(before)];
+    values.put(into, reference, bucketId, key, revision, endMs, value, isAdded, shard.hasChecksums, versions, oldBytes);
     buckets.noteWritten(bucketId);
     if (isAdded) pipeline.noteAdded(bucketId, key);
-    if (endMs > 0) this.addHint(shard, of, endMs === removedAtMs ? writtenAtMs : endMs);
     reader.noteMutation(bucketId, key);
+    // Only older versions were dropped.
+    if (before?.revision === revision) return;
+    if (before !== undefined && before.expiresAtMs > shard.timeMs) this.removeHint(shard, of, before.expiresAtMs);
+    if (endMs > 0) this.addHint(shard, of, endMs === removedAtMs ? writtenAtMs : endMs);
     if (shard.leases.keyCount > 0) shard.leases.detach(pending, bucketId, key);
-    if (shard.hasIndexOf(bucketId)) this.index(shard, of, undefined, { value, expiresAtMs: endMs });
+    if (!shard.hasIndexOf(bucketId)) return;
+    this.index(shard, of, before, endMs === removedAtMs ? undefined : { value, expiresAtMs: endMs });
   }
 
   /** Deletes an existing key whose value is `before`, and returns the revision of the deletion. */
   remove(shard: ShardState, of: KeyOf, before: StoredValue): number {
+    if (isOrderedKey(of.key)) return this.ordered.mark(shard, of, before, KeyChange.Delete, Mark.Plain);
     const revision = this.noteRemoval(shard, of, KeyChange.Delete);
     this.end(shard, of, revision, KeyChange.Delete, before, before);
     return revision;
@@ -110,6 +132,7 @@ export class KeyWriter {
 
   /** Like `remove`, but also drops the key's history. */
   purge(shard: ShardState, of: KeyOf, before: StoredValue): number {
+    if (isOrderedKey(of.key)) return this.ordered.mark(shard, of, before, KeyChange.Delete, Mark.Transient);
     const revision = this.noteRemoval(shard, of, KeyChange.Delete);
     this.end(shard, of, revision, KeyChange.Delete, before, undefined);
     return revision;
@@ -128,6 +151,7 @@ export class KeyWriter {
 
   /** Removes an expired key. Returns the revision of the expiry, or 0 if none is assigned, as at old feature levels. */
   expire(shard: ShardState, of: KeyOf, before: StoredValue): number {
+    if (isOrderedKey(of.key)) return this.ordered.expire(shard, of, before);
     if (isRemoved(before)) {
       this.expireVersions(shard, of, before);
       return 0;
@@ -181,7 +205,7 @@ export class KeyWriter {
    * Watchers already know that the key is gone. But an earlier backup has its history, so an incremental backup needs a
    * record of the drop.
    */
-  private forgetVersions(shard: ShardState, of: KeyOf): void {
+  forgetVersions(shard: ShardState, of: KeyOf): void {
     this.forget(shard, of);
     if (!supports(shard.featureLevel, 'incrementalBackups')) return;
     const record = encodeRemoval(KeyChange.Expire, shard.timeMs, of.bucketId, of.key);
@@ -221,7 +245,7 @@ export class KeyWriter {
     reader.noteMutation(bucketId, key);
   }
 
-  private addHint(shard: ShardState, of: KeyOf, expiresAtMs: number): void {
+  addHint(shard: ShardState, of: KeyOf, expiresAtMs: number): void {
     this.parts.pipeline.pendingOf(shard).put(expiryKey(expiresAtMs, dataKeyOf(of)), indexValue);
     this.parts.hints.noteGrowth(1);
   }

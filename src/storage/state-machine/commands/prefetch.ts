@@ -5,7 +5,7 @@
  * Invariant: what is found in memory is held from then on, because it may be evicted or flushed before it is needed.
  * What is absent stays absent, because a shard's entries are applied one after another.
  */
-import { type BucketId, mapKey, supports } from '../../../base/index.js';
+import { type BucketId, isOrderedKey, mapKey, supports } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
   type Command,
@@ -103,15 +103,18 @@ export function needsLookUps(shard: ShardState, prepared: readonly PreparedEntry
 /** Whether an operation of a transaction needs the key's old value. A put needs it only where a single put would. */
 export const dependsOnOld = (
   shard: NeedsOldValue,
-  { kind, bucketId, maxVersions }: Pick<TransactionOperation, 'kind' | 'bucketId' | 'maxVersions'>,
-): boolean => kind !== OperationKind.Put || maxVersions > 1 || shard.needsBefore(bucketId);
+  { kind, bucketId, key, maxVersions }: Pick<TransactionOperation, 'kind' | 'bucketId' | 'key' | 'maxVersions'>,
+): boolean => kind !== OperationKind.Put || maxVersions > 1 || isOrderedKey(key) || shard.needsBefore(bucketId);
 
 /** Whether the planned change of a locked key needs its old value. */
-export const planDependsOnOld = (shard: NeedsOldValue, { bucketId }: KeyName, plan: KeyPlan | null): boolean =>
-  plan !== null && (plan.isRemoved || plan.maxVersions > 1 || shard.needsBefore(bucketId));
+export const planDependsOnOld = (shard: NeedsOldValue, { bucketId, key }: KeyName, plan: KeyPlan | null): boolean =>
+  plan !== null && (plan.isRemoved || plan.maxVersions > 1 || isOrderedKey(key) || shard.needsBefore(bucketId));
 
-const operationNeedsBytes = (needs: Needs, { kind, bucketId, maxVersions }: TransactionOperation): boolean =>
-  (kind !== OperationKind.Put && kind !== OperationKind.Delete) || maxVersions > 1 || needs.needsBytes(bucketId);
+const operationNeedsBytes = (needs: Needs, { kind, bucketId, key, maxVersions }: TransactionOperation): boolean =>
+  (kind !== OperationKind.Put && kind !== OperationKind.Delete) ||
+  maxVersions > 1 ||
+  isOrderedKey(key) ||
+  needs.needsBytes(bucketId);
 
 const keepsVersions = (plan: KeyPlan | null | undefined): boolean => (plan?.maxVersions ?? 0) > 1;
 
@@ -132,7 +135,13 @@ function noteKeysOfStep({ transactions }: ShardState, needs: Needs, step: Transa
       planDependsOnOld(needs, name, lock.thenPlan) ||
       planDependsOnOld(needs, name, lock.elsePlan)
     )
-      note(name, needs.needsBytes(name.bucketId) || keepsVersions(lock?.thenPlan) || keepsVersions(lock?.elsePlan));
+      note(
+        name,
+        needs.needsBytes(name.bucketId) ||
+          isOrderedKey(name.key) ||
+          keepsVersions(lock?.thenPlan) ||
+          keepsVersions(lock?.elsePlan),
+      );
   }
 }
 

@@ -8,11 +8,13 @@
  * 2. A task belongs to one `ShardState`, so it does not touch data that the shard received after its state was
  *    replaced.
  */
+
 import { BackgroundWork, type BucketId, type Clock, systemShardId } from '../../../base/index.js';
 import type { Engine } from '../../engine/index.js';
 import { bucketOfName, dataRange, SystemKind, systemRange } from '../records/keys.js';
 import { clearRange, pages, writeBatch } from '../records/ranges.js';
 import { requestRange, slotOf } from '../records/remembered-keys.js';
+import { orderRange } from '../records/revision-index.js';
 import { isOfShard, type ShardState } from '../shards/shard-state.js';
 import type { Reader } from '../values/reader.js';
 import type { ExpiryHints } from './expiry-hints.js';
@@ -99,6 +101,9 @@ export class ShardCleaner {
     };
     try {
       const goesOn = (): boolean => this.goesOn(shard);
+      const head = shard.heads.of(bucketId);
+      if (head !== undefined) await clearRange(engine, orderRange(head.ring, bucketId), { work, onCleared, goesOn });
+      if (goesOn()) shard.heads.remove(bucketId);
       await clearRange(engine, dataRange(bucketId, arc.start, arc.end), { work, onCleared, goesOn });
     } finally {
       cleared.end();

@@ -6,6 +6,7 @@
  *   expiry key  = "x" expires:u48 data-key               value = `indexValue`; a hint, see `ExpiredKey`
  *   system key  = "s" shard:u16 kind:u8 [index:u48]
  *   request key = "q" ...                                 see `remembered-keys.ts`
+ *   order key   = "o" ...                                 see `revision-index.ts`
  *   field key   = "f" ...                                 see `../indexes/field-keys.ts`
  *   file record = "v" ...                                 see `src/storage/value-files/format.ts`
  *
@@ -59,6 +60,7 @@ export const SystemKind = {
   Cuts: 33,
   Arc: 40,
   FailoverLog: 41,
+  BucketHeads: 42,
 } as const;
 export type SystemKind = (typeof SystemKind)[keyof typeof SystemKind];
 
@@ -80,6 +82,7 @@ export const shardRecords = [
   SystemKind.Cuts,
   SystemKind.Arc,
   SystemKind.FailoverLog,
+  SystemKind.BucketHeads,
 ] as const;
 
 /** The records that are local to a replica. They are removed with the shard, but are not in snapshots. */
@@ -95,6 +98,7 @@ export const singleRecords: readonly SystemKind[] = [
   SystemKind.DroppedBuckets,
   SystemKind.Arc,
   SystemKind.FailoverLog,
+  SystemKind.BucketHeads,
 ];
 
 export const lastBucketId = 0xffff as BucketId;

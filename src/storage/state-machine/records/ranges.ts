@@ -1,4 +1,5 @@
 /** Helpers that read and clear key ranges of the engine in slices. */
+
 import { append, type BackgroundWork, type BucketId, type ShardId, systemShardId } from '../../../base/index.js';
 import type { Engine, EngineBatch, EnginePair, EngineRange } from '../../engine/index.js';
 import { unreadable } from './isolated-reads.js';
@@ -16,6 +17,7 @@ import {
 import { checkKey, PairCheck } from './pair-check.js';
 import type { PairSource } from './range-list.js';
 import { requestRange } from './remembered-keys.js';
+import { orderRangeOfArc } from './revision-index.js';
 import { transactionRange } from './transaction-records.js';
 
 /** The number of pairs that background work handles between two pauses. */
@@ -44,7 +46,7 @@ export function rangesOfShard(shardId: ShardId, arc: Arc, bucketIds: readonly Bu
     ...shardRecords.map((kind) => systemRange(shardId, kind)),
     ...dataRanges(arc, bucketIds),
     // The system shard owns no part of the ring.
-    ...(shardId === systemShardId ? [] : [requestRange(arc), transactionRange(arc)]),
+    ...(shardId === systemShardId ? [] : [orderRangeOfArc(arc), requestRange(arc), transactionRange(arc)]),
   ];
 }
 

@@ -5,10 +5,12 @@
  *   versions = written:u48 kind:u8 older*                                   of the value itself, then the older ones, newest first
  *   older    = revision:u48 written:u48 kind:u8 length:u32 bytes
  *
+ * The upper four bits of `kind` are the `Mark` of a removal in an ordered bucket.
+ *
  * A removed key that keeps its history is a record without a value whose TTL expired in 1970, so no read sees it.
  */
 import { emptyBytes } from '../../../base/index.js';
-import { KeyChange, type Version } from '../../../protocol/wire/index.js';
+import { KeyChange, type Mark, type Version } from '../../../protocol/wire/index.js';
 import { u48At, writeU48 } from './numbers.js';
 import { type StoredValue, valueIn, versionsIn } from './stored-values.js';
 
@@ -16,12 +18,16 @@ import { type StoredValue, valueIn, versionsIn } from './stored-values.js';
 export const removedAtMs = 1;
 
 const headBytes = 7;
-const olderBytes = 17;
+/** The size of an older version without its value. */
+export const olderBytes = 17;
+const markShift = 4;
 /**
  * The maximum size of a value and its history together. The oldest versions are dropped to fit; the value itself is
  * always kept.
  */
 export const maxVersionsBytes = 900_000;
+
+type Head = Pick<Version, 'writtenAtMs' | 'kind' | 'mark'>;
 
 export const isRemoved = ({ expiresAtMs }: Pick<StoredValue, 'expiresAtMs'>): boolean => expiresAtMs === removedAtMs;
 
@@ -39,23 +45,25 @@ function endOf(older: Buffer, left: number, maxBytes: number): number {
   return end;
 }
 
-function writeHead(bytes: Buffer, at: number, { writtenAtMs, kind }: Pick<Version, 'writtenAtMs' | 'kind'>): number {
-  bytes[writeU48(bytes, writtenAtMs, at)] = kind;
+function writeHead(bytes: Buffer, at: number, { writtenAtMs, kind, mark = 0 }: Head): number {
+  bytes[writeU48(bytes, writtenAtMs, at)] = kind | (mark << markShift);
   return at + headBytes;
 }
 
 /** The write time and the kind of the newest version. A value without history counts as a put at an unknown time. */
-const headOf = (versions: Buffer): Pick<Version, 'writtenAtMs' | 'kind'> =>
-  versions.length === 0
-    ? { writtenAtMs: 0, kind: KeyChange.Put }
-    : { writtenAtMs: u48At(versions, 0), kind: versions[headBytes - 1] as KeyChange };
+function headOf(versions: Buffer): Head {
+  if (versions.length === 0) return { writtenAtMs: 0, kind: KeyChange.Put };
+  const byte = versions[headBytes - 1] as number;
+  const head = { writtenAtMs: u48At(versions, 0), kind: (byte % (1 << markShift)) as KeyChange };
+  return byte >> markShift === 0 ? head : { ...head, mark: (byte >> markShift) as Mark };
+}
 
 /**
  * Encodes the history for a new version of `valueBytes` that replaces `before`. `maxVersions` includes the new version.
  * If `before` had expired, `ended` is the revision of that expiry.
  */
 export function versionsAfter(
-  written: Pick<Version, 'writtenAtMs' | 'kind'>,
+  written: Head,
   valueBytes: number,
   before: StoredValue | undefined,
   maxVersions: number,
@@ -78,13 +86,7 @@ export function versionsAfter(
   return bytes;
 }
 
-function writeOlder(
-  bytes: Buffer,
-  start: number,
-  revision: number,
-  head: Pick<Version, 'writtenAtMs' | 'kind'>,
-  value: Buffer,
-): number {
+function writeOlder(bytes: Buffer, start: number, revision: number, head: Head, value: Buffer): number {
   const at = bytes.writeUInt32BE(value.length, writeHead(bytes, writeU48(bytes, revision, start), head));
   return at + value.copy(bytes, at);
 }

@@ -77,10 +77,11 @@ export class HeldBuckets {
   }
 
   /** Called when a shard's state is loaded. Returns its dropped buckets that may still have data to delete. */
-  noteLoaded({ droppedBuckets }: ShardState): readonly BucketId[] {
+  noteLoaded({ droppedBuckets, heads }: ShardState): readonly BucketId[] {
     this.dropped = this.dropped.and(droppedBuckets);
     // While `damageOfAll` is set, every bucket may have data here, and the shard is going to be replaced anyway.
-    return this.damageOfAll === undefined ? [...this.ids].filter((id) => droppedBuckets.has(id)) : [];
+    if (this.damageOfAll !== undefined) return [];
+    return [...new Set([...this.ids, ...heads.bucketIds])].filter((id) => droppedBuckets.has(id));
   }
 
   /** Notes that a shard has dropped the bucket. Returns whether the bucket may have data here. */

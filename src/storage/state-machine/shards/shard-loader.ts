@@ -1,4 +1,5 @@
 /** Loads a shard's state other than its data. */
+
 import { systemShardId } from '../../../base/index.js';
 import { FailoverLog } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
@@ -13,6 +14,7 @@ import { SystemKind, systemKey, systemRange } from '../records/keys.js';
 import { readAll } from '../records/ranges.js';
 import { readTransactionKey, transactionRange } from '../records/transaction-records.js';
 import { replayOutcomes } from '../sessions/outcome-record.js';
+import { BucketHeads } from './bucket-heads.js';
 import { decodeDroppedBuckets, decodeKeptArc } from './shard-records.js';
 import type { ShardState } from './shard-state.js';
 
@@ -32,10 +34,11 @@ export async function loadShard(
     SystemKind.SessionTable,
     SystemKind.DroppedBuckets,
     SystemKind.FailoverLog,
+    SystemKind.BucketHeads,
   ] as const;
   const others = [SystemKind.FieldIndexes, SystemKind.UniqueFields, SystemKind.Cuts, SystemKind.Arc] as const;
   const keys = [...[...kinds, ...others].map((kind) => systemKey(shardId, kind)), removalKey(shardId, 0)];
-  const [position, table, dropped, failovers, indexes, unique, cuts, arc, removalsFrom] = await readAllSoundly(
+  const [position, table, dropped, failovers, heads, indexes, unique, cuts, arc, removalsFrom] = await readAllSoundly(
     engine,
     keys,
   );
@@ -44,6 +47,7 @@ export async function loadShard(
   if (arc !== undefined) shard.keptArc = decodeKeptArc(arc);
   if (dropped !== undefined) shard.droppedBuckets = decodeDroppedBuckets(dropped);
   if (failovers !== undefined) shard.failoverLog = FailoverLog.decode(failovers);
+  if (heads !== undefined) shard.heads = BucketHeads.decode(heads);
   if (indexes !== undefined) shard.indexes = ShardIndexes.decode(indexes, (bucketId) => known.of(bucketId));
   if (unique !== undefined) shard.uniqueFields = UniqueFields.decode(unique);
   if (cuts !== undefined) shard.cuts = RememberedCuts.decode(cuts);

@@ -1,4 +1,5 @@
 /** The in-memory state of one shard, other than its data. */
+
 import {
   assert,
   type BucketId,
@@ -32,6 +33,7 @@ import {
 } from '../records/keys.js';
 import { OutcomeRecord } from '../sessions/outcome-record.js';
 import { type SessionLimits, SessionTable } from '../sessions/sessions.js';
+import { BucketHeads } from './bucket-heads.js';
 import type { BucketTally } from './bucket-tally.js';
 import type { PendingWrites } from './pending-writes.js';
 import { decodePosition, encodePosition, type KeptArc } from './shard-records.js';
@@ -120,6 +122,7 @@ export class ShardState {
   /** The secondary indexes. Undefined if no bucket has had one since the shard was opened. */
   indexes: ShardIndexes | undefined;
   uniqueFields = new UniqueFields();
+  heads = new BucketHeads();
   /**
    * The tallies of the buckets with a quota, if any. They are derived locally, and do not affect how entries are
    * applied.
@@ -278,6 +281,7 @@ export class ShardState {
       batch.put(systemKey(this.shardId, SystemKind.FieldIndexes), encodeShardIndexes(this.indexes.all()));
       this.indexes.isChanged = false;
     }
+    this.heads.writeTo(batch, this.shardId);
     this.transactions.writeTo(batch);
     this.onWriting?.(batch);
   }

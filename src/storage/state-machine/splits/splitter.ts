@@ -202,6 +202,8 @@ export class Splitter {
     if (shard.failoverLog !== FailoverLog.initial) put(SystemKind.FailoverLog, shard.failoverLog.bytes);
     if (!uniqueFields.isEmpty) put(SystemKind.UniqueFields, uniqueFields.encode());
     if (indexes !== undefined) put(SystemKind.FieldIndexes, encodeShardIndexes(indexes.giveAway(half.start)));
+    const heads = shard.heads.giveAway(half);
+    if (heads.size > 0) put(SystemKind.BucketHeads, heads.encode());
     for (const key of leaseRecords) pending.delete(key);
     const leases = shard.leases.giveAway(half, into);
     shard.transactions.giveAway(half);

@@ -1,8 +1,10 @@
 /** Evaluates the comparisons of a transaction. */
+
 import { assertNever } from '../../../base/index.js';
 import { ComparedPart, type Comparison, ComparisonOperator } from '../../../protocol/wire/index.js';
 import { numberIn } from '../commands/increment.js';
-import { type StoredValue, valueIn } from '../records/stored-values.js';
+import { lastRevisionOf } from '../records/ordered-versions.js';
+import { isLive, type StoredValue, valueIn } from '../records/stored-values.js';
 
 /** Negative if the key's side is less than the operand. Undefined if the key has nothing comparable. */
 function differenceOf({ part, revision, value }: Comparison, current: StoredValue | undefined): number | undefined {
@@ -14,9 +16,12 @@ function differenceOf({ part, revision, value }: Comparison, current: StoredValu
   return Number.isNaN(difference) ? undefined : difference;
 }
 
-/** `current` is the key's unexpired value. Comparisons of a missing key's value are false, even `!=`. */
-export function comparisonHolds(comparison: Comparison, current: StoredValue | undefined): boolean {
-  const difference = differenceOf(comparison, current);
+/** `held` is the key's stored value, even if expired. Comparisons of a missing key's value are false, even `!=`. */
+export function comparisonHolds(comparison: Comparison, held: StoredValue | undefined, timeMs: number): boolean {
+  const difference =
+    comparison.part === ComparedPart.LastRevision
+      ? lastRevisionOf(held, timeMs) - comparison.revision
+      : differenceOf(comparison, held !== undefined && isLive(held, timeMs) ? held : undefined);
   if (difference === undefined) return false;
   switch (comparison.operator) {
     case ComparisonOperator.Equal:

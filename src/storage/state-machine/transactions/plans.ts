@@ -111,7 +111,7 @@ export function planBranch(
     const { outcome, plan } = plannedChange(effect, shard, writeOf(shard, operation), held, current);
     const isDuplicate = plan?.isRemoved === false && isUncheckedUnique(shard, operation, held, plan.value);
     const isFull =
-      plan?.isRemoved === false && isFullFor(command, bucketId) && addsBytes(shard, plan, before(operation));
+      plan?.isRemoved === false && isFullFor(command, bucketId) && addsBytes(shard, key, plan, before(operation));
     const isRefused = isFull || isDuplicate;
     const { code, found, revision, number } = isRefused ? refused(isFull ? bucketFull : notUnique, current) : outcome;
     const told: PlannedOutcome = { place, code, found, value: emptyBytes, revision, expiresAtMs: 0 };

@@ -114,9 +114,10 @@ export class TransactionParticipant {
     let endMs = Math.min(thenPlan.endMs, elsePlan.endMs);
     let holds = true;
     for (const comparison of comparisons) {
-      const current = liveIn(shard, before(comparison));
+      const held = before(comparison);
+      const current = liveIn(shard, held);
       endMs = Math.min(endMs, endOf(current));
-      holds &&= comparisonHolds(comparison, current);
+      holds &&= comparisonHolds(comparison, held, shard.timeMs);
     }
     const outcome = outcomeOf({
       status: TransactionStatus.Prepared,
@@ -262,7 +263,7 @@ const isOfDroppedBucket = ({ shard, step }: StepCase): boolean =>
   shard.droppedBuckets.size > 0 && isAnyKey(step, ({ bucketId }) => shard.hasDropped(bucketId));
 
 const holds = ({ shard, before }: StepCase, comparison: Comparison): boolean =>
-  comparisonHolds(comparison, liveIn(shard, before(comparison)));
+  comparisonHolds(comparison, before(comparison), shard.timeMs);
 
 const allHold = (asked: StepCase): boolean =>
   asked.step.comparisons.every((comparison) => comparison.isNeeded === true || holds(asked, comparison));

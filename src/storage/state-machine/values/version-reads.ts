@@ -1,11 +1,15 @@
 /** Reads of a key's history. */
+
 import { encodeVersions, KeyChange, type Version } from '../../../protocol/wire/index.js';
+import { newestIn } from '../records/ordered-versions.js';
 import { isLive, type StoredValue, versionsIn } from '../records/stored-values.js';
-import { versionsOf } from '../records/versions.js';
+import { isRemoved, versionsOf } from '../records/versions.js';
 
 export type VersionSelection =
   /** The value that was written with this revision. */
   | { readonly revision: number }
+  /** A list of only the newest version, which may be a marker. An expired value has none. */
+  | { readonly isLast: true }
   /**
    * The versions from `upTo` backwards, or from the newest if it is 0. The result has at most `maxBytes`, but at least
    * one version.
@@ -25,6 +29,14 @@ export function shownVersions(stored: StoredValue | undefined, nowMs: number, as
   // An expired value without history leaves nothing to read.
   if (stored === undefined || (!isLive(stored, nowMs) && versionsIn(stored).length === 0)) return undefined;
   if ('revision' in asked) return valueOfRevision(stored, asked.revision);
+  if ('isLast' in asked) {
+    if (!isLive(stored, nowMs) && !isRemoved(stored)) return undefined;
+    return {
+      value: encodeVersions({ versions: [newestIn(stored)], more: false }),
+      revision: stored.revision,
+      expiresAtMs: 0,
+    };
+  }
   const versions: Version[] = [];
   let bytes = 0;
   let more = false;

@@ -1,0 +1,58 @@
+/**
+ * The settings of a stream that have no effect on a bucket, such as its storage. Programs compare them with what they asked
+ * for, so a bucket that a JetStream client created keeps them in one entry of its metadata. Pure.
+ */
+import type { MapBucket } from '../../protocol/wire/index.js';
+
+export const echoEntry = '_ringraft.stream';
+
+/** nats-server's values for a field that a request leaves out. The positions are stored: only append. */
+const defaults = {
+  num_replicas: 1,
+  storage: 'file',
+  compression: 'none',
+  allow_direct: false,
+  deny_delete: false,
+  deny_purge: false,
+  allow_rollup_hdrs: false,
+  allow_msg_ttl: false,
+  discard: 'old',
+  duplicate_window: 0,
+};
+
+export type Echoed = typeof defaults;
+
+const names = Object.keys(defaults) as readonly (keyof Echoed)[];
+const usualDuplicateWindowNs = 120e9;
+
+/** The name of a field whose value has another type than JetStream's, if there is one. */
+export const mistypedField = (config: Readonly<Record<string, unknown>>): string | undefined =>
+  names.find((name) => typeof (config[name] ?? defaults[name]) !== typeof defaults[name]);
+
+/** The values as a compact list, since all labels of the cluster share one message. */
+export function encodeEchoed(config: Readonly<Record<string, unknown>>): string {
+  const usualWindow = Math.min(usualDuplicateWindowNs, Math.max(0, config.max_age as number) || usualDuplicateWindowNs);
+  const values = names.map((name) => config[name] || (name === 'duplicate_window' ? usualWindow : defaults[name]));
+  return JSON.stringify(values.map((value) => (typeof value === 'boolean' ? Number(value) : value)));
+}
+
+/** Undefined if no JetStream client has configured the bucket, or an administrator has overwritten the entry. */
+export function echoedIn({ metadata }: Pick<MapBucket, 'metadata'>): Echoed | undefined {
+  let values: unknown;
+  try {
+    values = JSON.parse(metadata?.[echoEntry] ?? 'null');
+  } catch {
+    return undefined;
+  }
+  if (!Array.isArray(values)) return undefined;
+  const storedAt = (name: keyof Echoed, at: number): unknown =>
+    typeof defaults[name] === 'boolean' ? values[at] === 1 : values[at];
+  const echoed = Object.fromEntries(names.map((name, at) => [name, storedAt(name, at) ?? defaults[name]]));
+  return mistypedField(echoed) === undefined ? (echoed as Echoed) : undefined;
+}
+
+/** The metadata that programs see. Undefined instead of empty. */
+export function withoutEcho(metadata: MapBucket['metadata']): MapBucket['metadata'] {
+  const { [echoEntry]: _, ...own } = metadata ?? {};
+  return Object.keys(own).length === 0 ? undefined : own;
+}

@@ -1,0 +1,98 @@
+/**
+ * Removes messages from the stream of an ordered bucket, for `STREAM.PURGE`, which `purgeDeletes` uses too.
+ *
+ * Invariant: only versions that existed when the request was read are removed. So, unlike in JetStream, a key that is
+ * written during a purge keeps its new value.
+ */
+import { highest, mapKey, RingraftError } from '../../base/index.js';
+import { orderedCallsOf, type Trim } from '../../client/direct/index.js';
+import { filterOfAll, type KeyFilter, Mark, unfitForSubject } from '../../protocol/wire/index.js';
+import { isOrdered, type OrderedBucket } from '../watch/index.js';
+import { badRequest, noStream, type Refusal, unserved } from './errors.js';
+import { outlinePages, selectionIn } from './messages.js';
+import { bucketOf, keyOf, onBucket, type StreamParts } from './streams.js';
+
+/** The body of `STREAM.PURGE`. */
+export type PurgeRequest = { readonly filter?: unknown; readonly seq?: unknown; readonly keep?: unknown };
+
+/** The keys of one purge are held in memory. */
+const maxPurgedBytes = 32 * 1024 * 1024;
+const keyOverheadBytes = 128;
+
+type Listed = { readonly key: Buffer; readonly revisions: number[] };
+
+/** The revisions of each matching key, in ascending order. */
+async function listed({ ordered }: StreamParts, bucket: OrderedBucket, filter: KeyFilter): Promise<readonly Listed[]> {
+  const found = new Map<string, Listed>();
+  let bytes = 0;
+  for await (const { versions } of outlinePages(ordered, bucket, selectionIn(filter))) {
+    for (const { key, revision, mark } of versions) {
+      if (mark === Mark.Hidden || !filter.matches(key.toString())) continue;
+      const known = found.get(mapKey(key));
+      if (known === undefined) found.set(mapKey(key), { key: Buffer.from(key), revisions: [revision] });
+      else known.revisions.push(revision);
+      bytes += known === undefined ? keyOverheadBytes + 2 * key.length : 8;
+    }
+    if (bytes > maxPurgedBytes)
+      throw new RingraftError('TOO_LARGE', 'too many keys match: purge them with narrower filters');
+  }
+  return [...found.values()];
+}
+
+async function trim({ client }: StreamParts, bucket: OrderedBucket, trims: readonly Trim[]): Promise<number> {
+  let count = 0;
+  const outcomes = await orderedCallsOf(client).trim(bucket, trims);
+  for (const outcome of outcomes) {
+    if (outcome.ok) count += outcome.result;
+    else if (outcomes.length === 1 || !(outcome.error instanceof RingraftError)) throw outcome.error;
+    else throw new RingraftError(outcome.error.code, outcome.error.message, { happened: 'unknown' });
+  }
+  return count;
+}
+
+const trimsOf = (
+  keys: readonly Listed[],
+  dropped: (revisions: readonly number[]) => readonly number[],
+): readonly Trim[] =>
+  keys.flatMap(({ key, revisions }) => {
+    const last = dropped(revisions).at(-1);
+    return last === undefined ? [] : [{ key, below: last + 1 }];
+  });
+
+/** `dropped` selects the oldest of one key's revisions. Returns the number of removed messages. */
+export async function dropMessages(
+  parts: StreamParts,
+  bucket: OrderedBucket,
+  filter: KeyFilter,
+  dropped: (revisions: readonly number[]) => readonly number[],
+): Promise<number> {
+  return trim(parts, bucket, trimsOf(await listed(parts, bucket, filter), dropped));
+}
+
+const isCount = (value: unknown): value is number => Number.isSafeInteger(value) && (value as number) >= 0;
+
+export async function purgeStream(
+  parts: StreamParts,
+  stream: string,
+  request: PurgeRequest,
+): Promise<object | Refusal> {
+  const name = bucketOf(stream);
+  if (name === undefined) return noStream;
+  const [subject, seq, keep] = [request.filter || '>', request.seq ?? 0, request.keep ?? 0];
+  if (!isCount(seq) || !isCount(keep) || (seq > 0 && keep > 0))
+    return badRequest('a purge has one number: seq or keep');
+  const pattern = subject === '>' ? subject : typeof subject === 'string' ? keyOf(subject, name) : undefined;
+  if (pattern === undefined || unfitForSubject(pattern) !== undefined || /(?:^|\.)>\./.test(pattern))
+    return badRequest(`a filter is a valid subject that begins with $KV.${name}.`);
+  return onBucket(parts.client, name, async (bucket) => {
+    if (!isOrdered(bucket)) {
+      const instead = `kvctl -b ${name} del --prefix removes the keys there are`;
+      return unserved('STREAM.PURGE', `nothing is left of deleted keys that could be purged; ${instead}`);
+    }
+    const keys = await listed(parts, bucket, filterOfAll([pattern]));
+    const all = keys.flatMap(({ revisions }) => revisions).sort((one, other) => other - one);
+    const below = seq || (keep === 0 ? highest(all, 0) + 1 : (all[keep - 1] ?? 0));
+    const trims = trimsOf(keys, (revisions) => revisions.filter((revision) => revision < below));
+    return { success: true, purged: await trim(parts, bucket, trims) };
+  });
+}

@@ -1,0 +1,177 @@
+/**
+ * Serves the versions of the ordered buckets in the shards led here. A request without news waits for the next version.
+ *
+ * Invariants:
+ * 1. Every request gets one response, unless this node stops.
+ * 2. A reader is told that its history has diverged only by a leader that has confirmed its leadership since the request.
+ * 3. A request that the node has no capacity for gets a response without a page. The sender retries after a pause.
+ */
+import {
+  type BucketId,
+  type Clock,
+  defaultWorkLimits,
+  emptyBytes,
+  isOrderedKey,
+  type Logger,
+  type ShardId,
+  WorkQueue,
+} from '../../../base/index.js';
+import { ringHash } from '../../../protocol/ring/index.js';
+import type { ChangesAnswer, ChangesRequest, VersionQuery } from '../../../protocol/wire/index.js';
+import type { FoundVersions, StateMachine, VersionRead } from '../../../storage/state-machine/index.js';
+import type { Group } from '../groups/group.js';
+import type { RaftGroups } from '../groups/groups.js';
+
+/** Each node has one long poll here for each ordered bucket that is watched through it. */
+const maxWaitingRequests = 65_536;
+const maxWaitMs = 10_000;
+const maxPageBytes = 256 * 1024;
+/** A read that has not started by then would reach its sender too late. */
+const readTimeoutMs = 500;
+const sweepEveryMs = 1000;
+
+type Done = (answer: ChangesAnswer) => void;
+
+type Asked = {
+  readonly shardId: ShardId;
+  readonly query: VersionQuery;
+  readonly read: VersionRead;
+  readonly dueMs: number;
+  readonly done: Done;
+};
+
+export type VersionServerParts = {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly groups: RaftGroups;
+  readonly store: StateMachine;
+  /** Undefined unless the replica leads the shard and hears from a quorum. */
+  readonly ledGroup: (shardId: ShardId) => Group | undefined;
+  /** Calls back with whether the leadership is confirmed and everything committed before is applied. */
+  readonly confirm: (shardId: ShardId, done: (isLed: boolean) => void) => void;
+  readonly onRefused: () => void;
+};
+
+export class VersionServer {
+  private readonly waiting = new Map<ShardId, Set<Asked>>();
+  private waitingCount = 0;
+  private readonly reads: WorkQueue;
+  private sweptMs = 0;
+
+  constructor(private readonly parts: VersionServerParts) {
+    this.reads = new WorkQueue(parts.clock, 'reads of versions', { ...defaultWorkLimits, maxRunning: 4 });
+  }
+
+  /** `capacity` is the size that a response may have. */
+  ask(request: ChangesRequest, query: VersionQuery, capacity: number, done: Done): void {
+    const { prefix = emptyBytes, isExact = false, waitMs } = request;
+    const { after, retainedUpTo, isNewestOnly, withoutValues, maxCount } = query;
+    const read = {
+      ...{ after, retainedUpTo, isNewestOnly, withoutValues, maxCount, prefix, isExact },
+      bucketId: request.bucketId as BucketId,
+      maxBytes: Math.min(capacity, maxPageBytes),
+    };
+    const dueMs = this.parts.clock.nowMs() + Math.min(waitMs, maxWaitMs);
+    const asked = { shardId: request.shards[0] as ShardId, query, read, dueMs, done };
+    if (!isOrderedKey(prefix) || this.groupOf(asked) === undefined) this.redirect(asked);
+    else if (!request.isFresh && this.isProven(asked)) this.serve(asked);
+    else this.parts.confirm(asked.shardId, (isLed) => (isLed ? this.serve(asked) : this.redirect(asked)));
+  }
+
+  /** Undefined if the bucket is not in a shard that is led here. The sender learns of its removal from the cluster map. */
+  private groupOf({ shardId, read }: Asked): Group | undefined {
+    const { store, ledGroup } = this.parts;
+    const arc = store.places.arcOf(shardId);
+    const position = ringHash(read.prefix);
+    const isHere = arc !== undefined && position >= arc.start && position < arc.end;
+    return isHere && !store.isDropped(read.bucketId) ? ledGroup(shardId) : undefined;
+  }
+
+  private isProven({ shardId, query, read }: Asked): boolean {
+    const { store } = this.parts;
+    return (
+      query.after <= store.versions.revisionOf(shardId, read.bucketId) &&
+      query.shardRevision <= store.revisionOf(shardId) &&
+      store.places.failoverLogOf(shardId).numberAt(query.shardRevision) === query.failoverNumber
+    );
+  }
+
+  private redirect({ shardId, done }: Asked): void {
+    done({ shards: [], notLed: [shardId], leaders: [this.parts.groups.get(shardId)?.leaderNode ?? ''] });
+  }
+
+  private refuse({ done }: Asked): void {
+    this.parts.onRefused();
+    done({ shards: [], notLed: [], leaders: [] });
+  }
+
+  private serve(asked: Asked): void {
+    const { store, clock } = this.parts;
+    const { shardId, read, dueMs } = asked;
+    if (this.groupOf(asked) === undefined) {
+      this.redirect(asked);
+      return;
+    }
+    const isDiverged = !this.isProven(asked);
+    const found = store.versions.readNow(shardId, isDiverged ? { ...read, maxCount: 0 } : read);
+    if (found === undefined) {
+      this.reads.add({
+        deadlineMs: clock.nowMs() + readTimeoutMs,
+        run: (turn) => void this.readStored(asked).finally(() => turn.end()),
+        refuse: () => this.refuse(asked),
+      });
+    } else if (isDiverged || found.head.revision > read.after || dueMs <= clock.nowMs())
+      this.respond(asked, found, isDiverged);
+    else if (this.waitingCount >= maxWaitingRequests) this.refuse(asked);
+    else {
+      this.waiting.set(shardId, (this.waiting.get(shardId) ?? new Set<Asked>()).add(asked));
+      this.waitingCount++;
+    }
+  }
+
+  private async readStored(asked: Asked): Promise<void> {
+    const { store, logger } = this.parts;
+    const { shardId, read } = asked;
+    const group = this.groupOf(asked);
+    const installations = group?.installations;
+    const found = await (group && store.versions.read(shardId, read))?.catch((error: unknown) => {
+      logger.warn({ shardId, error: String(error) }, 'could not read the versions of an ordered bucket');
+    });
+    if (found && this.groupOf(asked) === group && group?.installations === installations)
+      this.respond(asked, found, false);
+    else this.redirect(asked);
+  }
+
+  private respond({ shardId, done }: Asked, found: FoundVersions, isDiverged: boolean): void {
+    const { store, clock } = this.parts;
+    const shardRevision = store.revisionOf(shardId);
+    const failoverNumber = store.places.failoverLogOf(shardId).numberAt(shardRevision) ?? 0;
+    const versions = { ...found, isDiverged, shardRevision, failoverNumber, wallMs: Math.floor(clock.wallMs()) };
+    done({ shards: [], notLed: [], leaders: [], versions });
+  }
+
+  private resume(shardId: ShardId, isDue: (asked: Asked) => boolean): void {
+    const waiting = this.waiting.get(shardId);
+    if (waiting === undefined) return;
+    const due = [...waiting].filter(isDue);
+    for (const asked of due) waiting.delete(asked);
+    if (waiting.size === 0) this.waiting.delete(shardId);
+    this.waitingCount -= due.length;
+    for (const asked of due) this.serve(asked);
+  }
+
+  onApplied(shardId: ShardId): void {
+    if (this.waitingCount === 0) return;
+    const { versions } = this.parts.store;
+    this.resume(shardId, ({ read }) => versions.revisionOf(shardId, read.bucketId) > read.after);
+  }
+
+  /** Answers the requests whose wait time has ended or whose bucket is no longer led here. Called periodically. */
+  check(nowMs: number): void {
+    for (const shardId of [...this.waiting.keys()])
+      this.resume(shardId, (asked) => asked.dueMs <= nowMs || this.groupOf(asked) === undefined);
+    if (Math.abs(nowMs - this.sweptMs) < sweepEveryMs) return;
+    this.sweptMs = nowMs;
+    this.parts.store.versions.sweep(nowMs);
+  }
+}

@@ -1,0 +1,67 @@
+/** Validates what is particular to ordered buckets: the prefix of their keys, and the operations that only they have. */
+import { fitsBucket, isRingraftError, orderedPrefixBytes } from '../../../base/index.js';
+import {
+  ConditionKind,
+  changeWords,
+  decodeRestored,
+  isKeptUnique,
+  KeyChange,
+  type MapBucket,
+  Mark,
+  type Operation,
+  OperationKind,
+  type Version,
+} from '../../../protocol/wire/index.js';
+
+/** Leaves space for the revisions that follow, since 48 bits are stored. */
+const maxRevision = 2 ** 47;
+
+/** Why the stored key, or the start of a scan, cannot be in the bucket. */
+export function faultOfPrefix(bucket: MapBucket, key: Buffer): string | undefined {
+  if (fitsBucket(bucket, key)) return undefined;
+  if (bucket.ringTag === undefined) return 'a key does not begin with the bytes 7b ff fe fd fc, which are reserved';
+  return `bucket ${bucket.name} is ordered, which a direct client of release 0.2 or earlier does not support: update it, or use the NATS API`;
+}
+
+export const faultOfKey = (bucket: MapBucket, key: Buffer): string | undefined =>
+  faultOfPrefix(bucket, key) ??
+  (bucket.ringTag !== undefined && key.length === orderedPrefixBytes ? 'the key is empty' : undefined);
+
+const isWellFormed = ({ revision, writtenAtMs, kind, mark = Mark.Plain, value }: Version): boolean =>
+  revision > 0 &&
+  Math.max(revision, writtenAtMs) < maxRevision &&
+  kind in changeWords &&
+  (kind === KeyChange.Put ? mark === Mark.Plain : mark <= Mark.Hidden && value.length === 0);
+
+/** Checks the versions that a restore or a replay brings, newest first. */
+function faultOfVersions({ kind, value, expectedRevision }: Operation): string | undefined {
+  if (expectedRevision >= maxRevision) return 'a revision is below 2^47';
+  if (kind === OperationKind.Restore && value.length === 0) return undefined;
+  let versions: readonly Version[] = [];
+  try {
+    if (value.length > 6) ({ versions } = decodeRestored(value));
+  } catch (error) {
+    if (!isRingraftError(error)) throw error;
+  }
+  const isDescending = versions.every(({ revision }, at) => revision > (versions[at + 1]?.revision ?? 0));
+  if (versions.length === 0 || !isDescending || !versions.every(isWellFormed))
+    return 'the versions of the key are malformed';
+  const isNext = versions.length === 1 && (versions[0] as Version).revision > expectedRevision;
+  return kind === OperationKind.Restore || isNext ? undefined : 'a replay has one version, above the expected revision';
+}
+
+export function faultOfOrder(operation: Operation, bucket: MapBucket): string | undefined {
+  const { kind, key, value, condition } = operation;
+  if (bucket.ringTag === undefined) {
+    const needsOrder =
+      kind === OperationKind.Trim || kind === OperationKind.Replay || condition === ConditionKind.LastRevision;
+    return needsOrder ? `bucket ${bucket.name} is not ordered` : faultOfPrefix(bucket, key);
+  }
+  const fault = faultOfKey(bucket, key);
+  if (fault !== undefined) return fault;
+  if (kind === OperationKind.Replay && bucket.indexes?.some(isKeptUnique) === true)
+    return `bucket ${bucket.name} has a unique index, against which copied versions cannot be checked`;
+  if (kind === OperationKind.Replay || kind === OperationKind.Restore) return faultOfVersions(operation);
+  const isMarkWrong = kind === OperationKind.Delete && (value.length > 1 || (value[0] ?? 0) > Mark.Hidden);
+  return isMarkWrong ? 'unknown kind of marker' : undefined;
+}

@@ -1,0 +1,153 @@
+/**
+ * Follows one ordered bucket for all its watchers on this node, with one long poll at the leader.
+ *
+ * Invariants:
+ * 1. The feed serves only a reader whose claim it has seen to be part of its own history.
+ * 2. It stops when it cannot be sure to have every marker, or has lost the leader. Its readers then ask the leader.
+ */
+import { type Clock, emptyBytes, pause, type Timer } from '../../../base/index.js';
+import type { HistoryClaim, VersionPage } from '../../../protocol/wire/index.js';
+import { VersionTail } from '../../../storage/state-machine/index.js';
+import { isSelected, PrefixIndex, type Selection } from '../prefix-index.js';
+import { type OrderedBucket, retryMs, type VersionRequests } from './version-requests.js';
+
+/** What a reader has: everything up to revision `after`, in the history that the claim names. */
+export type VersionPosition = HistoryClaim & { readonly after: number };
+
+export const positionAfter = ({ upTo: after, shardRevision, failoverNumber }: VersionPage): VersionPosition => ({
+  after,
+  shardRevision,
+  failoverNumber,
+});
+
+export type OrderedFeedParts = {
+  readonly clock: Clock;
+  readonly requests: VersionRequests;
+  readonly bucket: OrderedBucket;
+  /** The memory for the feed's recent versions. */
+  readonly maxBytes: () => number;
+  readonly onStop: () => void;
+};
+
+type Waiter = { readonly selection: Selection; readonly timer: Timer; readonly wake: (quiet: VersionPosition) => void };
+
+const everything: Selection = { prefix: emptyBytes, isExact: false };
+/** Short, because a leader that is cut off shows only when a poll times out. */
+const pollMs = 1000;
+const maxSilenceMs = 1000;
+/** The feed stops when no watcher has used it for this long. */
+const keptMs = 60_000;
+const pageLimits = { maxBytes: 256 * 1024, maxCount: 4096 };
+const maxSpans = 16;
+
+export class OrderedFeed {
+  private readonly tail: VersionTail;
+  private readonly waiters = new PrefixIndex<Waiter>();
+  /** For the latest failover numbers, the highest shard revision that is known to belong to this history. */
+  private readonly spans = new Map<number, number>();
+  private usedMs: number;
+  /** Identifies the poll loop that counts. */
+  private loop = 0;
+  private isStopped = false;
+
+  /** Starts after the page `last`. */
+  constructor(
+    private readonly parts: OrderedFeedParts,
+    private last: VersionPage,
+  ) {
+    this.last = { ...last, versions: [] };
+    this.tail = new VersionTail(last.upTo);
+    this.spans.set(last.failoverNumber, last.shardRevision);
+    this.usedMs = parts.clock.nowMs();
+    this.pollAgain();
+  }
+
+  get bucket(): OrderedBucket {
+    return this.parts.bucket;
+  }
+
+  get waiting(): number {
+    return this.waiters.all.size;
+  }
+
+  /** Whether the feed has versions that a reader at this revision lacks. */
+  isPast(revision: number): boolean {
+    return this.last.upTo > revision;
+  }
+
+  /** The selected versions after the position. Undefined if only the leader can tell. */
+  pageAfter({ after, shardRevision, failoverNumber }: VersionPosition, selection: Selection): VersionPage | undefined {
+    this.usedMs = this.parts.clock.nowMs();
+    const { last } = this;
+    if (after > last.upTo || shardRevision > (this.spans.get(failoverNumber) ?? (failoverNumber === 0 ? 0 : -1)))
+      return undefined;
+    const found = this.tail.since(after, (key) => isSelected(selection, key), pageLimits);
+    if (found === undefined) return undefined;
+    // While the feed lags, the head is the feed's own end, so that its readers wait instead of asking again at once.
+    const head = last.head.revision === last.upTo ? last.head : { ...last.head, revision: last.upTo };
+    return { ...last, head, versions: found.versions, upTo: found.cutAt ?? last.upTo, isComplete: true };
+  }
+
+  /**
+   * Resolves at the next change of a selected key, after `waitMs`, or when the feed stops. No selected key has changed
+   * between the feed's position at the call and the position that it resolves with.
+   */
+  wait(selection: Selection, waitMs: number): Promise<VersionPosition> {
+    return new Promise((wake) => {
+      const waiter: Waiter = { selection, wake, timer: this.parts.clock.after(waitMs, () => this.wake(waiter)) };
+      this.waiters.add(selection, waiter);
+    });
+  }
+
+  private wake(waiter: Waiter): void {
+    waiter.timer.cancel();
+    this.waiters.remove(waiter.selection, waiter);
+    waiter.wake(positionAfter(this.last));
+  }
+
+  /** Abandons the poll in flight, which may wait at a former leader. */
+  pollAgain(): void {
+    void this.poll(++this.loop);
+  }
+
+  private async poll(loop: number): Promise<void> {
+    const { clock, requests, bucket } = this.parts;
+    const counts = (): boolean => loop === this.loop && !this.isStopped;
+    for (let heardMs = clock.nowMs(); counts(); ) {
+      const query = { ...positionAfter(this.last), retainedUpTo: 0, isNewestOnly: false, withoutValues: false };
+      const page = await requests.ask(bucket, everything, { ...query, maxCount: pageLimits.maxCount }, pollMs);
+      if (!counts()) return;
+      const nowMs = clock.nowMs();
+      if (page === undefined) {
+        if (nowMs - heardMs > pollMs + maxSilenceMs) this.stop();
+        else await pause(clock, retryMs);
+        continue;
+      }
+      heardMs = nowMs;
+      const lacksMarker = !page.isComplete && page.head.droppedUpTo > query.after;
+      if (page.isDiverged || lacksMarker || (this.waiting === 0 && nowMs - this.usedMs > keptMs)) this.stop();
+      else this.take(page);
+    }
+  }
+
+  private take(page: VersionPage): void {
+    const { tail, spans } = this;
+    // Trimmed first, so that the watchers that this page wakes find all of it.
+    tail.trim(this.parts.maxBytes());
+    for (const version of page.versions) {
+      tail.add(version);
+      for (const waiter of [...this.waiters.of(version.key)]) this.wake(waiter);
+    }
+    this.last = { ...page, versions: [] };
+    spans.set(page.failoverNumber, page.shardRevision);
+    if (spans.size > maxSpans) spans.delete(spans.keys().next().value as number);
+  }
+
+  /** Idempotent. */
+  stop(): void {
+    if (this.isStopped) return;
+    this.isStopped = true;
+    this.parts.onStop();
+    for (const waiter of [...this.waiters.all]) this.wake(waiter);
+  }
+}

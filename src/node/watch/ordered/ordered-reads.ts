@@ -1,0 +1,93 @@
+/**
+ * Reads ordered buckets for this node's watchers and JetStream clients: from the bucket's feed where it reaches, and
+ * otherwise from the leader.
+ */
+import type { BucketId, ShardId } from '../../../base/index.js';
+import { noClaim, type VersionPage, type VersionQuery } from '../../../protocol/wire/index.js';
+import type { Selection } from '../prefix-index.js';
+import { backfillKind, type ReadAdmission } from '../read-admission.js';
+import { OrderedFeed, positionAfter } from './ordered-feed.js';
+import { type OrderedBucket, VersionRequests, type VersionRequestsParts } from './version-requests.js';
+
+/** A query for all retained versions, from which others are derived. */
+export const retainedVersions: VersionQuery = {
+  ...noClaim,
+  ...{ after: 0, retainedUpTo: Number.MAX_SAFE_INTEGER, isNewestOnly: false, withoutValues: false, maxCount: 4096 },
+};
+
+export type Following = {
+  /** The page must reflect everything that was committed before the call. */
+  readonly isFresh: boolean;
+  /** How long to wait for a change if the reader has caught up and there is none. */
+  readonly waitMs: number;
+  /** How long to try to reach the leader. */
+  readonly timeoutMs: number;
+  readonly turns?: ReadAdmission;
+};
+
+const maxBytesOfFeed = 1024 * 1024;
+const maxBytesOfFeeds = 8 * 1024 * 1024;
+
+export class OrderedReads {
+  private readonly requests: VersionRequests;
+  private readonly feeds = new Map<BucketId, OrderedFeed>();
+  /** A linearizable read of one page. */
+  readonly read: VersionRequests['read'] = (...asked) => this.requests.read(...asked);
+
+  constructor(private readonly parts: VersionRequestsParts) {
+    this.requests = new VersionRequests(parts);
+  }
+
+  get waiting(): number {
+    let waiting = 0;
+    for (const feed of this.feeds.values()) waiting += feed.waiting;
+    return waiting;
+  }
+
+  /** The next page of a reader that follows the bucket. It may have values even if the query wants none. */
+  async follow(bucket: OrderedBucket, selection: Selection, asked: VersionQuery, how: Following): Promise<VersionPage> {
+    const { clock, check } = this.parts;
+    const endsMs = clock.nowMs() + how.waitMs;
+    let query = asked;
+    for (let isFresh = how.isFresh; ; isFresh = false) {
+      check(bucket);
+      const isLive = !isFresh && query.after >= query.retainedUpTo;
+      let page = isLive ? this.feeds.get(bucket.id)?.pageAfter(query, selection) : undefined;
+      if (page === undefined) {
+        await how.turns?.take(query.after < query.retainedUpTo ? backfillKind(selection) : 'changes');
+        page = await this.read(bucket, selection, query, how.timeoutMs);
+      }
+      const mayLackMarker = !page.isComplete && page.head.droppedUpTo > query.after;
+      const isQuiet =
+        page.versions.length === 0 && page.upTo === page.head.revision && !page.isDiverged && !mayLackMarker;
+      if (!isQuiet || clock.nowMs() >= endsMs) return page;
+      how.turns?.release();
+      check(bucket);
+      query = { ...query, ...positionAfter(page) };
+      const feed = this.feedOf(bucket, page);
+      if (feed.isPast(query.after)) continue;
+      const quiet = await feed.wait(selection, endsMs - clock.nowMs());
+      if (quiet.after >= query.after) query = { ...query, ...quiet };
+    }
+  }
+
+  private feedOf(bucket: OrderedBucket, last: VersionPage): OrderedFeed {
+    let feed = this.feeds.get(bucket.id);
+    if (feed === undefined) {
+      const maxBytes = (): number => Math.min(maxBytesOfFeed, maxBytesOfFeeds / this.feeds.size);
+      const onStop = (): void => void this.feeds.delete(bucket.id);
+      feed = new OrderedFeed({ clock: this.parts.clock, requests: this.requests, bucket, maxBytes, onStop }, last);
+      this.feeds.set(bucket.id, feed);
+    }
+    return feed;
+  }
+
+  onLeader(shardId: ShardId): void {
+    for (const feed of this.feeds.values()) if (this.requests.shardOf(feed.bucket) === shardId) feed.pollAgain();
+  }
+
+  /** Stops the feeds of these buckets. Their waiting readers get the error of `check`. */
+  release(isEnded: (bucket: OrderedBucket) => boolean): void {
+    for (const feed of [...this.feeds.values()]) if (isEnded(feed.bucket)) feed.stop();
+  }
+}

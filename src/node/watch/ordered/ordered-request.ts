@@ -1,0 +1,166 @@
+/**
+ * Serves one watch request on an ordered bucket. The watcher gets the newest value of each key, and then every change, all
+ * in the order of their revisions.
+ *
+ * The token is a `Place` with two revisions instead of one per shard: the bucket's, and that of its shard, which the
+ * failover number proves. So the mirrors of every release can join and compare these tokens. A plain number also serves as
+ * a token, without that proof.
+ *
+ * Invariant: a watcher that may have missed the marker of a key that it knows is reset.
+ */
+import { type Clock, isRingraftError, RingraftError } from '../../../base/index.js';
+import {
+  changeWords,
+  KeyChange,
+  type KeyVersion,
+  noClaim,
+  type ResetReason,
+  type VersionPage,
+  type VersionQuery,
+} from '../../../protocol/wire/index.js';
+import type { ActiveWatchQuery } from '../cursor.js';
+import { minHoldMs } from '../hold-deadline.js';
+import { minReadMs } from '../read-admission.js';
+import type { WatchAnswer, WatchEvent } from '../response-format.js';
+import { decodePlace, encodePlace, hasIdentity, newestOf, revisionIn } from '../resume-token.js';
+import { positionAfter } from './ordered-feed.js';
+import { type OrderedReads, retainedVersions } from './ordered-reads.js';
+import type { OrderedBucket } from './version-requests.js';
+
+export type OrderedRequestParts = {
+  readonly clock: Clock;
+  readonly reads: OrderedReads;
+  readonly selectionNumber: number;
+};
+
+/** A watcher without a position lists everything that exists when its first page is read. */
+const listing: VersionQuery = { ...retainedVersions, isNewestOnly: true };
+
+function eventOf({ kind, key, value, revision, expiresAtMs, isLeased }: KeyVersion): WatchEvent {
+  const event = { op: changeWords[kind], key, revision, expiresAtMs };
+  return kind === KeyChange.Put ? { ...event, value, ...(isLeased && { isLeased }) } : event;
+}
+
+export class OrderedRequest {
+  private position = listing;
+  /** The watcher knows no key from before `position.retainedUpTo` that it was not sent in this listing. */
+  private isListing = true;
+  private isTold = false;
+  private isReset = false;
+  private resetReason: ResetReason | undefined;
+
+  /** Throws BAD_REQUEST. */
+  constructor(
+    private readonly parts: OrderedRequestParts,
+    private readonly query: ActiveWatchQuery & { readonly bucket: OrderedBucket },
+  ) {
+    const { since, foreign, bucket } = query;
+    if (since === undefined) return;
+    const revision = revisionIn(since);
+    if (revision !== undefined) {
+      this.position = { ...retainedVersions, after: revision, retainedUpTo: 0 };
+      this.isListing = false;
+      return;
+    }
+    const given = foreign !== undefined && hasIdentity(since) ? undefined : decodePlace(since);
+    if (given !== undefined && given.selection !== parts.selectionNumber) {
+      throw new RingraftError('BAD_REQUEST', '"since" is the token of a watch of other keys, or of another cluster');
+    }
+    if (given?.bucketId !== bucket.id || given.since.length !== 2) {
+      this.reset(foreign);
+      return;
+    }
+    const [retainedUpTo = 0, shardRevision = 0] = newestOf(given);
+    const claim = given.numbers === undefined ? noClaim : { shardRevision, failoverNumber: given.numbers[1] as number };
+    this.position = { ...listing, ...claim, after: given.since[0] as number, retainedUpTo };
+    this.isListing = given.isAheadUnsent === true;
+    this.isTold = given.isTold;
+  }
+
+  private reset(reason: ResetReason | undefined): void {
+    this.position = listing;
+    this.isListing = true;
+    this.isTold = false;
+    this.isReset = true;
+    this.resetReason = reason;
+  }
+
+  async answer(): Promise<WatchAnswer> {
+    const { clock } = this.parts;
+    const endsMs = clock.nowMs() + this.query.timeoutMs;
+    for (let isFresh = this.query.isFresh || this.query.isStrict === true; ; isFresh = false) {
+      const page = await this.nextPage(Math.max(0, endsMs - clock.nowMs()), isFresh);
+      if (page === undefined) return { ...this.told(false), lacksLeader: true };
+      if (page.isDiverged) this.reset('diverged');
+      else if (this.mayHaveMissed(page)) this.reset('expired');
+      else {
+        const isCaughtUp = this.take(page);
+        if (isCaughtUp || this.query.events.count > 0 || clock.nowMs() >= endsMs) return this.told(isCaughtUp);
+      }
+    }
+  }
+
+  /** Returns undefined if the leader is unreachable, and the watcher has a position to try another node with. */
+  private async nextPage(leftMs: number, isFresh: boolean): Promise<VersionPage | undefined> {
+    const { reads } = this.parts;
+    const { bucket, selection, turns, isFromNow, isStrict, hasBeat } = this.query;
+    const isNew = this.position === listing;
+    if (isNew && isFromNow === true && !this.isReset) {
+      const page = await reads.read(bucket, selection, { ...listing, maxCount: 0 }, Math.max(leftMs, minReadMs));
+      return { ...page, upTo: page.head.revision };
+    }
+    const mayGiveUp = isNew ? hasBeat === true : isStrict !== true;
+    const timeoutMs = Math.max(minReadMs, mayGiveUp ? Math.min(leftMs, minHoldMs) : leftMs);
+    const waitMs = this.isTold && !this.query.isFresh ? leftMs : 0;
+    try {
+      return await reads.follow(bucket, selection, this.position, { isFresh, waitMs, timeoutMs, turns });
+    } catch (error) {
+      if (isNew || isStrict === true || !isRingraftError(error, 'NO_LEADER')) throw error;
+      return undefined;
+    }
+  }
+
+  /** Whether a marker that the watcher needs may be gone. A watcher at revision 0 knows no key. */
+  private mayHaveMissed({ isComplete, head }: VersionPage): boolean {
+    const { after, retainedUpTo } = this.position;
+    const knowsKeys = after > 0 || (!this.isListing && retainedUpTo > 0);
+    return !isComplete && knowsKeys && head.droppedUpTo > (this.isListing ? Math.max(after, retainedUpTo) : after);
+  }
+
+  /** Adds the page's events, as many as fit. Returns whether the watcher has caught up. */
+  private take(page: VersionPage): boolean {
+    const retainedUpTo = this.position === listing ? page.head.revision : this.position.retainedUpTo;
+    let after = page.upTo;
+    for (const version of page.versions) {
+      const { revision, kind, expiresAtMs } = version;
+      const isGone = kind !== KeyChange.Put || (expiresAtMs > 0 && expiresAtMs <= page.wallMs);
+      if (isGone && this.isListing && revision <= retainedUpTo) continue;
+      if (this.query.events.add(eventOf(version))) continue;
+      after = revision - 1;
+      break;
+    }
+    this.position = { ...this.position, ...positionAfter(page), after, retainedUpTo };
+    this.isTold = after >= page.head.revision;
+    return this.isTold;
+  }
+
+  private told(isCaughtUp: boolean): WatchAnswer {
+    const { bucket, identity } = this.query;
+    const { after, retainedUpTo, shardRevision, failoverNumber } = this.position;
+    const hasAhead = retainedUpTo > after;
+    const since = encodePlace({
+      ...{
+        bucketId: bucket.id,
+        selection: this.parts.selectionNumber,
+        isTold: this.isTold,
+        reading: undefined,
+        identity,
+      },
+      since: [after, shardRevision],
+      ahead: hasAhead ? [retainedUpTo, shardRevision] : undefined,
+      isAheadUnsent: hasAhead && this.isListing,
+      numbers: identity && [0, failoverNumber],
+    });
+    return { since, isCaughtUp, isReset: this.isReset, resetReason: this.resetReason };
+  }
+}

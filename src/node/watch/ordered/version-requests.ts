@@ -1,0 +1,81 @@
+/** Sends requests for the versions of an ordered bucket to the leader of its shard. */
+import {
+  type Clock,
+  type NodeId,
+  orderedPrefix,
+  pause,
+  RingraftError,
+  type ShardId,
+  storedKeyIn,
+} from '../../../base/index.js';
+import { ringHash } from '../../../protocol/ring/index.js';
+import type { MapBucket, VersionPage, VersionQuery } from '../../../protocol/wire/index.js';
+import type { ChangeRequests } from '../change-requests.js';
+import type { Leaders } from '../leaders.js';
+import type { Selection } from '../prefix-index.js';
+
+export type OrderedBucket = MapBucket & { readonly ringTag: number };
+
+export const isOrdered = (bucket: MapBucket): bucket is OrderedBucket => bucket.ringTag !== undefined;
+
+export type VersionRequestsParts = {
+  readonly clock: Clock;
+  readonly questions: Pick<ChangeRequests, 'ask'>;
+  readonly leaders: Leaders;
+  readonly shardAt: (ringPosition: number) => ShardId;
+  /** Throws if the bucket was removed, or this node is stopping. */
+  readonly check: (bucket: MapBucket) => void;
+};
+
+export const retryMs = 25;
+
+export class VersionRequests {
+  constructor(private readonly parts: VersionRequestsParts) {}
+
+  shardOf({ ringTag }: OrderedBucket): ShardId {
+    return this.parts.shardAt(ringHash(orderedPrefix(ringTag)));
+  }
+
+  /**
+   * Makes one attempt. With `waitMs` it is a long poll, and otherwise a linearizable read. Returns undefined if the leader
+   * is unknown, silent or busy.
+   */
+  async ask(
+    bucket: OrderedBucket,
+    selection: Selection,
+    versions: VersionQuery,
+    waitMs = 0,
+  ): Promise<VersionPage | undefined> {
+    const { leaders, questions } = this.parts;
+    const shardId = this.shardOf(bucket);
+    const node = leaders.of(shardId);
+    if (node === undefined) return undefined;
+    const answer = await questions.ask(node, {
+      ...{ shards: [shardId], since: [], waitMs, isFresh: waitMs === 0, removals: false, isOver: false, versions },
+      ...{ bucketId: bucket.id, prefix: storedKeyIn(bucket, selection.prefix), isExact: selection.isExact },
+    });
+    if (answer?.versions) leaders.noteRight(shardId, node);
+    else if (answer === undefined || answer.notLed.length > 0)
+      leaders.noteWrong(shardId, node, (answer?.leaders[0] || undefined) as NodeId | undefined);
+    return answer?.versions ?? undefined;
+  }
+
+  /** A linearizable read, with retries. Rejects with NO_LEADER after `timeoutMs`, and with the errors of `check`. */
+  async read(
+    bucket: OrderedBucket,
+    selection: Selection,
+    query: VersionQuery,
+    timeoutMs: number,
+  ): Promise<VersionPage> {
+    const { clock, check } = this.parts;
+    const endsMs = clock.nowMs() + timeoutMs;
+    for (;;) {
+      check(bucket);
+      const page = await this.ask(bucket, selection, query);
+      if (page !== undefined) return page;
+      if (clock.nowMs() + retryMs >= endsMs)
+        throw new RingraftError('NO_LEADER', `the shard of bucket ${bucket.name} has no leader, or that is overloaded`);
+      await pause(clock, retryMs);
+    }
+  }
+}

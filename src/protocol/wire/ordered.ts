@@ -1,0 +1,78 @@
+/** Reads of an ordered bucket in the order of its revisions. They travel in the change feed between nodes (`changes.ts`). */
+import type { Mark, Version } from './versions.js';
+
+const minMarkerTtlMs = 60_000;
+const maxMarkerTtlMs = 3_600_000;
+
+/**
+ * How long transient and hidden markers stay in a bucket without `markerTtlMs`. A watcher may be away for that long
+ * without a reset. It follows the bucket's TTL, so that markers do not far outnumber the values.
+ */
+export const usualMarkerTtlMs = (ttlMs: number): number =>
+  Math.min(Math.max(ttlMs || maxMarkerTtlMs, minMarkerTtlMs), maxMarkerTtlMs);
+
+/** The totals of an ordered bucket. Hidden markers are not counted. */
+export type BucketHead = {
+  /** The newest revision, and the log time at which it was written. */
+  readonly revision: number;
+  readonly writtenAtMs: number;
+  /** The numbers of retained values and markers, and of their keys. */
+  readonly versions: number;
+  readonly keys: number;
+  /** The size of the key and the value, summed over all versions. */
+  readonly bytes: number;
+  /** The highest revision of a marker that was dropped while it was the newest version of its key. */
+  readonly droppedUpTo: number;
+};
+
+export const emptyHead: BucketHead = { revision: 0, writtenAtMs: 0, versions: 0, keys: 0, bytes: 0, droppedUpTo: 0 };
+
+/** A point in the history of the bucket's shard (`failover-log.ts`). Revision 0 is part of every history. */
+export type HistoryClaim = { readonly shardRevision: number; readonly failoverNumber: number };
+
+export const noClaim: HistoryClaim = { shardRevision: 0, failoverNumber: 0 };
+
+/** The claim is that of the page from which the reader has `after`. */
+export type VersionQuery = HistoryClaim & {
+  /** The reader has everything up to this revision. */
+  readonly after: number;
+  /**
+   * Up to this revision, only versions that the history retains are returned. Later ones may include superseded versions
+   * that the leader still has in memory.
+   */
+  readonly retainedUpTo: number;
+  /** Up to `retainedUpTo`, only the newest version of each key is returned. */
+  readonly isNewestOnly: boolean;
+  readonly withoutValues: boolean;
+  /** 0 requests only the head. */
+  readonly maxCount: number;
+};
+
+export type KeyVersion = Version & {
+  /** Without the bucket's prefix. */
+  readonly key: Buffer;
+  readonly mark: Mark;
+  /** The size of the value, even if it was left out. */
+  readonly valueBytes: number;
+  /** 0 and false for a superseded version. */
+  readonly expiresAtMs: number;
+  readonly isLeased: boolean;
+  /** The key's record has a newer version. Always false for a version from memory. */
+  readonly isSuperseded: boolean;
+};
+
+/** The claim covers everything in the page. */
+export type VersionPage = HistoryClaim & {
+  /** In ascending order. */
+  readonly versions: readonly KeyVersion[];
+  /** The page covers the revisions up to this one. The reader has caught up if that is the head's revision. */
+  readonly upTo: number;
+  /** As of the end of the read. */
+  readonly head: BucketHead;
+  /** The page has every version that was written in its range, so `head.droppedUpTo` does not affect it. */
+  readonly isComplete: boolean;
+  /** The query's claim or revision belongs to another history. The page has no versions. */
+  readonly isDiverged: boolean;
+  /** The leader's wall clock. */
+  readonly wallMs: number;
+};

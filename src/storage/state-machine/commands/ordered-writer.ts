@@ -1,0 +1,199 @@
+/**
+ * Applies the changes of keys in ordered buckets. The revision field of such a key holds the bucket's own sequence, and
+ * every removal leaves a marker.
+ *
+ * Invariants:
+ * 1. Each new version takes the next revision of its bucket. Dropping versions takes none.
+ * 2. The revision index and the bucket's head describe exactly the versions in the records, in every engine batch.
+ * 3. A value never disappears without a marker, so a reader that has seen all markers knows which keys exist.
+ * 4. Every change of a record is in the shard's change ring or leaves a removal record, as incremental backups require.
+ */
+import { emptyBytes, orderedPrefixBytes, userKeyOf } from '../../../base/index.js';
+import { KeyChange, type KeyName, Mark, usualMarkerTtlMs, type Version } from '../../../protocol/wire/index.js';
+import type { ChangeRing } from '../changes/change-ring.js';
+import type { RecentVersions } from '../ordered/recent-versions.js';
+import { isHidden, newestIn, type VersionList, versionsAfterWrite } from '../records/ordered-versions.js';
+import { orderKey } from '../records/revision-index.js';
+import { isLive, type StoredValue } from '../records/stored-values.js';
+import { isRemoved, removedAtMs, versionsOf } from '../records/versions.js';
+import type { ShardState } from '../shards/shard-state.js';
+import type { WritePipeline } from '../shards/write-pipeline.js';
+import type { HistorySettings } from './kept-versions.js';
+
+type KeyOf = KeyName & HistorySettings;
+
+/** How far a replayed revision that overtakes the shard's pushes it ahead. Each push costs other watchers a backfill. */
+const replayHeadroom = 2 ** 20;
+
+/** The part of `KeyWriter` that stores a record with everything that derives from its value. */
+export type RecordWriter = {
+  store(shard: ShardState, of: KeyOf, before: StoredValue | undefined, after: VersionList, endMs: number): void;
+  forgetVersions(shard: ShardState, of: KeyOf): void;
+  addHint(shard: ShardState, of: KeyOf, expiresAtMs: number): void;
+};
+
+export type OrderedWriterParts = {
+  readonly pipeline: WritePipeline;
+  readonly changes: ChangeRing;
+  readonly recent: RecentVersions;
+};
+
+export class OrderedWriter {
+  constructor(
+    private readonly parts: OrderedWriterParts,
+    private readonly records: RecordWriter,
+  ) {}
+
+  /** Returns the new revision. */
+  put(
+    shard: ShardState,
+    of: KeyOf,
+    expiresAtMs: number,
+    value: Buffer,
+    before?: StoredValue,
+    isLeased = false,
+  ): number {
+    const revision = shard.heads.edit(of).revision + 1;
+    this.append(
+      shard,
+      of,
+      before,
+      { revision, writtenAtMs: shard.timeMs, kind: KeyChange.Put, value },
+      expiresAtMs,
+      isLeased,
+    );
+    return revision;
+  }
+
+  /** Writes a marker, and returns its revision. */
+  mark(shard: ShardState, of: KeyOf, before: StoredValue | undefined, kind: KeyChange, mark: Mark): number {
+    const revision = shard.heads.edit(of).revision + 1;
+    this.append(shard, of, before, { revision, writtenAtMs: shard.timeMs, kind, mark, value: emptyBytes }, 0);
+    return revision;
+  }
+
+  /**
+   * Removes a value that has expired or lost its lease. Returns 0 if the key was removed already. As in JetStream, a bucket
+   * with a TTL shows no marker for an expiry unless it has a `markerTtlMs`.
+   */
+  expire(shard: ShardState, of: KeyOf, before: StoredValue, markerTtlMs = 0): number {
+    if (isRemoved(before)) return 0;
+    const isSilent = !isLive(before, shard.timeMs) && (of.versionsTtlMs ?? 0) > 0 && markerTtlMs === 0;
+    return this.mark(shard, of, before, KeyChange.Expire, isSilent ? Mark.Hidden : Mark.Transient);
+  }
+
+  /** Drops the record of a removed key if its time is over, and otherwise leaves a hint for that time. */
+  expireMarker(shard: ShardState, of: KeyOf, before: StoredValue, markerTtlMs: number): void {
+    const { mark = Mark.Plain, writtenAtMs } = newestIn(before);
+    const { versionsTtlMs = 0 } = of;
+    const ttlMs = mark >= Mark.Transient ? markerTtlMs || usualMarkerTtlMs(versionsTtlMs) : versionsTtlMs;
+    if (ttlMs === 0) return;
+    if (writtenAtMs + ttlMs <= shard.timeMs) this.drop(shard, of, before);
+    else this.records.addHint(shard, of, writtenAtMs + ttlMs);
+  }
+
+  /** Drops the key's versions below a revision, and returns how many. A hidden marker stays until its time is over. */
+  trim(shard: ShardState, of: KeyOf, before: StoredValue, below: number): number {
+    const all = [...versionsOf(before)];
+    const [newest, ...older] = all.filter(({ revision }) => revision >= below);
+    if (isHidden(all[0] as Version) || (older.length + 1 === all.length && newest !== undefined)) return 0;
+    if (newest !== undefined) this.replace(shard, of, before, [newest, ...older], before.expiresAtMs, 0);
+    else if (isRemoved(before)) this.drop(shard, of, before);
+    else this.mark(shard, of, before, KeyChange.Delete, Mark.Hidden);
+    return newest === undefined ? all.length : all.length - older.length - 1;
+  }
+
+  /** Writes a version that was first written elsewhere. Its revision must be above the bucket's. */
+  replay(shard: ShardState, of: KeyOf, before: StoredValue | undefined, version: Version, expiresAtMs: number): void {
+    if (version.revision > shard.revision + 1) shard.revision = version.revision + replayHeadroom;
+    this.append(shard, of, before, version, expiresAtMs);
+  }
+
+  /** Makes the bucket assign only revisions above `floor`. */
+  raise(shard: ShardState, of: KeyName, floor: number): void {
+    const head = shard.heads.edit(of);
+    head.revision = Math.max(head.revision, floor);
+    shard.revision = Math.max(shard.revision, floor);
+  }
+
+  /** Writes a key from a backup with its original versions. */
+  restore(shard: ShardState, of: KeyOf, before: StoredValue | undefined, after: VersionList, endMs: number): void {
+    const [{ revision, writtenAtMs }] = after;
+    this.raise(shard, of, revision);
+    const head = shard.heads.edit(of);
+    head.writtenAtMs = Math.max(head.writtenAtMs, writtenAtMs);
+    this.account(shard, of, before, after);
+    this.records.store(shard, of, before, after, endMs);
+    this.parts.recent.forget(of.bucketId);
+  }
+
+  private append(
+    shard: ShardState,
+    of: KeyOf,
+    before: StoredValue | undefined,
+    version: Version,
+    expiresAtMs: number,
+    isLeased = false,
+  ): void {
+    const head = shard.heads.edit(of);
+    head.revision = version.revision;
+    head.writtenAtMs = version.writtenAtMs;
+    this.parts.recent.note(shard, of, version, expiresAtMs, isLeased);
+    const after = versionsAfterWrite(version, before, of.maxVersions ?? 0, shard.timeMs);
+    const endMs = version.kind === KeyChange.Put ? expiresAtMs : removedAtMs;
+    this.replace(shard, of, before, after, endMs, version.revision);
+  }
+
+  /** `announced` is the revision of the new version, or 0 if there is none. */
+  private replace(
+    shard: ShardState,
+    of: KeyOf,
+    before: StoredValue | undefined,
+    after: VersionList,
+    endMs: number,
+    announced: number,
+  ): void {
+    this.account(shard, of, before, after);
+    this.records.store(shard, of, before, after, endMs);
+    shard.revision++;
+    this.parts.changes.noteOrdered(shard, after[0].kind, of, announced);
+  }
+
+  private drop(shard: ShardState, of: KeyOf, before: StoredValue): void {
+    const head = shard.heads.edit(of);
+    head.droppedUpTo = Math.max(head.droppedUpTo, before.revision);
+    this.account(shard, of, before, []);
+    this.records.forgetVersions(shard, of);
+  }
+
+  /** Updates the revision index and the totals for a record that changes from `before` to `after`. */
+  private account(shard: ShardState, of: KeyOf, before: StoredValue | undefined, after: readonly Version[]): void {
+    const { bucketId, key } = of;
+    const head = shard.heads.edit(of);
+    const pending = this.parts.pipeline.pendingOf(shard);
+    const count = (list: readonly Version[], sign: number): void => {
+      if (list[0] === undefined || isHidden(list[0])) return;
+      head.keys += sign;
+      head.versions += sign * list.length;
+      for (const { value } of list) head.bytes += sign * (key.length - orderedPrefixBytes + value.length);
+    };
+    const old = before === undefined ? [] : [...versionsOf(before)];
+    count(old, -1);
+    count(after, 1);
+    for (const revision of missingIn(after, old)) pending.delete(orderKey(head.ring, bucketId, revision));
+    // The key is copied, so that the pending write does not retain the whole log entry.
+    for (const revision of missingIn(old, after))
+      pending.put(orderKey(head.ring, bucketId, revision), Buffer.from(userKeyOf(key)));
+  }
+}
+
+/** The revisions of `others` that `list` lacks. Both are in descending order. */
+function missingIn(list: readonly Version[], others: readonly Version[]): readonly number[] {
+  const missing: number[] = [];
+  let at = 0;
+  for (const { revision } of others) {
+    while ((list[at]?.revision ?? 0) > revision) at++;
+    if (list[at]?.revision !== revision) missing.push(revision);
+  }
+  return missing;
+}

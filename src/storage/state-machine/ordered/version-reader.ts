@@ -1,0 +1,274 @@
+/**
+ * Reads the versions of an ordered bucket in the order of their revisions: recent ones from memory, others through the
+ * revision index.
+ *
+ * Invariants:
+ * 1. A page has every selected version in its range that was retained during the whole read.
+ * 2. A version that is left out because it was superseded has a successor at or below the page's `head.revision`.
+ * 3. One read examines a bounded number of index entries and bytes, whether or not they match.
+ */
+import {
+  type BucketId,
+  type Clock,
+  emptyBytes,
+  mapKey,
+  orderedPrefixBytes,
+  prefixEnd,
+  type ShardId,
+  userKeyOf,
+} from '../../../base/index.js';
+import { ringHash } from '../../../protocol/ring/index.js';
+import {
+  emptyHead,
+  KeyChange,
+  type KeyVersion,
+  Mark,
+  type VersionPage,
+  type VersionQuery,
+} from '../../../protocol/wire/index.js';
+import type { Engine } from '../../engine/index.js';
+import { dataKey, userKeyOfDataKey } from '../records/keys.js';
+import { PairCheck } from '../records/pair-check.js';
+import { pages } from '../records/ranges.js';
+import { orderRange, revisionOfOrderKey } from '../records/revision-index.js';
+import type { StoredValue } from '../records/stored-values.js';
+import { versionsOf } from '../records/versions.js';
+import { PipelineWaits } from '../shards/pipeline-waits.js';
+import type { ShardState } from '../shards/shard-state.js';
+import type { WritePipeline } from '../shards/write-pipeline.js';
+import type { Reader } from '../values/reader.js';
+import type { RecentVersions } from './recent-versions.js';
+import { bytesOfVersion } from './version-tail.js';
+
+/** `prefix` is a stored key, so it has at least the bucket's own prefix. */
+export type VersionRead = Pick<
+  VersionQuery,
+  'after' | 'retainedUpTo' | 'isNewestOnly' | 'withoutValues' | 'maxCount'
+> & {
+  readonly bucketId: BucketId;
+  readonly prefix: Buffer;
+  readonly isExact: boolean;
+  readonly maxBytes: number;
+};
+
+export type FoundVersions = Pick<VersionPage, 'versions' | 'upTo' | 'head' | 'isComplete'>;
+
+export type VersionReaderParts = {
+  readonly engine: Engine;
+  readonly clock: Clock;
+  readonly pipeline: WritePipeline;
+  readonly reader: Reader;
+  readonly recent: RecentVersions;
+  readonly shardOf: (shardId: ShardId) => ShardState;
+};
+
+/** An entry of the revision index. `key` is a stored key. */
+type Indexed = { readonly revision: number; readonly key: Buffer };
+
+const entriesPerRead = 256;
+const maxEntries = 4096;
+const maxReadBytes = 8 * 1024 * 1024;
+/** Records up to this size are read together, and larger ones one at a time. */
+const smallBytes = 16 * 1024;
+/** The keys with a prefix are read directly if there are at most this many, instead of searching the index for them. */
+const maxDirectKeys = 256;
+
+function selectorOf({ prefix, isExact }: VersionRead): (key: Buffer) => boolean {
+  const wanted = userKeyOf(prefix);
+  return (key) =>
+    isExact ? key.equals(wanted) : key.length >= wanted.length && wanted.compare(key, 0, wanted.length) === 0;
+}
+
+const withoutValue = (version: KeyVersion): KeyVersion => ({ ...version, value: emptyBytes });
+
+export class VersionReader {
+  private readonly waits: PipelineWaits;
+  private readonly running = new Set<Promise<unknown>>();
+
+  constructor(private readonly parts: VersionReaderParts) {
+    this.waits = new PipelineWaits(parts.pipeline);
+  }
+
+  /** Returns undefined if the engine must be read. From this call on, the bucket's new versions are kept in memory. */
+  readNow(shardId: ShardId, read: VersionRead): FoundVersions | undefined {
+    const shard = this.parts.shardOf(shardId);
+    const { bucketId, after, retainedUpTo, maxCount } = read;
+    const tail = this.parts.recent.tailOf(shard, bucketId, this.parts.clock.nowMs());
+    const head = headIn(shard, bucketId);
+    if (maxCount === 0 || after >= head.revision)
+      return { versions: [], upTo: Math.min(after, head.revision), head, isComplete: true };
+    const found = after < retainedUpTo ? undefined : tail.since(after, selectorOf(read), read);
+    if (found === undefined) return undefined;
+    const versions = read.withoutValues ? found.versions.map(withoutValue) : found.versions;
+    return { versions, upTo: found.cutAt ?? head.revision, head, isComplete: true };
+  }
+
+  /** Rejects with CORRUPT if the state is unreadable. The result is void if the shard's state was replaced meanwhile. */
+  read(shardId: ShardId, read: VersionRead): Promise<FoundVersions> {
+    const reading = this.readStored(this.parts.shardOf(shardId), read).finally(() => this.running.delete(reading));
+    this.running.add(reading);
+    return reading;
+  }
+
+  /** The bucket's newest revision. */
+  revisionOf(shardId: ShardId, bucketId: BucketId): number {
+    return this.parts.shardOf(shardId).heads.of(bucketId)?.revision ?? 0;
+  }
+
+  /** Called periodically, to free the memory of buckets that are no longer read. */
+  sweep(nowMs: number): void {
+    this.parts.recent.sweep(nowMs);
+  }
+
+  /** Resolves once no read uses the engine any more. */
+  async stop(): Promise<void> {
+    this.waits.stop();
+    await Promise.allSettled(this.running);
+  }
+
+  private async readStored(shard: ShardState, read: VersionRead): Promise<FoundVersions> {
+    const { bucketId, maxBytes, maxCount } = read;
+    const last = headIn(shard, bucketId).revision;
+    const versions: KeyVersion[] = [];
+    const endAt = (upTo: number) => ({ versions, upTo, head: headIn(shard, bucketId), isComplete: false });
+    if (!read.isExact) await this.waits.written(shard);
+    if (this.waits.isStopped) return endAt(read.after);
+    let [bytes, readBytes, examined] = [0, 0, 0];
+    for await (const { entries, upTo, count } of this.entriesOf(read, last)) {
+      const records = await this.recordsOf(
+        bucketId,
+        entries.map(({ key }) => key),
+      );
+      for (const { revision, key } of entries) {
+        let record = records.get(mapKey(key));
+        if (record === 'large') {
+          if (readBytes > maxReadBytes) return endAt(revision - 1);
+          record = await this.recordOf(bucketId, key);
+          readBytes += record?.encoded.length ?? 0;
+          records.set(mapKey(key), record);
+        }
+        const version = record && versionIn(shard, read, { revision, key }, record);
+        if (version === undefined) continue;
+        bytes += bytesOfVersion(version);
+        if (bytes > maxBytes && versions.length > 0) return endAt(revision - 1);
+        if (versions.push(version) >= maxCount) return endAt(revision);
+      }
+      examined += count;
+      if (examined >= maxEntries || this.waits.isStopped) return endAt(upTo);
+    }
+    return endAt(last);
+  }
+
+  /** Yields the selected entries up to revision `last`. `count` is the number of entries examined for them. */
+  private async *entriesOf(
+    read: VersionRead,
+    last: number,
+  ): AsyncGenerator<{ readonly entries: readonly Indexed[]; readonly upTo: number; readonly count: number }> {
+    const { bucketId, prefix, after } = read;
+    const direct = await this.entriesByKey(read, last);
+    if (direct !== undefined) {
+      yield { entries: direct, upTo: last, count: 0 };
+      return;
+    }
+    const { engine } = this.parts;
+    const [isSelected, check] = [selectorOf(read), new PairCheck(engine)];
+    const own = prefix.subarray(0, orderedPrefixBytes);
+    const perRead = Math.min(entriesPerRead, own.length === prefix.length ? read.maxCount : entriesPerRead);
+    for await (const pairs of pages(engine, orderRange(ringHash(own), bucketId, after, last), perRead)) {
+      await check.check(pairs);
+      const entries = pairs
+        .filter(([, key]) => isSelected(key))
+        .map(([entry, key]) => ({ revision: revisionOfOrderKey(entry), key: Buffer.concat([own, key]) }));
+      yield { entries, upTo: revisionOfOrderKey(pairs.at(-1)?.[0] as Buffer), count: pairs.length };
+    }
+  }
+
+  /** The entries of one key, or of a few small ones with a prefix. Undefined if the revision index is the cheaper way. */
+  private async entriesByKey(read: VersionRead, last: number): Promise<readonly Indexed[] | undefined> {
+    const { bucketId, prefix, isExact, after } = read;
+    if (!isExact && (prefix.length === orderedPrefixBytes || last - after <= maxEntries)) return undefined;
+    const keys = isExact ? [prefix] : await this.keysWith(bucketId, prefix);
+    if (keys === undefined) return undefined;
+    const records = await this.recordsOf(bucketId, keys);
+    const entries: Indexed[] = [];
+    for (const key of keys) {
+      const found = records.get(mapKey(key));
+      if (found === 'large' && !isExact) return undefined;
+      const record = found === 'large' ? await this.recordOf(bucketId, key) : found;
+      for (const { revision } of record === undefined ? [] : versionsOf(record))
+        if (revision > after && revision <= last) entries.push({ revision, key });
+    }
+    return entries.sort((one, other) => one.revision - other.revision);
+  }
+
+  /** Undefined if there are more than `maxDirectKeys`. */
+  private async keysWith(bucketId: BucketId, prefix: Buffer): Promise<readonly Buffer[] | undefined> {
+    const ring = ringHash(prefix);
+    const lt = dataKey(bucketId, ring, prefixEnd(prefix) as Buffer);
+    const keys: Buffer[] = [];
+    for await (const pairs of pages(this.parts.engine, { gte: dataKey(bucketId, ring, prefix), lt, keysOnly: true })) {
+      for (const [key] of pairs) keys.push(Buffer.from(userKeyOfDataKey(key)));
+      if (keys.length > maxDirectKeys) return undefined;
+    }
+    return keys;
+  }
+
+  private async recordsOf(
+    bucketId: BucketId,
+    keys: readonly Buffer[],
+  ): Promise<Map<string, StoredValue | 'large' | undefined>> {
+    const distinct = [...new Map(keys.map((key) => [mapKey(key), key]))];
+    const large = new Set<number>();
+    const skipping = { maxBytes: smallBytes, onSkipped: (at: number): void => void large.add(at) };
+    const found = await this.fetch(
+      bucketId,
+      distinct.map(([, key]) => key),
+      skipping,
+    );
+    return new Map(distinct.map(([name], at) => [name, large.has(at) ? 'large' : found[at]]));
+  }
+
+  private async recordOf(bucketId: BucketId, key: Buffer): Promise<StoredValue | undefined> {
+    return (await this.fetch(bucketId, [key]))[0];
+  }
+
+  /** Caches nothing, because a listing would displace the values that clients read. */
+  private fetch(
+    bucketId: BucketId,
+    keys: readonly Buffer[],
+    skipping?: Parameters<Reader['fetch']>[3],
+  ): Promise<readonly (StoredValue | undefined)[]> {
+    const dataKeys = keys.map((key) => dataKey(bucketId, ringHash(key), key));
+    return new Promise((resolve, reject) => {
+      this.parts.reader.fetch(dataKeys, (error, found) => (error ? reject(error) : resolve(found)), 0, skipping);
+    });
+  }
+}
+
+function headIn(shard: ShardState, bucketId: BucketId): FoundVersions['head'] {
+  const { ring: _, ...head } = shard.heads.of(bucketId) ?? { ...emptyHead, ring: 0 };
+  return head;
+}
+
+/** Undefined if the record no longer has the version, or the read does not want it. */
+function versionIn(
+  shard: ShardState,
+  read: VersionRead,
+  { revision, key }: Indexed,
+  record: StoredValue,
+): KeyVersion | undefined {
+  const isSuperseded = record.revision !== revision;
+  if (isSuperseded && read.isNewestOnly && revision <= read.retainedUpTo) return undefined;
+  for (const version of versionsOf(record)) {
+    if (version.revision !== revision) continue;
+    const { writtenAtMs, kind, mark = Mark.Plain, value } = version;
+    const isCurrent = !isSuperseded && kind === KeyChange.Put;
+    return {
+      ...{ key: userKeyOf(key), revision, writtenAtMs, kind, mark, isSuperseded, valueBytes: value.length },
+      value: read.withoutValues ? emptyBytes : value,
+      expiresAtMs: isCurrent ? record.expiresAtMs : 0,
+      isLeased: isCurrent && shard.leases.holding(read.bucketId, key)?.revision === revision,
+    };
+  }
+  return undefined;
+}

@@ -1,0 +1,23 @@
+/**
+ * Goal: a bucket that a JetStream client creates answers every KV call as real JetStream does.
+ * Method: that of tests/system/jetstream-comparison.test.ts, with more seeds and longer runs. A longer run begins with
+ * the calls of a shorter one, so `TEST_SEED` repeats a failure of either test here.
+ */
+import t from 'tap';
+import { hangGuardMs } from '../../support/hang-guard.js';
+import { compareWithJetStream } from '../../support/jetstream-comparison/compare.js';
+import { startJetStream, startRingraft } from '../../support/jetstream-comparison/servers.js';
+import { testSeed } from '../../support/seed.js';
+
+t.setTimeout(hangGuardMs);
+
+const [real, ringraft] = await Promise.all([startJetStream(t), startRingraft(t)]);
+
+for (const sizes of ['coarse', 'exact'] as const) {
+  t.test(`a bucket that the client creates agrees with JetStream, with ${sizes} sizes`, async (t) => {
+    for (let seed = testSeed; seed < testSeed + 20 && t.passing(); seed++) {
+      const report = await compareWithJetStream(real, ringraft, { seed, calls: 400, sizes });
+      t.ok(report === undefined, `seed ${seed}`, { report });
+    }
+  });
+}

@@ -1,0 +1,179 @@
+/** Draws bucket settings and KV calls from a seed. Calls are plain data, so that a failure can print them. */
+import { type Random, randomBetween } from '../../../src/base/index.js';
+
+/**
+ * How closely sizes are compared.
+ * - `coarse`: a value is either far below the bucket's limits or above them, and a bucket's size is zero or not.
+ * - `exact`: writes come close to the limits, and sizes must be equal. JetStream counts headers and its record format.
+ */
+export type Sizes = 'coarse' | 'exact';
+
+export type Settings = {
+  readonly history: number;
+  readonly maxValueSize: number;
+  readonly max_bytes: number;
+  readonly allow_direct: boolean;
+};
+
+export type Filter = string | string[];
+
+export type WatchOptions = {
+  readonly key: Filter;
+  readonly include: '' | 'history' | 'updates';
+  readonly ignoreDeletes: boolean;
+  readonly headers_only: boolean;
+  readonly resumeFromRevision: number;
+};
+
+type Value = { readonly text: string; readonly bytes: number };
+
+export type Write =
+  | { readonly type: 'put'; readonly key: string; readonly value: Value; readonly revision?: number }
+  | { readonly type: 'create'; readonly key: string; readonly value: Value }
+  | { readonly type: 'update'; readonly key: string; readonly value: Value; readonly revision: number }
+  | { readonly type: 'delete' | 'purge'; readonly key: string; readonly revision?: number };
+
+export type Call =
+  | Write
+  | { readonly type: 'get'; readonly key: string; readonly revision?: number }
+  | { readonly type: 'keys'; readonly filter: Filter }
+  | { readonly type: 'history'; readonly filter: Filter; readonly headersOnly: boolean }
+  | { readonly type: 'status' }
+  | { readonly type: 'purgeDeletes'; readonly olderThanMs: number }
+  | { readonly type: 'purgeBucket' }
+  | { readonly type: 'setHistory'; readonly history: number }
+  | { readonly type: 'watch'; readonly id: number; readonly options: WatchOptions }
+  | { readonly type: 'stop'; readonly id: number };
+
+export const isWrite = (call: Call): call is Write =>
+  ['put', 'create', 'update', 'delete', 'purge'].includes(call.type);
+
+const keys = ['a', 'b', 'a.x', 'a.y', 'a.x.1', 'b.x', 'Ab-c_/=', 'c.y.1'];
+const filters = ['>', '>', '>', '*', 'a.*', 'a.>', '*.x', '*.*.1', '*.y.>', 'none', 'none.>', ...keys];
+/**
+ * No two of these match the same key, since JetStream refuses filters that overlap. No two have the same first token:
+ * with `a` and `a.>`, nats-server 2.10.27 announces another number of entries than it delivers.
+ */
+const disjointFilters = ['a.>', 'b', 'c.*.1', 'Ab-c_/=', 'none'];
+const maxWatches = 4;
+const hourMs = 3_600_000;
+
+export function matches(filter: Filter, key: string): boolean {
+  const patternOf = (one: string) => one.replaceAll('.', '\\.').replaceAll('*', '[^.]+').replace('>', '.+');
+  return [filter].flat().some((one) => new RegExp(`^${patternOf(one)}$`).test(key));
+}
+
+export type SourceOptions = { readonly sizes: Sizes; readonly isBefore210: boolean };
+
+export class CallSource {
+  readonly settings: Settings;
+  /** The successful writes in order; the revision of each is its index plus 1. */
+  private readonly writtenKeys: string[] = [];
+  private readonly watchIds: number[] = [];
+  private drawn = 0;
+
+  constructor(
+    private readonly random: Random,
+    private readonly options: SourceOptions,
+  ) {
+    const isExact = options.sizes === 'exact';
+    // Before 2.10, a full bucket accepts some writes that later releases refuse.
+    const isTight = isExact && !options.isBefore210;
+    const tightBytes = this.between(400, 2500);
+    this.settings = {
+      history: this.history(),
+      maxValueSize: this.pick([-1, isExact ? this.between(60, 160) : 400]),
+      max_bytes: this.pick([-1, isTight ? tightBytes : 200_000]),
+      allow_direct: this.oneIn(2),
+    };
+  }
+
+  /** Records a successful write, so that later calls can name right and wrong revisions. */
+  noteWrite(key: string): number {
+    return this.writtenKeys.push(key);
+  }
+
+  next(): Call {
+    this.drawn++;
+    const key = this.pick(keys);
+    const condition = () => (this.oneIn(2) ? { revision: this.revisionOf(key) } : {});
+    const weighted: readonly (readonly [number, () => Call])[] = [
+      [20, () => ({ type: 'put', key, value: this.value() })],
+      [4, () => ({ type: 'put', key, value: this.value(), revision: this.oneIn(2) ? 0 : this.revisionOf(key) })],
+      [7, () => ({ type: 'create', key, value: this.value() })],
+      [9, () => ({ type: 'update', key, value: this.value(), revision: this.revisionOf(key) })],
+      [8, () => ({ type: 'delete', key, ...condition() })],
+      [4, () => ({ type: 'purge', key, ...condition() })],
+      [8, () => ({ type: 'get', key })],
+      [7, () => ({ type: 'get', key, revision: this.revisionOf(key) })],
+      [5, () => ({ type: 'keys', filter: this.filter() })],
+      [6, () => ({ type: 'history', filter: this.filter(), headersOnly: this.oneIn(4) })],
+      [6, () => ({ type: 'status' })],
+      // All markers are older, or none is: an age in between would depend on the speed of the run.
+      [2, () => ({ type: 'purgeDeletes', olderThanMs: this.pick([-hourMs, hourMs]) })],
+      [1, () => ({ type: this.oneIn(3) ? 'purgeBucket' : 'status' })],
+      [2, () => ({ type: 'setHistory', history: this.history() })],
+      [10, () => this.watchOrStop()],
+    ];
+    return this.pick(weighted.flatMap(([weight, draw]) => new Array<() => Call>(weight).fill(draw)))();
+  }
+
+  /** The calls that end a run: they stop the watches, and show all that the bucket holds. */
+  last(): Call[] {
+    const stops = this.watchIds.splice(0).map((id): Call => ({ type: 'stop', id }));
+    return [{ type: 'history', filter: '>', headersOnly: false }, { type: 'status' }, ...stops];
+  }
+
+  private watchOrStop(): Call {
+    if (this.between(1, maxWatches) <= this.watchIds.length)
+      return { type: 'stop', id: this.watchIds.shift() as number };
+    this.watchIds.push(this.drawn);
+    const options: WatchOptions = {
+      key: this.filter(),
+      include: this.pick(['', '', 'history', 'updates']),
+      ignoreDeletes: this.oneIn(4),
+      headers_only: this.oneIn(4),
+      // Releases of nats-server disagree about a start beyond the next revision.
+      resumeFromRevision: this.oneIn(4) ? this.between(1, this.writtenKeys.length + 1) : 0,
+    };
+    return { type: 'watch', id: this.drawn, options };
+  }
+
+  /** The key's last revision, one of its older ones, one of any key, or one that does not exist yet. Never 0. */
+  private revisionOf(key: string): number {
+    const own = this.writtenKeys.flatMap((written, index) => (written === key ? [index + 1] : []));
+    if (own.length === 0 || this.oneIn(4)) return this.between(1, this.writtenKeys.length + 2);
+    return this.pick(own.slice(this.oneIn(3) ? -6 : -1));
+  }
+
+  private value(): Value {
+    const text = `v${this.drawn}`;
+    if (this.oneIn(12)) return { text, bytes: 0 };
+    if (this.options.sizes === 'exact') return { text, bytes: this.between(1, 170) };
+    return { text, bytes: this.oneIn(12) ? this.pick([401, 250_000]) : this.between(5, 40) };
+  }
+
+  private filter(): Filter {
+    if (!this.oneIn(5)) return this.pick(filters);
+    const first = this.pick(disjointFilters);
+    const more = disjointFilters.filter((other) => other !== first && this.oneIn(2));
+    // The client refuses to send several filters to a nats-server before 2.10.
+    return this.options.isBefore210 ? first : [first, ...more];
+  }
+
+  private history(): number {
+    return this.pick([1, 1, 2, 3, 5, this.between(1, 64)]);
+  }
+
+  private between(min: number, max: number): number {
+    return randomBetween(this.random, min, max);
+  }
+
+  private oneIn(count: number): boolean {
+    return this.between(1, count) === 1;
+  }
+
+  private pick<const T>(choices: readonly T[]): T {
+    return choices[this.between(0, choices.length - 1)] as T;
+  }
+}

@@ -1,0 +1,53 @@
+/** The two kinds of server that the comparison talks to. Both use the same nats-server program, and stop with the test. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type JetStreamManager, jetstreamManager } from '@nats-io/jetstream';
+import { connect } from '@nats-io/transport-node';
+import type { TestCluster } from '../cluster.js';
+import { freePort, startNatsServer } from '../nats-server.js';
+import { readyCluster } from '../ready-cluster.js';
+import { until } from '../until.js';
+
+type Test = { teardown(end: () => Promise<void>): unknown };
+
+export type Server = {
+  readonly manager: JetStreamManager;
+  /** Whether the release of nats-server is older than 2.10. */
+  readonly isBefore210: boolean;
+};
+
+async function connectTo(t: Test, url: string): Promise<Server> {
+  const connection = await connect({ servers: url });
+  t.teardown(() => connection.close());
+  const manager = await until('JetStream answers', () => jetstreamManager(connection, { timeout: 60_000 }));
+  return { manager, isBefore210: /^2\.\d\./.test(connection.info?.version ?? '') };
+}
+
+export async function startJetStream(t: Test): Promise<Server> {
+  const directory = mkdtempSync(join(tmpdir(), 'ringraft-jetstream-'));
+  const nats = await startNatsServer(`jetstream { store_dir: ${JSON.stringify(directory)} }`);
+  t.teardown(async () => {
+    await nats.stop();
+    rmSync(directory, { recursive: true, force: true });
+  });
+  return connectTo(t, nats.url);
+}
+
+export async function startRingraft(t: Test): Promise<Server & { readonly cluster: TestCluster }> {
+  const leafPort = await freePort();
+  const cluster = await readyCluster(t, {
+    shards: 2,
+    natsConfig: `leafnodes { listen: "127.0.0.1:${leafPort}" }`,
+    settings: {
+      jetstreamDefault: true,
+      jetstreamManagesBuckets: true,
+      jetstreamLeafServers: [`nats://127.0.0.1:${leafPort}`],
+    },
+  });
+  const lines = ['served without a domain', 'JetStream consumers are served'];
+  await until('every node serves', () =>
+    cluster.nodeIds.every((id) => lines.every((line) => cluster.logOf(id).includes(line))),
+  );
+  return { ...(await connectTo(t, cluster.nats.url)), cluster };
+}

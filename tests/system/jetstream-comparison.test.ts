@@ -1,0 +1,35 @@
+/**
+ * Goal: a bucket that a JetStream client creates answers every KV call as real JetStream does.
+ * Method: seeded random calls go through the same client to both, and every answer and watched event is compared.
+ * Two controls check the comparison itself. tests/long has the same with more seeds.
+ */
+import t from 'tap';
+import { hangGuardMs } from '../support/hang-guard.js';
+import { compareWithJetStream } from '../support/jetstream-comparison/compare.js';
+import { startJetStream, startRingraft } from '../support/jetstream-comparison/servers.js';
+import { testSeed } from '../support/seed.js';
+
+t.setTimeout(hangGuardMs);
+
+const [real, ringraft] = await Promise.all([startJetStream(t), startRingraft(t)]);
+const calls = 120;
+
+t.test('JetStream agrees with itself', async (t) => {
+  const run = { seed: testSeed, calls, sizes: 'exact' } as const;
+  t.equal(await compareWithJetStream(real, await startJetStream(t), run), undefined);
+});
+
+t.test('a sharded bucket is found to differ', async (t) => {
+  t.equal((await ringraft.cluster.kvctl(['bucket', 'create', 'sharded'])).code, 0);
+  const run = { seed: testSeed, calls, sizes: 'coarse', bucket: 'sharded' } as const;
+  t.match(await compareWithJetStream(real, ringraft, run), /differ/);
+});
+
+for (const sizes of ['coarse', 'exact'] as const) {
+  t.test(`a bucket that the client creates agrees with JetStream, with ${sizes} sizes`, async (t) => {
+    for (let seed = testSeed; seed < testSeed + 2; seed++) {
+      const report = await compareWithJetStream(real, ringraft, { seed, calls, sizes });
+      t.ok(report === undefined, `seed ${seed}`, { report });
+    }
+  });
+}

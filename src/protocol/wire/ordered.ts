@@ -23,11 +23,19 @@ export type BucketHead = {
   readonly bytes: number;
   /** The highest revision of a marker that was dropped while it was the newest version of its key. */
   readonly droppedUpTo: number;
+  /** The shard's revision of the last such drop. */
+  readonly droppedAt: number;
+  /** When a value was last removed without a marker: the shard's revision of that change, and the bucket's before it. */
+  readonly vanishedAt: number;
+  readonly vanishedAfter: number;
 };
 
-export const emptyHead: BucketHead = { revision: 0, writtenAtMs: 0, versions: 0, keys: 0, bytes: 0, droppedUpTo: 0 };
+export const emptyHead: BucketHead = {
+  ...{ revision: 0, writtenAtMs: 0, versions: 0, keys: 0, bytes: 0 },
+  ...{ droppedUpTo: 0, droppedAt: 0, vanishedAt: 0, vanishedAfter: 0 },
+};
 
-/** A point in the history of the bucket's shard (`failover-log.ts`). Revision 0 is part of every history. */
+/** A point in the history of the bucket's shard (`failover-log.ts`). With the number 0, only the revision is checked. */
 export type HistoryClaim = { readonly shardRevision: number; readonly failoverNumber: number };
 
 export const noClaim: HistoryClaim = { shardRevision: 0, failoverNumber: 0 };
@@ -61,12 +69,14 @@ export type KeyVersion = Version & {
   readonly isSuperseded: boolean;
 };
 
-/** The claim covers everything in the page. */
+/** The claim is as of the start of the read. */
 export type VersionPage = HistoryClaim & {
   /** In ascending order. */
   readonly versions: readonly KeyVersion[];
   /** The page covers the revisions up to this one. The reader has caught up if that is the head's revision. */
   readonly upTo: number;
+  /** The bucket's newest revision at the start of the read. */
+  readonly firstHead: number;
   /** As of the end of the read. */
   readonly head: BucketHead;
   /** The page has every version that was written in its range, so `head.droppedUpTo` does not affect it. */
@@ -76,3 +86,7 @@ export type VersionPage = HistoryClaim & {
   /** The leader's wall clock. */
   readonly wallMs: number;
 };
+
+/** Whether a reader at this position lacks a version, or has yet to learn that a value has vanished. */
+export const hasNews = (head: BucketHead, reader: Pick<VersionQuery, 'after' | 'shardRevision'>): boolean =>
+  head.revision > reader.after || head.vanishedAt > reader.shardRevision;

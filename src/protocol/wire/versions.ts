@@ -8,7 +8,7 @@ import { decode } from './message-codec.js';
  * The kinds of marker that a removal leaves in an ordered bucket. The numbers are on the wire and on disk.
  * - `Plain` keeps the key's older versions. All others drop them.
  * - `Plain` and `Purge` stay for the bucket's TTL, and the others for its `markerTtlMs`.
- * - `Hidden` is for a removal that leaves no trace in JetStream. Only Ringraft's own watchers see it.
+ * - `Hidden` is for an expiry that leaves no trace in JetStream. Only Ringraft's own watchers see it.
  */
 export const Mark = { Plain: 0, Purge: 1, Transient: 2, Hidden: 3 } as const;
 export type Mark = (typeof Mark)[keyof typeof Mark];

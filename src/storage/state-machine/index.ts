@@ -16,7 +16,7 @@ export type { AttachedKey, Lease } from './leases/lease-records.js';
 export type { LeaseTable } from './leases/lease-table.js';
 export { wantedIndexes } from './maintenance/index-keeper.js';
 export { type FirstStart, firstLogMarkOf, logMarksPerIncarnation, NodeMetadata } from './node-metadata.js';
-export type { FoundVersions, VersionRead } from './ordered/version-reader.js';
+export type { VersionRead } from './ordered/version-reader.js';
 export { VersionTail } from './ordered/version-tail.js';
 export { minHeadedBytes } from './records/index-entries.js';
 export { isUnreadable } from './records/isolated-reads.js';

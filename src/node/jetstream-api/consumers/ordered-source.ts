@@ -59,7 +59,7 @@ export class OrderedSource implements Source {
     const isFromNow = this.settings.start === 'nothing';
     const asked = { ...this.query, after: Math.min(this.query.after, 2 ** 48), ...(isFromNow && { maxCount: 0 }) };
     const first = await watches.ordered.read(this.bucket, this.selection, asked, readMs);
-    this.query = { ...this.query, retainedUpTo: first.head.revision };
+    this.query = { ...this.query, retainedUpTo: first.firstHead };
     // As in JetStream, a start beyond the newest revision means the next one.
     this.take(isFromNow || first.isDiverged ? { ...first, upTo: first.head.revision } : first);
     while (!this.isCaughtUp && this.buffer.length === 0) {

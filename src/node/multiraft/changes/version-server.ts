@@ -17,8 +17,14 @@ import {
   WorkQueue,
 } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
-import type { ChangesAnswer, ChangesRequest, VersionQuery } from '../../../protocol/wire/index.js';
-import type { FoundVersions, StateMachine, VersionRead } from '../../../storage/state-machine/index.js';
+import {
+  type ChangesAnswer,
+  type ChangesRequest,
+  hasNews,
+  type VersionPage,
+  type VersionQuery,
+} from '../../../protocol/wire/index.js';
+import type { StateMachine, VersionRead } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 
@@ -90,9 +96,10 @@ export class VersionServer {
   private isProven({ shardId, query, read }: Asked): boolean {
     const { store } = this.parts;
     return (
-      query.after <= store.versions.revisionOf(shardId, read.bucketId) &&
+      query.after <= store.versions.headOf(shardId, read.bucketId).revision &&
       query.shardRevision <= store.revisionOf(shardId) &&
-      store.places.failoverLogOf(shardId).numberAt(query.shardRevision) === query.failoverNumber
+      (query.failoverNumber === 0 ||
+        store.places.failoverLogOf(shardId).numberAt(query.shardRevision) === query.failoverNumber)
     );
   }
 
@@ -120,8 +127,8 @@ export class VersionServer {
         run: (turn) => void this.readStored(asked).finally(() => turn.end()),
         refuse: () => this.refuse(asked),
       });
-    } else if (isDiverged || found.head.revision > read.after || dueMs <= clock.nowMs())
-      this.respond(asked, found, isDiverged);
+    } else if (isDiverged || hasNews(found.head, asked.query) || dueMs <= clock.nowMs())
+      this.respond(asked, { ...this.startOf(asked), ...found, isDiverged });
     else if (this.waitingCount >= maxWaitingRequests) this.refuse(asked);
     else {
       this.waiting.set(shardId, (this.waiting.get(shardId) ?? new Set<Asked>()).add(asked));
@@ -133,21 +140,28 @@ export class VersionServer {
     const { store, logger } = this.parts;
     const { shardId, read } = asked;
     const group = this.groupOf(asked);
-    const installations = group?.installations;
-    const found = await (group && store.versions.read(shardId, read))?.catch((error: unknown) => {
+    if (group === undefined) {
+      this.redirect(asked);
+      return;
+    }
+    const [{ installations }, start] = [group, this.startOf(asked)];
+    const found = await store.versions.read(shardId, read).catch((error: unknown) => {
       logger.warn({ shardId, error: String(error) }, 'could not read the versions of an ordered bucket');
     });
-    if (found && this.groupOf(asked) === group && group?.installations === installations)
-      this.respond(asked, found, false);
+    if (found && this.groupOf(asked) === group && group.installations === installations)
+      this.respond(asked, { ...start, ...found, isDiverged: false });
     else this.redirect(asked);
   }
 
-  private respond({ shardId, done }: Asked, found: FoundVersions, isDiverged: boolean): void {
-    const { store, clock } = this.parts;
+  private startOf({ shardId, read }: Asked): Pick<VersionPage, 'shardRevision' | 'failoverNumber' | 'firstHead'> {
+    const { store } = this.parts;
     const shardRevision = store.revisionOf(shardId);
     const failoverNumber = store.places.failoverLogOf(shardId).numberAt(shardRevision) ?? 0;
-    const versions = { ...found, isDiverged, shardRevision, failoverNumber, wallMs: Math.floor(clock.wallMs()) };
-    done({ shards: [], notLed: [], leaders: [], versions });
+    return { shardRevision, failoverNumber, firstHead: store.versions.headOf(shardId, read.bucketId).revision };
+  }
+
+  private respond({ done }: Asked, page: Omit<VersionPage, 'wallMs'>): void {
+    done({ shards: [], notLed: [], leaders: [], versions: { ...page, wallMs: Math.floor(this.parts.clock.wallMs()) } });
   }
 
   private resume(shardId: ShardId, isDue: (asked: Asked) => boolean): void {
@@ -163,7 +177,7 @@ export class VersionServer {
   onApplied(shardId: ShardId): void {
     if (this.waitingCount === 0) return;
     const { versions } = this.parts.store;
-    this.resume(shardId, ({ read }) => versions.revisionOf(shardId, read.bucketId) > read.after);
+    this.resume(shardId, ({ read, query }) => hasNews(versions.headOf(shardId, read.bucketId), query));
   }
 
   /** Answers the requests whose wait time has ended or whose bucket is no longer led here. Called periodically. */

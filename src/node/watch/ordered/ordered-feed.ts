@@ -6,7 +6,7 @@
  * 2. It stops when it cannot be sure to have every marker, or has lost the leader. Its readers then ask the leader.
  */
 import { type Clock, emptyBytes, pause, type Timer } from '../../../base/index.js';
-import type { HistoryClaim, VersionPage } from '../../../protocol/wire/index.js';
+import { type HistoryClaim, hasNews, type VersionPage } from '../../../protocol/wire/index.js';
 import { VersionTail } from '../../../storage/state-machine/index.js';
 import { isSelected, PrefixIndex, type Selection } from '../prefix-index.js';
 import { type OrderedBucket, retryMs, type VersionRequests } from './version-requests.js';
@@ -40,6 +40,12 @@ const keptMs = 60_000;
 const pageLimits = { maxBytes: 256 * 1024, maxCount: 4096 };
 const maxSpans = 16;
 
+/** While the feed lags, it reports its own end as the head, so that its readers wait instead of asking again at once. */
+const endOf = (page: VersionPage): VersionPage => ({
+  ...{ ...page, versions: [], isComplete: true, firstHead: page.upTo },
+  head: { ...page.head, revision: page.upTo },
+});
+
 export class OrderedFeed {
   private readonly tail: VersionTail;
   private readonly waiters = new PrefixIndex<Waiter>();
@@ -55,7 +61,7 @@ export class OrderedFeed {
     private readonly parts: OrderedFeedParts,
     private last: VersionPage,
   ) {
-    this.last = { ...last, versions: [] };
+    this.last = endOf(last);
     this.tail = new VersionTail(last.upTo);
     this.spans.set(last.failoverNumber, last.shardRevision);
     this.usedMs = parts.clock.nowMs();
@@ -70,22 +76,19 @@ export class OrderedFeed {
     return this.waiters.all.size;
   }
 
-  /** Whether the feed has versions that a reader at this revision lacks. */
-  isPast(revision: number): boolean {
-    return this.last.upTo > revision;
+  /** Whether the feed knows more than a reader at this position. */
+  isPast(position: VersionPosition): boolean {
+    return hasNews(this.last.head, position);
   }
 
   /** The selected versions after the position. Undefined if only the leader can tell. */
   pageAfter({ after, shardRevision, failoverNumber }: VersionPosition, selection: Selection): VersionPage | undefined {
     this.usedMs = this.parts.clock.nowMs();
     const { last } = this;
-    if (after > last.upTo || shardRevision > (this.spans.get(failoverNumber) ?? (failoverNumber === 0 ? 0 : -1)))
-      return undefined;
+    const provenUpTo = failoverNumber === 0 ? last.shardRevision : (this.spans.get(failoverNumber) ?? -1);
+    if (after > last.upTo || shardRevision > provenUpTo) return undefined;
     const found = this.tail.since(after, (key) => isSelected(selection, key), pageLimits);
-    if (found === undefined) return undefined;
-    // While the feed lags, the head is the feed's own end, so that its readers wait instead of asking again at once.
-    const head = last.head.revision === last.upTo ? last.head : { ...last.head, revision: last.upTo };
-    return { ...last, head, versions: found.versions, upTo: found.cutAt ?? last.upTo, isComplete: true };
+    return found && { ...last, versions: found.versions, upTo: found.cutAt ?? last.upTo };
   }
 
   /**
@@ -103,6 +106,10 @@ export class OrderedFeed {
     waiter.timer.cancel();
     this.waiters.remove(waiter.selection, waiter);
     waiter.wake(positionAfter(this.last));
+  }
+
+  private wakeAll(): void {
+    for (const waiter of [...this.waiters.all]) this.wake(waiter);
   }
 
   /** Abandons the poll in flight, which may wait at a former leader. */
@@ -138,7 +145,8 @@ export class OrderedFeed {
       tail.add(version);
       for (const waiter of [...this.waiters.of(version.key)]) this.wake(waiter);
     }
-    this.last = { ...page, versions: [] };
+    if (page.head.vanishedAt > this.last.shardRevision) this.wakeAll();
+    this.last = endOf(page);
     spans.set(page.failoverNumber, page.shardRevision);
     if (spans.size > maxSpans) spans.delete(spans.keys().next().value as number);
   }
@@ -148,6 +156,6 @@ export class OrderedFeed {
     if (this.isStopped) return;
     this.isStopped = true;
     this.parts.onStop();
-    for (const waiter of [...this.waiters.all]) this.wake(waiter);
+    this.wakeAll();
   }
 }

@@ -57,17 +57,18 @@ export class OrderedReads {
         await how.turns?.take(query.after < query.retainedUpTo ? backfillKind(selection) : 'changes');
         page = await this.read(bucket, selection, query, how.timeoutMs);
       }
-      const mayLackMarker = !page.isComplete && page.head.droppedUpTo > query.after;
+      const mayLackRemoval =
+        (!page.isComplete && page.head.droppedUpTo > query.after) || page.head.vanishedAt > query.shardRevision;
       const isQuiet =
-        page.versions.length === 0 && page.upTo === page.head.revision && !page.isDiverged && !mayLackMarker;
+        page.versions.length === 0 && page.upTo === page.head.revision && !page.isDiverged && !mayLackRemoval;
       if (!isQuiet || clock.nowMs() >= endsMs) return page;
       how.turns?.release();
       check(bucket);
       query = { ...query, ...positionAfter(page) };
       const feed = this.feedOf(bucket, page);
-      if (feed.isPast(query.after)) continue;
+      if (feed.isPast(query)) continue;
       const quiet = await feed.wait(selection, endsMs - clock.nowMs());
-      if (quiet.after >= query.after) query = { ...query, ...quiet };
+      if (quiet.after >= query.after && quiet.shardRevision >= query.shardRevision) query = { ...query, ...quiet };
     }
   }
 

@@ -11,9 +11,9 @@
 import { type Clock, isRingraftError, RingraftError } from '../../../base/index.js';
 import {
   changeWords,
+  hasNews,
   KeyChange,
   type KeyVersion,
-  noClaim,
   type ResetReason,
   type VersionPage,
   type VersionQuery,
@@ -45,6 +45,8 @@ export class OrderedRequest {
   private position = listing;
   /** The watcher knows no key from before `position.retainedUpTo` that it was not sent in this listing. */
   private isListing = true;
+  /** The shard's revision up to which the watcher knows of removals without a marker. Undefined if it gave a plain number. */
+  private seenShardRevision: number | undefined;
   private isTold = false;
   private isReset = false;
   private resetReason: ResetReason | undefined;
@@ -71,8 +73,9 @@ export class OrderedRequest {
       return;
     }
     const [retainedUpTo = 0, shardRevision = 0] = newestOf(given);
-    const claim = given.numbers === undefined ? noClaim : { shardRevision, failoverNumber: given.numbers[1] as number };
-    this.position = { ...listing, ...claim, after: given.since[0] as number, retainedUpTo };
+    const failoverNumber = given.numbers?.[1] ?? 0;
+    this.position = { ...listing, shardRevision, failoverNumber, after: given.since[0] as number, retainedUpTo };
+    this.seenShardRevision = given.since[1];
     this.isListing = given.isAheadUnsent === true;
     this.isTold = given.isTold;
   }
@@ -90,7 +93,8 @@ export class OrderedRequest {
     const endsMs = clock.nowMs() + this.query.timeoutMs;
     for (let isFresh = this.query.isFresh || this.query.isStrict === true; ; isFresh = false) {
       const page = await this.nextPage(Math.max(0, endsMs - clock.nowMs()), isFresh);
-      if (page === undefined) return { ...this.told(false), lacksLeader: true };
+      if (page === undefined)
+        return { since: this.query.since as string, isCaughtUp: false, isReset: false, lacksLeader: true };
       if (page.isDiverged) this.reset('diverged');
       else if (this.mayHaveMissed(page)) this.reset('expired');
       else {
@@ -103,33 +107,39 @@ export class OrderedRequest {
   /** Returns undefined if the leader is unreachable, and the watcher has a position to try another node with. */
   private async nextPage(leftMs: number, isFresh: boolean): Promise<VersionPage | undefined> {
     const { reads } = this.parts;
-    const { bucket, selection, turns, isFromNow, isStrict, hasBeat } = this.query;
+    const { bucket, selection, since, turns, isFromNow, isStrict, hasBeat } = this.query;
     const isNew = this.position === listing;
     if (isNew && isFromNow === true && !this.isReset) {
       const page = await reads.read(bucket, selection, { ...listing, maxCount: 0 }, Math.max(leftMs, minReadMs));
       return { ...page, upTo: page.head.revision };
     }
-    const mayGiveUp = isNew ? hasBeat === true : isStrict !== true;
+    const canResume = since !== undefined && !this.isReset && isStrict !== true;
+    const mayGiveUp = canResume || (hasBeat === true && isStrict !== true);
     const timeoutMs = Math.max(minReadMs, mayGiveUp ? Math.min(leftMs, minHoldMs) : leftMs);
     const waitMs = this.isTold && !this.query.isFresh ? leftMs : 0;
     try {
       return await reads.follow(bucket, selection, this.position, { isFresh, waitMs, timeoutMs, turns });
     } catch (error) {
-      if (isNew || isStrict === true || !isRingraftError(error, 'NO_LEADER')) throw error;
+      if (!canResume || !isRingraftError(error, 'NO_LEADER')) throw error;
       return undefined;
     }
   }
 
-  /** Whether a marker that the watcher needs may be gone. A watcher at revision 0 knows no key. */
+  /** Whether a removal that the watcher needs has left no marker, or no longer has one. A watcher at revision 0 knows no key. */
   private mayHaveMissed({ isComplete, head }: VersionPage): boolean {
-    const { after, retainedUpTo } = this.position;
-    const knowsKeys = after > 0 || (!this.isListing && retainedUpTo > 0);
-    return !isComplete && knowsKeys && head.droppedUpTo > (this.isListing ? Math.max(after, retainedUpTo) : after);
+    const { position, isListing } = this;
+    const seen = this.seenShardRevision;
+    const { after, retainedUpTo } = position;
+    if (after === 0 && (isListing || retainedUpTo === 0)) return false;
+    if (seen === undefined ? head.vanishedAt > 0 && head.vanishedAfter >= after : head.vanishedAt > seen) return true;
+    // A key whose marker was dropped before the last page was either reported then, or never sent.
+    if (isComplete || head.droppedAt <= (seen ?? 0)) return false;
+    return head.droppedUpTo > (isListing ? Math.max(after, retainedUpTo) : after);
   }
 
   /** Adds the page's events, as many as fit. Returns whether the watcher has caught up. */
   private take(page: VersionPage): boolean {
-    const retainedUpTo = this.position === listing ? page.head.revision : this.position.retainedUpTo;
+    const retainedUpTo = this.position === listing ? page.firstHead : this.position.retainedUpTo;
     let after = page.upTo;
     for (const version of page.versions) {
       const { revision, kind, expiresAtMs } = version;
@@ -140,7 +150,8 @@ export class OrderedRequest {
       break;
     }
     this.position = { ...this.position, ...positionAfter(page), after, retainedUpTo };
-    this.isTold = after >= page.head.revision;
+    this.seenShardRevision = page.shardRevision;
+    this.isTold = !hasNews(page.head, this.position);
     return this.isTold;
   }
 

@@ -173,10 +173,7 @@ export class KeyWriter {
     before: StoredValue,
     kept: StoredValue | undefined,
   ): void {
-    if (shard.hasIndexOf(of.bucketId)) this.index(shard, of, before, undefined);
-    if (shard.leases.keyCount > 0) shard.leases.detach(this.parts.pipeline.pendingOf(shard), of.bucketId, of.key);
-    // An expiry hint that is already due is removed by the leader's `Reclaim` command instead.
-    if (before.expiresAtMs > shard.timeMs) this.removeHint(shard, of, before.expiresAtMs);
+    this.release(shard, of, before);
     const versions = versionsWith(shard, of, kind, 0, kept);
     if (versions.length === 0) {
       this.forget(shard, of);
@@ -194,6 +191,20 @@ export class KeyWriter {
     this.addHint(shard, of, shard.timeMs);
   }
 
+  /** Removes what derives from a value that is going away. */
+  private release(shard: ShardState, of: KeyOf, before: StoredValue): void {
+    if (shard.hasIndexOf(of.bucketId)) this.index(shard, of, before, undefined);
+    if (shard.leases.keyCount > 0) shard.leases.detach(this.parts.pipeline.pendingOf(shard), of.bucketId, of.key);
+    // An expiry hint that is already due is removed by the leader's `Reclaim` command instead.
+    if (before.expiresAtMs > shard.timeMs) this.removeHint(shard, of, before.expiresAtMs);
+  }
+
+  /** Deletes a key's record with all its versions, and notifies no watcher. */
+  erase(shard: ShardState, of: KeyOf, before: StoredValue): void {
+    this.release(shard, of, before);
+    this.forgetVersions(shard, of);
+  }
+
   /** Expires the history of a key that was removed earlier. Watchers are not notified again. */
   private expireVersions(shard: ShardState, of: KeyOf, left: StoredValue): void {
     const endMs = versionsEndMs(left, of);
@@ -205,7 +216,7 @@ export class KeyWriter {
    * Watchers already know that the key is gone. But an earlier backup has its history, so an incremental backup needs a
    * record of the drop.
    */
-  forgetVersions(shard: ShardState, of: KeyOf): void {
+  private forgetVersions(shard: ShardState, of: KeyOf): void {
     this.forget(shard, of);
     if (!supports(shard.featureLevel, 'incrementalBackups')) return;
     const record = encodeRemoval(KeyChange.Expire, shard.timeMs, of.bucketId, of.key);

@@ -5,7 +5,7 @@
  * Invariants:
  * 1. Each new version takes the next revision of its bucket. Dropping versions takes none.
  * 2. The revision index and the bucket's head describe exactly the versions in the records, in every engine batch.
- * 3. A value never disappears without a marker, so a reader that has seen all markers knows which keys exist.
+ * 3. A value that disappears leaves a marker, or else `vanishedAt` in the head, which resets the bucket's watchers.
  * 4. Every change of a record is in the shard's change ring or leaves a removal record, as incremental backups require.
  */
 import { emptyBytes, orderedPrefixBytes, userKeyOf } from '../../../base/index.js';
@@ -28,7 +28,7 @@ const replayHeadroom = 2 ** 20;
 /** The part of `KeyWriter` that stores a record with everything that derives from its value. */
 export type RecordWriter = {
   store(shard: ShardState, of: KeyOf, before: StoredValue | undefined, after: VersionList, endMs: number): void;
-  forgetVersions(shard: ShardState, of: KeyOf): void;
+  erase(shard: ShardState, of: KeyOf, before: StoredValue): void;
   addHint(shard: ShardState, of: KeyOf, expiresAtMs: number): void;
 };
 
@@ -78,7 +78,14 @@ export class OrderedWriter {
    */
   expire(shard: ShardState, of: KeyOf, before: StoredValue, markerTtlMs = 0): number {
     if (isRemoved(before)) return 0;
-    const isSilent = !isLive(before, shard.timeMs) && (of.versionsTtlMs ?? 0) > 0 && markerTtlMs === 0;
+    const hasExpired = !isLive(before, shard.timeMs);
+    const { revision, replayedUpTo } = shard.heads.edit(of);
+    // While a bucket is being copied, its next revision belongs to the source.
+    if (hasExpired && revision === replayedUpTo) {
+      this.drop(shard, of, before);
+      return 0;
+    }
+    const isSilent = hasExpired && (of.versionsTtlMs ?? 0) > 0 && markerTtlMs === 0;
     return this.mark(shard, of, before, KeyChange.Expire, isSilent ? Mark.Hidden : Mark.Transient);
   }
 
@@ -98,8 +105,7 @@ export class OrderedWriter {
     const [newest, ...older] = all.filter(({ revision }) => revision >= below);
     if (isHidden(all[0] as Version) || (older.length + 1 === all.length && newest !== undefined)) return 0;
     if (newest !== undefined) this.replace(shard, of, before, [newest, ...older], before.expiresAtMs, 0);
-    else if (isRemoved(before)) this.drop(shard, of, before);
-    else this.mark(shard, of, before, KeyChange.Delete, Mark.Hidden);
+    else this.drop(shard, of, before);
     return newest === undefined ? all.length : all.length - older.length - 1;
   }
 
@@ -107,12 +113,15 @@ export class OrderedWriter {
   replay(shard: ShardState, of: KeyOf, before: StoredValue | undefined, version: Version, expiresAtMs: number): void {
     if (version.revision > shard.revision + 1) shard.revision = version.revision + replayHeadroom;
     this.append(shard, of, before, version, expiresAtMs);
+    shard.heads.edit(of).replayedUpTo = version.revision;
   }
 
   /** Makes the bucket assign only revisions above `floor`. */
   raise(shard: ShardState, of: KeyName, floor: number): void {
     const head = shard.heads.edit(of);
+    const isCopy = head.replayedUpTo > 0 && head.replayedUpTo === head.revision;
     head.revision = Math.max(head.revision, floor);
+    if (isCopy) head.replayedUpTo = head.revision;
     shard.revision = Math.max(shard.revision, floor);
   }
 
@@ -159,11 +168,20 @@ export class OrderedWriter {
     this.parts.changes.noteOrdered(shard, after[0].kind, of, announced);
   }
 
+  /** Deletes the key's record, and takes no revision of the bucket. */
   private drop(shard: ShardState, of: KeyOf, before: StoredValue): void {
     const head = shard.heads.edit(of);
-    head.droppedUpTo = Math.max(head.droppedUpTo, before.revision);
+    shard.revision++;
+    this.parts.changes.noteOrdered(shard, KeyChange.Delete, of, 0);
+    if (isRemoved(before)) {
+      head.droppedUpTo = Math.max(head.droppedUpTo, before.revision);
+      head.droppedAt = shard.revision;
+    } else {
+      head.vanishedAt = shard.revision;
+      head.vanishedAfter = head.revision;
+    }
     this.account(shard, of, before, []);
-    this.records.forgetVersions(shard, of);
+    this.records.erase(shard, of, before);
   }
 
   /** Updates the revision index and the totals for a record that changes from `before` to `after`. */

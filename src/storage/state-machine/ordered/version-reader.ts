@@ -110,9 +110,9 @@ export class VersionReader {
     return reading;
   }
 
-  /** The bucket's newest revision. */
-  revisionOf(shardId: ShardId, bucketId: BucketId): number {
-    return this.parts.shardOf(shardId).heads.of(bucketId)?.revision ?? 0;
+  /** A live view. */
+  headOf(shardId: ShardId, bucketId: BucketId): FoundVersions['head'] {
+    return this.parts.shardOf(shardId).heads.of(bucketId) ?? emptyHead;
   }
 
   /** Called periodically, to free the memory of buckets that are no longer read. */
@@ -246,8 +246,7 @@ export class VersionReader {
 }
 
 function headIn(shard: ShardState, bucketId: BucketId): FoundVersions['head'] {
-  const { ring: _, ...head } = shard.heads.of(bucketId) ?? { ...emptyHead, ring: 0 };
-  return head;
+  return { ...(shard.heads.of(bucketId) ?? emptyHead) };
 }
 
 /** Undefined if the record no longer has the version, or the read does not want it. */

@@ -2,7 +2,7 @@
  * The sequences and totals of a shard's ordered buckets. They are held in memory, and written as one record with every
  * batch that changes them.
  *
- *   record = (bucket:u16 ring:u32 revision:u48 written ms:u48 versions:u48 keys:u48 bytes:u48 dropped up to:u48)*
+ *   record = (bucket:u16 ring:u32, and a u48 for each of `numbers`)*
  *
  * Invariant: a bucket's revision never exceeds that of its shard. So a restore or a recovery that leaps past the shard's
  * revisions also leaps past the bucket's.
@@ -14,9 +14,24 @@ import type { EngineBatch } from '../../engine/index.js';
 import { type Arc, isOnArc, SystemKind, systemKey } from '../records/keys.js';
 import { u16At, u32At, u48At, writeU16, writeU32, writeU48 } from '../records/numbers.js';
 
-export type StoredHead = { -readonly [Name in keyof BucketHead]: number } & { readonly ring: number };
+export type StoredHead = { -readonly [Name in keyof BucketHead]: number } & {
+  readonly ring: number;
+  /** The revision of the last version that was copied from another store; 0 if none was. */
+  replayedUpTo: number;
+};
 
-const numbers = ['revision', 'writtenAtMs', 'versions', 'keys', 'bytes', 'droppedUpTo'] as const;
+const numbers = [
+  'revision',
+  'writtenAtMs',
+  'versions',
+  'keys',
+  'bytes',
+  'droppedUpTo',
+  'droppedAt',
+  'vanishedAt',
+  'vanishedAfter',
+  'replayedUpTo',
+] as const;
 const numbersAt = 6;
 const headBytes = numbersAt + 6 * numbers.length;
 
@@ -27,7 +42,7 @@ export class BucketHeads {
   static decode(bytes: Buffer): BucketHeads {
     const table = new BucketHeads();
     for (let at = 0; at < bytes.length; at += headBytes) {
-      const head = { ...emptyHead, ring: u32At(bytes, at + 2) };
+      const head = { ...emptyHead, replayedUpTo: 0, ring: u32At(bytes, at + 2) };
       for (const [n, name] of numbers.entries()) head[name] = u48At(bytes, at + numbersAt + 6 * n);
       table.heads.set(u16At(bytes, at) as BucketId, head);
     }
@@ -52,7 +67,7 @@ export class BucketHeads {
     this.isChanged = true;
     let head = this.heads.get(bucketId);
     if (head === undefined) {
-      head = { ...emptyHead, ring: ringHash(key) };
+      head = { ...emptyHead, replayedUpTo: 0, ring: ringHash(key) };
       this.heads.set(bucketId, head);
     }
     return head;

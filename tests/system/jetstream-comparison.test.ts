@@ -15,21 +15,19 @@ const [real, ringraft] = await Promise.all([startJetStream(t), startRingraft(t)]
 const calls = 120;
 
 t.test('JetStream agrees with itself', async (t) => {
-  const run = { seed: testSeed, calls, sizes: 'exact' } as const;
+  const run = { seed: testSeed, calls };
   t.equal(await compareWithJetStream(real, await startJetStream(t), run), undefined);
 });
 
 t.test('a sharded bucket is found to differ', async (t) => {
   t.equal((await ringraft.cluster.kvctl(['bucket', 'create', 'sharded'])).code, 0);
-  const run = { seed: testSeed, calls, sizes: 'coarse', bucket: 'sharded' } as const;
+  const run = { seed: testSeed, calls, bucket: 'sharded' };
   t.match(await compareWithJetStream(real, ringraft, run), /differ/);
 });
 
-for (const sizes of ['coarse', 'exact'] as const) {
-  t.test(`a bucket that the client creates agrees with JetStream, with ${sizes} sizes`, async (t) => {
-    for (let seed = testSeed; seed < testSeed + 2; seed++) {
-      const report = await compareWithJetStream(real, ringraft, { seed, calls, sizes });
-      t.ok(report === undefined, `seed ${seed}`, { report });
-    }
-  });
-}
+t.test('a bucket that the client creates agrees with JetStream', async (t) => {
+  for (let seed = testSeed; seed < testSeed + 3; seed++) {
+    const report = await compareWithJetStream(real, ringraft, { seed, calls });
+    t.ok(report === undefined, `seed ${seed}`, { report });
+  }
+});

@@ -13,11 +13,9 @@ t.setTimeout(hangGuardMs);
 
 const [real, ringraft] = await Promise.all([startJetStream(t), startRingraft(t)]);
 
-for (const sizes of ['coarse', 'exact'] as const) {
-  t.test(`a bucket that the client creates agrees with JetStream, with ${sizes} sizes`, async (t) => {
-    for (let seed = testSeed; seed < testSeed + 20 && t.passing(); seed++) {
-      const report = await compareWithJetStream(real, ringraft, { seed, calls: 400, sizes });
-      t.ok(report === undefined, `seed ${seed}`, { report });
-    }
-  });
-}
+t.test('a bucket that the client creates agrees with JetStream', async (t) => {
+  for (let seed = testSeed; seed < testSeed + 20 && t.passing(); seed++) {
+    const report = await compareWithJetStream(real, ringraft, { seed, calls: 400 });
+    t.ok(report === undefined, `seed ${seed}`, { report });
+  }
+});

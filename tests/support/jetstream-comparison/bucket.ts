@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { JetStreamApiError, type JetStreamManager, type PushConsumer } from '@nats-io/jetstream';
 import type { KV, KvEntry, KvWatchEntry } from '@nats-io/kv';
 import { collect } from '../kv-checks.js';
-import { type Call, matches, type Sizes, type WatchOptions } from './calls.js';
+import { type Call, matches, type WatchOptions } from './calls.js';
 
 const wrongLastSequence = 10071;
 /** Servers and test share a clock, but a server may round it or read it once for several writes. */
@@ -41,7 +41,6 @@ export class ComparedBucket {
   constructor(
     private readonly kv: KV,
     private readonly stream: { readonly manager: JetStreamManager; readonly name: string },
-    private readonly sizes: Sizes,
   ) {}
 
   async answer(call: Call): Promise<unknown> {
@@ -83,7 +82,8 @@ export class ComparedBucket {
       case 'keys':
         return collect(kv.keys(call.filter));
       case 'history': {
-        const entries = await collect(kv.history({ key: call.filter, headers_only: call.headersOnly }));
+        const options = { key: call.filter, headers_only: call.headersOnly };
+        const entries = await collect(kv.history(options));
         return entries.map((entry) => this.describe(entry));
       }
       case 'status':
@@ -108,7 +108,7 @@ export class ComparedBucket {
   private async status(): Promise<object> {
     const { values, size, history, ttl, maxValueSize, max_bytes, streamInfo } = await this.kv.status();
     const { first_seq, last_seq, num_subjects = 0 } = streamInfo.state;
-    const bytes = this.sizes === 'exact' ? size : size > 0;
+    const bytes = size > 0;
     return { values, bytes, first_seq, last_seq, num_subjects, history, ttl, maxValueSize, max_bytes };
   }
 

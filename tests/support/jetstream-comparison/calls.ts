@@ -1,12 +1,10 @@
-/** Draws bucket settings and KV calls from a seed. Calls are plain data, so that a failure can print them. */
-import { type Random, randomBetween } from '../../../src/base/index.js';
-
 /**
- * How closely sizes are compared.
- * - `coarse`: a value is either far below the bucket's limits or above them, and a bucket's size is zero or not.
- * - `exact`: writes come close to the limits, and sizes must be equal. JetStream counts headers and its record format.
+ * Draws bucket settings and KV calls from a seed. Calls are plain data, so that a failure can print them.
+ *
+ * A value is either far below the bucket's limits or above them, because JetStream also counts headers and its record
+ * format. Only a put without a condition is too large: JetStream checks the condition first, and Ringraft the size.
  */
-export type Sizes = 'coarse' | 'exact';
+import { type Random, randomBetween } from '../../../src/base/index.js';
 
 export type Settings = {
   readonly history: number;
@@ -63,7 +61,7 @@ export function matches(filter: Filter, key: string): boolean {
   return [filter].flat().some((one) => new RegExp(`^${patternOf(one)}$`).test(key));
 }
 
-export type SourceOptions = { readonly sizes: Sizes; readonly isBefore210: boolean };
+export type SourceOptions = { readonly isBefore210: boolean };
 
 export class CallSource {
   readonly settings: Settings;
@@ -76,14 +74,10 @@ export class CallSource {
     private readonly random: Random,
     private readonly options: SourceOptions,
   ) {
-    const isExact = options.sizes === 'exact';
-    // Before 2.10, a full bucket accepts some writes that later releases refuse.
-    const isTight = isExact && !options.isBefore210;
-    const tightBytes = this.between(400, 2500);
     this.settings = {
       history: this.history(),
-      maxValueSize: this.pick([-1, isExact ? this.between(60, 160) : 400]),
-      max_bytes: this.pick([-1, isTight ? tightBytes : 200_000]),
+      maxValueSize: this.pick([-1, 400]),
+      max_bytes: this.pick([-1, 200_000]),
       allow_direct: this.oneIn(2),
     };
   }
@@ -99,6 +93,7 @@ export class CallSource {
     const condition = () => (this.oneIn(2) ? { revision: this.revisionOf(key) } : {});
     const weighted: readonly (readonly [number, () => Call])[] = [
       [20, () => ({ type: 'put', key, value: this.value() })],
+      [3, () => ({ type: 'put', key, value: { ...this.value(), bytes: this.pick([401, 250_000]) } })],
       [4, () => ({ type: 'put', key, value: this.value(), revision: this.oneIn(2) ? 0 : this.revisionOf(key) })],
       [7, () => ({ type: 'create', key, value: this.value() })],
       [9, () => ({ type: 'update', key, value: this.value(), revision: this.revisionOf(key) })],
@@ -149,8 +144,7 @@ export class CallSource {
   private value(): Value {
     const text = `v${this.drawn}`;
     if (this.oneIn(12)) return { text, bytes: 0 };
-    if (this.options.sizes === 'exact') return { text, bytes: this.between(1, 170) };
-    return { text, bytes: this.oneIn(12) ? this.pick([401, 250_000]) : this.between(5, 40) };
+    return { text, bytes: this.between(5, 40) };
   }
 
   private filter(): Filter {

@@ -9,7 +9,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { Kvm } from '@nats-io/kv';
 import { seededRandom } from '../../../src/base/index.js';
 import { ComparedBucket, type Watch } from './bucket.js';
-import { type Call, CallSource, isWrite, type Sizes } from './calls.js';
+import { type Call, CallSource, isWrite } from './calls.js';
 import type { Server } from './servers.js';
 
 /** Ends the wait for an event that never comes. It is no limit on speed. */
@@ -18,7 +18,6 @@ const maxWaitMs = 30_000;
 export type Run = {
   readonly seed: number;
   readonly calls: number;
-  readonly sizes: Sizes;
   /** By default the client creates a bucket named after the seed. */
   readonly bucket?: string;
 };
@@ -65,7 +64,8 @@ class Comparison {
   ) {}
 
   async step(call: Call): Promise<string | undefined> {
-    const { real, candidate } = this;
+    const real = this.real;
+    const candidate = this.candidate;
     const [expected, found] = await Promise.all([real.answer(call), candidate.answer(call)]);
     this.trace.push(`${this.trace.length + 1}. ${show(call)} -> ${show(expected).slice(0, 160)}`);
     if (!isDeepStrictEqual(expected, found))
@@ -93,22 +93,18 @@ class Comparison {
 
 /** Returns nothing if all answers and events agree, and otherwise a report with the seed and all calls. */
 export async function compareWithJetStream(real: Server, candidate: Server, run: Run): Promise<string | undefined> {
-  const { seed, sizes, bucket = `${sizes}-${seed}` } = run;
+  const { seed, bucket = `seed-${seed}` } = run;
   const isBefore210 = real.isBefore210 || candidate.isBefore210;
-  const source = new CallSource(seededRandom(seed), { sizes, isBefore210 });
+  const source = new CallSource(seededRandom(seed), { isBefore210 });
   const name = `KV_${bucket}`;
   const open = async ({ manager }: Server) =>
-    new ComparedBucket(
-      await new Kvm(manager.jetstream()).create(bucket, { ...source.settings }),
-      { manager, name },
-      sizes,
-    );
+    new ComparedBucket(await new Kvm(manager.jetstream()).create(bucket, { ...source.settings }), { manager, name });
   const buckets = await Promise.all([open(real), open(candidate)]);
   const comparison = new Comparison(source, ...buckets);
   const found = await comparison.run(run.calls);
   for (const each of buckets) each.stopWatches();
   await Promise.all([real, candidate].map(({ manager }) => manager.streams.delete(name)));
   if (found === undefined) return undefined;
-  const heading = `TEST_SEED=${seed}, ${sizes} sizes, bucket ${show(source.settings)}`;
+  const heading = `TEST_SEED=${seed}, bucket ${show(source.settings)}`;
   return [heading, ...comparison.trace, `seed ${seed}, after call ${comparison.trace.length}: ${found}`].join('\n');
 }

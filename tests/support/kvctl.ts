@@ -17,14 +17,17 @@ export type KvctlOptions = {
   readonly env?: Readonly<Record<string, string>>;
   /** Aborting it is Ctrl-C. */
   readonly signal?: AbortSignal;
+  /** Called with each piece of standard output. */
+  readonly onOutput?: (output: string) => unknown;
 };
 
 const { version } = JSON.parse(readFileSync(join(packageRoot(), 'package.json'), 'utf8')) as { version: string };
 
-const collecting = (chunks: Buffer[]): Writable =>
+const collecting = (chunks: Buffer[], onOutput?: KvctlOptions['onOutput']): Writable =>
   new Writable({
     write(chunk: Buffer, _encoding, done) {
       chunks.push(Buffer.from(chunk));
+      onOutput?.(String(chunk));
       done();
     },
   });
@@ -42,7 +45,7 @@ export async function kvctl(
   const stdout: Buffer[] = [];
   const stderr: Buffer[] = [];
   const io = {
-    out: collecting(stdout),
+    out: collecting(stdout, options.onOutput),
     err: collecting(stderr),
     in: Readable.from([Buffer.from(options.input ?? '')]),
     env: { ...process.env, NO_COLOR: '1', ...options.env },

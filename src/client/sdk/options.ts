@@ -191,6 +191,8 @@ const watching = {
   key: bucketKey,
   /** Resume at the `since` of an earlier watch of the same keys. Without it the existing entries come first. */
   since: text,
+  /** Ordered buckets: begin with the change that follows this revision, instead of the existing entries. */
+  afterRevision: number,
   /** Ends the watch. */
   signal,
   /**

@@ -74,13 +74,17 @@ export class WatchPosition {
   enter({ changes, isReset }: ChangePage): readonly WatchedChange[] {
     this.isListing ||= isReset;
     if (this.marks.size === 0) return changes;
-    return changes.filter((change) => {
-      const key = digestOf([change.key]);
-      const isReported = this.marks.has(key) && this.marks.get(key) === versionOf(change);
-      if (isReported) this.marksInPage.add(key);
+    const keyed = changes.map((change) => ({ change, key: digestOf([change.key]) }));
+    // A page of an ordered bucket can have several versions of a key. Those before the marked one were reported too.
+    const reportedUpTo = new Map<string, number>();
+    for (const [at, { change, key }] of keyed.entries()) {
+      if (this.marks.has(key) && this.marks.get(key) === versionOf(change)) reportedUpTo.set(key, at);
+    }
+    for (const { key } of keyed) {
+      if (reportedUpTo.has(key)) this.marksInPage.add(key);
       else this.marks.delete(key);
-      return !isReported;
-    });
+    }
+    return keyed.flatMap(({ change, key }, at) => (at > (reportedUpTo.get(key) ?? -1) ? [change] : []));
   }
 
   /** Advances past an undecodable change of the current page. */

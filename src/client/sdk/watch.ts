@@ -52,6 +52,16 @@ export function watchedOf<Key>(
 
 type Step = WatchedChange | ResetEvent | { readonly type: 'caughtUp' };
 
+/** Nodes accept a revision in place of a token. */
+function startOf({ since, afterRevision }: Pick<WatchOptions, 'since' | 'afterRevision'>): string | undefined {
+  if (afterRevision === undefined) return since;
+  const refusal = (why: string) =>
+    new RingraftError('BAD_REQUEST', `"afterRevision" ${why}`, { fields: { option: 'afterRevision' } });
+  if (since !== undefined) throw refusal('cannot be combined with "since"');
+  if (!Number.isSafeInteger(afterRevision) || afterRevision < 0) throw refusal('is a whole number from 0');
+  return String(afterRevision);
+}
+
 /**
  * An async iterator of watch events. It never ends by itself, and fetches nothing until the next event is requested.
  *
@@ -75,9 +85,10 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
   constructor(
     private readonly codecs: Codecs<Value, Key>,
     openReader: (since: string | undefined) => ChangeReader,
-    { since, signal, onDecodeError }: WatchOptions<Key>,
+    options: WatchOptions<Key>,
   ) {
-    this.position = new WatchPosition(since);
+    const { signal, onDecodeError } = options;
+    this.position = new WatchPosition(startOf(options));
     this.reader = openReader(this.position.nodeToken);
     this.signal = signal;
     this.onDecodeError = onDecodeError;

@@ -29,6 +29,8 @@ const leaderless = (merge: string): Options => ({ mode: 'leaderless', merge });
 export const dataBuckets: Readonly<Record<string, Options>> = {
   plain: {},
   versions: { history: 4 },
+  ordered: { ordered: true },
+  orderedVersions: { ordered: true, history: 3 },
   limited: { ttlMs: 9 * hourMs, maxValueBytes: 8, defaultLevel: 'one' },
   users: {},
   large: {},
@@ -41,10 +43,10 @@ export const dataBuckets: Readonly<Record<string, Options>> = {
 const bucketsFor: Partial<Record<Option, readonly string[]>> = {
   field: ['map'],
   context: ['siblings'],
-  lease: ['plain'],
-  leaseRevision: ['plain'],
-  purge: ['versions'],
-  revision: ['versions'],
+  lease: ['plain', 'ordered'],
+  leaseRevision: ['plain', 'ordered'],
+  purge: ['versions', 'orderedVersions'],
+  revision: ['versions', 'orderedVersions'],
 };
 
 export const missingBucket = 'nowhere';
@@ -81,7 +83,8 @@ const choices: Partial<Record<Option, readonly unknown[]>> = {
   afterToken: ['after a page'],
   is: ['=', '!=', '<', '<=', '>', '>='],
   hasNumber: [-12, 0, 5, 40],
-  inBucket: ['plain', 'versions'],
+  inBucket: ['plain', 'versions', 'ordered'],
+  markerTtlMs: [hourMs, 2 * hourMs],
   defaultLevel: ['lease', 'quorum', 'one'],
   history: [2, 9],
   unique: [true, false],
@@ -97,6 +100,7 @@ const companions: Partial<Record<Option, Options>> = {
   readQuorum: { consistency: 'quorum' },
   maxStalenessMs: { consistency: 'one' },
   leaseRevision: { lease: '{t}.lease' },
+  markerTtlMs: { ordered: true },
   evict: { maxBytes: 2 ** 26 },
   cacheEvict: { cacheShare: 0.125 },
 };
@@ -138,9 +142,9 @@ export class Generator {
     if (findOps.includes(op)) return 'users';
     if (['add', 'remove', 'contains', 'members', 'edit'].includes(op)) return this.pick(['set', 'set', 'map']);
     if (op === 'enable' || op === 'disable') return this.pick(['flag', 'flag', 'map']);
-    if (leaseOps.includes(op)) return this.pick(['plain', 'versions']);
+    if (leaseOps.includes(op)) return this.pick(['plain', 'versions', 'ordered', 'orderedVersions']);
     if (this.chance(30)) return this.pick([op === 'incr' ? 'counter' : 'siblings', 'newest', 'map']);
-    return this.pick(['plain', 'plain', 'versions', 'versions', 'users', 'limited']);
+    return this.pick(['plain', 'plain', 'versions', 'versions', 'ordered', 'orderedVersions', 'users', 'limited']);
   }
 
   private valueIn(bucket: string): string {

@@ -55,7 +55,8 @@ export const commandOf = (op: Op): string[] => (commands[op] ?? op).split(' ');
 
 const flags: Names = {
   ...sameNames('purge', 'lease', 'revision', 'consistency', 'available', 'field', 'strict', 'context', 'prefix'),
-  ...sameNames('reverse', 'limit', 'mode', 'evict', 'history', 'announce', 'merge', 'unique'),
+  ...sameNames('reverse', 'limit', 'mode', 'evict', 'history', 'ordered', 'announce', 'merge', 'unique'),
+  markerTtlMs: 'marker-ttl',
   ifAbsent: 'absent',
   ifRevision: 'revision',
   ttlMs: 'ttl',
@@ -167,7 +168,7 @@ const needsHex = (call: Call): boolean =>
 /** The flags and the positional arguments of a call. */
 function wordsOf(call: Call, isHex: boolean): [string[], Fields] {
   const fields = spelt(call, names(call.op), (value, type, option) => {
-    if (type === 'duration') return `${value}ms`;
+    if (type === 'duration' || option === 'markerTtlMs') return `${value}ms`;
     return isHex && (option === 'ifValue' || option === 'hasValue') ? hexOf(value) : value;
   });
   const words = Object.entries(fields)

@@ -1,11 +1,11 @@
 /** The model of bucket and index administration. */
 import { hasDuplicates } from './model-queries.js';
-import { type Bucket, compare, isLeaderless, Refusal, refuseIf, type State, skipIf } from './state.js';
+import { type Bucket, compare, isLeaderless, isOrdered, Refusal, refuseIf, type State, skipIf } from './state.js';
 import type { Call, Options, Outcome } from './vocabulary.js';
 
 function shown(bucket: Bucket): Outcome {
   const common = { mode: 'consistent', ttlMs: 0, maxValueBytes: 0, cacheShare: 0, announce: false };
-  const absent = { cacheEvict: undefined, maxBytes: undefined, evict: undefined };
+  const absent = { cacheEvict: undefined, maxBytes: undefined, evict: undefined, markerTtlMs: undefined };
   const own = isLeaderless(bucket)
     ? { merge: 'siblings', writeQuorum: 1, readQuorum: 1, strict: false }
     : { defaultLevel: 'linearizable', history: 1 };
@@ -13,7 +13,8 @@ function shown(bucket: Bucket): Outcome {
     .sort(([one], [other]) => compare(one, other))
     .map(([name, { on, unique }]) => ({ name, on, unique: unique || undefined }));
   const { name, settings } = bucket;
-  return { name, ...common, ...absent, ...own, ...settings, indexes: indexes.length > 0 ? indexes : undefined };
+  const normalized = { ordered: settings.ordered || undefined, indexes: indexes.length > 0 ? indexes : undefined };
+  return { name, ...common, ...absent, ...own, ...settings, ...normalized };
 }
 
 function configure(bucket: Bucket, asked: Options): Outcome {
@@ -25,6 +26,8 @@ function configure(bucket: Bucket, asked: Options): Outcome {
   } else {
     refuseIf([merge, writeQuorum, readQuorum, strict].some((each) => each !== undefined));
   }
+  if (settings.ordered === true) refuseIf(settings.mode === 'leaderless' || settings.evict !== undefined);
+  else refuseIf(settings.markerTtlMs !== undefined);
   refuseIf(settings.evict !== undefined && maxBytes === undefined);
   refuseIf(settings.cacheEvict !== undefined && settings.cacheShare === undefined);
   bucket.settings = settings;
@@ -54,9 +57,10 @@ export function administer(state: State, call: Call): Outcome {
   }
   const bucket = state.bucket(name);
   if (op === 'changeBucket') {
-    const { mode, merge } = options;
+    const { mode, merge, ordered } = options;
     skipIf(Object.keys(options).length === 0 && call.mistake === undefined);
     refuseIf(mode !== undefined && (mode === 'leaderless') !== isLeaderless(bucket));
+    refuseIf(ordered !== undefined && ordered !== isOrdered(bucket));
     refuseIf(merge !== undefined && merge !== (bucket.settings.merge ?? 'siblings'));
     return configure(bucket, options);
   }

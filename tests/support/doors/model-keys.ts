@@ -1,6 +1,16 @@
 /** The model of keys and leases in Raft buckets. */
 import { checkUnique } from './model-queries.js';
-import { type Bucket, current, liveKeys, Refusal, refuseIf, type State, skipIf, type Version } from './state.js';
+import {
+  type Bucket,
+  current,
+  isOrdered,
+  liveKeys,
+  Refusal,
+  refuseIf,
+  type State,
+  skipIf,
+  type Version,
+} from './state.js';
 import type { Call, Options, Outcome } from './vocabulary.js';
 
 export const numberIn = (value: string): number => (/^-?\d+$/.test(value) ? Number(value) : Number.NaN);
@@ -48,8 +58,10 @@ export function read(bucket: Bucket, { op, key, options }: Call): Outcome {
 function addVersion(state: State, bucket: Bucket, key: string, op: Version['op'], value = '', rest = {}): number {
   const { history = 1 } = bucket.settings;
   const revision = ++state.clock;
-  const versions = [...(bucket.entries.get(key)?.versions ?? []), { op, value, revision }].slice(-history);
-  if (op !== 'put' && history === 1) bucket.entries.delete(key);
+  // In an ordered bucket every removal leaves a marker, and an expiry leaves nothing else.
+  const older = op === 'expire' && isOrdered(bucket) ? [] : (bucket.entries.get(key)?.versions ?? []);
+  const versions = [...older, { op, value, revision }].slice(-history);
+  if (op !== 'put' && history === 1 && !isOrdered(bucket)) bucket.entries.delete(key);
   else bucket.entries.set(key, { versions, ...rest });
   return revision;
 }
@@ -83,7 +95,8 @@ export function effect(state: State, bucket: Bucket, op: string, { key, value, o
       refuseIf(old.value.length > (options.maxOldValueBytes ?? old.value.length), 'TOO_LARGE');
       return { value: old.value, revision: addVersion(state, bucket, key, 'del') };
     case 'del':
-      if (options.purge === true && bucket.entries.delete(key)) return { found: true, revision: ++state.clock };
+      if (options.purge === true && bucket.entries.delete(key))
+        return { found: true, revision: isOrdered(bucket) ? addVersion(state, bucket, key, 'del') : ++state.clock };
       return old === undefined ? { found: false } : { found: true, revision: addVersion(state, bucket, key, 'del') };
     default:
       return { revision: store(value, newTtlMs) };
@@ -94,7 +107,7 @@ export function effect(state: State, bucket: Bucket, op: string, { key, value, o
 export function checkWrite(bucket: Bucket, { op, key, value, options }: Call): void {
   const { lease, leaseRevision } = options;
   refuseIf(conditionCount(options) > 1 || (op === 'cas' && conditionCount(options) === 0));
-  refuseIf(lease === undefined ? leaseRevision !== undefined : !key.startsWith('{t}'));
+  refuseIf(lease === undefined ? leaseRevision !== undefined : !key.startsWith('{t}') && !isOrdered(bucket));
   skipIf(lease !== undefined && (bucket.indexes.size > 0 || Boolean(bucket.settings.ttlMs)));
   refuseIf(['put', 'putIfAbsent', 'cas', 'append'].includes(op) && isTooLong(bucket, value), 'TOO_LARGE');
 }

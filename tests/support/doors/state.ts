@@ -84,6 +84,8 @@ export class State {
 
 export const isLeaderless = ({ settings }: Bucket): boolean => settings.mode === 'leaderless';
 
+export const isOrdered = ({ settings }: Bucket): boolean => settings.ordered === true;
+
 /** The version that a read gives. */
 export function current(bucket: Bucket, key: string): Version | undefined {
   const newest = bucket.entries.get(key)?.versions.at(-1);

@@ -47,7 +47,7 @@ const common: Names = {
   ...sameNames(...conditions, 'requestId', 'purge', 'lease', 'revision', 'consistency', 'readQuorum', 'available'),
   ...sameNames('signal', 'initial', 'field', 'strict', 'context', 'writeQuorum', 'prefix', 'gte', 'lt', 'reverse'),
   ...sameNames('limit', 'withExpiry', 'onMore', 'mode', 'defaultLevel', 'maxValueBytes', 'cacheShare', 'cacheEvict'),
-  ...sameNames('maxBytes', 'evict', 'history', 'announce', 'merge', 'unique'),
+  ...sameNames('maxBytes', 'evict', 'history', 'ordered', 'markerTtlMs', 'announce', 'merge', 'unique'),
   ttlMs: 'ttl',
   timeoutMs: 'timeout',
   maxStalenessMs: 'maxStaleness',

@@ -57,7 +57,7 @@ function classes({ direct, admin }: Opened['doors']): Comparison[] {
       'client/direct',
       'Client',
       client,
-      `${ofNodes} comparisons leases inspectSource traffic mapEpoch scanReplicas askForBackup askForRecovery restoreMany takeOverMany bucketNamed hasSingleServer homeDoor close`,
+      `${ofNodes} comparisons leases inspectSource traffic mapEpoch scanReplicas askForBackup askForRecovery restoreMany takeOverMany ordered bucketNamed hasSingleServer homeDoor close`,
     ],
     ['client/nats-kv', 'Kvm', [], 'open create list'],
     [
@@ -147,7 +147,7 @@ async function service({ doors: { raw, json }, logins }: Opened): Promise<Compar
 
 /** Commands on data that the model does not cover, with their flags. */
 const otherDataCommands = {
-  watch: 'prefix key since-file exec',
+  watch: 'prefix key since-file after-revision exec',
   lock: 'ttl wait',
   elect: 'ttl wait',
   'lease ls': '',

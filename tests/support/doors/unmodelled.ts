@@ -31,7 +31,7 @@ export const optionsOutsideModel = {
   connectNats: `servers name connectTimeoutMs ${login}`,
   connectClient: 'cluster timeoutMs maxInFlight traceparent clock random ownsBus door node',
   'store.bucket': 'codec keys',
-  'bucket.watch': 'prefix key since signal onDecodeError',
+  'bucket.watch': 'prefix key since afterRevision signal onDecodeError',
   'bucket.replica': 'prefix onChange onDecodeError',
   'replica.fresh': 'timeout signal',
   'bucket.lease': 'ttl',

@@ -125,6 +125,18 @@ export class OrderedWriter {
     shard.revision = Math.max(shard.revision, floor);
   }
 
+  /**
+   * Raises the sequence after a restore or a recovery. A watcher that resumes from a revision below `floor` may know
+   * writes that were lost, so it is reset.
+   */
+  leap(shard: ShardState, of: KeyName, floor: number): void {
+    const head = shard.heads.edit(of);
+    if (floor <= head.revision) return;
+    this.raise(shard, of, floor);
+    head.vanishedAt = shard.revision;
+    head.vanishedAfter = floor - 1;
+  }
+
   /** Writes a key from a backup with its original versions. */
   restore(shard: ShardState, of: KeyOf, before: StoredValue | undefined, after: VersionList, endMs: number): void {
     const [{ revision, writtenAtMs }] = after;

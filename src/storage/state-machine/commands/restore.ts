@@ -23,7 +23,7 @@ const leaseNameOf = ({ lease }: Command): Buffer | undefined =>
 
 export const restore: Effect = (writer, shard, command, before) => {
   const isOrdered = isOrderedKey(command.key);
-  if (isOrdered) writer.ordered.raise(shard, command, command.expectedRevision);
+  if (isOrdered) writer.ordered.leap(shard, command, command.expectedRevision);
   else if (command.expectedRevision > shard.revision) shard.revision = command.expectedRevision;
   if (command.value.length === 0) return { code: 0, revision: shard.revision, found: false };
   const { versions, expiresAtMs } = decodeRestored(command.value);

@@ -1,6 +1,7 @@
 /** kvctl watch: prints the current keys, then streams their changes. */
 import { isUtf8 } from 'node:buffer';
 import { RingraftError } from '../../../base/index.js';
+import { parseCount } from '../../../base/text/index.js';
 import type { ChangePage } from '../../../client/connection/index.js';
 import { exitCodes, inOneLine, write } from '../../terminal/index.js';
 import { type Arguments, type Command, optionalText } from '../frame/command.js';
@@ -58,9 +59,11 @@ async function run(context: Context, args: Arguments): Promise<number> {
   const path = optionalText(args, 'sinceFile');
   const file = path === undefined ? undefined : new SinceFile(path);
   const keys = watchedKeys(context, args);
+  const revision = optionalText(args, 'afterRevision');
+  const start = revision === undefined ? undefined : String(parseCount(revision, '--after-revision', 0));
   warnOfPattern(context, args);
   let isCaughtUp = false;
-  for await (const page of context.changes(keys, await file?.read())) {
+  for await (const page of context.changes(keys, (await file?.read()) ?? start)) {
     const { changes, since, isReset } = page;
     if (isReset) isCaughtUp = false;
     const isNews = page.isCaughtUp && !isCaughtUp;
@@ -90,6 +93,11 @@ export const watch: Command = {
         type: 'string',
         requiresArg: true,
         describe: 'Save the resume token in this file, and resume from it on the next run',
+      })
+      .option('after-revision', {
+        type: 'string',
+        requiresArg: true,
+        describe: 'Ordered buckets: begin with the change after this revision, unless --since-file has a token',
       })
       .option('exec', {
         type: 'string',

@@ -8,7 +8,15 @@
  * 3. A range that no replica serves is an error. With `isPartial` it is recorded in `missing` instead.
  */
 
-import { type Clock, highest, isRingraftError, keyAfter, pause, RingraftError } from '../../../base/index.js';
+import {
+  type Clock,
+  highest,
+  isRingraftError,
+  keyAfter,
+  orderedPrefix,
+  pause,
+  RingraftError,
+} from '../../../base/index.js';
 import { counted } from '../../../base/text/index.js';
 import {
   oneOfSamePlace,
@@ -18,7 +26,13 @@ import {
   scanBounds,
 } from '../../../client/direct/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
-import { type ClusterMap, foundingShards, type MapShard, type ShardStatus } from '../../../protocol/wire/index.js';
+import {
+  type ClusterMap,
+  foundingShards,
+  liveBucket,
+  type MapShard,
+  type ShardStatus,
+} from '../../../protocol/wire/index.js';
 import type { MissingRange } from '../../backup/index.js';
 import { replicaOf, type SurveyedNode, survey } from '../../health/index.js';
 import { arcRange } from './arcs.js';
@@ -136,7 +150,8 @@ export class Survivors {
   private shardsOf({ bucket, options }: Reading): readonly MapShard[] {
     const shards = bucket.mode === 'leaderless' ? foundingShards(this.map) : this.map.shards;
     const bounds = scanBounds(options);
-    const place = bounds && oneOfSamePlace(bounds);
+    const ringTag = liveBucket(this.map.buckets, bucket.name)?.ringTag;
+    const place = ringTag === undefined ? bounds && oneOfSamePlace(bounds) : orderedPrefix(ringTag);
     if (place === undefined) return shards;
     const position = ringHash(place);
     return shards.filter(({ arcStart, arcEnd }) => position >= arcStart && position < arcEnd);

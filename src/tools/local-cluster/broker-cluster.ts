@@ -7,9 +7,14 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pingSettings } from '../../base/index.js';
 import { freePorts } from './ports.js';
-import type { BrokerPlan } from './topology.js';
+import type { LocalBroker } from './state.js';
 
 const host = '127.0.0.1';
+
+export type BrokerPlan = Omit<LocalBroker, 'pid' | 'startTime'> & {
+  /** The URL of its leafnode port, if it has one. */
+  readonly leafUrl?: string | undefined;
+};
 
 export async function planBrokerCluster(
   stateDirectory: string,
@@ -40,7 +45,7 @@ ${pingSettings}cluster {
 }
 
 /** The configuration of a leafnode port on this machine, and its URL. */
-export const leafPortAt = (port: number): { readonly text: string; readonly url: string } => ({
-  text: `leafnodes { listen: "${host}:${port}" }\n`,
-  url: `nats://${host}:${port}`,
+export const leafPortAt = (port: number, address = host): { readonly text: string; readonly url: string } => ({
+  text: `leafnodes { listen: "${address}:${port}" }\n`,
+  url: `nats://${address}:${port}`,
 });

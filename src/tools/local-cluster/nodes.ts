@@ -8,11 +8,19 @@ import { type LocalProcesses, startCommand, systemProcesses } from './processes.
 import { kvdPath } from './programs.js';
 import { changeState, type LocalNode, type LocalState, readState, serverText } from './state.js';
 
-/** The flags for a node with its own broker: that broker's URL, and the file that enables fault injection. */
+/**
+ * The flags for a node with its own broker: that broker's URLs, and the file that enables fault injection. A leaf
+ * connection to another broker would get around partitions.
+ */
 function topologyFlags(stateDirectory: string, { topology }: LocalState, id: string): readonly string[] {
   if (topology === undefined) return [];
   const url = topology.nodeUrls[id];
-  return [...(url === undefined ? [] : ['--nats', url]), '--faults', faultFileOf(stateDirectory, id)];
+  const leafUrl = topology.leafUrls?.[id];
+  return [
+    ...(url === undefined ? [] : ['--nats', url]),
+    ...(leafUrl === undefined ? [] : ['--set', `jetstreamLeafServers=${JSON.stringify([leafUrl])}`]),
+    ...['--faults', faultFileOf(stateDirectory, id)],
+  ];
 }
 
 /**

@@ -34,6 +34,8 @@ export type LocalTopology = {
   readonly socketPath: string;
   /** The URL at which each node reaches its own broker. */
   readonly nodeUrls: Readonly<Record<string, string>>;
+  /** The URL of the leafnode port of each node's own broker. Absent if the cluster serves no JetStream clients. */
+  readonly leafUrls?: Readonly<Record<string, string>> | undefined;
   /** The command prefix that starts a program on each host. It is empty without namespaces. */
   readonly prefixes: Readonly<Record<string, readonly string[]>>;
   /** The network namespaces, with the `netns` back end. */

@@ -12,7 +12,7 @@ import { RingraftError, readTextFile } from '../../base/index.js';
 import { type ClusterConfig, loadConfig, servesJetStream } from '../../protocol/config/index.js';
 import { fileNames } from '../security/index.js';
 import { forgetOrigin, foundedSettings, recordOrigin } from './bootstrap-settings.js';
-import { leafPortAt, planBrokerCluster } from './broker-cluster.js';
+import { type BrokerPlan, leafPortAt, planBrokerCluster } from './broker-cluster.js';
 import { startBroker, untilAccepts } from './brokers.js';
 import { forgetMembership } from './membership.js';
 import { findNatsServer } from './nats-server.js';
@@ -30,7 +30,7 @@ import {
   removeState,
   serverText,
 } from './state.js';
-import { type BrokerPlan, endTopology, planTopology, startFaultServer, untilShaped } from './topology.js';
+import { endTopology, planTopology, startFaultServer, untilShaped } from './topology.js';
 
 const stopTimeoutMs = 15_000;
 
@@ -157,7 +157,7 @@ export async function startLocalCluster(
   const plan =
     options.backend === undefined
       ? { brokers: await sharedBrokers(options, natsServer, given), topology: undefined }
-      : await planTopology(stateDirectory, nodesOf(options), natsServer, options.backend);
+      : await planTopology(stateDirectory, nodesOf(options), natsServer, options.backend, servesJetStream(given));
   const { path, config } = writeEffectiveConfig(options, plan.brokers);
   const { source = options.configPath } = options;
   if (options.isFounded !== true) recordOrigin(stateDirectory, source, loadConfig(options.configPath));

@@ -25,11 +25,12 @@ import {
   setUpNetns,
   tearDownNetns,
 } from '../faults/index.js';
+import { type BrokerPlan, leafPortAt } from './broker-cluster.js';
 import { natsServerVersion } from './nats-server.js';
 import { logPathOf, logTail } from './paths.js';
 import { freePorts } from './ports.js';
 import { type LocalPorts, startCommand, untilStopped } from './processes.js';
-import type { Backend, LocalBroker, LocalState, LocalTopology } from './state.js';
+import type { Backend, LocalState, LocalTopology } from './state.js';
 
 const listenTimeoutMs = 10_000;
 const stopTimeoutMs = 5000;
@@ -47,14 +48,9 @@ const writeDeadlineMs = 1000;
 /** A subscriber with more pending bytes is dropped too. The limit is twice the maximum message size. */
 const maxPendingBytes = 2 * 1024 * 1024;
 /** In separate namespaces, all hosts can use the same ports. */
-const netnsPorts = { clientPort: 4222, routePort: 6222 } as const;
+const netnsPorts = { clientPort: 4222, routePort: 6222, leafPort: 7422 } as const;
 
 const faultServerPath = join(packageRoot(), 'dist', 'bin', 'fault-server.js');
-
-export type BrokerPlan = Omit<LocalBroker, 'pid' | 'startTime'> & {
-  /** The URL of its leafnode port, if it has one. */
-  readonly leafUrl?: string | undefined;
-};
 
 export type TopologyPlan = {
   readonly brokers: readonly BrokerPlan[];
@@ -63,6 +59,7 @@ export type TopologyPlan = {
 
 type Host = FaultHost & {
   readonly routePort: number;
+  readonly leafPort: number;
   /** The addresses at which this host reaches the later hosts. */
   readonly routes: readonly string[];
   /** The URL at which the node reaches its broker. */
@@ -78,6 +75,7 @@ export async function planTopology(
   nodes: readonly string[],
   natsServer: string,
   backend: Backend,
+  hasLeafPorts: boolean,
 ): Promise<TopologyPlan> {
   const directory = join(stateDirectory, 'brokers');
   mkdirSync(directory, { recursive: true });
@@ -88,6 +86,7 @@ export async function planTopology(
   const configPath = join(directory, 'faults.json');
   writeFileSync(configPath, `${JSON.stringify(config, null, 2)}\n`);
   const pings = postponesRoutePings(natsServerVersion(natsServer)) ? densePings : {};
+  const leafOf = ({ leafPort, address }: Host) => leafPortAt(leafPort, address);
   const brokers = hosts.map((host) => {
     const name = brokerOf(host.node);
     const path = join(directory, `${name}.conf`);
@@ -103,8 +102,10 @@ export async function planTopology(
       ...limits,
       ...pings,
     });
-    writeFileSync(path, text);
-    return { name, url: `nats://${address}:${clientPort}`, command: [...host.prefix, natsServer, '-c', path] };
+    const leaf = hasLeafPorts ? leafOf(host) : undefined;
+    writeFileSync(path, text + (leaf?.text ?? ''));
+    const command = [...host.prefix, natsServer, '-c', path];
+    return { name, url: `nats://${address}:${clientPort}`, command, leafUrl: leaf?.url };
   });
   const topology: LocalTopology = {
     backend,
@@ -112,6 +113,7 @@ export async function planTopology(
     command: [process.execPath, faultServerPath, configPath],
     socketPath: controlSocket,
     nodeUrls: Object.fromEntries(hosts.map(({ node, nodeUrl }) => [node, nodeUrl])),
+    leafUrls: hasLeafPorts ? Object.fromEntries(hosts.map((host) => [host.node, leafOf(host).url])) : undefined,
     prefixes: Object.fromEntries(hosts.map(({ node, prefix }) => [node, prefix])),
     netns: config.backEnd === 'netns' ? config.netns : undefined,
   };
@@ -121,7 +123,7 @@ export async function planTopology(
 /** Plans a proxy for every pair of brokers, and between every node and its broker. */
 async function proxyGround(nodes: readonly string[], controlSocket: string): Promise<NetworkLayout> {
   const pairCount = (nodes.length * (nodes.length - 1)) / 2;
-  const ports = [...(await freePorts(3 * nodes.length + pairCount))];
+  const ports = [...(await freePorts(4 * nodes.length + pairCount))];
   const next = (): number => ports.pop() as number;
   const places = nodes.map((node) => ({ node, address: loopback, clientPort: next(), routePort: next() }));
   const links = places.map(({ node, clientPort }) => ({ node, listenPort: next(), targetPort: clientPort }));
@@ -136,6 +138,7 @@ async function proxyGround(nodes: readonly string[], controlSocket: string): Pro
   const hosts = places.map((place, at) => ({
     ...place,
     routes: pairs.filter(({ from }) => from === brokerOf(place.node)).map((pair) => `${loopback}:${pair.listenPort}`),
+    leafPort: next(),
     nodeUrl: `nats://${loopback}:${links[at]?.listenPort}`,
     prefix: [],
   }));

@@ -333,7 +333,8 @@ export const builderUsers =
 
 /** Package -> the only files or folders that may import it. */
 export const oneDoor = {
-  nats: 'src/protocol/transport/nats-signing.ts',
+  // The harness needs a JetStream client as programs have it.
+  nats: ['src/protocol/transport/nats-signing.ts', 'src/harness/'],
   'level-rocksdb': 'src/storage/engine/',
   'classic-level': 'src/storage/engine/classic-engine.ts',
   snappy: 'src/storage/value-files/compression.ts',

@@ -3,7 +3,15 @@
  * linearizable, deduplicates by request id, and loses some responses. Each "lie" is an injected fault that occasionally
  * breaks exactly one guarantee.
  */
-import { type Clock, nodeId, pause, type Random, RingraftError, randomBetween } from '../../src/base/index.js';
+import {
+  bucketId,
+  type Clock,
+  nodeId,
+  pause,
+  type Random,
+  RingraftError,
+  randomBetween,
+} from '../../src/base/index.js';
 import type {
   Consistency,
   GetResult,
@@ -18,7 +26,7 @@ import type {
   WriteOptions,
 } from '../../src/client/direct/index.js';
 import { equalArcs } from '../../src/protocol/ring/index.js';
-import { aClusterMap, aMapShard } from './maps.js';
+import { aBucket, aClusterMap, aMapShard } from './maps.js';
 
 export const lies = [
   /** A strong read shows an earlier value. */
@@ -275,6 +283,7 @@ const storeNodes = ['n1', 'n2', 'n3'].map(nodeId);
 const storeMap = aClusterMap(
   storeNodes,
   equalArcs(4).map(({ shardId, start, end }) => aMapShard({ id: shardId, arcStart: start, arcEnd: end }, storeNodes)),
+  { buckets: [aBucket(), aBucket({ id: bucketId(2), name: 'ordered', ordered: true, ringTag: 1 })] },
 );
 
 /** The part of the client API that the workloads use. */

@@ -27,7 +27,7 @@ test('the check finds violations of the rules', (t) => {
   t.regex(breach('src/node/multiraft/a.ts', "import { x } from '../../storage/wal/log.js';\n"), /past its index/);
   t.regex(
     breach('src/node/multiraft/a.ts', "import { connect } from 'nats';\n"),
-    /only src\/protocol\/transport\/nats-signing.ts may/,
+    /only src\/protocol\/transport\/nats-signing.ts and src\/harness\/ may/,
   );
   t.regex(breach('src/node/multiraft/CamelCase.ts', ''), /kebab-case/);
   t.regex(breach('src/node/multiraft/a.ts', '\n'.repeat(501)), /more than 500 lines/);

@@ -19,6 +19,8 @@ import {
   systemPorts,
   untilReady,
 } from '../../tools/local-cluster/index.js';
+import { connectJetStream, type JetStreamConnection } from './jetstream/index.js';
+import { orderedHistory } from './judges/index.js';
 import { ContenderThread, lockBucketTtlMs } from './locking/index.js';
 import { type MergingName, mergeKindOf } from './merging/index.js';
 import type { Contend } from './workloads/index.js';
@@ -35,6 +37,8 @@ export type ChaosClusterOptions = {
   readonly hasRealDisks: boolean;
   /** Gives the lock and watch buckets a TTL, history and a quota. */
   readonly hasBucketLimits: boolean;
+  /** Serves JetStream clients without a domain, and creates an ordered bucket for them. */
+  readonly hasJetStream: boolean;
 };
 
 /** WAL segments are small, so that a node notices a full disk within seconds. */
@@ -57,6 +61,9 @@ function mountDisks(stateDirectory: string, nodes: readonly { readonly id: strin
 export const chaosBucket = 'chaos';
 /** Only the writers of the watch workload write to this bucket. */
 export const watchedBucket = 'watched';
+
+/** Only the JetStream clients write to this bucket. */
+export const orderedBucket = 'ordered';
 
 const lockBucket = 'locks';
 
@@ -85,9 +92,10 @@ export class ChaosCluster {
 
   /** Resolves once every shard has a leader. */
   static async start(options: ChaosClusterOptions): Promise<ChaosCluster> {
-    const { directory, nodes, replication, shards, backend, merging } = options;
+    const { directory, nodes, replication, shards, backend, merging, hasJetStream } = options;
     const leaderless = merging.map((name, at) => ({ name, id: at + 2, mode: 'leaderless', merge: mergeKindOf[name] }));
     const limits = options.hasBucketLimits ? bucketLimitsOf(shards) : undefined;
+    const ordered = { name: orderedBucket, id: merging.length + 4, ordered: true, history: orderedHistory };
     mkdirSync(directory, { recursive: true });
     const configPath = join(directory, 'cluster.config.json');
     const config = {
@@ -100,7 +108,9 @@ export class ChaosCluster {
         ...leaderless,
         { name: watchedBucket, id: merging.length + 2, ...limits?.watched },
         { name: lockBucket, id: merging.length + 3, ...limits?.locks },
+        ...(hasJetStream ? [ordered] : []),
       ],
+      ...(hasJetStream && { jetstreamDefault: true }),
       wal: { segmentBytes },
       management: { downAfterMs },
     };
@@ -133,6 +143,11 @@ export class ChaosCluster {
   /** Connects a watcher to the broker of `node`. */
   connectForChanges(node: string, timeoutMs: number): Promise<ChangesConnection> {
     return connectForChanges(this.requestOf(node, timeoutMs));
+  }
+
+  /** Connects a JetStream client to the broker of `node`. */
+  connectForJetStream(node: string, timeoutMs: number): Promise<JetStreamConnection> {
+    return connectJetStream(this.requestOf(node, timeoutMs).servers ?? [], timeoutMs);
   }
 
   /** Returns a function that starts a lock contender on the broker of a given host. */

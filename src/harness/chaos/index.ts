@@ -4,6 +4,7 @@ export { Deck, drawFault } from './draw.js';
 
 export * from './history-file.js';
 
+export * from './jetstream/index.js';
 export * from './judges/index.js';
 export * from './limits.js';
 export * from './locking/index.js';

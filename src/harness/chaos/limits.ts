@@ -12,6 +12,7 @@ export const waitNames = {
   seenMs: 'a fault shows',
   recoveryMs: 'the cluster is whole after a fault',
   watchersMs: 'watchers equal a scan',
+  jetStreamMs: 'JetStream watchers have the last write',
   locksMs: 'a client gets a lock after the last fault',
   copiesMs: 'leaderless copies are equal',
 } as const;
@@ -33,6 +34,8 @@ export const speedTargets: Limits = {
   seenMs: 30_000,
   recoveryMs: 30_000,
   watchersMs: 10_000,
+  // A JetStream client replaces a lost consumer only after two missed heartbeats, which takes up to 15 s.
+  jetStreamMs: 30_000,
   // The holder may have been paused, and a leader may just have been elected.
   locksMs: 20_000,
   copiesMs: 60_000,
@@ -48,6 +51,7 @@ export const hangGuards: Limits = {
   seenMs: hangGuardMs,
   recoveryMs: hangGuardMs,
   watchersMs: hangGuardMs,
+  jetStreamMs: hangGuardMs,
   locksMs: hangGuardMs,
   copiesMs: hangGuardMs,
   readBackMs: hangGuardMs,

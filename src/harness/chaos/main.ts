@@ -21,7 +21,7 @@ import type { RingraftClient } from '../../client/direct/index.js';
 import { type FaultKind, type FaultSpec, healAll, type Injection } from '../../tools/faults/index.js';
 import { colorsFor, exitCodes } from '../../tools/terminal/index.js';
 import { writeBallast } from './ballast.js';
-import { ChaosCluster, chaosBucket, watchedBucket, watchedBucketTtlMs } from './cluster.js';
+import { ChaosCluster, chaosBucket, orderedBucket, watchedBucket, watchedBucketTtlMs } from './cluster.js';
 import { hangGuardMs, type Limits, limitsOf } from './limits.js';
 import { type MergingName, MergingRun } from './merging/index.js';
 import { type FaultWatch, Nemesis, type NemesisOptions } from './nemesis.js';
@@ -97,6 +97,7 @@ class Session {
     const cluster = await ChaosCluster.start({
       ...this.flags,
       directory: this.directory,
+      hasJetStream: this.flags.workloads.includes('jetstream'),
       hasRealDisks: this.flags.kinds.includes('disk-full'),
     });
     this.cluster = cluster;
@@ -129,6 +130,7 @@ class Session {
         ttlMs: this.flags.hasBucketLimits ? watchedBucketTtlMs : undefined,
         connect: (host) => cluster.connectForChanges(host, this.limits.clientMs),
       },
+      jetStream: { name: orderedBucket, connect: (host) => cluster.connectForJetStream(host, this.limits.clientMs) },
       contend: cluster.contend(this.limits.lockClientMs),
       speed,
       workloads,

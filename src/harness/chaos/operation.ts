@@ -23,6 +23,7 @@ export const workloadNames = [
   'lock',
   'watch',
   'probe',
+  'jetstream',
 ] as const;
 export type WorkloadName = (typeof workloadNames)[number];
 

@@ -1,6 +1,7 @@
 /** The result of a run, as a JSON object and as a text summary. */
 import { type Column, colorsFor, table } from '../../tools/terminal/index.js';
 import { probeKinds, type Share, type Side, sides, type WindowStatistics } from './availability.js';
+import type { JetStreamStatistics } from './jetstream/index.js';
 import { type SpeedMode, speedTargets, type Wait, type Waited, waitNames } from './limits.js';
 import { lockBucketTtlMs } from './locking/index.js';
 import type { MergingResult } from './merging/index.js';
@@ -25,6 +26,7 @@ export type ResultParts = {
   readonly minOk: (kind: string) => number;
   readonly leaderless?: MergingResult | undefined;
   readonly watches?: WatchStatistics | undefined;
+  readonly jetStream?: JetStreamStatistics | undefined;
   readonly locks?: LockStatistics | undefined;
   readonly speed: SpeedMode;
   readonly waitedMs: Waited;
@@ -56,6 +58,7 @@ export function resultOf(parts: ResultParts): ChaosResult {
     })),
     ...(leaderless === undefined ? {} : { leaderless }),
     ...(watches === undefined ? {} : { watches }),
+    ...(parts.jetStream === undefined ? {} : { jetStream: parts.jetStream }),
     ...(locks === undefined ? {} : { locks }),
     speed,
     waitedMs,
@@ -83,6 +86,7 @@ export function summaryOf(result: ChaosResult, colors = plain): string {
     result.workloads.length === 0 ? '' : workloadTable(result.workloads, colors),
     result.leaderless === undefined ? '' : leaderlessPart(result.leaderless, colors),
     result.watches === undefined ? '' : watchesPart(result.watches),
+    result.jetStream === undefined ? '' : jetStreamPart(result.jetStream),
     result.locks === undefined ? '' : locksPart(result.locks),
     timesTable(result, colors),
     sharesTable(result.unavailability, colors),
@@ -146,6 +150,16 @@ const watchesPart = ({
   `${count(watchers, 'watcher')} heard ${count(events, 'event')} and ${count(resets, 'reset')}, and had all that there was ` +
   `${caughtUp} times, ${fresh} of them asked for.\nThey heard of writes after ${spreadText(behindMs)} ms. ` +
   `Expiries among the events: ${expiries}. Writes refused by a quota: ${overQuota}.\n`;
+
+function jetStreamPart(figures: JetStreamStatistics): string {
+  const { watchers, events, revisions, superseded, recreated, resumed, behindMs } = figures;
+  const ends = Object.entries(resumed).map(([why, times]) => `${times} (${why})`);
+  return (
+    `${count(watchers, 'JetStream watcher')} heard ${count(events, 'event')} of ${count(revisions, 'revision')}, ` +
+    `and skipped ${superseded} that the history no longer retained.\nThey heard of writes after ${spreadText(behindMs)} ms. ` +
+    `Consumers that the client recreated: ${recreated}.\nWatches that it ended, and that were resumed: ${ends.join(', ') || 0}.\n`
+  );
+}
 
 const locksPart = ({ held, outlasted, longHolds, uses, refusedUses }: LockStatistics): string =>
   `Locks were held ${held} times, ${outlasted} of them until the lease was over, ${longHolds} for more than ${lockBucketTtlMs} ms. ` +

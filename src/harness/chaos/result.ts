@@ -1,4 +1,5 @@
 /** The result of a chaos run, which `verdict.ts` judges and `report.ts` prints. */
+import type { JetStreamStatistics } from './jetstream/index.js';
 import type { SpeedMode, Waited } from './limits.js';
 import type { MergingResult } from './merging/index.js';
 import type { WorkloadName } from './operation.js';
@@ -27,6 +28,8 @@ export type ChaosResult = {
   readonly leaderless?: MergingResult;
   /** The metrics of the `watch` workload. */
   readonly watches?: WatchStatistics;
+  /** The metrics of the `jetstream` workload. */
+  readonly jetStream?: JetStreamStatistics;
   /** The metrics of the `lock` workload. */
   readonly locks?: LockStatistics;
   /** Whether a missed speed target fails the run. */

@@ -10,8 +10,10 @@ import { assert, type Clock, pause, type Random, seededRandom } from '../../base
 import type { ChangesConnection } from '../../client/connection/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
 import { initHash } from '../../protocol/ring/index.js';
+import type { ClusterMap } from '../../protocol/wire/index.js';
 import { Availability, type FaultFacts } from './availability.js';
 import { Caller, stampOf } from './caller.js';
+import { type JetStreamBucket, JetStreamWorkload } from './jetstream/index.js';
 import { type Limits, limitsOf, type SpeedMode, type Wait } from './limits.js';
 import type { MergingResult } from './merging/index.js';
 import type { Operation, Violation, WorkloadName } from './operation.js';
@@ -56,6 +58,7 @@ export const defaultRates: Rates = {
   transfer: 4,
   lock: 1,
   watch: 2,
+  jetstream: 3,
   probe: { writesPerSecond: 3, readsPerSecond: 4 },
 };
 
@@ -77,6 +80,9 @@ export type ChaosOptions = {
   readonly watched?: WatchedBucket;
   /** Required only by the `lock` workload. */
   readonly contend?: Contend;
+  /** Required only by the `jetstream` workload. */
+  readonly jetStream?: JetStreamBucket;
+  /** The default is all of them, but `jetstream` only if `jetStream` is given. */
   readonly workloads?: readonly WorkloadName[];
   readonly rates?: Partial<Rates>;
   /** The timeout of one operation. */
@@ -120,6 +126,7 @@ type Running = {
   readonly workloads: readonly Workload[];
   readonly watches: Watches | undefined;
   readonly locks: Locks | undefined;
+  readonly jetStream: JetStreamWorkload | undefined;
   readonly availability: Availability;
   readonly shards: Shards;
 };
@@ -175,8 +182,9 @@ export class ChaosRun {
     const ground = this.groundOf(callers, shards, runName, report);
     const watches = await this.watchesOn(ground, startedMs);
     const locks = this.locksOn(ground, startedMs, record);
-    const workloads = this.workloadsOn(ground, watches, locks);
-    this.running = { startedMs, callers, workloads, watches, locks, availability, shards };
+    const jetStream = await this.jetStreamOn(ground, map, startedMs, record);
+    const workloads = this.workloadsOn(ground, { watches, locks, jetStream });
+    this.running = { startedMs, callers, workloads, watches, locks, jetStream, availability, shards };
     this.recorder.line({ run: runName, seed, hosts, wallMs: clock.wallMs(), shards: shards.ids });
     for (const workload of workloads) workload.start();
   }
@@ -194,7 +202,8 @@ export class ChaosRun {
   }
 
   private get workloadNames(): readonly WorkloadName[] {
-    return this.options.workloads ?? workloadNames;
+    const { workloads, jetStream } = this.options;
+    return workloads ?? workloadNames.filter((name) => name !== 'jetstream' || jetStream !== undefined);
   }
 
   private async watchesOn(ground: WorkloadContext, startedMs: number): Promise<Watches | undefined> {
@@ -232,10 +241,27 @@ export class ChaosRun {
     });
   }
 
+  private async jetStreamOn(
+    ground: WorkloadContext,
+    map: ClusterMap,
+    startedMs: number,
+    record: (operation: Operation) => void,
+  ): Promise<JetStreamWorkload | undefined> {
+    if (!this.workloadNames.includes('jetstream')) return undefined;
+    const { jetStream: bucket, hosts, clock, rates } = this.options;
+    const ringTag = map.buckets.find(({ name }) => name === bucket?.name)?.ringTag;
+    assert(bucket !== undefined && ringTag !== undefined, 'the workload jetstream has an ordered bucket of its own');
+    return JetStreamWorkload.open({
+      ...{ ground, bucket, hosts, record, rate: rates?.jetstream ?? defaultRates.jetstream },
+      shard: ground.shards.ofOrdered(ringTag),
+      nowMs: () => stampOf(clock, startedMs),
+      note: (hearing) => this.recorder.line(hearing),
+    });
+  }
+
   private workloadsOn(
     ground: WorkloadContext,
-    watches: Watches | undefined,
-    locks: Locks | undefined,
+    { watches, locks, jetStream }: Pick<Running, 'watches' | 'locks' | 'jetStream'>,
   ): readonly Workload[] {
     const { probeTimeoutMs } = this.options;
     const rates = { ...defaultRates, ...this.options.rates };
@@ -252,6 +278,7 @@ export class ChaosRun {
       lock: () => locks as Locks,
       watch: () => watches as Watches,
       probe: () => new Probes(ground, rates.probe, probeTimeoutMs),
+      jetstream: () => jetStream as JetStreamWorkload,
     };
     return this.workloadNames.map((name) => makers[name]());
   }
@@ -345,13 +372,14 @@ export class ChaosRun {
    * the leaderless buckets.
    */
   async finish(leaderless?: MergingResult): Promise<ChaosResult> {
-    const { callers, workloads, watches, locks, availability } = this.started();
+    const { callers, workloads, watches, locks, jetStream, availability } = this.started();
     assert(this.stoppedMs !== undefined, 'a run is stopped before it is finished');
     const reports = [];
     // Workloads finish one at a time, so that each read-back is the only load.
     for (const workload of workloads) reports.push(await workload.finish(callers));
     for (const window of [...this.openFaults]) window.ends();
     if (watches !== undefined) this.waited('watchersMs', watches.comparedMs);
+    if (jetStream !== undefined) this.waited('jetStreamMs', jetStream.caughtUpMs);
     if (locks !== undefined) this.waited('locksMs', locks.lastWaitMs);
     if (leaderless !== undefined) this.waited('copiesMs', leaderless.equalAfterMs);
     await Promise.all(callers.map(({ client }) => client.close().catch(() => {})));
@@ -368,6 +396,7 @@ export class ChaosRun {
       minOk,
       leaderless,
       watches: watches?.figures(availability.faults),
+      jetStream: jetStream?.figures(),
       locks: locks?.figures(),
       speed: this.speed,
       waitedMs: this.waitedMs,

@@ -1,5 +1,5 @@
 /** Maps keys to shards, and generates keys for a given shard. */
-import type { Random } from '../../base/index.js';
+import { orderedPrefix, type Random } from '../../base/index.js';
 import { arcAt, ringHash } from '../../protocol/ring/index.js';
 import type { ClusterMap } from '../../protocol/wire/index.js';
 
@@ -17,7 +17,16 @@ export class Shards {
   }
 
   of(key: string): number {
-    return this.ids[arcAt(this.starts, ringHash(Buffer.from(key)))] as number;
+    return this.holding(Buffer.from(key));
+  }
+
+  /** The shard of all keys of the ordered bucket with this tag. */
+  ofOrdered(ringTag: number): number {
+    return this.holding(orderedPrefix(ringTag));
+  }
+
+  private holding(key: Buffer): number {
+    return this.ids[arcAt(this.starts, ringHash(key))] as number;
   }
 
   /** A key with this name on the shard at index `at` of `ids`, modulo the shard count. */

@@ -1,6 +1,6 @@
 /**
- * Signs a server's nonce with an nkey. This is the only file that imports `nats`, and it is loaded only for a login
- * that needs it.
+ * Signs a server's nonce with an nkey. This is the only shipped file that imports `nats`, and it is loaded only for a
+ * login that needs it.
  */
 import { credsAuthenticator, nkeyAuthenticator } from 'nats';
 

@@ -1,5 +1,5 @@
 /**
- * Goal: every chaos workload passes its checker on a real cluster in which one node is killed and restarted.
+ * Goal: every native chaos workload passes its checker on a real cluster in which one node is killed and restarted.
  * Method: SIGKILL in the middle. Each phase lasts until there are enough responses for a meaningful verdict.
  */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -9,6 +9,7 @@ import t from 'tap';
 import { seededRandom, systemClock } from '../../../src/base/index.js';
 import { connectForChanges } from '../../../src/client/connection/index.js';
 import {
+  workloadNames as allWorkloadNames,
   type ChaosResult,
   ChaosRun,
   type Contend,
@@ -16,7 +17,6 @@ import {
   closingLine,
   hangGuards,
   summaryOf,
-  workloadNames,
 } from '../../../src/harness/chaos/index.js';
 import { TestCluster } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
@@ -24,6 +24,9 @@ import { testSeed as seed } from '../../support/seed.js';
 import { until } from '../../support/until.js';
 
 t.setTimeout(hangGuardMs);
+
+/** This cluster serves no JetStream clients. `npm run chaos` has one that does. */
+const workloadNames = allWorkloadNames.filter((name) => name !== 'jetstream');
 
 const minAnswersOf = (workload: string): number => (workload === 'lock' ? 5 : 50);
 

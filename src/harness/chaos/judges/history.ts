@@ -16,13 +16,17 @@ import { judgeCounter } from './counter.js';
 import { judgeFreshness } from './freshness.js';
 import { judgeList } from './list.js';
 import { judgeLocks } from './locks.js';
+import { judgeOrdered } from './ordered.js';
 import { judgeRegister } from './register.js';
 import { judgeRetries } from './retries.js';
 import { judgeSet } from './set.js';
 import { judgeWatches } from './watch.js';
 
 const judges: Readonly<
-  Record<Exclude<WorkloadName, 'watch' | 'lock'>, (operations: readonly Operation[]) => readonly Violation[]>
+  Record<
+    Exclude<WorkloadName, 'watch' | 'lock' | 'jetstream'>,
+    (operations: readonly Operation[]) => readonly Violation[]
+  >
 > = {
   register: (operations) => judgeRegister(operations).violations,
   counter: judgeCounter,
@@ -36,6 +40,9 @@ const judges: Readonly<
   probe: judgeFreshness,
 };
 
+const ofWorkload = <T extends Operation>(operations: readonly T[], name: WorkloadName): T[] =>
+  operations.filter(({ workload }) => workload === name);
+
 /**
  * No two workloads share a key. `heard` has the events that watchers received. `held` has the lock holds and the
  * accesses to the guarded resources.
@@ -48,11 +55,13 @@ export function judgeHistory(
   const violations = operations.flatMap(judgeAnswer);
   for (const ofKey of byKey(operations).values()) {
     const [first] = ofKey;
-    if (first === undefined || first.workload === 'watch' || first.workload === 'lock') continue;
-    append(violations, judges[first.workload](ofKey));
+    const workload = first?.workload;
+    if (workload === undefined || workload === 'watch' || workload === 'lock' || workload === 'jetstream') continue;
+    append(violations, judges[workload](ofKey));
   }
   const watched = operations.filter((operation) => operation.workload === 'watch' && isWrite(operation));
-  append(violations, judgeWatches(watched, heard));
+  append(violations, judgeWatches(watched, ofWorkload(heard, 'watch')));
+  append(violations, judgeOrdered(ofWorkload(operations, 'jetstream'), ofWorkload(heard, 'jetstream')).violations);
   append(violations, judgeLocks([...operations.filter(isLocking), ...held]));
   return violations;
 }

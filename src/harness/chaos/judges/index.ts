@@ -6,6 +6,7 @@ export * from './history.js';
 export * from './ledger.js';
 export * from './list.js';
 export * from './locks.js';
+export * from './ordered.js';
 export * from './register.js';
 export * from './repeats.js';
 export * from './retries.js';

@@ -10,6 +10,7 @@ const colors: Readonly<Record<PeerName, string>> = {
   plain: '#123f73',
   application: '#2aa5c9',
   ringraft: '#2f6fb2',
+  ordered: '#b23a6f',
   'before-plain': '#6b87a8',
   before: '#8fb4d9',
   bare: '#8a8a8a',

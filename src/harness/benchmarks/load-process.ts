@@ -7,7 +7,7 @@ import { connect, connectForChanges } from '../../client/connection/index.js';
 import { connectNats } from '../../protocol/transport/index.js';
 import { connectBare } from './bare/client.js';
 import { connectEtcd } from './etcd/client.js';
-import { connectJetStream } from './jetstream/client.js';
+import { type BucketCalls, JetStreamClient, messagesOn } from './jetstream/client.js';
 import { loadDataset, runWorkload } from './jobs.js';
 import type { Order, Report } from './load-protocol.js';
 import type { PeerClient, Target } from './peer.js';
@@ -19,7 +19,11 @@ const progressEveryKeys = 10_000;
 
 const connectBus = (url: string) => connectNats({ servers: [url], name: 'compare' }, ['client']);
 
-function connectTo({ peer, servers, configFile }: Target): Promise<PeerClient> {
+/** nats.js is loaded only where it is measured. */
+const connectBucket = async (url: string, usesNatsJs: boolean): Promise<BucketCalls> =>
+  usesNatsJs ? (await import('./jetstream/nats-js.js')).connectNatsJs(url) : messagesOn(await connectBus(url));
+
+async function connectTo({ peer, servers, configFile, usesNatsJs = false }: Target): Promise<PeerClient> {
   switch (peer) {
     case 'plain':
     case 'before-plain':
@@ -33,10 +37,12 @@ function connectTo({ peer, servers, configFile }: Target): Promise<PeerClient> {
       return connectRingraft(servers, connect, connectForChanges);
     case 'etcd':
       return connectEtcd(servers);
+    case 'ordered':
     case 'jetstream':
     case 'jetstream-sync':
-      return connectJetStream(servers, connectBus, {
+      return new JetStreamClient(await Promise.all(servers.map((url) => connectBucket(url, usesNatsJs))), {
         readsFromLeader: peer === 'jetstream-sync',
+        hasLeadingServer: peer !== 'ordered',
       });
   }
 }

@@ -19,6 +19,7 @@ import { type CompareFlags, compareUsage, parseCompareFlags } from './options.js
 import type { Peer, PeerName } from './peer.js';
 import { tablesOf } from './report.js';
 import { type Comparison, comparisonIn, type Meta, ResultBook } from './results.js';
+import { OrderedPeer } from './ringraft/ordered-peer.js';
 import { checkWorkloads, type OtherBuild, otherBuildAt } from './ringraft/other-build.js';
 import { RingraftPeer } from './ringraft/peer.js';
 import { hasProcessorTime } from './server-processes.js';
@@ -45,7 +46,8 @@ function otherBuildOf({ before, isSelection, workloads }: CompareFlags): OtherBu
   return build;
 }
 
-function newPeer(name: PeerName, { brokers }: CompareFlags, programs: ServerPrograms, before?: OtherBuild): Peer {
+function newPeer(name: PeerName, flags: CompareFlags, programs: ServerPrograms, before?: OtherBuild): Peer {
+  const { brokers, usesNatsJs } = flags;
   const connectBus: ConnectBus = (url) => connectNats({ servers: [url], name: 'compare' }, ['client']);
   switch (name) {
     case 'plain':
@@ -55,14 +57,16 @@ function newPeer(name: PeerName, { brokers }: CompareFlags, programs: ServerProg
     case 'before-plain':
     case 'before':
       return new RingraftPeer(name, brokers, programs['nats-server'], before);
+    case 'ordered':
+      return new OrderedPeer(brokers, programs['nats-server'], usesNatsJs);
     case 'bare':
       return new BarePeer(connectBus, brokers, programs['nats-server']);
     case 'etcd':
       return new EtcdPeer(programs.etcd);
     case 'jetstream':
-      return new JetStreamPeer(connectBus, false, programs['nats-server']);
+      return new JetStreamPeer(connectBus, false, programs['nats-server'], usesNatsJs);
     case 'jetstream-sync':
-      return new JetStreamPeer(connectBus, true, programs['nats-server']);
+      return new JetStreamPeer(connectBus, true, programs['nats-server'], usesNatsJs);
   }
 }
 

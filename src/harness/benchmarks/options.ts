@@ -4,7 +4,7 @@ import { parseArgs } from 'node:util';
 import { messageOf, RingraftError } from '../../base/index.js';
 import { parseCount, parseDuration } from '../../base/text/index.js';
 import { chosenWorkloads, usualOptions } from './catalogue.js';
-import { type PeerName, peerNames } from './peer.js';
+import { type PeerName, peerNames, usesJetStreamClient } from './peer.js';
 import type { SessionOptions } from './session.js';
 
 /** The options that are passed to the session unchanged. */
@@ -18,6 +18,8 @@ export type CompareFlags = SessionFlags & {
   /** `--only` has picked the workloads, so the other build must be able to run each of them. */
   readonly isSelection: boolean;
   readonly quick: boolean;
+  /** JetStream and the ordered bucket are measured through nats.js itself. */
+  readonly usesNatsJs: boolean;
   /** The number of nats-servers that Ringraft's nodes share. */
   readonly brokers: number;
   /** The data directory. If undefined, a temporary one is used. */
@@ -40,7 +42,9 @@ export const compareUsage = `npm run bench:compare -- [options]: compares Ringra
                          keys, matrix (every size with every number in flight), page (what docs/performance.md shows),
                          headlines (what the README shows), all
   --peers a,b            what to compare Ringraft's direct client with: plain (Ringraft by plain NATS requests), application
-                         (its TypeScript client on a secured cluster), etcd, jetstream, jetstream-sync [default: all]
+                         (its TypeScript client on a secured cluster), etcd, jetstream, jetstream-sync, ordered (an ordered
+                         bucket of Ringraft, through the same client as JetStream) [default: all but ordered]
+  --nats-js              that client is the unchanged one of the package nats, instead of a lighter one with the same messages
   --before KVD           also compare another build: the path of its dist/bin/kvd.js; with the peer plain also
                          by plain requests; a workload of --only that the other build cannot run is refused
   --bare                 also compare minimal programs that only sync puts and answer gets
@@ -88,6 +92,9 @@ export function parseCompareFlags(args: readonly string[]): CompareFlags | undef
   };
   const only = listOf(values.only, '--only');
   const peers = peersOf(listOf(values.peers, '--peers'));
+  const usesNatsJs = values['nats-js'] === true;
+  if (usesNatsJs && !peers.some(usesJetStreamClient))
+    throw wrong('--nats-js needs one of the peers ordered, jetstream and jetstream-sync');
   return {
     workloads: chosenWorkloads(only, quick, sizes),
     isSelection: only !== undefined && !only.includes('all'),
@@ -98,6 +105,7 @@ export function parseCompareFlags(args: readonly string[]): CompareFlags | undef
     ],
     before: values.before === undefined ? undefined : resolve(values.before),
     quick,
+    usesNatsJs,
     repeats: count('repeats', quick ? 1 : 3),
     seconds,
     warmupSeconds,
@@ -132,7 +140,7 @@ function peersOf(names: readonly string[] | undefined): readonly PeerName[] {
       throw wrong(`--peers: there is no ${name}; there are ${peerNames.join(', ')}`);
     }
   }
-  return peerNames.filter((name) => name === 'ringraft' || names === undefined || names.includes(name));
+  return peerNames.filter((name) => name === 'ringraft' || (names?.includes(name) ?? name !== 'ordered'));
 }
 
 function parse(args: readonly string[]) {
@@ -147,6 +155,7 @@ function parse(args: readonly string[]) {
         peers: text,
         before: text,
         bare: flag,
+        'nats-js': flag,
         repeats: text,
         seconds: text,
         warmup: text,

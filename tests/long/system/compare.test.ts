@@ -66,6 +66,26 @@ t.test('every installed system responds, and nothing is left behind', async (t) 
   t.same(processesWith(directory), []);
 });
 
+for (const client of [[], ['--nats-js']]) {
+  t.test(`an ordered bucket is measured through the same client as JetStream ${client}`, async (t) => {
+    const chosen = ['--only', 'put@1,get@16,watch@1', '--peers', 'ordered,jetstream', '--settle', '300ms'];
+    const { code, stdout, stderr } = await runProgram(programPath, [...chosen, ...client, '-o', 'json', ...options]);
+    for (const line of stderr.trim().split('\n')) t.comment(line);
+    t.equal(code, 0);
+    const { meta, workloads } = JSON.parse(stdout.toString()) as Comparison;
+    const [, ordered, jetStream] = meta.systems;
+    t.equal(ordered?.client, jetStream?.client);
+    t.equal(ordered?.client.includes('unchanged'), client.length > 0);
+    t.equal(workloads.length, 3);
+    for (const { workload, results } of workloads) {
+      for (const name of ['ordered', 'jetstream'] as const) {
+        t.ok((results[name]?.perSecond ?? 0) > 0, `${name} ${workload}`);
+        t.same([results[name]?.errors, results[name]?.missed], [0, 0], `${name} ${workload} errors`);
+      }
+    }
+  });
+}
+
 t.test('invalid arguments are refused before anything starts', async (t) => {
   const { code, stderr } = await runProgram(programPath, ['--only', 'nothing@1']);
   t.equal(code, 2);

@@ -3,8 +3,8 @@ import { asBuffer } from '../../../base/index.js';
 import { PeerError } from '../peer.js';
 import type { BrokerRequests } from './broker-request.js';
 
-const bucket = 'compare';
-const stream = `KV_${bucket}`;
+export const bucket = 'compare';
+export const stream = `KV_${bucket}`;
 
 /** A message on this subject is a put. The response means that a majority has it. */
 export const subjectOf = (key: string): string => `$KV.${bucket}.${key}`;
@@ -93,8 +93,10 @@ export async function createBucket(requests: BrokerRequests): Promise<void> {
 }
 
 /** Returns the name of the server that leads the stream. Rejects until all replicas have caught up. */
-export async function bucketLeader(requests: BrokerRequests): Promise<string> {
-  const { cluster } = await ask(requests, `$JS.API.STREAM.INFO.${stream}`, {});
+export const bucketLeader = async (requests: BrokerRequests): Promise<string> =>
+  leaderIn(await ask(requests, `$JS.API.STREAM.INFO.${stream}`, {}));
+
+export function leaderIn({ cluster }: Pick<Answer, 'cluster'>): string {
   const { leader = '', replicas = [] } = cluster ?? {};
   const isWhole = leader !== '' && replicas.length === 2 && replicas.every(({ current }) => current === true);
   if (!isWhole) throw new PeerError('NOT_READY', 'the stream has no leader, or its replicas are behind');

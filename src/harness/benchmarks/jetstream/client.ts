@@ -1,13 +1,12 @@
 /**
- * The benchmark client of JetStream KV. Like the official clients, it uses plain NATS messages. A put is an
- * acknowledged message. A get is either a direct get, which any replica serves from its local state, or a request to
- * the stream's leader.
+ * The benchmark client of JetStream KV, and of an ordered bucket of Ringraft. A put is an acknowledged message. A get is
+ * either a direct get, which any replica of JetStream serves from its local state, or a request to the stream's leader.
  */
 import { pause, RingraftError, systemClock } from '../../../base/index.js';
-import type { Bus, BusMessage } from '../../../protocol/transport/index.js';
+import type { Bus } from '../../../protocol/transport/index.js';
 import { inPieces } from '../../../tools/load-generator/index.js';
 import { type PeerClient, PeerError } from '../peer.js';
-import type { Dataset, ReadLevel } from '../workload.js';
+import { type Dataset, kindsOf, type ReadLevel, type Workload } from '../workload.js';
 import { BrokerRequests } from './broker-request.js';
 import { bucketLeader, createWatch, directGetSubject, getFromLeader, subjectOf } from './bucket.js';
 
@@ -23,45 +22,80 @@ export type ConnectBus = (url: string) => Promise<Bus>;
 /** Servers are named nats-1, nats-2... in the order of their URLs. */
 export const serverName = (at: number): string => `nats-${at + 1}`;
 
+/** How the load processes reach a bucket: with the messages of a JetStream client, or with nats.js itself. */
+export const jetStreamClientWords = (usesNatsJs: boolean): string =>
+  usesNatsJs
+    ? 'the key-value client of `nats` 2, unchanged, over a connection to each server'
+    : 'NATS messages over a connection to each server, one subscription for all responses';
+
+/** Why a JetStream client cannot run this workload, or undefined if it can. */
+export function lackOfJetStream(workload: Workload): string | undefined {
+  const kinds = kindsOf(workload);
+  if (kinds.some((kind) => kind.startsWith('transact'))) return 'has no transactions';
+  return kinds.includes('scan') ? 'has no scans in the order of keys' : undefined;
+}
+
 export type JetStreamOptions = {
   /** If true, linearizable reads go to the stream's leader. Otherwise all reads are direct gets. */
   readonly readsFromLeader: boolean;
+  /** Whether one of the nats-servers leads the bucket. In Ringraft a node does. */
+  readonly hasLeadingServer: boolean;
 };
 
-export async function connectJetStream(
-  urls: readonly string[],
-  connectBus: ConnectBus,
-  options: JetStreamOptions,
-): Promise<PeerClient> {
-  const buses = await Promise.all(urls.map(connectBus));
-  return new JetStreamClient(
-    buses.map((bus) => new BrokerRequests(bus)),
-    options,
-  );
+/** The calls of the bucket over a connection to one server. */
+export type BucketCalls = {
+  put(key: string, value: Buffer): Promise<void>;
+  get(key: string, isFromLeader: boolean): Promise<Uint8Array | undefined>;
+  /** Resolves with a function that ends the watch. `name` is unique. */
+  watch(name: string, onPut: (key: string) => void): Promise<() => Promise<void>>;
+  /** The name of the server that leads the stream. */
+  leader(): Promise<string>;
+  close(): Promise<void>;
+};
+
+/** Sends the messages of a JetStream client, for a fraction of its CPU time. */
+export function messagesOn(bus: Bus): BucketCalls {
+  const requests = new BrokerRequests(bus);
+  return {
+    put: async (key, value) => {
+      const { payload } = await requests.request(subjectOf(key), value);
+      const { seq, error } = JSON.parse(payload.toString()) as { seq?: number; error?: { description?: string } };
+      if (seq === undefined) throw new PeerError('REFUSED', error?.description ?? 'not acknowledged');
+    },
+    get: async (key, isFromLeader) => {
+      if (isFromLeader) return getFromLeader(requests, key);
+      const { payload, headers } = await requests.request(directGetSubject(key), nothing);
+      return headers?.['Nats-Sequence'] === undefined ? undefined : payload;
+    },
+    watch: (name, onPut) => createWatch(requests, name, onPut),
+    leader: () => bucketLeader(requests),
+    close: () => requests.close(),
+  };
 }
 
-class JetStreamClient implements PeerClient {
-  readonly routes = routes;
-  private used: readonly BrokerRequests[];
+export class JetStreamClient implements PeerClient {
+  readonly routes: readonly string[];
+  private used: readonly BucketCalls[];
   private turn = 0;
   private watches = 0;
 
   constructor(
-    private readonly servers: readonly BrokerRequests[],
+    private readonly servers: readonly BucketCalls[],
     private readonly options: JetStreamOptions,
   ) {
     this.used = servers;
+    this.routes = options.hasLeadingServer ? routes : ['spread'];
   }
 
   async takeRoute(route: string): Promise<void> {
     this.used = route === 'leader' ? [await this.leader()] : this.servers;
   }
 
-  private async leader(): Promise<BrokerRequests> {
+  private async leader(): Promise<BucketCalls> {
     const deadlineMs = performance.now() + leaderTimeoutMs;
     for (;;) {
       try {
-        const name = await bucketLeader(this.servers[0] as BrokerRequests);
+        const name = await (this.servers[0] as BucketCalls).leader();
         const found = this.servers.find((_, at) => serverName(at) === name);
         if (found === undefined) throw new RingraftError('NO_LEADER', `${name} leads, which is none of the servers`);
         return found;
@@ -72,25 +106,17 @@ class JetStreamClient implements PeerClient {
     }
   }
 
-  private next(): BrokerRequests {
+  private next(): BucketCalls {
     this.turn = (this.turn + 1) % this.used.length;
-    return this.used[this.turn] as BrokerRequests;
+    return this.used[this.turn] as BucketCalls;
   }
 
-  private request(subject: string, payload: Buffer): Promise<BusMessage> {
-    return this.next().request(subject, payload);
+  put(key: string, value: Buffer): Promise<void> {
+    return this.next().put(key, value);
   }
 
-  async put(key: string, value: Buffer): Promise<void> {
-    const { payload } = await this.request(subjectOf(key), value);
-    const { seq, error } = JSON.parse(payload.toString()) as { seq?: number; error?: { description?: string } };
-    if (seq === undefined) throw new PeerError('REFUSED', error?.description ?? 'not acknowledged');
-  }
-
-  async get(key: string, level: ReadLevel): Promise<Uint8Array | undefined> {
-    if (this.options.readsFromLeader && level === 'linearizable') return getFromLeader(this.next(), key);
-    const { payload, headers } = await this.request(directGetSubject(key), nothing);
-    return headers?.['Nats-Sequence'] === undefined ? undefined : payload;
+  get(key: string, level: ReadLevel): Promise<Uint8Array | undefined> {
+    return this.next().get(key, this.options.readsFromLeader && level === 'linearizable');
   }
 
   async putMany(keys: readonly string[], value: Buffer): Promise<void> {
@@ -114,8 +140,8 @@ class JetStreamClient implements PeerClient {
     const ends: (() => Promise<void>)[] = [];
     const run = ++this.watches;
     await inPieces({ count: watchers, perPiece: 1, atOnce: watchesAtOnce }, async (watcher) => {
-      const server = this.used[watcher % this.used.length] as BrokerRequests;
-      ends.push(await createWatch(server, `watch-${run}-${watcher}`, onPut));
+      const server = this.used[watcher % this.used.length] as BucketCalls;
+      ends.push(await server.watch(`watch-${run}-${watcher}`, onPut));
     });
     return () => inPieces({ count: watchers, perPiece: 1, atOnce: watchesAtOnce }, async (at) => ends[at]?.());
   }

@@ -12,7 +12,7 @@ import { isSince, type ServerProgram } from '../server-programs.js';
 import { kindsOf, type Workload } from '../workload.js';
 import { BrokerRequests } from './broker-request.js';
 import { bucketLeader, createBucket } from './bucket.js';
-import { type ConnectBus, serverName } from './client.js';
+import { type ConnectBus, jetStreamClientWords, lackOfJetStream, serverName } from './client.js';
 
 const host = '127.0.0.1';
 const servers = 3;
@@ -27,14 +27,16 @@ export class JetStreamPeer implements Peer {
   readonly name: PeerName;
   readonly title: string;
   readonly deployment: string;
-  readonly client = 'NATS messages over a connection to each server, one subscription for all responses';
+  readonly client: string;
   private processes: ServerProcesses | undefined;
 
   constructor(
     private readonly connectBus: ConnectBus,
     private readonly syncsAlways: boolean,
     private readonly program: ServerProgram | undefined,
+    private readonly usesNatsJs: boolean,
   ) {
+    this.client = jetStreamClientWords(usesNatsJs);
     this.name = syncsAlways ? 'jetstream-sync' : 'jetstream';
     this.title = syncsAlways ? 'JetStream KV, sync always' : 'JetStream KV as shipped';
     this.deployment = syncsAlways
@@ -53,9 +55,7 @@ export class JetStreamPeer implements Peer {
   }
 
   lacks(workload: Workload): string | undefined {
-    const kinds = kindsOf(workload);
-    if (kinds.some((kind) => kind.startsWith('transact'))) return 'has no transactions';
-    return kinds.includes('scan') ? 'has no scans in the order of keys' : undefined;
+    return lackOfJetStream(workload);
   }
 
   remark(workload: Workload): string | undefined {
@@ -91,7 +91,7 @@ cluster {
     }
     const urls = all.map((at) => `nats://${host}:${ports[at]}`);
     await this.untilServing(processes, urls[0] as string);
-    return { peer: this.name, servers: urls };
+    return { peer: this.name, servers: urls, usesNatsJs: this.usesNatsJs };
   }
 
   /** Waits until the bucket exists, with a leader and two replicas that have caught up. */

@@ -82,6 +82,7 @@ const clients = {
     client: "its TypeScript client with an application's login, over TLS",
   },
   ringraft: { title: 'Ringraft, direct client', client: 'its direct client' },
+  ordered: { title: 'Ringraft, ordered bucket', client: 'that of JetStream' },
   'before-plain': { title: 'Other build, plain requests', client: plainClient },
   before: { title: 'Other build, direct client', client: 'the direct client of this build' },
 } as const;
@@ -141,13 +142,18 @@ export class RingraftPeer implements Peer {
     return this.isOnLevelDb ? 'runs on LevelDB, not RocksDB' : undefined;
   }
 
+  /** The part of the cluster's configuration that concerns its bucket. */
+  protected get buckets(): object {
+    return { buckets: [{ name: bucketName, id: 1 }] };
+  }
+
   async start({ directory, shards }: StartRequest): Promise<Target> {
     const config = {
       cluster: clusterName,
       shards,
       replication: 3,
       nodes: nodes.map((id, at) => ({ id, zone: `z${at + 1}` })),
-      buckets: [{ name: bucketName, id: 1 }],
+      ...this.buckets,
     };
     const secureDirectory = this.name === 'application' ? await secure(directory, config) : undefined;
     const configPath = join(secureDirectory ?? directory, secureDirectory ? fileNames.nodes : 'compare.config.json');

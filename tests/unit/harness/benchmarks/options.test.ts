@@ -97,6 +97,14 @@ test('Ringraft is always measured, and the other systems as selected', (t) => {
   t.deepEqual(flags('--peers', 'ringraft', '--before', 'kvd.js').peers, ['ringraft', 'before']);
 });
 
+test('the ordered bucket and nats.js are measured only on request', (t) => {
+  t.false(flags().usesNatsJs);
+  t.like(flags('--peers', 'jetstream,ordered', '--nats-js'), {
+    peers: ['ringraft', 'ordered', 'jetstream'],
+    usesNatsJs: true,
+  });
+});
+
 test('invalid options are rejected', (t) => {
   const refused: readonly [string[], RegExp][] = [
     [['--only', 'puts'], /no workload puts/],
@@ -109,6 +117,7 @@ test('invalid options are rejected', (t) => {
     [['--only', ''], /--only/],
     [['--only', 'put,,get'], /--only/],
     [['--peers', 'redis'], /no redis/],
+    [['--peers', 'etcd', '--nats-js'], /--nats-js needs one of the peers/],
     [['--repeats', '0'], /--repeats/],
     [['--seconds', 'long'], /not a duration/],
     [['-o', 'xml'], /xml/],

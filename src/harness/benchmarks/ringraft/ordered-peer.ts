@@ -1,0 +1,33 @@
+/** Runs Ringraft in the place of JetStream: one ordered bucket, which JetStream's client reaches without a domain. */
+import { bucket } from '../jetstream/bucket.js';
+import { jetStreamClientWords, lackOfJetStream } from '../jetstream/client.js';
+import type { StartRequest, Target } from '../peer.js';
+import type { ServerProgram } from '../server-programs.js';
+import type { Workload } from '../workload.js';
+import { RingraftPeer } from './peer.js';
+
+export class OrderedPeer extends RingraftPeer {
+  override readonly client: string;
+
+  constructor(
+    brokers: number,
+    natsServer: ServerProgram | undefined,
+    private readonly usesNatsJs: boolean,
+  ) {
+    super('ordered', brokers, natsServer);
+    this.client = jetStreamClientWords(usesNatsJs);
+  }
+
+  protected override get buckets(): object {
+    return { jetstreamDefault: true, buckets: [{ name: bucket, id: 1, ordered: true }] };
+  }
+
+  override lacks(workload: Workload): string | undefined {
+    const lack = lackOfJetStream(workload);
+    return lack === undefined ? undefined : `is measured through the client of JetStream, which ${lack}`;
+  }
+
+  override async start(request: StartRequest): Promise<Target> {
+    return { ...(await super.start(request)), usesNatsJs: this.usesNatsJs };
+  }
+}

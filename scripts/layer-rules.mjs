@@ -157,6 +157,7 @@ export const allowed = {
   'tools/terminal': ['base', 'base/text'],
   'tools/security': ['base', 'protocol/config', 'protocol/operations', 'protocol/wire'],
   'tools/import-export': ['base', 'base/text', 'client/direct', 'protocol/ring', 'tools/terminal'],
+  'tools/move-in': ['base', 'base/text', 'client/admin', 'client/direct', 'protocol/transport', 'protocol/wire'],
   'tools/recovery': ['base', 'client/admin', 'client/direct', 'protocol/wire'],
   'tools/autoscale': ['base', 'base/text', 'client/admin', 'protocol/wire'],
   'tools/backup': [
@@ -214,6 +215,7 @@ export const allowed = {
     'tools/import-export',
     'tools/load-generator',
     'tools/local-cluster',
+    'tools/move-in',
     'tools/recovery',
     'tools/ring-view',
     'tools/security',
@@ -280,7 +282,7 @@ export const rooms = {
     changes: ['groups', 'map', 'operations'],
     announcements: ['groups', 'map', 'event-loop'],
     backups: ['groups', 'map'],
-    administration: ['backups', 'digests', 'disks', 'groups', 'leases', 'map', 'operations', 'replicas'],
+    administration: ['backups', 'changes', 'digests', 'disks', 'groups', 'leases', 'map', 'operations', 'replicas'],
   },
   'node/leaderless': {
     crdt: [],

@@ -157,7 +157,7 @@ export class Client extends AdministeredClient implements RingraftClient {
       lookingFor: (operation, deadlineMs) => this.steps.unique.write(operation, deadlineMs),
     });
     ({ restoreMany: this.restoreMany, takeOverMany: this.takeOverMany } = copyCalls(this.batches));
-    this.ordered = new OrderedCalls({ batches: this.batches, submit: lead, timeoutMs });
+    this.ordered = new OrderedCalls({ ...parts, batches: this.batches, submit: lead, timeoutMs });
     const submit = levels.onceKnown('transactions', lead);
     this.homeDoor = new PrimaryClient(submit, new Coordinator({ clock, random, routes, submit, newIdentity }));
     const endings = () => this.steps.coordinator.endings;

@@ -7,24 +7,27 @@ import {
   ConditionKind,
   decodeVersions,
   encodeRestored,
+  encodeSkip,
   type MapBucket,
   type Mark,
   type Operation,
   OperationKind,
   type Version,
+  type VersionPage,
 } from '../../protocol/wire/index.js';
 import type { Batches, BatchOf } from './batches.js';
 import { checkedRevision, placedIn, readOperation, writeOperation } from './operation-builder.js';
 import type { Submit } from './transactions/steps.js';
 import type { Key, Settled, WriteOptions } from './types.js';
+import { readVersionPage, type VersionPagesParts } from './version-pages.js';
 
-export type OrderedCallsParts = { readonly batches: Batches; readonly submit: Submit; readonly timeoutMs: number };
+export type OrderedCallsParts = VersionPagesParts & { readonly batches: Batches; readonly submit: Submit };
 
 /** Unlike elsewhere, `ifRevision` also matches a marker, and 0 does not. */
 export type OrderedWriteOptions = Pick<WriteOptions, 'ifRevision' | 'requestId' | 'ttlMs'>;
 
-/** Drops the versions of a key whose revisions are below `below`. */
-export type Trim = { readonly key: Key; readonly below: number };
+/** Drops the versions of a key whose revisions are below `below`. More than `maxCount` of them are a CONFLICT. */
+export type Trim = { readonly key: Key; readonly below: number; readonly maxCount?: number };
 
 export type ReplayedVersion = Version & {
   readonly key: Key;
@@ -57,8 +60,9 @@ export class OrderedCalls {
   /** Returns the number of dropped versions for each key. */
   trim(bucket: MapBucket, trims: readonly Trim[]): Promise<Settled<number>[]> {
     const build = (at: number): Operation => {
-      const { key, below } = trims[at] as Trim;
-      return { ...writeOperation(OperationKind.Trim, bucket.id, key, emptyBytes, {}), expectedRevision: below };
+      const { key, below, maxCount } = trims[at] as Trim;
+      const value = maxCount === undefined ? emptyBytes : Buffer.of(Math.min(maxCount, 0xff));
+      return { ...writeOperation(OperationKind.Trim, bucket.id, key, value, {}), expectedRevision: below };
     };
     return this.parts.batches.runOn(bucket, trims.length, this.batchOf(build), ({ number }) => number);
   }
@@ -76,6 +80,19 @@ export class OrderedCalls {
       return { ...writeOperation(OperationKind.Replay, bucket.id, key, value, {}), expectedRevision };
     };
     return this.parts.batches.runOn(bucket, versions.length, this.batchOf(build), () => {});
+  }
+
+  /** Like `replay`, for revisions without versions: the bucket's newest revision goes from `after` to `revision`. */
+  async skip(bucket: MapBucket, after: number, revision: number): Promise<void> {
+    // The key only routes the operation.
+    const operation = writeOperation(OperationKind.Replay, bucket.id, 'skip', encodeSkip(revision), {});
+    operation.expectedRevision = checkedRevision(after, 0);
+    await this.parts.submit(placedIn(bucket, operation), this.parts.timeoutMs);
+  }
+
+  /** See `readVersionPage`. */
+  versions(bucket: MapBucket, after: number, maxCount: number): Promise<VersionPage> {
+    return readVersionPage(this.parts, bucket, after, maxCount);
   }
 
   private batchOf(build: BatchOf['build']): BatchOf {

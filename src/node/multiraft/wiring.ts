@@ -224,14 +224,14 @@ export function buildEventLoop(shared: Shared, built: WithMaintenance, hooks: Ho
 
 /** The services for backups, the manager, operators and map requests. */
 export function buildAdministration(shared: Shared, built: WithEventLoop, hooks: HostHooks) {
-  const { disks, reads, leases, replicas, comparisons, onOutvoted } = built;
+  const { disks, reads, leases, changes, replicas, comparisons, onOutvoted } = built;
   const { leaderless, compareLeaderless, status, traffic, mirrors, recovery } = hooks;
   const backups = new BackupServer({ ...shared, leaderless });
   const system = new SystemShard({ ...shared, reads });
   const slowDisks = (): readonly SlowDiskOf[] => disks.slowOnes;
   const admin = new AdminServer({
     ...shared,
-    ...{ replicas, system, leases, backups, comparisons, onOutvoted, slowDisks },
+    ...{ replicas, system, leases, changes, backups, comparisons, onOutvoted, slowDisks },
     ...{ compareLeaderless, status, traffic, mirrors, recovery },
   });
   const mapServer = new MapServer(shared);

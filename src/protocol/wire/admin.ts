@@ -211,6 +211,18 @@ export type AdminRequest =
   | { readonly op: 'comparisons'; readonly order?: readonly number[]; readonly leaderlessOrder?: readonly number[] }
   /** Lists a bucket's leases in the shards that this node leads. `after` is the `last` of the previous page. */
   | { readonly op: 'leases'; readonly bucket: number; readonly after?: LeasePosition }
+  /**
+   * Reads an ordered bucket's retained versions above a revision, from the shard's leader. Unless it is an error, the
+   * response is a `ChangesAnswer` in protobuf.
+   */
+  | {
+      readonly op: 'versions';
+      readonly shardId: number;
+      readonly bucket: number;
+      readonly ringTag: number;
+      readonly after: number;
+      readonly maxCount: number;
+    }
   /** Describes a bucket of another cluster that a mirror is to follow. Older nodes do not know this operation. */
   | { readonly op: 'inspectSource'; readonly from: string; readonly bucket: string }
   | BackupRequest

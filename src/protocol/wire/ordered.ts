@@ -1,4 +1,6 @@
 /** Reads of an ordered bucket in the order of its revisions. They travel in the change feed between nodes (`changes.ts`). */
+import { decodeRestored } from './backups.js';
+import { KeyChange } from './key-change.js';
 import type { Mark, Version } from './versions.js';
 
 const minMarkerTtlMs = 60_000;
@@ -28,11 +30,13 @@ export type BucketHead = {
   /** When a value was last removed without a marker: the shard's revision of that change, and the bucket's before it. */
   readonly vanishedAt: number;
   readonly vanishedAfter: number;
+  /** The last revision that was copied from another store; 0 if none was. Above it, the bucket has its own writes. */
+  readonly replayedUpTo: number;
 };
 
 export const emptyHead: BucketHead = {
   ...{ revision: 0, writtenAtMs: 0, versions: 0, keys: 0, bytes: 0 },
-  ...{ droppedUpTo: 0, droppedAt: 0, vanishedAt: 0, vanishedAfter: 0 },
+  ...{ droppedUpTo: 0, droppedAt: 0, vanishedAt: 0, vanishedAfter: 0, replayedUpTo: 0 },
 };
 
 /** A point in the history of the bucket's shard (`failover-log.ts`). With the number 0, only the revision is checked. */
@@ -86,6 +90,25 @@ export type VersionPage = HistoryClaim & {
   /** The leader's wall clock. */
   readonly wallMs: number;
 };
+
+/** The value of a `Replay` that carries no version is only the revision that the bucket skips to. */
+const skipBytes = 6;
+
+export function encodeSkip(revision: number): Buffer {
+  const bytes = Buffer.alloc(skipBytes);
+  bytes.writeUIntBE(revision, 0, skipBytes);
+  return bytes;
+}
+
+/** Undefined if the value of the `Replay` is a version. */
+export const skipIn = (value: Buffer): number | undefined =>
+  value.length === skipBytes ? value.readUIntBE(0, skipBytes) : undefined;
+
+/** The key's new value, from a well-formed `Replay`. Undefined for a marker or a skip. */
+export function replayedValueIn(value: Buffer): Buffer | undefined {
+  const version = skipIn(value) === undefined ? decodeRestored(value).versions[0] : undefined;
+  return version?.kind === KeyChange.Put ? version.value : undefined;
+}
 
 /** Whether a reader at this position lacks a version, or has yet to learn that a value has vanished. */
 export const hasNews = (head: BucketHead, reader: Pick<VersionQuery, 'after' | 'shardRevision'>): boolean =>

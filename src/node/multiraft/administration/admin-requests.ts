@@ -10,6 +10,7 @@ import {
   isShardId,
   isText,
   listOf,
+  maxBucketsEver,
   type OperationChecks,
   optional,
   parseRequest,
@@ -62,6 +63,13 @@ const operations: OperationChecks & Readonly<Record<AdminRequest['op'], unknown>
   },
   comparisons: { order: shardIds, leaderlessOrder: shardIds },
   leases: { bucket: required('the number of a bucket', isPositive) },
+  versions: {
+    shardId,
+    bucket: required('the number of a bucket', isPositive),
+    ringTag: required('the ring tag of a bucket', (tag) => isPositive(tag) && (tag as number) <= maxBucketsEver),
+    after: required('a revision', isCount),
+    maxCount: required('a number of versions', isCount),
+  },
   inspectSource: {
     from: required('a remote or its servers', isText),
     bucket: required('the name of a bucket', isText),

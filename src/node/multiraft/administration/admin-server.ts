@@ -1,4 +1,4 @@
-/** Serves this node's admin subject. Requests and responses are JSON. */
+/** Serves this node's admin subject. Requests are JSON, and so are the responses that carry no keys or values. */
 import {
   assertNever,
   type BucketId,
@@ -9,6 +9,7 @@ import {
   type NodeId,
   newestFeatureLevel,
   noReplica,
+  orderedPrefix,
   type ReplicaId,
   RingraftError,
   type ShardId,
@@ -19,7 +20,9 @@ import {
   type AdminAnswer,
   type AdminRequest,
   adminSubject,
+  type ChangesAnswer,
   encodeAnswer,
+  encodeChangesAnswer,
   encodeCopyPiece,
   errorAnswer,
   type FollowedMirror,
@@ -28,12 +31,14 @@ import {
   type NodeLevel,
   type NodeStatus,
   type NodeTraffic,
+  noClaim,
   type RecoveryAnswer,
   type RecoveryRequest,
   slowDiskWords,
 } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { BackupServer } from '../backups/backup-server.js';
+import type { ChangeServer } from '../changes/change-server.js';
 import type { Comparisons } from '../digests/comparisons.js';
 import { digestAnswer } from '../digests/digest-responses.js';
 import type { SlowDiskOf } from '../disks/slow-disk.js';
@@ -64,6 +69,7 @@ export type AdminServerParts = {
   /** Called when the local replica's digest differs from the majority's. See `StateDamage`. */
   readonly onOutvoted: (group: Group, index: number, mayGo: boolean) => void;
   readonly backups: Pick<BackupServer, 'answer'>;
+  readonly changes: Pick<ChangeServer, 'ask'>;
   readonly leases: Pick<LeaseKeeper, 'list'>;
   readonly slowDisks: () => readonly SlowDiskOf[];
   /** Returns the node's status. With `only`, it lists that shard alone, in detail. */
@@ -93,11 +99,7 @@ export class AdminServer {
       const { replyTo } = message;
       void this.answer(message.payload).then((answer) => {
         if (replyTo === undefined) return;
-        const bytes =
-          'lines' in answer
-            ? encodeCopyPiece(answer.piece, answer.lines)
-            : encodeAnswer(answer, bus.maxPayloadBytes, 'ask for one shard');
-        bus.publish('client', replyTo, bytes);
+        bus.publish('client', replyTo, this.encode(answer));
       });
     });
   }
@@ -106,7 +108,17 @@ export class AdminServer {
     this.subscription?.unsubscribe();
   }
 
-  private async answer(payload: Buffer): Promise<AdminAnswer> {
+  private encode(answer: AdminAnswer | ChangesAnswer): Buffer {
+    const { maxPayloadBytes } = this.parts.bus;
+    if ('lines' in answer) return encodeCopyPiece(answer.piece, answer.lines);
+    if (!('notLed' in answer)) return encodeAnswer(answer, maxPayloadBytes, 'ask for one shard');
+    const bytes = encodeChangesAnswer(answer);
+    if (bytes.length <= maxPayloadBytes) return bytes;
+    const error = new RingraftError('TOO_LARGE', 'a version does not fit into a message of NATS (max_payload)');
+    return Buffer.from(JSON.stringify(errorAnswer(error)));
+  }
+
+  private async answer(payload: Buffer): Promise<AdminAnswer | ChangesAnswer> {
     try {
       return await this.execute(parseAdminRequest(payload));
     } catch (error) {
@@ -115,7 +127,7 @@ export class AdminServer {
     }
   }
 
-  private async execute(request: AdminRequest): Promise<AdminAnswer> {
+  private async execute(request: AdminRequest): Promise<AdminAnswer | ChangesAnswer> {
     switch (request.op) {
       case 'status':
         return { status: this.parts.status(request.shardId as ShardId | undefined) };
@@ -166,6 +178,8 @@ export class AdminServer {
         return this.parts.backups.answer(request);
       case 'leases':
         return this.parts.leases.list(request.bucket as BucketId, request.after ?? undefined);
+      case 'versions':
+        return this.versions(request);
       case 'inspectSource':
         return this.parts.mirrors()?.inspect(request) ?? { source: null, problem: 'the node is still starting' };
       case 'recovery':
@@ -185,6 +199,16 @@ export class AdminServer {
       default:
         return assertNever(request, 'admin request');
     }
+  }
+
+  private versions(request: Extract<AdminRequest, { readonly op: 'versions' }>): Promise<ChangesAnswer> {
+    const { shardId, bucket: bucketId, ringTag, after, maxCount } = request;
+    const retained = { retainedUpTo: Number.MAX_SAFE_INTEGER, isNewestOnly: false, withoutValues: false };
+    const asked = {
+      ...{ shards: [shardId], since: [], waitMs: 0, isFresh: true, removals: false, isOver: false },
+      ...{ bucketId, prefix: orderedPrefix(ringTag), versions: { ...noClaim, ...retained, after, maxCount } },
+    };
+    return new Promise((resolve) => this.parts.changes.ask(asked, resolve));
   }
 
   /** Marks the data directory for a feature level if this node supports it. This is a step of a rolling upgrade. */

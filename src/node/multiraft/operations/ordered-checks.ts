@@ -10,6 +10,7 @@ import {
   Mark,
   type Operation,
   OperationKind,
+  skipIn,
   type Version,
 } from '../../../protocol/wire/index.js';
 
@@ -37,6 +38,9 @@ const isWellFormed = ({ revision, writtenAtMs, kind, mark = Mark.Plain, value }:
 function faultOfVersions({ kind, value, expectedRevision }: Operation): string | undefined {
   if (expectedRevision >= maxRevision) return 'a revision is below 2^47';
   if (kind === OperationKind.Restore && value.length === 0) return undefined;
+  const skipped = kind === OperationKind.Replay ? skipIn(value) : undefined;
+  if (skipped !== undefined)
+    return skipped > expectedRevision && skipped < maxRevision ? undefined : 'a replay skips ahead, to below 2^47';
   let versions: readonly Version[] = [];
   try {
     if (value.length > 6) ({ versions } = decodeRestored(value));
@@ -62,6 +66,7 @@ export function faultOfOrder(operation: Operation, bucket: MapBucket): string | 
   if (kind === OperationKind.Replay && bucket.indexes?.some(isKeptUnique) === true)
     return `bucket ${bucket.name} has a unique index, against which copied versions cannot be checked`;
   if (kind === OperationKind.Replay || kind === OperationKind.Restore) return faultOfVersions(operation);
+  if (kind === OperationKind.Trim && value.length > 1) return 'the maximum count of a trim is one byte';
   const isMarkWrong = kind === OperationKind.Delete && (value.length > 1 || (value[0] ?? 0) > Mark.Hidden);
   return isMarkWrong ? 'unknown kind of marker' : undefined;
 }

@@ -116,6 +116,12 @@ export class OrderedWriter {
     shard.heads.edit(of).replayedUpTo = version.revision;
   }
 
+  /** Continues a copy after revisions whose versions the source no longer has. */
+  skip(shard: ShardState, of: KeyName, revision: number): void {
+    this.raise(shard, of, revision);
+    shard.heads.edit(of).replayedUpTo = revision;
+  }
+
   /** Makes the bucket assign only revisions above `floor`. */
   raise(shard: ShardState, of: KeyName, floor: number): void {
     const head = shard.heads.edit(of);

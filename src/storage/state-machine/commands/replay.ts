@@ -1,9 +1,9 @@
 /**
  * Replay: copies one version into an ordered bucket with its revision and time. It requires the bucket's newest revision
  * to be `expectedRevision`, so versions are applied in order, once, and never between the writes of another client. A
- * conflict reports the bucket's newest revision.
+ * conflict reports the bucket's newest revision. Without a version, the bucket only skips to a revision.
  */
-import { codeNumber, decodeRestored, type Version } from '../../../protocol/wire/index.js';
+import { codeNumber, decodeRestored, skipIn, type Version } from '../../../protocol/wire/index.js';
 import type { Effect } from './effect.js';
 
 const conflict = codeNumber('CONFLICT');
@@ -11,6 +11,11 @@ const conflict = codeNumber('CONFLICT');
 export const replay: Effect = (writer, shard, command, before) => {
   const revision = shard.heads.of(command.bucketId)?.revision ?? 0;
   if (revision !== command.expectedRevision) return { code: conflict, revision, found: false };
+  const skipped = skipIn(command.value);
+  if (skipped !== undefined) {
+    writer.ordered.skip(shard, command, skipped);
+    return { code: 0, revision: skipped, found: false };
+  }
   const { versions, expiresAtMs } = decodeRestored(command.value);
   const version = versions[0] as Version;
   writer.ordered.replay(shard, command, before, version, expiresAtMs);

@@ -14,11 +14,7 @@ import type { EngineBatch } from '../../engine/index.js';
 import { type Arc, isOnArc, SystemKind, systemKey } from '../records/keys.js';
 import { u16At, u32At, u48At, writeU16, writeU32, writeU48 } from '../records/numbers.js';
 
-export type StoredHead = { -readonly [Name in keyof BucketHead]: number } & {
-  readonly ring: number;
-  /** The revision of the last version that was copied from another store; 0 if none was. */
-  replayedUpTo: number;
-};
+export type StoredHead = { -readonly [Name in keyof BucketHead]: number } & { readonly ring: number };
 
 const numbers = [
   'revision',
@@ -42,7 +38,7 @@ export class BucketHeads {
   static decode(bytes: Buffer): BucketHeads {
     const table = new BucketHeads();
     for (let at = 0; at < bytes.length; at += headBytes) {
-      const head = { ...emptyHead, replayedUpTo: 0, ring: u32At(bytes, at + 2) };
+      const head = { ...emptyHead, ring: u32At(bytes, at + 2) };
       for (const [n, name] of numbers.entries()) head[name] = u48At(bytes, at + numbersAt + 6 * n);
       table.heads.set(u16At(bytes, at) as BucketId, head);
     }
@@ -67,7 +63,7 @@ export class BucketHeads {
     this.isChanged = true;
     let head = this.heads.get(bucketId);
     if (head === undefined) {
-      head = { ...emptyHead, replayedUpTo: 0, ring: ringHash(key) };
+      head = { ...emptyHead, ring: ringHash(key) };
       this.heads.set(bucketId, head);
     }
     return head;

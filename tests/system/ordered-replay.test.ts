@@ -1,0 +1,60 @@
+/** Goal: the operations that copy versions into an ordered bucket keep their order, and respect the bucket's limits. */
+import t from 'tap';
+import { runBucketCommand } from '../../src/client/admin/index.js';
+import { orderedCallsOf, type ReplayedVersion, type Settled } from '../../src/client/direct/index.js';
+import { KeyChange, type MapBucket, type RequestedBucketSettings } from '../../src/protocol/wire/index.js';
+import { hangGuardMs } from '../support/hang-guard.js';
+import { readyCluster } from '../support/ready-cluster.js';
+
+t.setTimeout(hangGuardMs);
+const cluster = await readyCluster(t, { nodes: 1, shards: 2 });
+const client = await cluster.client();
+const calls = orderedCallsOf(client);
+
+async function create(name: string, settings: RequestedBucketSettings = {}): Promise<MapBucket> {
+  await runBucketCommand(client, { op: 'createBucket', name, ordered: true, ...settings }, hangGuardMs);
+  return client.bucketNamed(name);
+}
+
+const put = (revision: number, key: string, bytes = 1): ReplayedVersion => ({
+  ...{ revision, key, kind: KeyChange.Put, value: Buffer.alloc(bytes) },
+  ...{ writtenAtMs: 1000 * revision, expiresAtMs: 0 },
+});
+
+const codesOf = (outcomes: readonly Settled<unknown>[]): unknown[] =>
+  outcomes.map((outcome) => (outcome.ok ? 'ok' : (outcome.error as { code?: string }).code));
+
+const revisionsIn = async (bucket: MapBucket): Promise<number[]> =>
+  (await calls.versions(bucket, 0, 100)).versions.map(({ revision }) => revision);
+
+t.test('a skip makes the next write take the next revision, also in an empty bucket', async (t) => {
+  const bucket = await create('skipped');
+  await calls.skip(bucket, 0, 5_000_000);
+  t.match((await calls.versions(bucket, 0, 0)).head, { revision: 5_000_000, replayedUpTo: 5_000_000, versions: 0 });
+  await t.rejects(calls.skip(bucket, 0, 6_000_000), { code: 'CONFLICT' });
+  await t.rejects(calls.skip(bucket, 5_000_000, 7), { code: 'BAD_REQUEST' });
+  t.equal((await client.put('skipped', 'a', 'x')).revision, 5_000_001);
+  t.match((await calls.versions(bucket, 0, 0)).head, { revision: 5_000_001, replayedUpTo: 5_000_000 });
+});
+
+t.test('a trim with a maximum count drops nothing if the key has more older versions', async (t) => {
+  const bucket = await create('trimmed', { history: 5 });
+  await calls.replay(bucket, 0, [put(2, 'a'), put(4, 'a'), put(6, 'a')]);
+  t.same(codesOf(await calls.trim(bucket, [{ key: 'a', below: 5, maxCount: 1 }])), ['CONFLICT']);
+  t.same(await revisionsIn(bucket), [2, 4, 6]);
+  t.same(await calls.trim(bucket, [{ key: 'a', below: 5, maxCount: 2 }]), [{ ok: true, result: 2 }]);
+  t.same(await revisionsIn(bucket), [6]);
+});
+
+t.test('the versions of a removed bucket are not found', async (t) => {
+  const bucket = await create('removed');
+  await runBucketCommand(client, { op: 'removeBucket', name: 'removed' }, hangGuardMs);
+  await create('removed');
+  await t.rejects(
+    (async () => {
+      // The shard drops the bucket a moment after the cluster map does.
+      for (;;) await calls.versions(bucket, 0, 0);
+    })(),
+    { code: 'NOT_FOUND' },
+  );
+});

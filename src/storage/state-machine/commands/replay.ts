@@ -1,16 +1,16 @@
 /**
  * Replay: copies one version into an ordered bucket with its revision and time. It requires the bucket's newest revision
- * to be `expectedRevision`, so versions are applied in order, once, and never between the writes of another client. A
+ * to be `expectedRevision`, so versions are applied in order, once, and never after a write of another client. A
  * conflict reports the bucket's newest revision. Without a version, the bucket only skips to a revision.
  */
-import { codeNumber, decodeRestored, skipIn, type Version } from '../../../protocol/wire/index.js';
+import { codeNumber, decodeRestored, emptyHead, skipIn, type Version } from '../../../protocol/wire/index.js';
 import type { Effect } from './effect.js';
 
 const conflict = codeNumber('CONFLICT');
 
 export const replay: Effect = (writer, shard, command, before) => {
-  const revision = shard.heads.of(command.bucketId)?.revision ?? 0;
-  if (revision !== command.expectedRevision) return { code: conflict, revision, found: false };
+  const { revision, replayedUpTo } = shard.heads.of(command.bucketId) ?? emptyHead;
+  if (revision !== command.expectedRevision || revision !== replayedUpTo) return { code: conflict, revision, found: false };
   const skipped = skipIn(command.value);
   if (skipped !== undefined) {
     writer.ordered.skip(shard, command, skipped);

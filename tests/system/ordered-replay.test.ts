@@ -58,3 +58,29 @@ t.test('the versions of a removed bucket are not found', async (t) => {
     { code: 'NOT_FOUND' },
   );
 });
+
+t.test('no version is replayed after a write of another client, even if the revisions line up', async (t) => {
+  const bucket = await create('written');
+  await calls.replay(bucket, 0, [put(1, 'a')]);
+  t.equal((await client.put('written', 'own', 'x')).revision, 2);
+  t.same(codesOf(await calls.replay(bucket, 1, [put(2, 'b'), put(3, 'c')])), ['CONFLICT', 'CONFLICT']);
+  t.match((await calls.versions(bucket, 0, 0)).head, { revision: 2, replayedUpTo: 1 });
+});
+
+t.test('a replayed value is held to the limits of the bucket and of the node', async (t) => {
+  const small = await create('small', { maxValueBytes: 100 });
+  t.same(codesOf(await calls.replay(small, 0, [put(1, 'a', 100), put(2, 'b', 101)])), ['ok', 'TOO_LARGE']);
+  const usual = await create('usual');
+  t.same(codesOf(await calls.replay(usual, 0, [put(1, 'a', 2 ** 19), put(2, 'b', 2 ** 19 + 1)])), ['ok', 'TOO_LARGE']);
+});
+
+t.test('a full bucket takes replayed values only if they add nothing, and markers', async (t) => {
+  const bucket = await create('full', { maxBytes: 1000 });
+  const replay = async (after: number, version: ReplayedVersion) =>
+    codesOf(await calls.replay(bucket, after, [version]))[0];
+  t.equal(await replay(0, put(1, 'a', 600)), 'ok');
+  t.equal(await replay(1, put(2, 'b', 600)), 'BUCKET_FULL');
+  t.equal(await replay(1, put(2, 'a', 600)), 'ok');
+  t.equal(await replay(2, { ...put(3, 'a', 0), kind: KeyChange.Delete }), 'ok');
+  t.equal(await replay(3, put(4, 'b', 600)), 'ok');
+});

@@ -18,6 +18,7 @@ import {
   type OperationBatch,
   OperationKind,
   type OperationResult,
+  replayedValueIn,
 } from '../../../protocol/wire/index.js';
 import { numberIn, type StateMachine } from '../../../storage/state-machine/index.js';
 import type { Wal } from '../../../storage/wal/index.js';
@@ -151,6 +152,12 @@ export class Validator {
 
   private faultOfSize(operation: Operation, bucket: MapBucket): string | undefined {
     const { options, maps } = this.parts;
+    if (operation.kind === OperationKind.Replay)
+      return faultOfSize(
+        { ...operation, value: replayedValueIn(operation.value) ?? emptyBytes },
+        bucket,
+        options.limits,
+      );
     // `StepValidator` checks a transaction's values one by one. Restored values were accepted when they were first
     // written.
     if (isOfTransaction(operation) || operation.kind >= OperationKind.Restore) {

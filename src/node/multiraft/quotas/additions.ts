@@ -1,6 +1,12 @@
 /** Computes the most that a write can add to a bucket with a quota, without knowing the key's current value. */
 import type { BucketId } from '../../../base/index.js';
-import { decodeStep, type MapBucket, type Operation, OperationKind } from '../../../protocol/wire/index.js';
+import {
+  decodeStep,
+  type MapBucket,
+  type Operation,
+  OperationKind,
+  replayedValueIn,
+} from '../../../protocol/wire/index.js';
 
 export type Addition = {
   readonly bucket: MapBucket;
@@ -22,6 +28,12 @@ const none: readonly Addition[] = [];
 function additionOf({ kind, bucketId, key, value }: Write, bounded: BucketsWithQuota): readonly Addition[] {
   const bucket = bounded.get(bucketId);
   if (bucket === undefined) return none;
+  if (kind === OperationKind.Replay) {
+    const replayed = replayedValueIn(value);
+    return replayed === undefined
+      ? none
+      : additionOf({ kind: OperationKind.Put, bucketId, key, value: replayed }, bounded);
+  }
   const hasVersions = bucket.history !== undefined || bucket.ordered === true;
   const isValue = kind === OperationKind.Put || kind === OperationKind.Append;
   if (!isValue && kind !== OperationKind.Increment && !(kind === OperationKind.Touch && hasVersions)) return none;

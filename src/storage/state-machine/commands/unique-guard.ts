@@ -3,7 +3,13 @@
  * shards.
  */
 import { emptyBytes, supports } from '../../../base/index.js';
-import { type Command, CommandKind, type KeyName, type TransactionOperation } from '../../../protocol/wire/index.js';
+import {
+  type Command,
+  CommandKind,
+  type KeyName,
+  replayedValueIn,
+  type TransactionOperation,
+} from '../../../protocol/wire/index.js';
 import { heldIn } from '../indexes/field-entries.js';
 import type { StoredValue } from '../records/stored-values.js';
 import type { ShardState } from '../shards/shard-state.js';
@@ -20,6 +26,7 @@ export function valueAfter(
 ): Buffer | undefined {
   const { kind } = command;
   if (kind === CommandKind.Put) return command.value;
+  if (kind === CommandKind.Replay) return replayedValueIn(command.value);
   if (kind !== CommandKind.Increment && kind !== CommandKind.Append) return undefined;
   const effect = kind === CommandKind.Increment ? increment : append;
   return plannedChange(effect, shard, command, held, current).plan?.value;

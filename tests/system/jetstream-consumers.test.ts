@@ -163,10 +163,10 @@ t.test('a reader that confirms nothing gets two windows, and later the current v
 
 t.test('what is not served is refused by name', async (t) => {
   const refusals: readonly (readonly [object, RegExp, string?])[] = [
-    [{ deliver_subject: undefined }, /pull consumers/],
+    [{ deliver_subject: undefined, priority_groups: ['a'] }, /no priority_groups/],
     [{ durable_name: 'mine' }, /no durable_name/],
     [{ ack_policy: 'explicit' }, /ack_policy none/],
-    [{ deliver_policy: 'by_start_time' }, /no common order/],
+    [{ deliver_policy: 'by_start_time' }, /deliver_policy .* is one of/],
     [{ deliver_subject: 'kv.put.Rooms.a' }, /of the cluster itself/],
     [{ deliver_subject: '_INBOX.a b' }, /deliver_subject/],
     [{ filter_subject: '$KV.large.>' }, /begins with \$KV\.Rooms/],

@@ -29,18 +29,20 @@ export const messageAnswer = (operation: string, found: Found | Refusal): Answer
   return apiAnswer(operation, { message });
 };
 
-/**
- * Clients take status 404 to mean a missing key, so no other error may use it. The description must be one line of
- * ASCII, like any header.
- */
+/** The description must be one line of ASCII, like any header. */
+export function statusAnswer(code: number, description: string): Answer {
+  const line = description.replaceAll(/[^\x20-\x7e]+/g, ' ').slice(0, longestDescription);
+  return { payload: emptyBytes, headers: {}, status: { code, description: line } };
+}
+
+/** Clients take status 404 to mean a missing key, so no other error may use it. */
 export function directAnswer(stream: string, found: Found | Refusal): Answer {
   if (found === noMessage) {
     return { payload: emptyBytes, headers: {}, status: { code: 404, description: 'Message Not Found' } };
   }
   if ('error' in found) {
     const { code, description } = found.error;
-    const line = description.replaceAll(/[^\x20-\x7e]+/g, ' ').slice(0, longestDescription);
-    return { payload: emptyBytes, headers: {}, status: { code: code === 404 ? 400 : code, description: line } };
+    return statusAnswer(code === 404 ? 400 : code, description);
   }
   const { subject, revision, value, writtenAtMs } = found;
   const headers = {

@@ -16,6 +16,10 @@ export const filterMismatch = refusal(
   10131,
   'Consumer create request did not match filtered subject from create subject',
 );
+export const pushOnly = {
+  heartbeat: refusal(400, 10088, 'consumer idle heartbeat requires a push based consumer'),
+  flowControl: refusal(400, 10089, 'consumer flow control requires a push based consumer'),
+} as const;
 export const otherStream = refusal(400, 10060, 'expected stream does not match');
 export const mirrorDirectWithoutMirror = refusal(500, 10052, 'stream has no mirror but does have mirror direct');
 export const invalidJson = refusal(400, 10025, 'invalid JSON');

@@ -4,7 +4,7 @@ import { isRingraftError, type RingraftError } from '../../base/index.js';
 import { jetStreamRoot } from '../../protocol/config/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import type { ClusterMap, MapBucket } from '../../protocol/wire/index.js';
-import { type Answer, apiAnswer, directAnswer, jsonAnswer, messageAnswer } from './answers.js';
+import { type Answer, apiAnswer, directAnswer, jsonAnswer, messageAnswer, statusAnswer } from './answers.js';
 import type { Consumers } from './consumers/consumers.js';
 import { invalidJson, type Refusal, refusalOf, unserved } from './errors.js';
 import { purgeStream } from './purges.js';
@@ -23,7 +23,7 @@ export type HandlerParts = StreamParts & {
 
 type Body = Readonly<Record<string, unknown>>;
 /** `rest` is the subject after the tokens of the operation, usually a stream name. */
-type Handler = (asking: HandlerParts, rest: string, body: Body) => Promise<object | Refusal>;
+type Handler = (asking: HandlerParts, rest: string, body: Body, message: BusMessage) => Promise<object | Refusal>;
 
 /** The page sizes of listings, which are the same as in nats-server. */
 const maxStreamsListed = 256;
@@ -35,6 +35,7 @@ const apiVersion = 1;
 const writeRoot = '$KV.';
 const directGet = 'DIRECT.GET';
 const directGetRoot = `${directGet}.`;
+const pullRoot = 'CONSUMER.MSG.NEXT.';
 const messageGet = 'STREAM.MSG.GET';
 
 /** Whether some subject matches both patterns. */
@@ -102,7 +103,7 @@ const bucketIn = (rest: string): string =>
 
 /** For each unsupported request, a message that says what to use instead. */
 const refusals: Readonly<Record<string, (bucket: string) => string>> = {
-  CONSUMER: () => 'only ephemeral push consumers are served, as keys, history and watch use them',
+  CONSUMER: () => 'only ephemeral consumers without acknowledgements are served',
   'STREAM.MSG.DELETE': (bucket) => `a value is removed by its key: kv.del.${bucket}`,
 };
 
@@ -121,7 +122,8 @@ const forConsumer =
 
 const handlers: Readonly<Record<string, Handler>> = {
   INFO: accountInfo,
-  'CONSUMER.CREATE': ({ consumers, domain }, rest, { config }) => consumers.create(rest, config, jetStreamRoot(domain)),
+  'CONSUMER.CREATE': ({ consumers, domain }, rest, { config }, { replyTo = '' }) =>
+    consumers.create(rest, config, jetStreamRoot(domain), replyTo),
   'CONSUMER.INFO': forConsumer('INFO'),
   'CONSUMER.DELETE': forConsumer('DELETE'),
   'CONSUMER.FLOW': forConsumer('FLOW'),
@@ -155,6 +157,13 @@ async function directValue(asking: HandlerParts, rest: string, message: BusMessa
 
 const isDirect = (asked: string): boolean => asked.startsWith(directGetRoot);
 
+export const isPull = (asked: string): boolean => asked.startsWith(pullRoot);
+
+async function pull({ consumers }: HandlerParts, rest: string, message: BusMessage): Promise<Answer | undefined> {
+  const status = await consumers.pull(rest, message.replyTo ?? '', message.payload);
+  return status && statusAnswer(status.code, status.description);
+}
+
 /** Whether it is a client's answer to flow control, which has no reply subject. */
 export const isFlowControl = (asked: string): boolean => asked.startsWith('CONSUMER.FLOW.');
 
@@ -162,11 +171,13 @@ export const isFlowControl = (asked: string): boolean => asked.startsWith('CONSU
 export const isRead = (asked: string): boolean => !asked.startsWith(writeRoot);
 
 /**
- * `asked` is the subject without the API's prefix. Rejects with a RingraftError if the store refuses the request.
+ * `asked` is the subject without the API's prefix. Rejects with a RingraftError if the store refuses the request. Resolves
+ * with undefined for a pull request that is not refused here.
  */
-export function answerTo(asking: HandlerParts, asked: string, message: BusMessage): Promise<Answer> {
+export function answerTo(asking: HandlerParts, asked: string, message: BusMessage): Promise<Answer | undefined> {
   if (!isRead(asked)) return write(asking, asked.slice(writeRoot.length), message).then(jsonAnswer);
   if (isDirect(asked)) return directValue(asking, asked.slice(directGetRoot.length), message);
+  if (isPull(asked)) return pull(asking, asked.slice(pullRoot.length), message);
   return apiCall(asking, asked, message);
 }
 
@@ -178,9 +189,13 @@ async function apiCall(asking: HandlerParts, asked: string, message: BusMessage)
   const rest = asked.slice(operation.length + 1);
   const { [operation]: handler } = handlers;
   if (handler === undefined) return messageAnswer(operation, await findMessage(asking, operation, rest, body));
-  return apiAnswer(operation, await handler(asking, rest, body));
+  return apiAnswer(operation, await handler(asking, rest, body, message));
 }
 
 /** Encodes an error in the form that the request expects. */
-export const errorAnswer = (asked: string, error: RingraftError): Answer =>
-  isDirect(asked) ? directAnswer('', refusalOf(error)) : jsonAnswer(refusalOf(error));
+export function errorAnswer(asked: string, error: RingraftError): Answer {
+  const refusal = refusalOf(error);
+  // A client would take a body for a message of the stream. Status 409 lets it ask again.
+  if (isPull(asked)) return statusAnswer(409, refusal.error.description);
+  return isDirect(asked) ? directAnswer('', refusal) : jsonAnswer(refusal);
+}

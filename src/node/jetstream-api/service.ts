@@ -3,8 +3,8 @@
  * key-value clients read and write Ringraft buckets. Any node serves any request.
  *
  * Invariants:
- * 1. Every request with an allowed reply subject gets exactly one response. An unsupported request is refused with a
- *    message that says what to do instead.
+ * 1. Every request with an allowed reply subject gets exactly one response, except a pull request. An unsupported request
+ *    is refused with a message that says what to do instead.
  * 2. A write without a reply subject is still executed, and so is an answer to flow control. Any other request without
  *    one is ignored.
  */
@@ -16,8 +16,9 @@ import { queueGroup } from '../../protocol/wire/index.js';
 import type { Responder, Ticket } from '../api/index.js';
 import type { Answer } from './answers.js';
 import { Consumers, type ConsumersParts } from './consumers/consumers.js';
+import { maxPullRequestBytes } from './consumers/pull-request.js';
 import { DefaultSubjects } from './default-subjects.js';
-import { answerTo, errorAnswer, type HandlerParts, isFlowControl, isRead } from './requests.js';
+import { answerTo, errorAnswer, type HandlerParts, isFlowControl, isPull, isRead } from './requests.js';
 
 export type JetStreamOptions = {
   readonly domain: string | undefined;
@@ -40,9 +41,9 @@ export type JetStreamApi = {
 export const startJetStream = (bus: Bus, client: RingraftClient, options: JetStreamOptions): JetStreamApi =>
   new JetStreamService(bus, client, options);
 
-type Started = { readonly ticket: Ticket | undefined; readonly answer: Promise<Answer> };
+type Started = { readonly ticket: Ticket | undefined; readonly answer: Promise<Answer | undefined> };
 
-/** Below this many requests in flight, answers to flow control skip admission. A consumer repeats a lost request. */
+/** Below this many requests in flight, pull requests and answers to flow control skip admission: a refusal stalls a reader. */
 const maxInFlightForFlow = 8192;
 const narrowestForm = 'clients that ask directly (allow_direct) need the least room';
 
@@ -96,8 +97,10 @@ class JetStreamService implements JetStreamApi {
     try {
       // Admission comes before parsing, so that a refusal costs less than the work.
       const { payload, replyTo } = message;
-      const isFree =
-        isFlowControl(asked) && payload.length === 0 && replyTo === undefined && this.inFlight < maxInFlightForFlow;
+      const isFlow = isPull(asked)
+        ? payload.length <= maxPullRequestBytes
+        : isFlowControl(asked) && payload.length === 0 && replyTo === undefined;
+      const isFree = isFlow && this.inFlight < maxInFlightForFlow;
       if (!isFree) ticket = this.responder.admission.enter(payload.length);
       return { ticket, answer: answerTo(asking, asked, message) };
     } catch (error) {
@@ -109,13 +112,13 @@ class JetStreamService implements JetStreamApi {
   private async serve(asked: string, replyTo: string | undefined, { ticket, answer }: Started): Promise<void> {
     this.inFlight++;
     try {
-      let message: Answer;
+      let message: Answer | undefined;
       try {
         message = await answer;
       } finally {
         ticket?.leave();
       }
-      const queued = this.send(asked, replyTo, message);
+      const queued = message && this.send(asked, replyTo, message);
       if (queued !== undefined) await queued;
     } catch (error) {
       if (!isRingraftError(error)) throw error;

@@ -6,4 +6,5 @@ export * from './large-responses.js';
 export { LeafLink, type LeafPort } from './leaf-link.js';
 export type * from './local-channel.js';
 export { connectNats } from './nats-bus.js';
+export { formatHeaders } from './nats-headers.js';
 export { type NatsOptions, natsLogin, natsOptionNames } from './nats-options.js';

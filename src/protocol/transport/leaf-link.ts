@@ -23,7 +23,10 @@ export type LeafPort = {
   onChange: (subject: string | undefined) => void;
   /** Whether the link is usable, and a client subscribes to exactly this subject. */
   reaches(subject: string): boolean;
-  /** Requires `reaches(subject)`. Returns false, and sends nothing, if the message exceeds the server's limit. */
+  /**
+   * Requires that it `reaches` the subject, or a wildcard that matches it. Returns false, and sends nothing, if the message
+   * exceeds the server's limit.
+   */
   publish(subject: string, payload: Buffer, options: PublishOptions): boolean;
   /** Resolves when the server has read everything sent so far, or the connection has ended. */
   flush(): Promise<unknown>;

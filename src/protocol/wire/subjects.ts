@@ -20,6 +20,15 @@ export const relaySubject = (cluster: string, node: NodeId): string => `_kv.${cl
 /** Requests for a JetStream consumer that another node received. The node that has the consumer subscribes. */
 export const consumerSubject = (cluster: string, bucket: string, name: string): string =>
   `_kv.${cluster}.consumer.${bucket}.${name}`;
+/**
+ * The prefix, with its trailing dot, that a reply subject shares with the other inboxes of its client. Clients append one
+ * or two tokens to their inbox prefix, so two are cut, but never a token that names a user of `kvctl init --secure`.
+ */
+export function inboxRootOf(replyTo: string): string {
+  const ofLogin = /^_INBOX\.(?:app\.[^.]+|admin|node)\./.exec(replyTo)?.[0];
+  const tokens = replyTo.split('.');
+  return ofLogin ?? `${tokens.slice(0, Math.max(1, tokens.length - 2)).join('.')}.`;
+}
 export const mapSubject = (cluster: string): string => `_kv.${cluster}.map`;
 export const raftSubject = (cluster: string, node: NodeId): string => `_kv.${cluster}.raft.${node}`;
 /** The parts of a Raft envelope that is too large for one message. */

@@ -106,7 +106,8 @@ function grantSubjects({ bucket, keyTokens }: Grant, subjectPrefix: string): rea
  */
 function grantInDomain({ bucket, keyTokens }: Grant): readonly string[] {
   const stream = `KV_${bucket}`;
-  const ofConsumers = ['INFO', 'DELETE', 'FLOW'].map((verb) => `CONSUMER.${verb}.${stream}.>`);
+  // These name no key. A pull consumer delivers only to the inboxes of the user that created it.
+  const ofConsumers = ['INFO', 'DELETE', 'FLOW', 'MSG.NEXT'].map((verb) => `CONSUMER.${verb}.${stream}.>`);
   if (keyTokens === undefined) {
     return [
       'INFO',

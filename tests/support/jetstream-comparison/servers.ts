@@ -12,6 +12,7 @@ import { until } from '../until.js';
 type Test = { teardown(end: () => Promise<void>): unknown };
 
 export type Server = {
+  readonly url: string;
   readonly manager: JetStreamManager;
   /** Whether the release of nats-server is older than 2.10. */
   readonly isBefore210: boolean;
@@ -21,7 +22,7 @@ async function connectTo(t: Test, url: string): Promise<Server> {
   const connection = await connect({ servers: url });
   t.teardown(() => connection.close());
   const manager = await until('JetStream answers', () => jetstreamManager(connection, { timeout: 60_000 }));
-  return { manager, isBefore210: /^2\.\d\./.test(connection.info?.version ?? '') };
+  return { url, manager, isBefore210: /^2\.\d\./.test(connection.info?.version ?? '') };
 }
 
 export async function startJetStream(t: Test): Promise<Server> {

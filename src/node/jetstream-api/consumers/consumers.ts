@@ -8,15 +8,25 @@
 import { randomBytes } from 'node:crypto';
 import { type Clock, isRingraftError, type Logger, pause, RingraftError } from '../../../base/index.js';
 import { Inbox, type RingraftClient } from '../../../client/direct/index.js';
-import type { Bus, BusSubscription, LeafPort } from '../../../protocol/transport/index.js';
+import type { Bus, BusSubscription, LeafPort, MessageStatus } from '../../../protocol/transport/index.js';
 import { bucketNamePattern, consumerSubject, type MapBucket } from '../../../protocol/wire/index.js';
 import { isOrdered } from '../../watch/index.js';
 import { badRequest, noConsumer, noStream, type Refusal, unserved } from '../errors.js';
 import { bucketOf, leaderlessRefusal, onBucket } from '../streams.js';
 import { Budget } from './budget.js';
-import { Consumer, type ConsumerParts } from './consumer.js';
+import type { Consumer, ConsumerParts } from './consumer.js';
+import { Interest } from './interest.js';
 import { OrderedSource } from './ordered-source.js';
-import { type ConsumerSettings, consumerNamePattern, settingsOf } from './settings.js';
+import { PullConsumer } from './pull.js';
+import { badPull, maxPullRequestBytes } from './pull-request.js';
+import { PushConsumer } from './push.js';
+import {
+  type ConsumerSettings,
+  consumerNamePattern,
+  type PullSettings,
+  type PushSettings,
+  settingsOf,
+} from './settings.js';
 import { EntrySource, type Source, type SourceParts } from './source.js';
 
 export type ConsumersParts = {
@@ -36,6 +46,7 @@ export type ConsumersParts = {
 type Held = { readonly consumer: Consumer; readonly subscription: BusSubscription };
 
 const maxConsumers = 4096;
+const maxWaitingPulls = 16_384;
 /** How long a creation waits for the leaf connection, which follows the node's start or a server's restart. */
 const leafWaitMs = 2500;
 /** How long a stopping node lets listings finish. */
@@ -44,11 +55,15 @@ const relayTimeoutMs = 1000;
 /** The subscription of a new consumer may not have reached this node's server yet. */
 const relayPausesMs = [20, 100];
 const pollMs = 20;
+const noResponders = { code: 503, description: 'No Responders' };
 
 export class Consumers {
   /** By their relay subjects, oldest first. */
   private readonly held = new Map<string, Held>();
-  private readonly byDeliverSubject = new Map<string, Set<Consumer>>();
+  /** The relay subjects of missing consumers whose pull request this node has refused, oldest first. */
+  private readonly missing = new Set<string>();
+  private readonly waitingSlots = { free: maxWaitingPulls };
+  private readonly link: Pick<ConsumerParts, 'leaf' | 'interest'> | undefined;
   private readonly budgets: Pick<SourceParts, 'listingBudget' | 'pageBudget'>;
   private readonly inbox: Inbox;
   private opening = 0;
@@ -59,11 +74,7 @@ export class Consumers {
       pageBudget: new Budget(parts.maxBytes, () => this.endOldest('isStuck')),
     };
     this.inbox = new Inbox(parts.bus, parts.clock);
-    if (parts.leaf === undefined) return;
-    parts.leaf.onChange = (subject) => {
-      const all = subject === undefined ? this.all : [...(this.byDeliverSubject.get(subject) ?? [])];
-      for (const consumer of all) consumer.onInterest();
-    };
+    this.link = parts.leaf && { leaf: parts.leaf, interest: new Interest(parts.leaf) };
   }
 
   private get all(): readonly Consumer[] {
@@ -84,16 +95,19 @@ export class Consumers {
    * `rest` is `<stream>[.<name>[.<filter>]]`, and `root` the prefix under which the client reaches the API. Rejects with a
    * RingraftError if the store refuses the listing.
    */
-  async create(rest: string, config: unknown, root: string): Promise<object | Refusal> {
-    const { client, leaf, clock, mayAnswer } = this.parts;
+  async create(rest: string, config: unknown, root: string, replyTo: string): Promise<object | Refusal> {
+    const { client, clock, mayAnswer } = this.parts;
     const [stream = '', name, ...filter] = rest.split('.');
     const bucketName = bucketOf(stream);
     if (bucketName === undefined || !bucketNamePattern.test(bucketName)) return noStream;
-    if (leaf === undefined) return withoutLeaf(bucketName);
-    const named = { name, filter: filter.length === 0 ? undefined : filter.join('.') };
+    const link = this.link;
+    if (link === undefined) return withoutLeaf(bucketName);
+    const { leaf } = link;
+    const named = { name, replyTo, filter: filter.length === 0 ? undefined : filter.join('.') };
     const settings = settingsOf(bucketName, named, config, randomBytes(8).toString('hex'));
     if ('error' in settings) return settings;
-    if (!mayAnswer(settings.deliverSubject)) return badRequest('deliver_subject is a subject of the cluster itself');
+    if (settings.type === 'push' && !mayAnswer(settings.deliverSubject))
+      return badRequest('deliver_subject is a subject of the cluster itself');
     const bucket = await client.bucketNamed(bucketName);
     if (bucket.merging !== undefined) return leaderlessRefusal('CONSUMER.CREATE', bucket);
     for (let waitedMs = 0; leaf.problem !== undefined && waitedMs < leafWaitMs; waitedMs += pollMs)
@@ -104,7 +118,7 @@ export class Consumers {
       throw new RingraftError('BUSY', `this node has ${maxConsumers} consumers`);
     }
     const source = await onBucket(client, bucketName, (current) => this.open(current, settings));
-    return this.add({ leaf, root }, bucketName, settings, source);
+    return this.add(link, root, bucketName, settings, source);
   }
 
   private async open(bucket: MapBucket, settings: ConsumerSettings): Promise<Source> {
@@ -126,55 +140,87 @@ export class Consumers {
 
   /** Returns the consumer's info from before its first delivery. */
   private add(
-    route: Pick<ConsumerParts, 'leaf' | 'root'>,
+    link: Pick<ConsumerParts, 'leaf' | 'interest'>,
+    root: string,
     bucket: string,
-    settings: ConsumerSettings,
+    settings: PushSettings | PullSettings,
     source: Source,
   ): object {
     const { bus, cluster } = this.parts;
     const subject = consumerSubject(cluster, bucket, settings.name);
     // A client that repeats its request replaces the first consumer.
     this.held.get(subject)?.consumer.end('deleted');
-    const consumer = new Consumer(
-      { ...this.parts, ...route, onEnd: () => this.remove(subject) },
-      bucket,
-      settings,
-      source,
-    );
+    // That one may be on another node, and would get the pull requests too. This node subscribes only afterwards.
+    if (settings.type === 'pull') bus.publish('client', subject, Buffer.from('DELETE'));
+    const parts = { ...this.parts, ...link, waitingSlots: this.waitingSlots, onEnd: () => this.remove(subject) };
+    const consumer =
+      settings.type === 'pull'
+        ? new PullConsumer(parts, bucket, settings, source)
+        : new PushConsumer(parts, bucket, settings, source, root);
     const subscription = bus.subscribe('client', subject, ({ payload, replyTo }) => {
       void this.execute(consumer, payload.toString()).then((answer) => {
         if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify(answer)));
       });
     });
     this.held.set(subject, { consumer, subscription });
-    const { deliverSubject } = settings;
-    this.byDeliverSubject.set(
-      deliverSubject,
-      (this.byDeliverSubject.get(deliverSubject) ?? new Set<Consumer>()).add(consumer),
-    );
     const { info } = consumer;
     consumer.start();
     return info;
   }
 
   private remove(subject: string): void {
-    const { consumer, subscription } = this.held.get(subject) as Held;
-    const { deliverSubject } = consumer.settings;
-    subscription.unsubscribe();
+    this.held.get(subject)?.subscription.unsubscribe();
     this.held.delete(subject);
-    const sharing = this.byDeliverSubject.get(deliverSubject);
-    if (sharing?.delete(consumer) === true && sharing.size === 0) this.byDeliverSubject.delete(deliverSubject);
   }
 
   /** `rest` is `<stream>.<name>`, and for `FLOW` the rest of the flow control subject. */
   async order(verb: 'INFO' | 'DELETE' | 'FLOW', rest: string): Promise<object | Refusal> {
-    const { cluster, clock } = this.parts;
+    const subject = this.subjectOf(rest);
+    if (typeof subject !== 'string') return subject;
+    return (await this.send(subject, verb === 'FLOW' ? `CONSUMER.FLOW.${rest}` : verb)) ?? noConsumer;
+  }
+
+  /**
+   * Hands a pull request to its consumer, which then answers it. `rest` is `<stream>.<name>`. Returns the status of
+   * a refusal.
+   */
+  async pull(rest: string, replyTo: string, body: Buffer): Promise<MessageStatus | undefined> {
+    const subject = this.subjectOf(rest);
+    if (typeof subject !== 'string' || rest.split('.').length !== 2) return noResponders;
+    if (body.length > maxPullRequestBytes) return badPull(`the request has more than ${maxPullRequestBytes} bytes`);
+    try {
+      const answer = await this.send(subject, `NEXT ${replyTo} ${body}`);
+      if (answer === undefined) return this.refusalOfMissing(subject);
+      return 'code' in answer ? (answer as MessageStatus) : undefined;
+    } catch (error) {
+      // The consumer may have the request. If not, the client misses its heartbeats or its expiry.
+      if (isRingraftError(error, 'TIMEOUT')) return undefined;
+      throw error;
+    }
+  }
+
+  /**
+   * Some clients replace their consumer after "no responders". Others, such as `nats` 2, do so only after missed heartbeats,
+   * and any status would keep them from missing those. So a node refuses once, and is silent from then on.
+   */
+  private refusalOfMissing(subject: string): MessageStatus | undefined {
+    if (this.missing.has(subject)) return undefined;
+    this.missing.add(subject);
+    if (this.missing.size > maxConsumers) this.missing.delete(this.missing.values().next().value as string);
+    return noResponders;
+  }
+
+  /** The relay subject of the consumer that `rest` begins with. */
+  private subjectOf(rest: string): string | Refusal {
     const [stream = '', name = ''] = rest.split('.');
     const bucket = bucketOf(stream) ?? '';
     if (!bucketNamePattern.test(bucket)) return noStream;
-    if (!consumerNamePattern.test(name)) return noConsumer;
-    const subject = consumerSubject(cluster, bucket, name);
-    const command = verb === 'FLOW' ? `CONSUMER.FLOW.${rest}` : verb;
+    return consumerNamePattern.test(name) ? consumerSubject(this.parts.cluster, bucket, name) : noConsumer;
+  }
+
+  /** Executes the command on the node that has the consumer. Returns undefined if none has. */
+  private async send(subject: string, command: string): Promise<object | undefined> {
+    const { clock } = this.parts;
     const own = this.held.get(subject);
     if (own !== undefined) return this.execute(own.consumer, command);
     for (const pauseMs of [0, ...relayPausesMs]) {
@@ -185,10 +231,13 @@ export class Consumers {
         if (!isRingraftError(error, 'UNREACHABLE')) throw error;
       }
     }
-    return noConsumer;
+    return undefined;
   }
 
-  /** `command` is `INFO`, `DELETE`, or the subject, without its root, on which the client answered flow control. */
+  /**
+   * `command` is `INFO`, `DELETE`, `NEXT <reply subject> <body>`, or the subject, without its root, on which the client
+   * answered flow control.
+   */
   private async execute(consumer: Consumer, command: string): Promise<object> {
     if (command === 'INFO') {
       const { info } = consumer;
@@ -196,8 +245,13 @@ export class Consumers {
       await this.parts.leaf?.flush();
       return info;
     }
+    const [, replyTo, body = ''] = /^NEXT ([^ ]+) (.*)$/s.exec(command) ?? [];
+    if (replyTo !== undefined && this.parts.mayAnswer(replyTo)) {
+      if (consumer instanceof PullConsumer) return consumer.accept(replyTo, body) ?? { success: true };
+      return { code: 409, description: 'Consumer is push based' };
+    }
     if (command === 'DELETE') consumer.end('deleted');
-    else consumer.onConfirmed(command);
+    else if (consumer instanceof PushConsumer) consumer.onConfirmed(command);
     return { success: true };
   }
 

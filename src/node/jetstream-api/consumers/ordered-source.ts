@@ -34,7 +34,7 @@ export class OrderedSource implements Source {
   private isCaughtUp = false;
   /** The expected number of listed entries that `next` has not returned. */
   private expected = 0;
-  private heldBytes = 0;
+  heldBytes = 0;
   private isClosed = false;
   private hasWarned = false;
 
@@ -132,6 +132,15 @@ export class OrderedSource implements Source {
     this.buffer = this.buffer.slice(entries.length);
     this.expected -= entries.length;
     return entries;
+  }
+
+  async hasMore(): Promise<boolean> {
+    if (this.pending > 0) return true;
+    const query = { ...this.query, withoutValues: true };
+    for await (const page of outlinePages(this.parts.watches.ordered, this.bucket, this.selection, query)) {
+      if (this.selected(page).length > 0) return true;
+    }
+    return false;
   }
 
   leaveOut(key: string): false {

@@ -28,7 +28,7 @@ export type SourceParts = {
 };
 
 /** What a consumer delivers. `EntrySource` documents the members. */
-export type Source = Pick<EntrySource, 'pending' | 'open' | 'next' | 'leaveOut' | 'close'>;
+export type Source = Pick<EntrySource, 'pending' | 'heldBytes' | 'open' | 'next' | 'hasMore' | 'leaveOut' | 'close'>;
 
 export const warnOfKey = (logger: Logger, { name }: MapBucket, key: string): void =>
   logger.warn(
@@ -63,7 +63,8 @@ export class EntrySource {
   /** Removals that were read, but not yet compared with the current keys. */
   private unchecked: readonly Entry[] | undefined;
   private readonly selection: Selection;
-  private heldBytes = 0;
+  /** What it has charged to the page budget. */
+  heldBytes = 0;
   private isClosed = false;
   private hasWarned = false;
   private deadlineMs = 0;
@@ -118,8 +119,8 @@ export class EntrySource {
     throw new RingraftError('TIMEOUT', `the keys were not listed within ${maxListingMs} ms: ${why}`);
   }
 
-  private page(isFresh: boolean, timeoutMs: number): Promise<Page> {
-    const { bucket, since, settings, selection } = this;
+  private page(isFresh: boolean, timeoutMs: number, since = this.since): Promise<Page> {
+    const { bucket, settings, selection } = this;
     const isFromNow = since === undefined && settings.start === 'nothing';
     return this.parts.watches.answer({ bucket, selection, since, timeoutMs, isFresh, isFromNow, pages });
   }
@@ -165,6 +166,21 @@ export class EntrySource {
     const entries = await this.nextOfPhase();
     // The place has advanced, so an error here must not lead to a retry.
     return (await this.isSameBucket().catch(falseIfTransient)) ? entries : undefined;
+  }
+
+  /** Whether `next` has something to return for the writes that were acknowledged before this call. It takes nothing. */
+  async hasMore(): Promise<boolean> {
+    if (this.pending > 0 || this.removals !== undefined) return true;
+    for (let { since } = this; ; ) {
+      const page = await this.page(true, maxListingMs, since);
+      if (page.isReset || this.unseen(page.entries).length > 0) return true;
+      if (page.isCaughtUp) return false;
+      since = page.since;
+    }
+  }
+
+  private unseen(changes: readonly Entry[]): readonly Entry[] {
+    return this.selected(changes).filter(({ key, revision }) => revision > (this.ahead.get(key) ?? 0));
   }
 
   /** Rejects with NOT_FOUND if the name has no bucket. */
@@ -220,9 +236,9 @@ export class EntrySource {
     // A fresh page covers everything that the listing has seen, so `ahead` is obsolete after it.
     const { entries, since, isCaughtUp, isReset } = await this.page(this.ahead.size > 0, pollMs);
     if (isReset) return undefined;
-    const changes = this.selected(entries)
-      .filter(({ key, revision }) => revision > (this.ahead.get(key) ?? 0))
-      .map((entry) => (this.settings.isHeadersOnly ? { ...entry, value: undefined } : entry));
+    const changes = this.unseen(entries).map((entry) =>
+      this.settings.isHeadersOnly ? { ...entry, value: undefined } : entry,
+    );
     this.hold(changes);
     this.since = since;
     if (isCaughtUp) this.ahead.clear();

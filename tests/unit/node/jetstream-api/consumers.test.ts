@@ -50,7 +50,7 @@ function start(changes: number, maxBytes: number) {
       idle_heartbeat: 30e9,
       inactive_threshold: 60e9,
     };
-    return consumers.create(`KV_b.${name}`, config, '$JS.API.');
+    return consumers.create(`KV_b.${name}`, config, '$JS.API.', '_INBOX.a');
   };
   return { clock, heard, live, create };
 }

@@ -32,7 +32,7 @@ test('values that grew after the listing are read a few at a time', async (t) =>
     pageBudget: budget(),
   };
   const config = { ack_policy: 'none', deliver_subject: '_INBOX.a', deliver_policy: 'last_per_subject' };
-  const settings = settingsOf('b', { name: undefined, filter: undefined }, config, 'name');
+  const settings = settingsOf('b', { name: undefined, filter: undefined, replyTo: '_INBOX.b' }, config, 'name');
   const source = new EntrySource(parts as never, bucket as never, settings as never);
   await source.open();
   const pages = [];

@@ -1,0 +1,165 @@
+/**
+ * A push consumer: it delivers to one subject, with heartbeats and flow control.
+ *
+ * Invariant: at most two windows of messages are unconfirmed by a client with flow control.
+ */
+import { emptyBytes, type Timer } from '../../../base/index.js';
+import { Consumer, type ConsumerParts, consumerDeleted, type Ending, graceMs, type Message } from './consumer.js';
+import type { PushSettings } from './settings.js';
+import type { Source } from './source.js';
+
+/** A larger message is not kept for `askForRestart`. */
+const maxKeptBytes = 4096;
+/** A flow control request or its answer may be lost. */
+const askAgainMs = 1000;
+
+export class PushConsumer extends Consumer {
+  private readonly hasListing: boolean;
+  private lastMessage: Message | undefined;
+  private lastSentMs: number;
+  /** The reply subject of the flow control request that the client has not answered. */
+  private unconfirmed: string | undefined;
+  /** When the consumer began to wait for that answer. Undefined while it does not wait. */
+  private stalledMs: number | undefined;
+  private hasSubscriber = false;
+  private timer: Timer | undefined;
+  private stopListening = (): void => {};
+
+  /** `root` is the prefix of the API's subjects, with its trailing dot. */
+  constructor(
+    parts: ConsumerParts,
+    bucket: string,
+    private readonly push: PushSettings,
+    source: Source,
+    private readonly root: string,
+  ) {
+    super(parts, bucket, push, source);
+    this.hasListing = source.pending > 0;
+    this.lastSentMs = parts.clock.nowMs();
+  }
+
+  get isIdle(): boolean {
+    return !this.hasSubscriber && (this.sequence > 0 || this.parts.clock.nowMs() - this.lastSentMs >= graceMs);
+  }
+
+  protected get isStalled(): boolean {
+    return this.stalledMs !== undefined && this.parts.clock.nowMs() - this.stalledMs >= graceMs;
+  }
+
+  protected get ownInfo(): object {
+    return { num_waiting: 0, push_bound: this.hasSubscriber };
+  }
+
+  start(): void {
+    this.stopListening = this.parts.interest.listen([this.push.deliverSubject], () => this.onInterest());
+    this.expireLater();
+    this.onInterest();
+    void this.run();
+  }
+
+  private onInterest(): void {
+    const hasSubscriber = this.parts.leaf.reaches(this.push.deliverSubject);
+    if (this.hasEnded || hasSubscriber === this.hasSubscriber) return;
+    this.hasSubscriber = hasSubscriber;
+    if (!hasSubscriber) this.expireLater();
+    // One of the two connections was interrupted, and the last messages may be lost.
+    else if (this.sequence > 0) this.end('lost');
+    else {
+      this.lastSentMs = this.parts.clock.nowMs();
+      this.beatLater();
+      this.wake();
+    }
+  }
+
+  /** The client has answered the flow control request with this subject, which is given without its root. */
+  onConfirmed(subject: string): void {
+    if (this.root + subject !== this.unconfirmed) return;
+    this.unconfirmed = undefined;
+    this.wake();
+  }
+
+  private expireLater(): void {
+    this.timer?.cancel();
+    this.timer = this.parts.clock.after(this.push.inactiveMs, () => this.end('deleted'));
+  }
+
+  /** Keeps the client from taking silence for a failure: with a heartbeat, or with flow control while stalled. */
+  private beatLater(): void {
+    const { clock } = this.parts;
+    const { heartbeatMs } = this.push;
+    const intervalMs = this.stalledMs === undefined ? heartbeatMs : Math.min(heartbeatMs || askAgainMs, askAgainMs);
+    this.timer?.cancel();
+    if (intervalMs === 0 || this.hasEnded) return;
+    this.timer = clock.after(Math.max(1, this.lastSentMs + intervalMs - clock.nowMs()), () => {
+      if (clock.nowMs() - this.lastSentMs >= intervalMs) {
+        this.lastSentMs = clock.nowMs();
+        if (this.stalledMs !== undefined) this.askForConfirmation();
+        // Some clients take a heartbeat for the end of a listing.
+        else if (this.pending === 0) this.send(this.heartbeat());
+      }
+      this.beatLater();
+    });
+  }
+
+  private askForConfirmation(): void {
+    const { unconfirmed: replyTo } = this;
+    if (replyTo === undefined) return;
+    this.send({ payload: emptyBytes, options: { replyTo, status: { code: 100, description: 'FlowControl Request' } } });
+  }
+
+  private send({ payload, options }: Message): void {
+    const { leaf, clock } = this.parts;
+    const { deliverSubject } = this.push;
+    this.lastSentMs = clock.nowMs();
+    if (leaf.reaches(deliverSubject)) leaf.publish(deliverSubject, payload, options);
+  }
+
+  private async run(): Promise<void> {
+    while (!this.hasEnded) {
+      if (!this.hasSubscriber) await this.until(() => this.hasSubscriber);
+      else if (this.needsPage) await this.fetchPage();
+      else if (this.isWindowFull) await this.nextWindow();
+      else this.deliverNext();
+    }
+  }
+
+  private async nextWindow(): Promise<void> {
+    if (this.unconfirmed !== undefined) {
+      this.stalledMs = this.parts.clock.nowMs();
+      this.beatLater();
+      await this.until(() => this.unconfirmed === undefined);
+      this.stalledMs = undefined;
+    }
+    if (this.hasEnded) return;
+    if (this.push.hasFlowControl) {
+      this.unconfirmed = `${this.root}CONSUMER.FLOW.${this.stream}.${this.push.name}.${this.sequence}`;
+      this.askForConfirmation();
+    }
+    await this.flushWindow();
+  }
+
+  private deliverNext(): void {
+    const message = this.nextMessage();
+    const { payload, options } = message;
+    if (!this.deliver(this.push.deliverSubject, message)) return;
+    this.lastSentMs = this.parts.clock.nowMs();
+    this.lastMessage = payload.length > maxKeptBytes ? undefined : { payload: Buffer.from(payload), options };
+  }
+
+  /**
+   * Makes a client recreate its consumer at once, instead of after missed heartbeats. All clients do so for a message
+   * that is out of sequence, and most for a heartbeat that is.
+   */
+  private askForRestart(): void {
+    // Twice, because the first copy is in sequence for a client that lost the original.
+    if (this.lastMessage !== undefined) for (let copy = 0; copy < 2; copy++) this.send(this.lastMessage);
+    else if (this.push.heartbeatMs > 0 && !this.hasListing) this.send(this.heartbeat(this.sequence + 1));
+  }
+
+  protected finish(ending: Ending): void {
+    if (ending === 'lost') this.askForRestart();
+    if (ending === 'bucketRemoved') this.send(consumerDeleted);
+    this.timer?.cancel();
+    this.stopListening();
+  }
+}

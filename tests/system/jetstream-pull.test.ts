@@ -30,6 +30,9 @@ t.teardown(async () => {
   await Promise.all([old, current, toReal].map((connection) => connection.close()));
 });
 const store = await cluster.client(timeout);
+await store.manage({ op: 'createBucket', name: 'sharded' });
+await new Kvm(ours.manager.jetstream()).create('ordered', { history: 64 });
+const buckets = ['ordered', 'sharded'];
 
 /** A message or a status, without its time. */
 function lineOf({ subject, reply = '', headers, data }: Msg): string {
@@ -139,10 +142,6 @@ t.test('bare pull requests get the messages and statuses that JetStream sends', 
   t.match(expected.bytesOfTwo, [/ v5$/, / v6$/, /^409 Message Size Exceeds MaxBytes/]);
   for (const step in expected) t.strictSame(actual[step], expected[step], step);
 });
-
-await store.manage({ op: 'createBucket', name: 'sharded' });
-await new Kvm(ours.manager.jetstream()).create('ordered', { history: 64 });
-const buckets = ['ordered', 'sharded'];
 
 const orderedConsumers = {
   'nats 2': (bucket: string, filter: string) =>

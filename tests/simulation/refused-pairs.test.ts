@@ -58,6 +58,10 @@ test(
       'leaderless bucket + request id': () => client.put('merging', 'k', 'v', { requestId: 'r' }),
       'leaderless bucket + lease or lock': () => client.grant('merging', '{a}', 5000),
       'leaderless bucket + `mirror resync`': async () => checkResync({ ...merging, mirror } as MirroredBucket),
+      'ordered bucket + leaderless mode': () =>
+        order({ op: 'createBucket', name: 'o', ordered: true, mode: 'leaderless' }),
+      'ordered bucket + eviction': () =>
+        order({ op: 'createBucket', name: 'o', ordered: true, maxBytes: 100_000_000, evict: 'lru' }),
       '`edit` + bucket with leaders': () => client.edit('default', 'k', [{ op: 'add', members: ['a'] }]),
       '`edit` + leaderless bucket that is no `set` or `map`': () =>
         client.edit('merging', 'k', [{ op: 'add', members: ['a'] }]),

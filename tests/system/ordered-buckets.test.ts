@@ -4,6 +4,7 @@
  * the JetStream API.
  */
 import { join } from 'node:path';
+import { connect as connectToNats } from 'nats';
 import t from 'tap';
 import { json, text } from '../../src/client/sdk/codecs.js';
 import { type Bucket, type BucketSettings, connect, type Watch } from '../../src/client/sdk/index.js';
@@ -112,6 +113,22 @@ t.test('an expiry and the end of a lease take a revision', async (t) => {
   await until('the key has expired', async () => (await listing(bucket, { afterRevision: 3 })).length > 0);
   t.same(await listing(bucket, { afterRevision: 3 }), ['expire brief 4']);
   await watch.return();
+});
+
+t.test('announcements name the key and the revision of the bucket', async (t) => {
+  const bucket = await ordered('announced', { announce: true });
+  const nats = await connectToNats({ servers: cluster.nats.url });
+  t.teardown(() => nats.close());
+  const announcements = nats.subscribe('kv-changed.announced.>', { max: 2 });
+  await nats.flush();
+  await bucket.put('a.b', 'x');
+  await bucket.delete('a.b');
+  const heard = [];
+  for await (const message of announcements) heard.push([message.subject, message.json()]);
+  t.match(heard, [
+    ['kv-changed.announced.a.b', { op: 'put', key: /^a\.b$/, revision: 1 }],
+    ['kv-changed.announced.a.b', { op: 'del', key: /^a\.b$/, revision: 2 }],
+  ]);
 });
 
 t.test('locks, semaphores and elections work', async (t) => {

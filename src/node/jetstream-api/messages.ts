@@ -1,4 +1,5 @@
 /** Presents the versions of an ordered bucket as the messages of a stream. */
+import { RingraftError } from '../../base/index.js';
 import type { BusHeaders } from '../../protocol/transport/index.js';
 import {
   KeyChange,
@@ -69,7 +70,7 @@ export async function* outlinePages(
   let query = { ...retainedVersions, withoutValues: true, ...first };
   for (let last: number | undefined; last === undefined || query.after < last; ) {
     const page = await reads.read(bucket, selection, query, readMs);
-    if (page.isDiverged) return;
+    if (page.isDiverged) throw new RingraftError('BUSY', 'the bucket was rolled back');
     last ??= page.head.revision;
     yield page;
     query = { ...query, ...positionAfter(page), maxCount: retainedVersions.maxCount };

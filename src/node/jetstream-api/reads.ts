@@ -28,7 +28,7 @@ export type Found = Pick<Version, 'revision' | 'value'> & {
 };
 
 const bySequence =
-  'a sequence alone finds no value in a bucket that is not ordered: it numbers the writes of a key, and the request names none';
+  'a sequence alone finds no value in a bucket that is not ordered, and the request names no key: leave the revision out, or use an ordered bucket';
 const withoutWildcards = badRequest('a value is asked for by its whole subject, without wildcards');
 
 /** Rejects with a RingraftError if the store refuses the read. */

@@ -83,6 +83,14 @@ export const featureCases: LimitCases = {
       p.t.equal((await p.node.client.leases('n1', id)).leases.length, granted, `all ${granted} leases are listed`);
     },
   },
+  'changes of ordered buckets that a leader keeps in memory': {
+    file: 'tests/unit/storage/state-machine/recent-versions.test.ts',
+    title: 'recent versions stay within 4 MiB for a bucket and 16 MiB for all',
+  },
+  'keys of one JetStream purge': {
+    file: 'tests/unit/node/jetstream-api/purges.test.ts',
+    title: 'a purge of too many keys is refused before it removes any',
+  },
   'TTL of a lease': {
     async run(p) {
       await p.done(p.subject('grant'), { key: '{a}', ttlMs: dayMs });

@@ -120,6 +120,8 @@ export const featureLevels = {
   bucketLabels: 15,
   /** A bucket may have one position on the ring, and one sequence of revisions. */
   orderedBuckets: 15,
+  /** A value may have more than 900,000 bytes, and leaderless replicas send an oversized message in parts. */
+  largeValues: 15,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

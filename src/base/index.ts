@@ -16,6 +16,7 @@ export * from './logger.js';
 export * from './lower-bound.js';
 export * from './missing-file.js';
 export * from './nats-address.js';
+export * from './nats-payload.js';
 export * from './nats-pings.js';
 export * from './options.js';
 export * from './ordered-keys.js';

@@ -45,9 +45,11 @@ export function inBatches(operations: readonly Operation[], maxPayloadBytes: num
   return batches;
 }
 
+export const bytesInMessage = (operation: Operation): number => bytesOf(operation) + batchOverheadBytes;
+
 /** Whether the operation fits into a message of its own. */
 export const fitsMessage = (operation: Operation, maxPayloadBytes: number): boolean =>
-  bytesOf(operation) + batchOverheadBytes <= maxPayloadBytes;
+  bytesInMessage(operation) <= maxPayloadBytes;
 
 /** The maximum combined size of key and value that fits into a message. */
 export const maxOperationBytes = (maxPayloadBytes: number): number =>

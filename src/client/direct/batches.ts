@@ -183,7 +183,7 @@ export class Batches {
       pipeline.submitLazily(count, (at) => {
         try {
           const operation = build(at);
-          checkSize(operation, bus.maxPayloadBytes);
+          checkSize(operation, bus.maxPayloadBytes, isMerging);
           const options: ReadOptions = optionsAt(at);
           if (isMerging || isWriteKind(operation.kind) || isPlain(options)) {
             return pending(operation, options.timeoutMs, sink, at, isMerging);

@@ -344,7 +344,7 @@ export class Client extends AdministeredClient implements RingraftClient {
   ): Promise<T> {
     this.ending.checkOpen();
     nameTrace(operation, this.traceparent);
-    checkSize(operation, this.parts.bus.maxPayloadBytes);
+    checkSize(operation, this.parts.bus.maxPayloadBytes, isMerging);
     return new Promise<T>((resolve, reject) => {
       const fail = (error: Error, pending: PendingOperation): void => {
         const end = (last: unknown): void => {

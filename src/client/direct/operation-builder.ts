@@ -7,12 +7,15 @@ import {
   encodeLease,
   encodeRestored,
   type MapBucket,
+  maxLargeValueBytes,
+  needsPayloadWords,
   type Operation,
   OperationKind,
+  payloadForValue,
   type RestoredKey,
   type TakenKey,
 } from '../../protocol/wire/index.js';
-import { fitsMessage, maxOperationBytes } from './batch-sender.js';
+import { bytesInMessage, fitsMessage, maxOperationBytes } from './batch-sender.js';
 import { levelOf } from './outcome.js';
 import { checkOneCondition } from './transactions/fields.js';
 import type { Key, ReadOptions, WriteOptions } from './types.js';
@@ -172,11 +175,16 @@ function checkedOldValueBytes(bytes = Number.MAX_SAFE_INTEGER): number {
 }
 
 /** Throws TOO_LARGE, naming the limit, when no message can carry the operation. */
-export function checkSize(operation: Operation, maxPayloadBytes: number): void {
+export function checkSize(operation: Operation, maxPayloadBytes: number, isLeaderless = false): void {
   if (fitsMessage(operation, maxPayloadBytes)) return;
   const most = maxOperationBytes(maxPayloadBytes);
   const { key, value, expectedValue } = operation;
   const size = key.length + value.length + expectedValue.length;
-  const message = `key and values have ${size} bytes together; a message of this NATS server carries at most ${most}`;
+  const needed = Math.max(bytesInMessage(operation), payloadForValue(value.length, isLeaderless));
+  const isBeyondLimit = operation.kind === OperationKind.Put && value.length > maxLargeValueBytes;
+  const remedy = isBeyondLimit
+    ? `, and a value has at most ${maxLargeValueBytes} bytes with any max_payload`
+    : `: the request ${needsPayloadWords(needed)}`;
+  const message = `key and values have ${size} bytes together; a message of this NATS server carries at most ${most}${remedy}`;
   throw new RingraftError('TOO_LARGE', message, { fields: { limitBytes: most, bytes: size } });
 }

@@ -11,7 +11,7 @@ import {
   minLargeBytes,
   type PublishOptions,
 } from '../../protocol/transport/index.js';
-import { announcementRoot } from '../../protocol/wire/index.js';
+import { announcementRoot, responseNeedsWords } from '../../protocol/wire/index.js';
 import { Admission, type AdmissionLimits, usualLimits } from './admission.js';
 import { RefusalCounts } from './refusal-counts.js';
 import { type Answer, headerBytes } from './response.js';
@@ -71,10 +71,11 @@ export class Responder {
     hint: string,
   ): Promise<undefined> | undefined {
     const { maxPayloadBytes } = this.bus;
-    if (payload.length + headerBytes(headers) > maxPayloadBytes) {
+    const bytes = payload.length + headerBytes(headers);
+    if (bytes > maxPayloadBytes) {
       const error = new RingraftError(
         'TOO_LARGE',
-        `the answer does not fit into a message of ${maxPayloadBytes} bytes; ${hint}`,
+        `the answer does not fit into a message of ${maxPayloadBytes} bytes: it ${responseNeedsWords(bytes)}; ${hint}`,
       );
       throw isRead ? error : afterEffect(error, 'the request was carried out');
     }

@@ -77,7 +77,7 @@ async function scan(
 }
 
 const noItemFits = (): RingraftError =>
-  new RingraftError('TOO_LARGE', 'an item of the scan does not fit into a message; read it by its key');
+  new RingraftError('TOO_LARGE', 'an item of the scan does not fit into a message (max_payload); read it by its key');
 
 /** Tracks the weakest consistency level at which any part of the response was served. */
 export class ScanLevel {

@@ -14,6 +14,7 @@ import {
   type MapBucket,
   maxBuckets,
   maxBucketsEver,
+  maxOrdinaryValueBytes,
   type RequestedBucketSettings,
   removedBucketsOf,
   usesSetting,
@@ -71,6 +72,7 @@ function checkBucketCount(map: ClusterMap): void {
 /** The newest feature that a bucket needs, if any. */
 export function featureOfBucket(bucket: RequestedBucketSettings): Feature | undefined {
   const features = bucketSettingList.flatMap((setting) => (usesSetting(bucket, setting) && setting.feature) || []);
+  if ((bucket.maxValueBytes ?? 0) > maxOrdinaryValueBytes) features.push('largeValues');
   if (bucket.mode === 'leaderless') features.push(bucket.mirror ? 'sharedBuckets' : 'leaderlessBuckets');
   else if (bucket.mirror) features.push('mirrors');
   return features.sort((a, b) => levelFor(b) - levelFor(a))[0];
@@ -84,6 +86,7 @@ const needWords: Partial<Record<Feature, string>> = {
   history: 'a history needs',
   orderedBuckets: 'ordered buckets need',
   bucketLabels: 'description and metadata need',
+  largeValues: `a maxValueBytes above ${maxOrdinaryValueBytes} needs`,
   announcements: 'buckets that announce their changes need',
 };
 

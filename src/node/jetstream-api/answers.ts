@@ -29,11 +29,15 @@ export const messageAnswer = (operation: string, found: Found | Refusal): Answer
   return apiAnswer(operation, { message });
 };
 
-/** The description must be one line of ASCII, like any header. */
-export function statusAnswer(code: number, description: string): Answer {
-  const line = description.replaceAll(/[^\x20-\x7e]+/g, ' ').slice(0, longestDescription);
-  return { payload: emptyBytes, headers: {}, status: { code, description: line } };
-}
+/** The description of a status must be one line of ASCII, like any header. */
+export const statusLineOf = (text: string): string =>
+  text.replaceAll(/[^\x20-\x7e]+/g, ' ').slice(0, longestDescription);
+
+export const statusAnswer = (code: number, description: string): Answer => ({
+  payload: emptyBytes,
+  headers: {},
+  status: { code, description: statusLineOf(description) },
+});
 
 /** Clients take status 404 to mean a missing key, so no other error may use it. */
 export function directAnswer(stream: string, found: Found | Refusal): Answer {

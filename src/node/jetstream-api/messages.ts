@@ -6,6 +6,7 @@ import {
   type KeyVersion,
   type MapBucket,
   Mark,
+  responseNeedsWords,
   type Version,
   type VersionPage,
 } from '../../protocol/wire/index.js';
@@ -76,3 +77,9 @@ export async function* outlinePages(
     query = { ...query, ...positionAfter(page), maxCount: retainedVersions.maxCount };
   }
 }
+
+/** An allowance for the key and the headers that accompany a value. */
+const besideValueBytes = 8192;
+
+export const unsendableWords = (valueBytes: number): string =>
+  `a value of ${valueBytes} bytes ${responseNeedsWords(valueBytes + besideValueBytes)}`;

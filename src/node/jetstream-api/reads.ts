@@ -1,11 +1,11 @@
 /** Gets for JetStream clients, which request the last message of a key's subject, or a message by its sequence. */
-import { isRingraftError } from '../../base/index.js';
+import { isRingraftError, RingraftError } from '../../base/index.js';
 import { orderedCallsOf, type RingraftClient } from '../../client/direct/index.js';
 import type { BusHeaders } from '../../protocol/transport/index.js';
-import { hasWildcards, Mark, type Version } from '../../protocol/wire/index.js';
+import { hasWildcards, lacksValue, Mark, type Version } from '../../protocol/wire/index.js';
 import { isOrdered, type OrderedBucket, retainedVersions } from '../watch/index.js';
 import { badRequest, noMessage, noStream, type Refusal, unserved } from './errors.js';
-import { everyKey, headersOf, messagesIn, readMs, selectionIn } from './messages.js';
+import { everyKey, headersOf, messagesIn, readMs, selectionIn, unsendableWords } from './messages.js';
 import { bucketOf, keyOf, leaderlessRefusal, onBucket, type StreamParts, subjectOf } from './streams.js';
 
 /** The body of a get request. */
@@ -113,6 +113,7 @@ async function messageFrom(
     if (version === undefined && (page.isDiverged || page.upTo >= page.head.revision)) return noMessage;
     after = page.upTo;
     if (version === undefined) continue;
+    if (lacksValue(version)) throw new RingraftError('TOO_LARGE', unsendableWords(version.valueBytes));
     const text = version.key.toString();
     return /[\r\n]/.test(text)
       ? badRequest('the key has a line break, so it cannot be a subject')

@@ -134,7 +134,7 @@ export class Leaderless {
       shared: () => places.shared,
       supportsHeads: () => places.supports('objectHeads'),
     });
-    const peers = new LeaderlessPeers({ bus, clock, ...options });
+    const peers = new LeaderlessPeers({ bus, clock, ...options, sendsParts: () => places.supports('largeValues') });
     const times = new HybridClock(clock);
     // An unreadable value is not fatal. Its replica has already been marked as damaged, and the requester tries another
     // one.

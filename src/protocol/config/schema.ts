@@ -7,6 +7,7 @@ import {
   bucketNameWords,
   bucketSettingList,
   hasSettingType,
+  maxLargeValueBytes,
   type RequestedBucketSettings,
   whyNotOrdered,
 } from '../wire/index.js';
@@ -127,7 +128,12 @@ const management = z
 const limits = z
   .strictObject({
     maxKeyBytes: positive.max(65_535).default(4096),
-    maxValueBytes: positive.max(900_000).default(524_288),
+    maxValueBytes: positive
+      .max(maxLargeValueBytes)
+      .exactOptional()
+      .describe(
+        'Maximum size of a value; if unset, 1048576 where NATS has a max_payload of 2 MiB, and otherwise 524288',
+      ),
     maxInflightOperations: positive.default(16_384),
   })
   .prefault({})

@@ -6,6 +6,7 @@ import type { Feature } from '../../base/index.js';
 import type { Mirroring } from './mirrors.js';
 import { defaultEvictionPolicy, type EvictionPolicy, type PolicyName, policyWords } from './quotas.js';
 import { type Fields, isCount, isFlag, isNumber, isObject, isPositive } from './request-checks.js';
+import { maxLargeValueBytes } from './value-sizes.js';
 
 export const bucketModes = ['consistent', 'available', 'leaderless'] as const;
 export type BucketMode = (typeof bucketModes)[number];
@@ -148,8 +149,6 @@ export type BucketSetting = {
 
 /** Ten years. */
 export const maxTtlMs = 10 * 366 * 24 * 3_600_000;
-/** A value must fit into one message. */
-const maxValueBytes = 900_000;
 const maxVersions = 64;
 /** For a description, and for metadata, as JSON. */
 const maxLabelBytes = 1024;
@@ -190,8 +189,8 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
   },
   maxValueBytes: {
     kind: 'size',
-    max: maxValueBytes,
-    expected: `bytes, at most ${maxValueBytes}`,
+    max: maxLargeValueBytes,
+    expected: `bytes, at most ${maxLargeValueBytes}`,
     default: 0,
     isBasic: true,
     about: 'Maximum size of a value; 0 means the limit of the node',

@@ -73,6 +73,9 @@ export type KeyVersion = Version & {
   readonly isSuperseded: boolean;
 };
 
+/** Whether the value was left out: on request, or because it exceeds the `max_payload` of the leader's nats-server. */
+export const lacksValue = ({ value, valueBytes }: KeyVersion): boolean => value.length < valueBytes;
+
 /** The claim is as of the start of the read. */
 export type VersionPage = HistoryClaim & {
   /** In ascending order. */

@@ -17,7 +17,7 @@ export type { LeaseTable } from './leases/lease-table.js';
 export { wantedIndexes } from './maintenance/index-keeper.js';
 export { type FirstStart, firstLogMarkOf, logMarksPerIncarnation, NodeMetadata } from './node-metadata.js';
 export type { VersionRead } from './ordered/version-reader.js';
-export { VersionTail } from './ordered/version-tail.js';
+export { bytesOfVersion, VersionTail } from './ordered/version-tail.js';
 export { minHeadedBytes } from './records/index-entries.js';
 export { isUnreadable } from './records/isolated-reads.js';
 export type { Arc, ExpiredKey, ShardPlace } from './records/keys.js';

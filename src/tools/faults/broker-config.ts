@@ -7,6 +7,7 @@
  *   is down. So every server advertises an address where nothing listens.
  * - Clients would fail over to another server when theirs is partitioned, so no other server is advertised to them.
  */
+import { payloadSetting } from '../../base/index.js';
 import type { Endpoint } from './types.js';
 
 export type BrokerOptions = {
@@ -44,7 +45,7 @@ ping_interval: "${pingIntervalMs}ms"
 ping_max: ${pingsOutMax}
 write_deadline: "${writeDeadlineMs}ms"
 max_pending: ${maxPendingBytes}
-cluster {
+${payloadSetting}cluster {
   name: "${clusterName}"
   listen: "${host}:${routePort}"
   advertise: "${deadAddress}"

@@ -5,7 +5,7 @@
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { pingSettings } from '../../base/index.js';
+import { payloadSetting, pingSettings } from '../../base/index.js';
 import { freePorts } from './ports.js';
 import type { LocalBroker } from './state.js';
 
@@ -32,7 +32,7 @@ export async function planBrokerCluster(
     const path = join(directory, `${name}.conf`);
     const text = `server_name: "${name}"
 listen: "${host}:${port}"
-${pingSettings}cluster {
+${payloadSetting}${pingSettings}cluster {
   name: "ringraft"
   listen: "${host}:${routePorts[at]}"
   routes: [${routes}]

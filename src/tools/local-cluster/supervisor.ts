@@ -8,7 +8,7 @@
  */
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { RingraftError, readTextFile } from '../../base/index.js';
+import { payloadSetting, RingraftError, readTextFile } from '../../base/index.js';
 import { type ClusterConfig, loadConfig, servesJetStream } from '../../protocol/config/index.js';
 import { fileNames } from '../security/index.js';
 import { forgetOrigin, foundedSettings, recordOrigin } from './bootstrap-settings.js';
@@ -78,16 +78,15 @@ async function oneBroker(
   if (await accepts('127.0.0.1', port))
     throw new RingraftError('CONFLICT', `something listens on port ${port} already`);
   const leaf = secureDirectory === undefined && servesJetStream(given) ? leafPortAt(leafPort) : undefined;
-  const configPath = secureDirectory ? join(secureDirectory, fileNames.server) : join(stateDirectory, 'leafnodes.conf');
-  if (leaf !== undefined) writeFileSync(configPath, leaf.text);
-  const configured = secureDirectory === undefined && leaf === undefined ? [] : ['-c', configPath];
+  const configPath = secureDirectory ? join(secureDirectory, fileNames.server) : join(stateDirectory, 'broker.conf');
+  if (secureDirectory === undefined) writeFileSync(configPath, payloadSetting + (leaf?.text ?? ''));
   // A secured directory has its own leafnode port, if it has one at all.
   const [ownLeaf] = secureDirectory === undefined ? [] : (given.jetstreamLeafServers ?? []);
   return {
     leafUrl: leaf?.url ?? (ownLeaf && `tls://127.0.0.1:${portOf([ownLeaf])}`),
     name: 'nats-server',
     url: `${secureDirectory === undefined ? 'nats' : 'tls'}://127.0.0.1:${port}`,
-    command: [natsServer, '-a', '127.0.0.1', '-p', String(port), ...configured],
+    command: [natsServer, '-a', '127.0.0.1', '-p', String(port), '-c', configPath],
   };
 }
 

@@ -3,6 +3,7 @@
  * machine behaves like a network of several. The links run through proxies in the fault server, a separate process, or
  * through network namespaces that it controls.
  */
+
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import {
@@ -13,6 +14,7 @@ import {
   RingraftError,
   systemRandom,
 } from '../../base/index.js';
+import { largePayloadBytes } from '../../protocol/wire/index.js';
 import {
   addressOf,
   brokerConfig,
@@ -46,7 +48,7 @@ const faultServerName = 'faults';
 /** A subscriber that reads nothing for this long is dropped as a slow consumer. */
 const writeDeadlineMs = 1000;
 /** A subscriber with more pending bytes is dropped too. The limit is twice the maximum message size. */
-const maxPendingBytes = 2 * 1024 * 1024;
+const maxPendingBytes = 2 * largePayloadBytes;
 /** In separate namespaces, all hosts can use the same ports. */
 const netnsPorts = { clientPort: 4222, routePort: 6222, leafPort: 7422 } as const;
 

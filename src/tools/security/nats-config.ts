@@ -1,5 +1,5 @@
 /** Generates a nats-server configuration with TLS and one account, whose users authenticate with nkeys. Pure. */
-import { pingSettings } from '../../base/index.js';
+import { payloadSetting, pingSettings } from '../../base/index.js';
 import type { Permissions, UserName } from './permissions.js';
 
 export type ServerUser = {
@@ -62,9 +62,10 @@ leafnodes {
 
 export const serverConfigText = (config: ServerConfig): string =>
   `# Written by kvctl init --secure, and written again when it changes users: put settings of your own into a file
-# that includes this one.
+# that includes this one, after its include line.
 listen: ${quoted(config.listen)}
 
+${payloadSetting}
 ${pingSettings}
 ${tlsText(config)}
 ${leafText(config)}

@@ -30,6 +30,15 @@ export const dataCases: LimitCases = {
       await p.refused('TOO_LARGE', /larger than a value may be/, [p.subject('append', 'k'), 'x']);
     },
   },
+  'large value': {
+    async run(p) {
+      const needs = new RegExp(`needs a max_payload of ${p.stated(2_097_152)} `);
+      await p.done(p.subject('put', 'k'), Buffer.alloc(524_288));
+      await p.refused('TOO_LARGE', needs, [p.subject('append', 'k'), 'x']);
+      for (const bytes of [524_289, 1_000_000, p.stated(1_048_576)])
+        await p.refused('TOO_LARGE', needs, [p.subject('put', 'k'), Buffer.alloc(bytes)]);
+    },
+  },
   'value in one bucket': {
     bucket: { maxValueBytes: 100 },
     async run(p) {

@@ -9,6 +9,8 @@
 import { type Clock, emptyBytes, isRingraftError, type Logger, pause } from '../../../base/index.js';
 import type { BusHeaders, LeafPort, PublishOptions } from '../../../protocol/transport/index.js';
 import { isPassing } from '../../watch/index.js';
+import { statusLineOf } from '../answers.js';
+import { unsendableWords } from '../messages.js';
 import { streamOf, subjectOf, unknownTime } from '../streams.js';
 import type { Entry } from './entries.js';
 import type { Interest } from './interest.js';
@@ -81,6 +83,8 @@ export abstract class Consumer {
   /** The fields of `info` that depend on the kind of consumer. */
   protected abstract get ownInfo(): object;
   abstract start(): void;
+  /** Sends status 409 with this description to every reader. The consumer ends next. */
+  protected abstract sendRefusal(description: string): void;
   /** Tells the client, and releases timers and subscriptions. Called once. */
   protected abstract finish(ending: Ending): void;
 
@@ -147,6 +151,7 @@ export abstract class Consumer {
       if (!isRingraftError(error)) throw error;
       if (isPassing(error) && !this.hasEnded) await pause(this.parts.clock, retryMs);
       else if (error.code === 'NOT_FOUND') this.end('bucketRemoved');
+      else if (error.code === 'TOO_LARGE') this.endAsTooLarge(error.message);
       else if (!this.hasEnded) {
         this.parts.logger.warn({ bucket: this.bucket, error: error.message }, 'a JetStream consumer has failed');
         this.end('lost');
@@ -167,11 +172,15 @@ export abstract class Consumer {
     return { payload, options: { replyTo, headers } };
   }
 
-  /** Sends the result of `nextMessage` to a subject with a subscriber. Returns false if it is too large, and left out. */
+  /** Sends the result of `nextMessage` to a subject with a subscriber. Returns false if it is too large, which ends the consumer. */
   protected deliver(subject: string, { payload, options }: Message): boolean {
-    const { key, revision } = this.page.pop() as Entry;
+    const { op, key, revision, valueBytes } = this.page.pop() as Entry;
     this.isListed ||= this.pending === 0;
-    if (!this.parts.leaf.publish(subject, payload, options)) return this.source.leaveOut(key);
+    const isWhole = this.settings.isHeadersOnly || op !== 'put' || payload.length === valueBytes;
+    if (!isWhole || !this.parts.leaf.publish(subject, payload, options)) {
+      this.endAsTooLarge(unsendableWords(valueBytes));
+      return false;
+    }
     this.sequence++;
     this.revision = revision;
     this.windowUsedBytes += messageOverheadBytes + key.length + payload.length;
@@ -181,6 +190,14 @@ export abstract class Consumer {
   protected heartbeat(sequence = this.sequence): Message {
     const headers = { 'Nats-Last-Consumer': String(sequence), 'Nats-Last-Stream': String(this.revision) };
     return statusMessage(100, 'Idle Heartbeat', headers);
+  }
+
+  /** Tells the client why, because it would otherwise miss the value or wait for it. The status is JetStream's for that case. */
+  private endAsTooLarge(why: string): void {
+    if (this.hasEnded) return;
+    this.parts.logger.warn({ bucket: this.bucket, error: why }, 'a JetStream consumer has failed');
+    this.sendRefusal(statusLineOf(`Message Size Exceeds MaxBytes: ${why}`));
+    this.end('deleted');
   }
 
   /** Idempotent. */

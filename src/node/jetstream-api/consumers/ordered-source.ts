@@ -143,7 +143,7 @@ export class OrderedSource implements Source {
     return false;
   }
 
-  leaveOut(key: string): false {
+  private leaveOut(key: string): false {
     if (!this.hasWarned) warnOfKey(this.parts.logger, this.bucket, key);
     this.hasWarned = true;
     return false;

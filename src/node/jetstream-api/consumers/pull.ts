@@ -250,6 +250,10 @@ export class PullConsumer extends Consumer {
     this.isChecking = false;
   }
 
+  protected sendRefusal(description: string): void {
+    for (const request of [...this.waiting]) this.close(request, statusWithRest(409, description, request));
+  }
+
   /** Clients answer this status with a new consumer if theirs is ordered, whatever the reason. */
   protected finish(): void {
     for (const request of [...this.waiting]) this.close(request, consumerDeleted);

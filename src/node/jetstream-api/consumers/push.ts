@@ -4,7 +4,7 @@
  * Invariant: at most two windows of messages are unconfirmed by a client with flow control.
  */
 import { emptyBytes, type Timer } from '../../../base/index.js';
-import { Consumer, type ConsumerParts, consumerDeleted, type Ending, graceMs, type Message } from './consumer.js';
+import { Consumer, type ConsumerParts, consumerDeleted, type Ending, graceMs, type Message, statusMessage } from './consumer.js';
 import type { PushSettings } from './settings.js';
 import type { Source } from './source.js';
 
@@ -154,6 +154,10 @@ export class PushConsumer extends Consumer {
     // Twice, because the first copy is in sequence for a client that lost the original.
     if (this.lastMessage !== undefined) for (let copy = 0; copy < 2; copy++) this.send(this.lastMessage);
     else if (this.push.heartbeatMs > 0 && !this.hasListing) this.send(this.heartbeat(this.sequence + 1));
+  }
+
+  protected sendRefusal(description: string): void {
+    this.send(statusMessage(409, description));
   }
 
   protected finish(ending: Ending): void {

@@ -28,7 +28,7 @@ export type SourceParts = {
 };
 
 /** What a consumer delivers. `EntrySource` documents the members. */
-export type Source = Pick<EntrySource, 'pending' | 'heldBytes' | 'open' | 'next' | 'hasMore' | 'leaveOut' | 'close'>;
+export type Source = Pick<EntrySource, 'pending' | 'heldBytes' | 'open' | 'next' | 'hasMore' | 'close'>;
 
 export const warnOfKey = (logger: Logger, { name }: MapBucket, key: string): void =>
   logger.warn(
@@ -130,7 +130,7 @@ export class EntrySource {
   }
 
   /** Warns once for each consumer. */
-  leaveOut(key: string): false {
+  private leaveOut(key: string): false {
     if (!this.hasWarned) warnOfKey(this.parts.logger, this.bucket, key);
     this.hasWarned = true;
     return false;

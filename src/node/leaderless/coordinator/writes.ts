@@ -12,7 +12,7 @@
  *    leave it without effect.
  */
 import { type Clock, isRingraftError, levelFor, lowest, type NodeId } from '../../../base/index.js';
-import { OperationKind, type OperationResult } from '../../../protocol/wire/index.js';
+import { maxSides, OperationKind, type OperationResult } from '../../../protocol/wire/index.js';
 import {
   type CausalContext,
   contextOf,
@@ -457,11 +457,6 @@ type Delivery = {
 type Piece = { readonly delivery: Delivery; readonly updateBatch: Buffer };
 
 const pieceOverheadBytes = 8;
-/**
- * A key may take this fraction of a message, so that the concurrent versions from this many sides of a partition still
- * fit once merged.
- */
-const maxSides = 4;
 
 type Sending = {
   readonly shardId: StoredReplica['shardId'];

@@ -3,7 +3,12 @@
  * had seen: those in its causal context or, without one, all that this node has.
  */
 import { emptyBytes, highest } from '../../../base/index.js';
-import { type MergeKind, OperationKind } from '../../../protocol/wire/index.js';
+import {
+  type MergeKind,
+  needsPayloadWords,
+  OperationKind,
+  payloadForLeaderlessKey,
+} from '../../../protocol/wire/index.js';
 import type { CausalContext } from './causal-context.js';
 import { findCount, ownerOf, totalOf } from './counts.js';
 import { type CrdtObject, settled } from './crdt-object.js';
@@ -382,9 +387,10 @@ function excessOf(object: CrdtObject, merge: MergeKind, maxBytes: number, nowMs:
   }
   if (bytesOf(entries) <= maxBytes && allBytes <= 2 * maxBytes) return undefined;
   if (merge !== 'siblings' || entries.length === 1) {
+    const neededBytes = Math.max(bytesOf(entries), Math.ceil(allBytes / 2));
     return {
       code: 'TOO_LARGE',
-      message: `the key would hold more than ${maxBytes} bytes, all that merges there together`,
+      message: `the key would hold more than ${maxBytes} bytes, all that merges there together: it ${needsPayloadWords(payloadForLeaderlessKey(neededBytes))}`,
     };
   }
   return { code: 'CONFLICT', message: `more than ${maxBytes} bytes would stand side by side: ${howToSettle}` };

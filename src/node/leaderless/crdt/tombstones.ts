@@ -5,16 +5,13 @@
  * that a concurrent older write no longer loses to the deletion.
  */
 
+import { entryOverheadBytes } from '../../../protocol/wire/index.js';
 import { countOf, isCountTombstone, ownerOf } from './counts.js';
 import type { CrdtObject } from './crdt-object.js';
 import { type Entry, EntryKind } from './entry.js';
 import { withDot } from './version-vector.js';
 
-/**
- * The approximate encoded size of an entry apart from its field, member and value. A set member has no timestamp, count
- * or value.
- */
-const entryOverheadBytes = 32;
+/** Less than `entryOverheadBytes`, because a set member has no timestamp, count or value. */
 const memberOverheadBytes = 16;
 const expiryBytes = 8;
 

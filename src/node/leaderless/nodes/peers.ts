@@ -9,11 +9,13 @@
  *    for such a node.
  * 3. A response that arrives after its timeout is still delivered if the caller wants it, because under load it may be
  *    the first one.
+ * 4. From feature level 15 on, a message that exceeds `max_payload` is sent in parts. An object can exceed it after a
+ *    merge, or because it was written through a nats-server with a higher limit.
  */
 import { crc32 } from 'node:zlib';
 import type { Clock, NodeId, Timer } from '../../../base/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../../protocol/transport/index.js';
-import { copiesSubject } from '../../../protocol/wire/index.js';
+import { copiesSubject, PartCollector, partsOf, peerReserveBytes } from '../../../protocol/wire/index.js';
 import { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { InFlight } from './in-flight.js';
 
@@ -46,6 +48,8 @@ export const PeerRequest = {
   Forget: 13,
   /** Fetch the clocks of a node's replicas, to validate a watcher's resume token. Needs feature level 15. */
   WatchedClocks: 20,
+  /** A part of a request that exceeds the message size. Needs feature level 15. */
+  Part: 21,
 } as const;
 export type PeerRequest = (typeof PeerRequest)[keyof typeof PeerRequest];
 
@@ -72,6 +76,8 @@ type OutstandingRequest = {
 };
 
 const checksumBytes = 4;
+/** Appended to the reply subject for the parts of a response. */
+const partSuffix = 'p';
 const sweepMs = 5;
 /** The default timeout is twice the peer's average round trip, within these bounds. */
 const [minTimeoutMs, maxTimeoutMs] = [30, 150];
@@ -94,9 +100,16 @@ export type LeaderlessPeersParts = {
   readonly clock: Clock;
   readonly cluster: string;
   readonly nodeId: NodeId;
+  readonly sendsParts: () => boolean;
 };
 
-type Peer = { usualMs: number; isAway: boolean; heardMs: number };
+type Peer = {
+  usualMs: number;
+  isAway: boolean;
+  heardMs: number;
+  readonly requestParts: PartCollector;
+  readonly responseParts: PartCollector;
+};
 
 export class LeaderlessPeers {
   private readonly inbox: string;
@@ -106,6 +119,7 @@ export class LeaderlessPeers {
   private subscriptions: readonly BusSubscription[] = [];
   private sweep: Timer | undefined;
   private isStopped = false;
+  private wholesParted = 0;
   readonly counters = { copyMessages: 0, copyMessagesUnanswered: 0, copyMessagesTooLarge: 0, copyBytesSent: 0 };
   /** Called when a message arrives from a node that was unreachable. */
   onBack: (node: NodeId) => void = () => {};
@@ -115,7 +129,7 @@ export class LeaderlessPeers {
   }
 
   get maxBytes(): number {
-    return this.parts.bus.maxPayloadBytes - 1024;
+    return this.parts.bus.maxPayloadBytes - peerReserveBytes;
   }
 
   answer(request: PeerRequest, handler: RequestHandler): void {
@@ -125,7 +139,9 @@ export class LeaderlessPeers {
   start(): void {
     const { bus, cluster, nodeId } = this.parts;
     this.subscriptions = [
-      bus.subscribe('raft', `${this.inbox}.*`, (message) => this.onResponse(message)),
+      bus.subscribe('raft', `${this.inbox}.*`, (message) =>
+        message.subject.endsWith(partSuffix) ? this.onResponsePart(message) : this.onResponse(message),
+      ),
       bus.subscribe('raft', copiesSubject(cluster, nodeId), (message) => this.onRequest(message)),
     ];
   }
@@ -139,7 +155,8 @@ export class LeaderlessPeers {
   private peer(node: NodeId): Peer {
     let peer = this.peers.get(node);
     if (peer === undefined) {
-      peer = { usualMs: firstUsualMs, isAway: false, heardMs: Number.NEGATIVE_INFINITY };
+      const collectors = { requestParts: new PartCollector(), responseParts: new PartCollector() };
+      peer = { usualMs: firstUsualMs, isAway: false, heardMs: Number.NEGATIVE_INFINITY, ...collectors };
       this.peers.set(node, peer);
     }
     return peer;
@@ -177,16 +194,31 @@ export class LeaderlessPeers {
       writer.latin1(nodeId);
       write(writer);
     });
-    // A merge after a partition can make an object larger than a message. Only a new write to the key can shrink it.
-    if (payload.length > bus.maxPayloadBytes) {
+    const isOversized = payload.length > bus.maxPayloadBytes;
+    if (isOversized && !this.parts.sendsParts()) {
       this.counters.copyMessagesTooLarge++;
       clock.defer(() => this.end(number, 'silent'));
       return;
     }
     this.counters.copyMessages++;
     this.counters.copyBytesSent += payload.length;
-    bus.publish('raft', copiesSubject(cluster, node), payload, { replyTo: `${this.inbox}.${number}` });
+    const subject = copiesSubject(cluster, node);
+    const options = { replyTo: `${this.inbox}.${number}` };
+    if (!isOversized) bus.publish('raft', subject, payload, options);
+    else for (const part of this.split(payload)) bus.publish('raft', subject, this.partRequest(part), options);
     this.sweepSoon();
+  }
+
+  private split(message: Buffer): readonly Buffer[] {
+    return partsOf(message, this.maxBytes, this.wholesParted++);
+  }
+
+  private partRequest(part: Buffer): Buffer {
+    return sealed((writer) => {
+      writer.u8(PeerRequest.Part);
+      writer.latin1(this.parts.nodeId);
+      writer.piece(part);
+    });
   }
 
   private sweepSoon(): void {
@@ -232,6 +264,13 @@ export class LeaderlessPeers {
     asked.late?.(answer);
   }
 
+  private onResponsePart(message: BusMessage): void {
+    const subject = message.subject.slice(0, -partSuffix.length);
+    const asked = this.asked.get(Number(subject.slice(this.inbox.length + 1)));
+    const payload = asked && this.peer(asked.node).responseParts.add(message.payload);
+    if (payload !== undefined) this.onResponse({ ...message, subject, payload });
+  }
+
   private onResponse({ subject, payload, noResponders }: BusMessage): void {
     const number = Number(subject.slice(this.inbox.length + 1));
     const asked = this.asked.get(number);
@@ -259,21 +298,30 @@ export class LeaderlessPeers {
     this.onBack(node);
   }
 
-  private onRequest({ payload, replyTo }: BusMessage): void {
+  private onRequest(message: BusMessage): void {
+    const { bus } = this.parts;
+    const { payload, replyTo } = message;
     const reader = opened(payload);
     if (reader === undefined || replyTo === undefined) return;
     const request = reader.u8();
     const from = reader.latin1() as NodeId;
     this.hear(from);
+    if (request === PeerRequest.Part) {
+      const whole = this.peer(from).requestParts.add(reader.piece());
+      if (whole !== undefined) this.onRequest({ ...message, payload: whole });
+      return;
+    }
     this.answerers.get(request)?.(from, reader, (write) => {
       if (this.isStopped) return;
       const answer = sealed(write);
-      if (answer.length > this.parts.bus.maxPayloadBytes) {
+      const isOversized = answer.length > bus.maxPayloadBytes;
+      if (isOversized && !this.parts.sendsParts()) {
         this.counters.copyMessagesTooLarge++;
         return;
       }
       this.counters.copyBytesSent += answer.length;
-      this.parts.bus.publish('raft', replyTo, answer);
+      if (!isOversized) bus.publish('raft', replyTo, answer);
+      else for (const part of this.split(answer)) bus.publish('raft', replyTo + partSuffix, part);
     });
   }
 }

@@ -15,6 +15,7 @@ import {
   encodeCopyPiece,
   levelOf,
   type MapBucket,
+  responseNeedsWords,
 } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { Leaderless } from '../../leaderless/index.js';
@@ -132,7 +133,7 @@ export class BackupServer {
     // A single long record may not fit, because binary data grows by a third as base64 in JSON.
     const packed = gzipSync(lines);
     if (packed.length <= maxBytes) return { piece: { ...head, isPacked: true }, lines: packed };
-    const message = `what a backup has of some keys takes ${packed.length} bytes, a message of this NATS server at most ${bus.maxPayloadBytes} (max_payload)`;
+    const message = `what a backup has of some keys takes ${packed.length} bytes, a message of this NATS server at most ${bus.maxPayloadBytes}: it ${responseNeedsWords(packed.length + bus.maxPayloadBytes - maxBytes)}`;
     throw new RingraftError('TOO_LARGE', message);
   }
 }

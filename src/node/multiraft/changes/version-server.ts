@@ -5,7 +5,9 @@
  * 1. Every request gets one response, unless this node stops.
  * 2. A reader is told that its history has diverged only by a leader that has confirmed its leadership since the request.
  * 3. A request that the node has no capacity for gets a response without a page. The sender retries after a pause.
+ * 4. A value that no message can carry is left out (`lacksValue`).
  */
+
 import {
   type BucketId,
   type Clock,
@@ -17,6 +19,7 @@ import {
   WorkQueue,
 } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
+import type { Bus } from '../../../protocol/transport/index.js';
 import {
   type ChangesAnswer,
   type ChangesRequest,
@@ -24,7 +27,7 @@ import {
   type VersionPage,
   type VersionQuery,
 } from '../../../protocol/wire/index.js';
-import type { StateMachine, VersionRead } from '../../../storage/state-machine/index.js';
+import { bytesOfVersion, type StateMachine, type VersionRead } from '../../../storage/state-machine/index.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 
@@ -32,6 +35,8 @@ import type { RaftGroups } from '../groups/groups.js';
 const maxWaitingRequests = 65_536;
 const maxWaitMs = 10_000;
 const maxPageBytes = 256 * 1024;
+/** A bound for the encoded size of a response without its versions. */
+const pageOverheadBytes = 256;
 /** A read that has not started by then would reach its sender too late. */
 const readTimeoutMs = 500;
 const sweepEveryMs = 1000;
@@ -47,6 +52,7 @@ type Asked = {
 };
 
 export type VersionServerParts = {
+  readonly bus: Pick<Bus, 'maxPayloadBytes'>;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly groups: RaftGroups;
@@ -160,8 +166,13 @@ export class VersionServer {
     return { shardRevision, failoverNumber, firstHead: store.versions.headOf(shardId, read.bucketId).revision };
   }
 
-  private respond({ done }: Asked, page: Omit<VersionPage, 'wallMs'>): void {
-    done({ shards: [], notLed: [], leaders: [], versions: { ...page, wallMs: Math.floor(this.parts.clock.wallMs()) } });
+  private respond({ done }: Asked, found: Omit<VersionPage, 'wallMs'>): void {
+    const page = { ...found, wallMs: Math.floor(this.parts.clock.wallMs()) };
+    // Only the first version can exceed the size of a page, and it is then the only one.
+    const [first] = page.versions;
+    if (first !== undefined && bytesOfVersion(first) + pageOverheadBytes > this.parts.bus.maxPayloadBytes)
+      page.versions = [{ ...first, value: emptyBytes }];
+    done({ shards: [], notLed: [], leaders: [], versions: page });
   }
 
   private resume(shardId: ShardId, isDue: (asked: Asked) => boolean): void {

@@ -32,14 +32,15 @@ import {
   envelopePieces,
   type LogCounters,
   levelOf,
+  PartCollector,
   type PeerStatus,
+  partsOf,
   raftPartSubject,
   raftSubject,
 } from '../../../protocol/wire/index.js';
 import type { Message } from '../../../raft/index.js';
 import type { Group } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
-import { PartCollector, partsOf } from './envelope-parts.js';
 
 type Item = { readonly shardId: ShardId; readonly message: Message };
 

@@ -3,7 +3,8 @@ import type { RaftOptions } from '../../../raft/index.js';
 
 export type HostLimits = {
   readonly maxKeyBytes: number;
-  readonly maxValueBytes: number;
+  /** If absent, it depends on whether the cluster can hold large values (`value-limit.ts`). */
+  readonly maxValueBytes?: number;
   /** The limit on accepted but unanswered operations across all groups. Further ones get BUSY. */
   readonly maxInflightOperations: number;
   /** The limit on bytes applied but not yet written to the engine. Further writes get BUSY. */

@@ -6,7 +6,14 @@
  */
 import type { NodeId } from '../../../base/index.js';
 import type { ReplyTo } from '../../../protocol/transport/index.js';
-import { isLeaseKind, isReadKind, type Operation, type OperationResult, okCode } from '../../../protocol/wire/index.js';
+import {
+  isLeaseKind,
+  isReadKind,
+  type Operation,
+  type OperationResult,
+  okCode,
+  usualValueBytes,
+} from '../../../protocol/wire/index.js';
 import type { Group } from '../groups/group.js';
 import type { HostOptions } from '../groups/options.js';
 import type { PendingOperation } from '../groups/pending.js';
@@ -17,10 +24,9 @@ const stuckMessage =
   'the shard cannot go on: a write needs a value that cannot be read on this node, and no other has it';
 
 /**
- * The assumed response size of a write that returns values, until one has been answered. It is the default
- * `maxValueBytes`.
+ * The assumed response size of a write that returns values, until one has been answered.
  */
-const firstReturnedBytes = 512 * 1024;
+const firstReturnedBytes = usualValueBytes;
 
 /** Matches a getdel, or a transaction that may read. Its response is stored on disk under its own client id. */
 const returnsValues = ({ maxOldValueBytes, clientId }: Operation): boolean =>

@@ -17,6 +17,7 @@ import {
   encodeResultBatch,
   type OperationResult,
   type ResultBatch,
+  responseNeedsWords,
 } from '../../../protocol/wire/index.js';
 import type { RaftGroups } from '../groups/groups.js';
 import { busyResult, errorResult } from './results.js';
@@ -100,10 +101,11 @@ export class ResultOutbox {
     return mailbox;
   }
 
-  /** Replaces an oversized result with an error. Appends can grow a value beyond the server's maximum payload. */
+  /** Replaces an oversized result with an error. Appends can grow a value beyond the server's maximum payload, and that can be lowered. */
   private sendable(result: OperationResult, maxPayloadBytes: number): OperationResult {
-    if (valueBytesOf(result) + replicaBytesOf(result) + 2 * resultOverheadBytes <= maxPayloadBytes) return result;
-    const message = `the value has ${valueBytesOf(result)} bytes; a message of this NATS server carries ${maxPayloadBytes} (max_payload)`;
+    const bytes = valueBytesOf(result) + replicaBytesOf(result) + 2 * resultOverheadBytes;
+    if (bytes <= maxPayloadBytes) return result;
+    const message = `the value has ${valueBytesOf(result)} bytes; a message of this NATS server carries ${maxPayloadBytes}: it ${responseNeedsWords(bytes)}`;
     return errorResult(result.requestId, 'TOO_LARGE', message, { maybeHappened: result.servedLevel === notRead });
   }
 

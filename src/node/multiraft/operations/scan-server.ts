@@ -26,6 +26,7 @@ import {
   codeNumber,
   decodeScanRequest,
   encodeScanPage,
+  responseNeedsWords,
   type ScanPage,
   type ScanRequest,
   scanSubject,
@@ -337,7 +338,7 @@ function encodeFitting(page: ScanPage, maxPayloadBytes: number): Buffer {
   if (payload.length <= maxPayloadBytes) return payload;
   const [pair] = page.pairs;
   const key = pair?.key.subarray(0, shownKeyBytes).toString() ?? '';
-  const message = `the value of ${key} has ${pair?.value.length} bytes; a message of this NATS server carries ${maxPayloadBytes} (max_payload): scan keys only`;
+  const message = `the value of ${key} has ${pair?.value.length} bytes; a message of this NATS server carries ${maxPayloadBytes}: it ${responseNeedsWords(payload.length)}, or scan keys only`;
   return encodeScanPage(failure('TOO_LARGE', message));
 }
 

@@ -42,6 +42,7 @@ import type { LocalMap } from '../map/local-map.js';
 import { faultOfKey } from './ordered-checks.js';
 import { errorResult } from './results.js';
 import { faultOfSize, followsWords, givesTime } from './validator.js';
+import { appendLimitOf, type ValueLimitParts } from './value-limit.js';
 
 const identityBytes = 8;
 const kinds: ReadonlySet<number> = new Set(Object.values(StepKind));
@@ -88,6 +89,7 @@ export type StepValidatorParts = {
   readonly clock: { readonly disputedMs: number };
   readonly options: { readonly limits: HostLimits };
   readonly maps: LocalMap;
+  readonly bus: ValueLimitParts['bus'];
   readonly store: Pick<StateMachine, 'isDropped' | 'getNow'>;
 };
 
@@ -136,8 +138,7 @@ export class StepValidator {
       const { bucketId, key, value, ttlMs, kind } = one;
       const bucket = inForce(this.parts.maps.bucket(bucketId) as MapBucket);
       const size =
-        faultOfSize({ key, value, expectedValue: emptyBytes }, bucket, this.parts.options.limits) ??
-        this.faultOfOldCheck(one, bucket);
+        faultOfSize({ key, value, expectedValue: emptyBytes }, bucket, this.parts) ?? this.faultOfOldCheck(one, bucket);
       if (size !== undefined) return errorResult(requestId, 'TOO_LARGE', size);
       if (bucket.mirror !== undefined && kind !== OperationKind.Get && !this.isOfMirror(step)) {
         return errorResult(requestId, 'BAD_REQUEST', followsWords(bucket));
@@ -234,9 +235,8 @@ export class StepValidator {
 
   private addBucketSettings(operation: TransactionOperation, bucket: MapBucket, hasTimeOfBucket: boolean): void {
     const own = operation as Own<TransactionOperation>;
-    const { maxValueBytes } = this.parts.options.limits;
     if (hasTimeOfBucket) own.ttlMs = bucket.ttlMs;
-    if (operation.kind === OperationKind.Append) own.maxValueBytes = bucket.maxValueBytes || maxValueBytes;
+    if (operation.kind === OperationKind.Append) own.maxValueBytes = appendLimitOf(this.parts, bucket);
     own.maxVersions = bucket.history ?? 0;
   }
 }

@@ -32,6 +32,7 @@ import { faultOfLease, needsLeases } from './lease-checks.js';
 import { faultOfOrder } from './ordered-checks.js';
 import { bucketLimitWords, exceedsBucketLimit, isRefusedByShard } from './oversized-writes.js';
 import { errorResult } from './results.js';
+import { faultOfRestoredSize, faultOfValueSize, type ValueLimitParts } from './value-limit.js';
 
 export const isRead = ({ kind }: Operation): boolean => isReadKind(kind);
 /** Whether the operation exists only for leaderless buckets. */
@@ -85,13 +86,13 @@ function faultOfForm(operation: Operation): string | undefined {
 export function faultOfSize(
   operation: Pick<Operation, 'key' | 'value' | 'expectedValue'>,
   bucket: MapBucket,
-  limits: HostLimits,
+  parts: ValueLimitParts & { readonly options: { readonly limits: HostLimits } },
 ): string | undefined {
+  const { limits } = parts.options;
   const prefixBytes = bucket.ringTag === undefined ? 0 : orderedPrefixBytes;
   if (operation.key.length - prefixBytes > limits.maxKeyBytes) return `a key has at most ${limits.maxKeyBytes} bytes`;
-  if (Math.max(operation.value.length, operation.expectedValue.length) > limits.maxValueBytes) {
-    return `a value has at most ${limits.maxValueBytes} bytes`;
-  }
+  const fault = faultOfValueSize(parts, Math.max(operation.value.length, operation.expectedValue.length), bucket);
+  if (fault !== undefined) return fault;
   return exceedsBucketLimit(operation, bucket) ? bucketLimitWords(bucket) : undefined;
 }
 
@@ -120,6 +121,7 @@ const takesMemory = ({ kind, maxOldValueBytes }: Operation): boolean =>
 export type ValidatorParts = {
   readonly options: Pick<HostOptions, 'nodeId' | 'limits'>;
   readonly maps: LocalMap;
+  readonly bus: ValueLimitParts['bus'];
   readonly store: Pick<StateMachine, 'isDropped' | 'pendingWriteBytes'>;
   readonly wal: Pick<Wal, 'fullSinceMs'>;
   readonly answers: Answers;
@@ -151,21 +153,21 @@ export class Validator {
   }
 
   private faultOfSize(operation: Operation, bucket: MapBucket): string | undefined {
-    const { options, maps } = this.parts;
-    if (operation.kind === OperationKind.Replay)
-      return faultOfSize(
-        { ...operation, value: replayedValueIn(operation.value) ?? emptyBytes },
-        bucket,
-        options.limits,
-      );
+    const { parts } = this;
+    const { kind, value } = operation;
+    if (kind === OperationKind.Replay)
+      return faultOfSize({ ...operation, value: replayedValueIn(value) ?? emptyBytes }, bucket, parts);
     // `StepValidator` checks a transaction's values one by one. Restored values were accepted when they were first
     // written.
-    if (isOfTransaction(operation) || operation.kind >= OperationKind.Restore) {
-      return faultOfSize({ ...operation, value: emptyBytes }, bucket, options.limits);
+    if (isOfTransaction(operation) || kind >= OperationKind.Restore) {
+      return (
+        faultOfSize({ ...operation, value: emptyBytes }, bucket, parts) ??
+        (kind === OperationKind.Restore ? faultOfRestoredSize(parts, value) : undefined)
+      );
     }
-    if (operation.kind === OperationKind.Edit) return this.faultOfEditSize(operation, bucket);
-    const isLeftToShard = isRefusedByShard(operation, bucket, maps.featureLevel);
-    return faultOfSize(operation, isLeftToShard ? { ...bucket, maxValueBytes: 0 } : bucket, options.limits);
+    if (kind === OperationKind.Edit) return this.faultOfEditSize(operation, bucket);
+    const isLeftToShard = isRefusedByShard(operation, bucket, parts.maps.featureLevel);
+    return faultOfSize(operation, isLeftToShard ? { ...bucket, maxValueBytes: 0 } : bucket, parts);
   }
 
   /**
@@ -173,9 +175,8 @@ export class Validator {
    * applied.
    */
   private faultOfEditSize(operation: Operation, bucket: MapBucket): string | undefined {
-    const { limits } = this.parts.options;
-    if (faultOfSize(operation, bucket, limits) === undefined) return undefined;
-    return faultOfSize({ ...operation, value: longestInEdit(operation.value) }, bucket, limits);
+    if (faultOfSize(operation, bucket, this.parts) === undefined) return undefined;
+    return faultOfSize({ ...operation, value: longestInEdit(operation.value) }, bucket, this.parts);
   }
 
   /** Returns why the client should retry later, if it should. */

@@ -15,6 +15,7 @@
 import { type Clock, emptyBytes, momentOf, msBetween } from '../../../base/index.js';
 import {
   type CommandBatch,
+  codeOf,
   decodeCommandBatch,
   locksHeldWords,
   type MapBucket,
@@ -48,6 +49,7 @@ import { isRefusedByShard, turnIntoRefusal } from './oversized-writes.js';
 import { type CpuState, ProposalPacing } from './proposal-pacing.js';
 import { errorResult, messageOfOutcome, okResult, reusedIdWords } from './results.js';
 import { givesTime } from './validator.js';
+import { appendLimitOf, appendRemedyOf, type ValueLimitParts } from './value-limit.js';
 
 export type ShardWritesParts = {
   /** See `ClusterTime` for `disputedMs`. */
@@ -56,6 +58,7 @@ export type ShardWritesParts = {
   readonly store: Pick<StateMachine, 'foresee' | 'oldValues' | 'transactionsIn' | 'leasesOf' | 'droppedBuckets'>;
   readonly groups: RaftGroups;
   readonly maps: LocalMap;
+  readonly bus: ValueLimitParts['bus'];
   readonly answers: Answers;
   readonly cpu?: CpuState | undefined;
   readonly bounds?: Pick<BucketQuotas, 'delayOf' | 'admit' | 'makeSpace' | 'onProposed'>;
@@ -136,7 +139,7 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
     bucket: MapBucket | undefined,
     wallMs: number,
   ): void {
-    const maxValueBytes = bucket?.maxValueBytes || this.parts.options.limits.maxValueBytes;
+    const maxValueBytes = pending.operation.kind === OperationKind.Append ? appendLimitOf(this.parts, bucket) : 0;
     const fullBuckets = this.parts.bounds?.admit(group, pending.operation);
     if (group.builder.oldBytesOf === undefined) this.weighOldValues(group);
     group.builder.add(pending, session, wallMs, maxValueBytes, bucket?.history, fullBuckets);
@@ -262,6 +265,8 @@ export class ShardWrites implements Proposer, AppliedFollower, RoleFollower, Tur
       if (outcome.code !== okCode) {
         result.code = outcome.code;
         result.message = outcome === reusedIdOutcome ? reusedIdWords : messageOfOutcome(outcome.code, operation);
+        if (operation.kind === OperationKind.Append && codeOf(outcome.code) === 'TOO_LARGE')
+          result.message += appendRemedyOf(this.parts, this.parts.maps.bucket(operation.bucketId));
       }
       this.parts.answers.answer(pending, result);
     }

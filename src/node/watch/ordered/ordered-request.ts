@@ -14,6 +14,7 @@ import {
   hasNews,
   KeyChange,
   type KeyVersion,
+  lacksValue,
   type ResetReason,
   type VersionPage,
   type VersionQuery,
@@ -36,9 +37,13 @@ export type OrderedRequestParts = {
 /** A watcher without a position lists everything that exists when its first page is read. */
 const listing: VersionQuery = { ...retainedVersions, isNewestOnly: true };
 
-function eventOf({ kind, key, value, revision, expiresAtMs, isLeased }: KeyVersion): WatchEvent {
+/** A put without a value tells the watcher to get the key. */
+function eventOf(version: KeyVersion): WatchEvent {
+  const { kind, key, value, revision, expiresAtMs, isLeased } = version;
   const event = { op: changeWords[kind], key, revision, expiresAtMs };
-  return kind === KeyChange.Put ? { ...event, value, ...(isLeased && { isLeased }) } : event;
+  return kind === KeyChange.Put
+    ? { ...event, ...(!lacksValue(version) && { value }), ...(isLeased && { isLeased }) }
+    : event;
 }
 
 export class OrderedRequest {

@@ -44,7 +44,7 @@ export const nothingKnown: Prefetched = { values: new KeyMap<undefined>(), recor
 
 /** Old values are read in portions of this size. */
 export const maxReadBytes = 8 * 1024 * 1024;
-/** The assumed size of a value of unknown size: the default of `maxValueBytes`. */
+/** The assumed size of a value of unknown size: the default limit of a cluster without large values. */
 export const unsizedBytes = 512 * 1024;
 
 export const dataKeyOf = ({ bucketId, key }: KeyName): Buffer => dataKey(bucketId, ringHash(key), key);

@@ -4,7 +4,7 @@
  */
 import { existsSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { messageOf, pingSettings, RingraftError } from '../../../base/index.js';
+import { messageOf, payloadSetting, pingSettings, RingraftError } from '../../../base/index.js';
 import { counted, shellWord } from '../../../base/text/index.js';
 import { loadConfig } from '../../../protocol/config/index.js';
 import {
@@ -41,7 +41,7 @@ function writeServerConfig(
     return undefined;
   }
   const leaf = leafPort === undefined ? '' : `leafnodes { port: ${leafPort} }\n`;
-  const text = `# Written by kvctl init, for servers that you start yourself.\nport: ${port}\n${leaf}\n${pingSettings}`;
+  const text = `# Written by kvctl init, for servers that you start yourself.\nport: ${port}\n${leaf}\n${payloadSetting}\n${pingSettings}`;
   try {
     writeFileSync(path, text, { flag: 'wx' });
   } catch (error) {

@@ -249,3 +249,11 @@ test('the labels of all buckets have at most 128 KiB, and need their feature lev
     message: /description and metadata need feature level/,
   });
 });
+
+test('a maxValueBytes above 900,000 needs feature level 15', (t) => {
+  const [old, current] = [aMap(1, [n1, n2, n3], { level: 14 }), aMap(1, [n1, n2, n3], { level: 15 })];
+  const order = { op: 'createBucket', name: 'large' } as const;
+  t.is(createBucket(old, { ...order, maxValueBytes: 900_000 }).buckets?.[0]?.maxValueBytes, 900_000);
+  t.throws(() => createBucket(old, { ...order, maxValueBytes: 900_001 }), { message: /900000 needs feature level 15/ });
+  t.is(createBucket(current, { ...order, maxValueBytes: 2 ** 20 }).buckets?.[0]?.maxValueBytes, 2 ** 20);
+});

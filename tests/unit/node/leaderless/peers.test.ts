@@ -2,6 +2,7 @@
  * Goal: a node that is down is detected quickly, and a busy one is waited for. Method: two nodes on one bus, and a
  * virtual clock.
  */
+import { randomBytes } from 'node:crypto';
 import test from '#ava';
 import type { NodeId } from '../../../../src/base/index.js';
 import { LeaderlessPeers, PeerRequest } from '../../../../src/node/leaderless/nodes/peers.js';
@@ -10,11 +11,17 @@ import { VirtualClock } from '../../../support/virtual-clock.js';
 
 const [n1, n2] = ['n1', 'n2'] as NodeId[];
 
-function setUp() {
+function setUp({ sendsParts = true } = {}) {
   const clock = new VirtualClock();
-  const bus = new LocalBus(clock);
+  const bus = new LocalBus(clock, { maxPayloadBytes: 32_768 });
   const start = (nodeId: NodeId | undefined) => {
-    const peers = new LeaderlessPeers({ bus, clock, cluster: 'test', nodeId: nodeId as NodeId });
+    const peers = new LeaderlessPeers({
+      bus,
+      clock,
+      cluster: 'test',
+      nodeId: nodeId as NodeId,
+      sendsParts: () => sendsParts,
+    });
     peers.start();
     return peers;
   };
@@ -67,4 +74,31 @@ test('a response that arrived while this node was stalled counts', async (t) => 
   clock.skip(400);
   await clock.advance(10);
   t.deepEqual([asked.answer, asking.isAway(n2 as NodeId)], ['answered', false]);
+});
+
+/** Sends the bytes to a peer that responds with `times` copies of them. */
+async function echoed(bytes: Buffer, times: number, sendsParts: boolean): Promise<Buffer | string> {
+  const { clock, asking, answering } = setUp({ sendsParts });
+  answering.answer(PeerRequest.Read, (_from, request, answer) => {
+    const response = Buffer.concat(new Array(times).fill(request.piece()));
+    answer((writer) => writer.piece(response));
+  });
+  let outcome: Buffer | string = 'none yet';
+  asking.ask(
+    n2 as NodeId,
+    PeerRequest.Read,
+    (writer) => writer.piece(bytes),
+    (answer) => {
+      outcome = typeof answer === 'string' ? answer : answer.piece();
+    },
+  );
+  await clock.advance(1000);
+  return outcome;
+}
+
+test('a request and a response beyond max_payload arrive in parts, once every node reads those', async (t) => {
+  const [large, small] = [randomBytes(100_000), randomBytes(20_000)];
+  t.deepEqual(await echoed(large, 1, true), large);
+  t.deepEqual(await echoed(small, 2, true), Buffer.concat([small, small]));
+  t.deepEqual([await echoed(large, 1, false), await echoed(small, 2, false)], ['silent', 'silent']);
 });

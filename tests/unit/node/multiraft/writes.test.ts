@@ -51,6 +51,7 @@ function fixture() {
       groups: [] as never,
     },
     options: { limits: { maxValueBytes: 100 } } as never,
+    bus: { maxPayloadBytes: 2 ** 20 },
     maps: { featureLevel: newestFeatureLevel, current: {} } as never,
     answers,
   });

@@ -42,9 +42,9 @@ test('a repeatable option keeps all its values in camel case too', (t) => {
   t.deepEqual(hideOperands(['init', '--removeApp', 'a', '--removeApp=b']).visible, ['init', '--remove-app=a,b']);
 });
 
-test('init writes ping settings for nats-server, and keeps an existing server configuration', async (t) => {
+test('init writes ping settings and max_payload for nats-server, and keeps an existing server configuration', async (t) => {
   const { root, config, read, init } = place(t);
-  const pings = /^ping_interval: "2s"\nping_max: 4$/m;
+  const pings = /^max_payload: 2MB\n\n#.*\nping_interval: "2s"\nping_max: 4$/m;
   await init();
   t.regex(read('nats-server.conf'), pings);
   const server = join(root, 'nats-server.conf');

@@ -60,7 +60,7 @@ test('a broker advertises an address with no listener, and dials only its config
     routePort: 6222,
     routes: ['127.0.0.1:7001', '127.0.0.1:7002'],
     writeDeadlineMs: 2000,
-    maxPendingBytes: 1_048_576,
+    maxPendingBytes: 4_194_304,
   });
   const wanted = [
     'advertise: "127.0.0.1:1"',
@@ -69,7 +69,8 @@ test('a broker advertises an address with no listener, and dials only its config
     'ping_interval: "1000ms"',
     'ping_max: 2',
     'write_deadline: "2000ms"',
-    'max_pending: 1048576',
+    'max_pending: 4194304',
+    'max_payload: 2MB',
   ];
   for (const line of wanted) t.true(text.includes(`${line}\n`), line);
 });

@@ -3,7 +3,7 @@
  * duplicated, or mixed from two envelopes.
  */
 import test from '#ava';
-import { PartCollector, partsOf } from '../../../../src/node/multiraft/event-loop/envelope-parts.js';
+import { PartCollector, partsOf } from '../../../../src/protocol/wire/message-parts.js';
 
 const whole = Buffer.from(Array.from({ length: 1000 }, (_, at) => at % 251));
 const collected = (parts: readonly Buffer[]): Buffer[] => {

@@ -1,12 +1,12 @@
 /**
- * Fragments and reassembles envelopes that exceed the NATS server's maximum payload. Parts use a separate subject for
- * each pair of nodes, so nodes that do not support fragmentation never receive them.
+ * Fragments and reassembles messages between nodes that exceed the NATS server's maximum payload. A receiver needs one
+ * collector for each sender.
  *
- * Invariant: an envelope is reassembled only from all of its own parts, in order. If a part is missing, the envelope is
- * dropped. Raft tolerates lost messages.
+ * Invariant: a message is reassembled only from all of its own parts, in order. If a part is missing, the message is
+ * dropped. Raft and leaderless replication tolerate lost messages.
  */
 
-/** The header of a part: the envelope's number, the part's index and the number of parts, each a big-endian u32. */
+/** The header of a part: the message's number, the part's index and the number of parts, each a big-endian u32. */
 const headBytes = 12;
 
 export function partsOf(whole: Buffer, maxBytes: number, wholeNumber: number): readonly Buffer[] {
@@ -25,7 +25,7 @@ export class PartCollector {
   private wholeNumber = 0;
   private bodies: Buffer[] = [];
 
-  /** Returns the whole envelope when its last part arrives. */
+  /** Returns the whole message when its last part arrives. */
   add(part: Buffer): Buffer | undefined {
     if (part.length < headBytes) return undefined;
     const [wholeNumber, at, count] = [part.readUInt32BE(0), part.readUInt32BE(4), part.readUInt32BE(8)];

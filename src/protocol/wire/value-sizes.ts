@@ -1,0 +1,34 @@
+/** The size limits of a value, and the `max_payload` of nats-server that they need. */
+
+/** The limit of a node that has no `limits.maxValueBytes`, unless the cluster can hold large values. */
+export const usualValueBytes = 512 * 1024;
+/** A value above this size is a large value. Nodes of release 0.2 accept none. */
+export const maxOrdinaryValueBytes = 900_000;
+export const maxLargeValueBytes = 1024 * 1024;
+
+/** The `max_payload` for large values. It leaves space for the longest key, and for base64 in JSON responses and backups. */
+export const largePayloadBytes = 2 * 1024 * 1024;
+
+/** The part of a message between leaderless replicas that is not available for objects. */
+export const peerReserveBytes = 1024;
+/**
+ * A leaderless key may take this fraction of a message, so that the concurrent versions from this many sides of a partition
+ * still fit into a response once merged.
+ */
+export const maxSides = 4;
+/** The approximate encoded size of an entry of a leaderless key, apart from its field, member and value. */
+export const entryOverheadBytes = 32;
+
+export const payloadForLeaderlessKey = (keyBytes: number): number => maxSides * keyBytes + peerReserveBytes;
+
+/** The `max_payload` with which a node accepts a value above `usualValueBytes` by default. 0 for a smaller value. */
+export function payloadForValue(valueBytes: number, isLeaderless = false): number {
+  if (valueBytes <= usualValueBytes) return 0;
+  return Math.max(largePayloadBytes, isLeaderless ? payloadForLeaderlessKey(valueBytes + entryOverheadBytes) : 0);
+}
+
+export const needsPayloadWords = (bytes: number): string => `needs a max_payload of ${bytes} on every nats-server`;
+
+/** The remedy for a response that does not fit into a message. It names at least the figure that large values need. */
+export const responseNeedsWords = (messageBytes: number): string =>
+  needsPayloadWords(Math.max(messageBytes, payloadForValue(messageBytes)));

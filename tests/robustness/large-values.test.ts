@@ -1,0 +1,119 @@
+/**
+ * Goal: values of 1 MiB survive a nats-server whose `max_payload` is too low for them, and whatever cannot carry them says
+ * so. Method: a real cluster whose server is restarted with a lower limit, and two routed servers with different limits.
+ */
+import { rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { connect as connectNats } from 'nats';
+import t from 'tap';
+import { bytes, connect } from '../../src/client/sdk/index.js';
+import { TestCluster } from '../support/cluster.js';
+import { hangGuardMs } from '../support/hang-guard.js';
+import { collect } from '../support/kv-checks.js';
+import { digestOf, largeBuckets, largeValue } from '../support/large-values.js';
+import { untilMirror } from '../support/mirror-status.js';
+import { freePort, startNatsServer } from '../support/nats-server.js';
+import { readyCluster } from '../support/ready-cluster.js';
+import { until } from '../support/until.js';
+
+t.setTimeout(hangGuardMs);
+
+const timeoutMs = 60_000;
+const value = largeValue();
+const names = largeBuckets.map(({ name }) => name);
+const needs = /needs a max_payload of \d{7} /;
+const tooLarge = { code: 'TOO_LARGE', happened: 'no', message: needs };
+
+async function digestsIn(items: AsyncIterable<object>, count: number): Promise<readonly string[]> {
+  const found: string[] = [];
+  for await (const item of items) if ('value' in item && found.push(digestOf(item.value as Buffer)) === count) break;
+  return found;
+}
+
+t.test('max_payload is lowered, and raised again', async (t) => {
+  const leafPort = await freePort();
+  const natsConfig = (limit: string): string => `max_payload: ${limit}\nleafnodes { listen: "127.0.0.1:${leafPort}" }`;
+  const cluster = await readyCluster(t, {
+    ...{ shards: 1, natsConfig: natsConfig('5MB') },
+    settings: { buckets: largeBuckets, jetstreamDefault: true, jetstreamLeafServers: [`nats://127.0.0.1:${leafPort}`] },
+  });
+  const count = (id: string, words: string): number => cluster.logOf(id).split(words).length - 1;
+  const served = (): number[] => cluster.nodeIds.map((id) => count(id, 'JetStream consumers are served'));
+  await until('every node delivers', () => served().every((times) => times > 0));
+  const restartNats = async (limit: string) => {
+    const before = served();
+    await cluster.nats.stop();
+    cluster.nats.reload(natsConfig(limit));
+    await cluster.nats.start();
+    await until('every node is back', () => served().every((times, at) => times > (before[at] as number)));
+    await cluster.untilLed();
+    return cluster.client();
+  };
+  const backups = join(cluster.directory, 'backups');
+  const writer = await cluster.client();
+  for (const name of names) for (const key of ['kept', 'spare']) await writer.put(name, key, value);
+  await cluster.output('backup', backups);
+
+  const client = await restartNats('1MB');
+  const nats = await connectNats({ servers: cluster.nats.url });
+  const store = await connect({ servers: cluster.nats.url, timeout: timeoutMs });
+  t.teardown(async () => {
+    await store.close();
+    await nats.close();
+  });
+  for (const name of names) {
+    await t.rejects(client.put(name, 'new', value), tooLarge, `${name}: put`);
+    await t.rejects(client.get(name, 'kept'), tooLarge, `${name}: get`);
+    await t.rejects(digestsIn(client.scan(name), 1), tooLarge, `${name}: scan`);
+    await t.rejects(digestsIn(store.bucket(name, { codec: bytes }).watch(), 1), tooLarge, `${name}: watch`);
+    t.same(await collect(Promise.resolve(store.bucket(name).keys())), ['kept', 'spare']);
+    await client.put(name, 'spare', 'small');
+    t.equal((await client.get(name, 'spare'))?.value.toString(), 'small');
+    if (name === 'leaderless') continue;
+    const kv = await nats.jetstream({ timeout: timeoutMs }).views.kv(name, { bindOnly: true });
+    // NATS picks a node for each request, and the leader serves its own without a message.
+    for (let times = 0; times < 3; times++) {
+      await t.rejects(kv.get('kept'), { message: needs }, `${name}: JetStream get`);
+      await t.rejects(collect(kv.history()), { message: needs }, `${name}: JetStream history`);
+    }
+    if (name === 'ordered') await t.rejects(kv.get('kept', { revision: 1 }), { message: needs });
+  }
+  t.match((await cluster.kvctl(['backup', join(cluster.directory, 'more')])).stderr, needs);
+
+  await cluster.signal('n3', 'SIGTERM');
+  rmSync(cluster.dataDirectoryOf('n3'), { recursive: true });
+  cluster.startNode('n3');
+  await until('n3 has a snapshot', () => count('n3', '"msg":"installed a snapshot"') > 0);
+  await until('n3 delivers', () => served().every((times) => times > 0));
+  for (const id of cluster.nodeIds) t.ok(cluster.pidOf(id), `${id} runs`);
+
+  const reader = await restartNats('5MB');
+  for (const name of names) {
+    t.equal(digestOf((await reader.get(name, 'kept'))?.value), digestOf(value), name);
+    t.same(await digestsIn(reader.scan(name), 1), [digestOf(value)]);
+  }
+
+  const remotes = { source: { servers: [cluster.nats.url] } };
+  const small = await readyCluster(t, { nodes: 1, shards: 1, settings: { remotes } });
+  t.match((await small.kvctl(['restore', backups])).stderr, needs, 'a restore into a cluster with the default');
+  await small.output('mirror', 'create', 'copy', '--from', 'source', '--source', 'sharded');
+  await untilMirror(small, 'copy', ({ problem = '' }) => needs.test(problem));
+});
+
+t.test('a node at a server with a lower max_payload replicates large values', async (t) => {
+  const [highPort, lowPort] = [await freePort(), await freePort()];
+  const routed = (limit: string, port: number, other: number): string =>
+    `max_payload: ${limit}\ncluster { name: "c", listen: "127.0.0.1:${port}", no_advertise: true, routes: ["nats://127.0.0.1:${other}"] }`;
+  const low = await startNatsServer(routed('1MB', lowPort, highPort));
+  t.teardown(() => low.stop());
+  const natsConfig = routed('5MB', highPort, lowPort);
+  const cluster = await TestCluster.create({ shards: 1, natsConfig, timeoutMs, settings: { buckets: largeBuckets } });
+  t.teardown(() => cluster.stop());
+  for (const id of ['n1', 'n2']) cluster.startNode(id);
+  cluster.startNode('n3', ['--nats', low.url]);
+  await cluster.untilLed();
+  const client = await cluster.client();
+  await until('the leader accepts the value', async () => {
+    await cluster.kvctl(['node', 'drain', 'n3', '--leaders']);
+  });
+});

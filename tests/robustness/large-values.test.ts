@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { connect as connectNats } from 'nats';
 import t from 'tap';
 import { bytes, connect } from '../../src/client/sdk/index.js';
-import { TestCluster } from '../support/cluster.js';
+import { allNew, TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { collect } from '../support/kv-checks.js';
 import { digestOf, largeBuckets, largeValue } from '../support/large-values.js';
@@ -52,7 +52,10 @@ t.test('max_payload is lowered, and raised again', async (t) => {
   const backups = join(cluster.directory, 'backups');
   const writer = await cluster.client();
   for (const name of names) for (const key of ['kept', 'spare']) await writer.put(name, key, value);
-  await cluster.output('backup', backups);
+  await cluster.output('backup', 'create', backups);
+  const exported = await cluster.output('export', '-b', 'leaderless');
+  await writer.delete('leaderless', 'kept');
+  t.equal((await cluster.kvctl(['import', '-b', 'leaderless', '-'], { input: exported })).code, 0);
 
   const client = await restartNats('1MB');
   const nats = await connectNats({ servers: cluster.nats.url });
@@ -78,7 +81,7 @@ t.test('max_payload is lowered, and raised again', async (t) => {
     }
     if (name === 'ordered') await t.rejects(kv.get('kept', { revision: 1 }), { message: needs });
   }
-  t.match((await cluster.kvctl(['backup', join(cluster.directory, 'more')])).stderr, needs);
+  t.match((await cluster.kvctl(['backup', 'create', join(cluster.directory, 'more')])).stderr, needs);
 
   await cluster.signal('n3', 'SIGTERM');
   rmSync(cluster.dataDirectoryOf('n3'), { recursive: true });
@@ -92,28 +95,42 @@ t.test('max_payload is lowered, and raised again', async (t) => {
     t.equal(digestOf((await reader.get(name, 'kept'))?.value), digestOf(value), name);
     t.same(await digestsIn(reader.scan(name), 1), [digestOf(value)]);
   }
+  const later = await connect({ servers: cluster.nats.url, timeout: timeoutMs });
+  t.teardown(() => later.close());
+  const changes = later.bucket('leaderless', { codec: bytes }).watch({ prefix: 'kept' });
+  t.same(await digestsIn(changes, 1), [digestOf(value)]);
+  await cluster.output('backup', 'restore', backups, '--bucket', 'leaderless', '--as', 'restored');
+  t.equal(digestOf((await reader.get('restored', 'spare'))?.value), digestOf(value));
 
   const remotes = { source: { servers: [cluster.nats.url] } };
   const small = await readyCluster(t, { nodes: 1, shards: 1, settings: { remotes } });
-  t.match((await small.kvctl(['restore', backups])).stderr, needs, 'a restore into a cluster with the default');
+  t.match((await small.kvctl(['backup', 'restore', backups])).stderr, needs, 'a restore into a cluster with the default');
   await small.output('mirror', 'create', 'copy', '--from', 'source', '--source', 'sharded');
   await untilMirror(small, 'copy', ({ problem = '' }) => needs.test(problem));
 });
 
-t.test('a node at a server with a lower max_payload replicates large values', async (t) => {
+t.test('a node at a server with a lower max_payload replicates large values, and says why it does not serve them', async (t) => {
   const [highPort, lowPort] = [await freePort(), await freePort()];
   const routed = (limit: string, port: number, other: number): string =>
     `max_payload: ${limit}\ncluster { name: "c", listen: "127.0.0.1:${port}", no_advertise: true, routes: ["nats://127.0.0.1:${other}"] }`;
   const low = await startNatsServer(routed('1MB', lowPort, highPort));
   t.teardown(() => low.stop());
   const natsConfig = routed('5MB', highPort, lowPort);
-  const cluster = await TestCluster.create({ shards: 1, natsConfig, timeoutMs, settings: { buckets: largeBuckets } });
+  const cluster = await TestCluster.create({ shards: 1, natsConfig, timeoutMs, settings: { buckets: largeBuckets, management: { rebalance: false } } });
   t.teardown(() => cluster.stop());
   for (const id of ['n1', 'n2']) cluster.startNode(id);
   cluster.startNode('n3', ['--nats', low.url]);
-  await cluster.untilLed();
+  const { map } = await cluster.untilLed(allNew);
   const client = await cluster.client();
-  await until('the leader accepts the value', async () => {
-    await cluster.kvctl(['node', 'drain', 'n3', '--leaders']);
-  });
+  const lead = async (node: string): Promise<void> => {
+    await client.transferLeader(map.shards[0]?.id as number, node);
+    await cluster.untilLed(({ leaders }) => leaders[0] === node);
+  };
+  await lead('n1');
+  await client.put('ordered', 'k', value);
+  await lead('n3');
+  await t.rejects(client.put('ordered', 'other', value), tooLarge);
+  await t.rejects(client.get('ordered', 'k'), tooLarge);
+  await lead('n2');
+  t.equal(digestOf((await client.get('ordered', 'k'))?.value), digestOf(value));
 });

@@ -154,8 +154,8 @@ t.test('backups, exports and mirrors carry the values to another cluster', async
     settings: { remotes: { source: { servers: [cluster.nats.url] } } },
   });
   const directory = join(cluster.directory, 'backups');
-  await cluster.output('backup', directory);
-  await target.output('restore', directory);
+  await cluster.output('backup', 'create', directory);
+  await target.output('backup', 'restore', directory);
   for (const name of names) {
     const content = await contentOf(cluster, name);
     t.same(

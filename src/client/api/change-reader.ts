@@ -72,7 +72,7 @@ export class ChangeReader {
 
   /**
    * The next page. Only one call may be pending. Rejects only with final errors: NOT_FOUND, DENIED, BAD_REQUEST,
-   * CLOSED.
+   * TOO_LARGE, CLOSED.
    */
   async next(): Promise<ReadPage> {
     for (;;) {
@@ -148,15 +148,16 @@ export class ChangeReader {
 
   /** Returns undefined if the key was removed in the meantime, which a later page reports. */
   private async read({ key, revision, isLeased }: WatchedChange): Promise<WatchedChange | undefined> {
-    const options = { consistency: 'linearizable', available: false } as const;
+    // A leaderless bucket has no revisions, and no consistency levels.
+    const options = revision === 0 ? {} : ({ consistency: 'linearizable', available: false } as const);
     const found = await this.parts.keys.get(this.watched.bucket, key, options);
     if (found === undefined) return undefined;
     // A newer value of a key with a {tag} may be attached to a lease. A read does not show that, so wait until the
     // watch reports the newer value.
     if (found.revision > revision && key.includes('{')) return undefined;
     if (found.revision > revision) this.ahead.set(mapKey(key), found.revision);
-    const { value, expiresAtMs = 0 } = found;
-    return { op: 'put', key, value, revision: found.revision, expiresAtMs, ...(isLeased && { isLeased }) };
+    const { value, siblings, expiresAtMs = 0 } = found;
+    return { op: 'put', key, value, revision: found.revision, expiresAtMs, ...(siblings && { siblings }), ...(isLeased && { isLeased }) };
   }
 
   private isKnown({ key, revision }: WatchedChange): boolean {

@@ -99,7 +99,7 @@ t.test('max_payload is lowered, and raised again', async (t) => {
   t.teardown(() => later.close());
   const changes = later.bucket('leaderless', { codec: bytes }).watch({ prefix: 'kept' });
   t.same(await digestsIn(changes, 1), [digestOf(value)]);
-  await cluster.output('backup', 'restore', backups, '--bucket', 'leaderless', '--as', 'restored');
+  await cluster.output('backup', 'restore', backups, 'leaderless', '--as', 'restored');
   t.equal(digestOf((await reader.get('restored', 'spare'))?.value), digestOf(value));
 
   const remotes = { source: { servers: [cluster.nats.url] } };
@@ -122,9 +122,11 @@ t.test('a node at a server with a lower max_payload replicates large values, and
   cluster.startNode('n3', ['--nats', low.url]);
   const { map } = await cluster.untilLed(allNew);
   const client = await cluster.client();
-  const lead = async (node: string): Promise<void> => {
+  const lead = async (node: string) => {
     await client.transferLeader(map.shards[0]?.id as number, node);
     await cluster.untilLed(({ leaders }) => leaders[0] === node);
+    // This tells the client the new leader. n3 refuses a large value even as a follower.
+    await client.delete('ordered', 'absent');
   };
   await lead('n1');
   await client.put('ordered', 'k', value);

@@ -157,7 +157,15 @@ export class ChangeReader {
     if (found.revision > revision && key.includes('{')) return undefined;
     if (found.revision > revision) this.ahead.set(mapKey(key), found.revision);
     const { value, siblings, expiresAtMs = 0 } = found;
-    return { op: 'put', key, value, revision: found.revision, expiresAtMs, ...(siblings && { siblings }), ...(isLeased && { isLeased }) };
+    return {
+      op: 'put',
+      key,
+      value,
+      revision: found.revision,
+      expiresAtMs,
+      ...(siblings && { siblings }),
+      ...(isLeased && { isLeased }),
+    };
   }
 
   private isKnown({ key, revision }: WatchedChange): boolean {

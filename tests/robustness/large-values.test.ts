@@ -7,7 +7,6 @@ import { join } from 'node:path';
 import { connect as connectNats } from 'nats';
 import t from 'tap';
 import { bytes, connect } from '../../src/client/sdk/index.js';
-import { allNew, TestCluster } from '../support/cluster.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { collect } from '../support/kv-checks.js';
 import { digestOf, largeBuckets, largeValue } from '../support/large-values.js';
@@ -113,38 +112,29 @@ t.test('max_payload is lowered, and raised again', async (t) => {
   await untilMirror(small, 'copy', ({ problem = '' }) => needs.test(problem));
 });
 
-t.test(
-  'a node at a server with a lower max_payload replicates large values, and says why it does not serve them',
-  async (t) => {
-    const [highPort, lowPort] = [await freePort(), await freePort()];
-    const routed = (limit: string, port: number, other: number): string =>
-      `max_payload: ${limit}\ncluster { name: "c", listen: "127.0.0.1:${port}", no_advertise: true, routes: ["nats://127.0.0.1:${other}"] }`;
-    const low = await startNatsServer(routed('1MB', lowPort, highPort));
-    t.teardown(() => low.stop());
-    const natsConfig = routed('5MB', highPort, lowPort);
-    const cluster = await TestCluster.create({
-      shards: 1,
-      natsConfig,
-      timeoutMs,
-      settings: { buckets: largeBuckets, management: { rebalance: false } },
-    });
-    t.teardown(() => cluster.stop());
-    for (const id of ['n1', 'n2']) cluster.startNode(id);
-    cluster.startNode('n3', ['--nats', low.url]);
-    const { map } = await cluster.untilLed(allNew);
-    const client = await cluster.client();
-    const lead = async (node: string) => {
-      await client.transferLeader(map.shards[0]?.id as number, node);
-      await cluster.untilLed(({ leaders }) => leaders[0] === node);
-      // This tells the client the new leader. n3 refuses a large value even as a follower.
-      await client.delete('ordered', 'absent');
-    };
-    await lead('n1');
-    await client.put('ordered', 'k', value);
-    await lead('n3');
-    await t.rejects(client.put('ordered', 'other', value), tooLarge);
-    await t.rejects(client.get('ordered', 'k'), tooLarge);
-    await lead('n2');
-    t.equal(digestOf((await client.get('ordered', 'k'))?.value), digestOf(value));
-  },
-);
+t.test('a node at a server with a lower max_payload replicates large values, but serves none', async (t) => {
+  const [highPort, lowPort] = [await freePort(), await freePort()];
+  const routed = (limit: string, port: number, other: number): string =>
+    `max_payload: ${limit}\ncluster { name: "c", listen: "127.0.0.1:${port}", no_advertise: true, routes: ["nats://127.0.0.1:${other}"] }`;
+  const low = await startNatsServer(routed('1MB', lowPort, highPort));
+  t.teardown(() => low.stop());
+  const natsConfig = routed('5MB', highPort, lowPort);
+  const cluster = await readyCluster(t, { shards: 1, natsConfig, timeoutMs, settings: { buckets: largeBuckets } });
+  const client = await cluster.client();
+  // Leadership always returns to the first replica, so that is the node to move.
+  const preferred = (await client.map()).map.shards[0]?.replicas[0]?.nodeId as string;
+  await cluster.signal(preferred, 'SIGTERM');
+  await client.put('ordered', 'k', value);
+
+  cluster.startNode(preferred, ['--nats', low.url]);
+  await cluster.untilLed(({ leaders }) => leaders[0] === preferred);
+  await t.rejects(client.put('ordered', 'other', value), tooLarge);
+  await t.rejects(client.get('ordered', 'k'), {
+    ...tooLarge,
+    message: /^the value has 1048576 bytes.* needs a max_payload/,
+  });
+
+  await cluster.signal(preferred, 'SIGTERM');
+  t.equal(digestOf((await client.get('ordered', 'k'))?.value), digestOf(value));
+  t.equal(await client.get('ordered', 'other'), undefined);
+});

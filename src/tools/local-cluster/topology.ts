@@ -3,7 +3,6 @@
  * machine behaves like a network of several. The links run through proxies in the fault server, a separate process, or
  * through network namespaces that it controls.
  */
-
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import {

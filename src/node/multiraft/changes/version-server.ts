@@ -7,7 +7,6 @@
  * 3. A request that the node has no capacity for gets a response without a page. The sender retries after a pause.
  * 4. A value that no message can carry is left out (`lacksValue`).
  */
-
 import {
   type BucketId,
   type Clock,

@@ -4,7 +4,7 @@
  */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { connect as connectNats } from 'nats';
+import { connect as connectNats, type NatsConnection } from 'nats';
 import t from 'tap';
 import { bytes, connect } from '../../src/client/sdk/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
@@ -27,6 +27,16 @@ async function digestsIn(items: AsyncIterable<object>, count: number): Promise<r
   const found: string[] = [];
   for await (const item of items) if ('value' in item && found.push(digestOf(item.value as Buffer)) === count) break;
   return found;
+}
+
+/** A consumer of a sharded bucket can meet the value already when it is created. */
+async function refusalOfPull(nats: NatsConnection, bucket: string, key: string): Promise<string | undefined> {
+  const ask = (verb: string, body: object) =>
+    nats.request(`$JS.API.CONSUMER.${verb}.KV_${bucket}.puller`, JSON.stringify(body), { timeout: timeoutMs });
+  const config = { name: 'puller', ack_policy: 'none', filter_subject: `$KV.${bucket}.${key}` };
+  const created = await ask('CREATE', { stream_name: `KV_${bucket}`, config });
+  const { error } = created.json<{ error?: { description: string } }>();
+  return error?.description ?? (await ask('MSG.NEXT', { batch: 1 })).headers?.description;
 }
 
 t.test('max_payload is lowered, and raised again', async (t) => {
@@ -78,6 +88,7 @@ t.test('max_payload is lowered, and raised again', async (t) => {
       await t.rejects(kv.get('kept'), { message: needs }, `${name}: JetStream get`);
       await t.rejects(collect(kv.history()), { message: needs }, `${name}: JetStream history`);
     }
+    t.match(await refusalOfPull(nats, name, 'kept'), needs, `${name}: JetStream pull`);
     if (name === 'ordered') await t.rejects(kv.get('kept', { revision: 1 }), { message: needs });
   }
   t.match((await cluster.kvctl(['backup', 'create', join(cluster.directory, 'more')])).stderr, needs);
@@ -121,6 +132,9 @@ t.test('a node at a server with a lower max_payload replicates large values, but
   const natsConfig = routed('5MB', highPort, lowPort);
   const cluster = await readyCluster(t, { shards: 1, natsConfig, timeoutMs, settings: { buckets: largeBuckets } });
   const client = await cluster.client();
+  // Until then the bootstrap may still need every node.
+  await until('the cluster is healthy', async () => (await cluster.kvctl(['cluster', 'status'])).code === 0);
+  await client.put('ordered', 'k', 'small');
   // Leadership always returns to the first replica, so that is the node to move.
   const preferred = (await client.map()).map.shards[0]?.replicas[0]?.nodeId as string;
   await cluster.signal(preferred, 'SIGTERM');

@@ -54,7 +54,7 @@ test('a restore brings a large value only into a cluster that can hold it, whate
     const versions = sizes.map((bytes, at) => ({
       ...{ revision: 9 - at, writtenAtMs: 1, kind: KeyChange.Put, value: Buffer.alloc(bytes) },
     }));
-    return encodeRestored({ key: Buffer.from('k'), versions, floor: 0, expiresAtMs: 0 });
+    return encodeRestored({ versions, expiresAtMs: 0 });
   };
   t.is(faultOfRestoredSize(node(15, 2 * mebibyte, 100), restored(mebibyte)), undefined);
   t.is(faultOfRestoredSize(node(14, mebibyte), restored(900_000)), undefined);

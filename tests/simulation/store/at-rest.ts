@@ -13,12 +13,13 @@ import { wallStartMs } from '../life.js';
 import type { Era } from './eras.js';
 import { leaseTtlMs, lockPartsFor } from './lease-load.js';
 import { command } from './operator.js';
+import { markerTtlsOf } from './ordered-recorder.js';
 import { expected, type Program } from './program.js';
 import { ReadLoad } from './read-load.js';
 import { Call } from './reads.js';
 import { isUsedByWorkloads, type Run } from './run.js';
 import { orderTimeoutMs, type Site } from './site.js';
-import { judgeTables, judgeTallies } from './tables.js';
+import { judgeHeads, judgeTables, judgeTallies } from './tables.js';
 import { isLeased } from './truth.js';
 
 const hangTimeoutMs = 120_000;
@@ -107,6 +108,23 @@ export class AtRest {
     }
   }
 
+  /** Waits until the ordered buckets have removed the values and the markers whose time is over now. */
+  untilOverdueVersionsGo(): Promise<void> {
+    const nowMs = wallStartMs + this.run.world.nowMs;
+    const findLeft = (site: Site): string | undefined => {
+      for (const { bucket, truth } of site.hasClockJumped ? [] : this.bucketsAt(site)) {
+        const left = truth.sequence.retained.find((entry) => {
+          if (truth.newest(entry.key).revision !== entry.revision) return false;
+          if (entry.value !== undefined) return entry.expiresAtMs > 0 && entry.expiresAtMs < nowMs;
+          return markerTtlsOf(truth, entry).every((ttlMs) => ttlMs > 0 && entry.writtenAtMs + ttlMs < nowMs);
+        });
+        if (left !== undefined) return `${site.name}/${bucket.name} still has ${JSON.stringify(left)}`;
+      }
+      return undefined;
+    };
+    return this.until(() => this.sites.map(findLeft).find((left) => left !== undefined), 30_000, 'marker');
+  }
+
   /** Waits until no bucket of any site has leased keys. Call after all holders have stopped. */
   untilLeasedKeysGo(): Promise<void> {
     const findLeft = (): string | undefined => {
@@ -136,6 +154,7 @@ export class AtRest {
     }
     for (const { cluster } of this.sites) {
       cluster.compareStates();
+      judgeHeads(cluster.members);
       for (const node of cluster.members) {
         await judgeTables(node);
         judgeTallies(node);
@@ -218,6 +237,7 @@ function findLeftovers({ cluster }: Site, restMs: number): string | undefined {
     // An expiry hint stays until its time, and a follower's a little longer.
     if (tag === 'x') return decodeExpiryKey(key).expiresAtMs < wallStartMs + restMs;
     if (tag === 's') return leaseKinds.includes(key[3]);
+    if (tag === 'o') return true;
     // The gates of unique values are a fixed number of keys that all buckets share.
     return 'dif'.includes(tag) && ![systemBucketId, gatesBucketId].includes(key.readUInt16BE(1) as BucketId);
   };

@@ -3,6 +3,7 @@ import type { World } from '../world.js';
 
 /** These features interact only if they took effect in the same bucket, or in its copies and mirrors. */
 const bucketFeatures = [
+  'ordered',
   'ttl',
   'history',
   'quota',
@@ -56,6 +57,9 @@ export function drawFeatures(world: World, { on = [], off = [] }: Preset): Reado
 
 const pairOf = (one: Feature, other: Feature): string => [one, other].sort().join(' + ');
 
+/** No bucket has both. */
+const refusedPair = pairOf('ordered', 'eviction');
+
 /** Notes features when they take effect: a key expires, a quota refuses a write, a mirror is promoted. */
 export class Effects {
   private readonly everywhere = new Set<Feature>();
@@ -95,7 +99,7 @@ export class PairTable {
   }
 
   get holes(): readonly string[] {
-    return Object.entries(this.counts).flatMap(([pair, runs]) => (runs === 0 ? [pair] : []));
+    return Object.entries(this.counts).flatMap(([pair, runs]) => (runs === 0 && pair !== refusedPair ? [pair] : []));
   }
 
   /** A triangular table whose columns are numbered like its rows. */

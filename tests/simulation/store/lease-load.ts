@@ -4,7 +4,7 @@
  * 1. At most one client believes that it holds a lock, unless the operator took a holder's key away by deleting it,
  *    removing its bucket or losing its cluster. A restore over the bucket is no exception.
  * 2. Such a holder is notified within its TTL.
- * 3. Fencing tokens increase within a timeline.
+ * 3. Fencing tokens increase within a timeline, unless an ordered bucket is removed or created: its revisions are its own.
  *
  * `recorder.ts` checks that no key is removed while its lease is alive, and `at-rest.ts` that none outlives its lease.
  */
@@ -37,6 +37,11 @@ type Holder = {
   hasLostBucket?: true;
 };
 
+type Granted = { readonly fencing: number; readonly era: Era };
+
+const sharesRevisions = ({ bucket }: Era, { bucket: earlier }: Era): boolean =>
+  (bucket.ordered !== true && earlier.ordered !== true) || bucket.ringTag === earlier.ringTag;
+
 export const lockPartsFor = ({ keys, watcher, clock, random }: Program, bucket: string): LockParts => ({
   ...lockPartsOf(bucket, keys, watcher),
   ...{ clock, random },
@@ -46,7 +51,7 @@ export class LeaseLoad {
   /** Makes holders release and waiters give up. */
   private readonly ending = new AbortController();
   private holders: Holder[] = [];
-  private readonly fencing = new Map<Timeline, Map<string, number>>();
+  private readonly fencing = new Map<Timeline, Map<string, Granted>>();
   private sessions = 0;
 
   constructor(private readonly run: Run) {
@@ -115,11 +120,11 @@ export class LeaseLoad {
     this.holders.push(holder);
     this.run.effects.note('lock', bucket);
     if (!site.eras.isCurrent(era) || site.deletedKeys.has(holder.key)) return;
-    const numbers = this.fencing.get(era.timeline) ?? new Map<string, number>();
-    const last = numbers.get(bucket) ?? 0;
-    if (held.fencing <= last)
-      throw new Violation('fencing', `${program.name} got ${held.fencing} in ${bucket} after ${last}`);
-    this.fencing.set(era.timeline, numbers.set(bucket, held.fencing));
+    const numbers = this.fencing.get(era.timeline) ?? new Map<string, Granted>();
+    const last = numbers.get(bucket);
+    if (last !== undefined && held.fencing <= last.fencing && sharesRevisions(era, last.era))
+      throw new Violation('fencing', `${program.name} got ${held.fencing} in ${bucket} after ${last.fencing}`);
+    this.fencing.set(era.timeline, numbers.set(bucket, { fencing: held.fencing, era }));
   }
 
   /**

@@ -11,6 +11,7 @@ import type { Life } from '../life.js';
 import { Disaster } from './disaster.js';
 import type { Mirroring } from './mirroring.js';
 import { clusterName } from './node-services.js';
+import { replayInto } from './ordered-load.js';
 import { expected } from './program.js';
 import { Call } from './reads.js';
 import { type Backup, judgeRestored } from './restored.js';
@@ -119,17 +120,26 @@ export class Operator {
     }
   }
 
-  private drawSettings(): RequestedBucketSettings {
+  private drawNewSettings(name: string): RequestedBucketSettings {
+    const { run, site } = this;
+    const isPossible = run.has('ordered') && site.upgradedMs <= run.world.nowMs && !(run.has('mirror') && name === 'a');
+    return isPossible && run.world.chance(0.8)
+      ? { ...this.drawSettings(true), ordered: true }
+      : this.drawSettings(false);
+  }
+
+  private drawSettings(isOrdered: boolean): RequestedBucketSettings {
     const { run } = this;
     const { world } = run;
     const isOn = (feature: 'ttl' | 'history' | 'quota' | 'eviction'): boolean => run.has(feature) && world.chance(0.8);
-    const evicts = isOn('eviction') && !(run.has('quota') && world.chance(0.5));
+    const evicts = !isOrdered && isOn('eviction') && !(run.has('quota') && world.chance(0.5));
     const maxBytes = evicts || isOn('quota') ? world.pick([3000, 6000, run.has('bulk') ? 100_000 : 6000]) : 0;
     return {
       ttlMs: isOn('ttl') ? world.pick([1000, 1500, 3000]) : 0,
       history: isOn('history') ? world.between(2, 5) : 1,
       maxBytes,
       evict: evicts ? world.pick(evictionPolicies) : 'none',
+      ...(isOrdered && { markerTtlMs: world.pick([0, 500, 3000]) }),
     };
   }
 
@@ -151,9 +161,10 @@ export class Operator {
   private async create(parts: Command, name: string): Promise<void> {
     const { run } = this;
     const wish: RequestedBucketSettings =
-      name === setBucket ? { mode: 'leaderless', merge: 'set' } : this.drawSettings();
+      name === setBucket ? { mode: 'leaderless', merge: 'set' } : this.drawNewSettings(name);
     await runBucketCommand(parts.client, { op: 'createBucket', name, ...wish }, orderTimeoutMs);
     if (name === setBucket) return;
+    if (wish.ordered === true && run.hasReplays) await replayInto(run, this.site, parts.client, name);
     if (run.has('index')) await this.createIndex(parts, name, 'group');
     if (run.has('unique')) await this.createIndex(parts, name, 'email');
     if (!run.has('bulk') || name !== 'a') return;
@@ -169,7 +180,7 @@ export class Operator {
   }
 
   private async configure(name: string): Promise<boolean> {
-    const wish = this.drawSettings();
+    const wish = this.drawSettings(this.site.eras.of(name)?.bucket.ordered === true);
     const before = JSON.stringify(this.site.eras.of(name)?.bucket);
     await command(this.site, ({ client }) =>
       runBucketCommand(client, { op: 'configureBucket', name, ...wish }, orderTimeoutMs),
@@ -209,8 +220,8 @@ export class Operator {
     const options = { store, cluster: clusterName, random: site.world.fork(), onProgress: () => {} };
     await command(site, (parts) => createBackup({ ...parts, ...options }));
     const backups = new Map<string, Backup>();
-    for (const [name, { era, fromMs }] of isUnfinished ? [] : calls)
-      if (era !== undefined) backups.set(name, { site, truth: era.truth, fromMs, untilMs: site.world.nowMs });
+    for (const [name, { era, fromMs, revision }] of isUnfinished ? [] : calls)
+      if (era !== undefined) backups.set(name, { site, truth: era.truth, fromMs, revision, untilMs: site.world.nowMs });
     this.backedUp = backups;
     return true;
   }
@@ -246,7 +257,7 @@ export class Operator {
     const { site, run } = this;
     const as = `${bucket}-keys`;
     if (site.eras.of(as) === undefined) {
-      const order = { op: 'createBucket', name: as, ...this.drawSettings() } as const;
+      const order = { op: 'createBucket', name: as, ...this.drawNewSettings(as) } as const;
       await command(site, ({ client }) => runBucketCommand(client, order, orderTimeoutMs));
     }
     await this.restoreWith({ bucket, as, prefix: Buffer.from(run.world.pick(['{', 'k'])) });

@@ -48,6 +48,8 @@ export function wrongListing(
 /** An operation on a bucket, from its request on. */
 export class Call {
   readonly fromMs: number;
+  /** The newest revision at the request, if the bucket is ordered. */
+  readonly revision: number;
   private readonly began: Era | undefined;
 
   constructor(
@@ -57,6 +59,7 @@ export class Call {
   ) {
     this.fromMs = site.world.nowMs;
     this.began = site.eras.settled(bucket);
+    this.revision = this.began?.truth.sequence.revision ?? 0;
   }
 
   /** Undefined if the name did not refer to one bucket throughout the call. */

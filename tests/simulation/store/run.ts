@@ -17,6 +17,9 @@ export class Run {
   readonly counts = { ok: 0, refused: 0, failed: 0, unknown: 0 };
   /** World time at which each value was made, right before a client sent it. */
   readonly issuedMs = new Map<string, number>();
+  /** Trims, and expiries after a replay, reset the watchers of an ordered bucket, which would hide what they miss. */
+  readonly hasTrims: boolean;
+  readonly hasReplays: boolean;
 
   constructor(
     readonly world: World,
@@ -24,7 +27,10 @@ export class Run {
     readonly effects: Effects,
     /** How long nodes remember request ids and removals. */
     readonly rememberedMs: number,
-  ) {}
+  ) {
+    this.hasTrims = this.has('ordered') && world.chance(0.5);
+    this.hasReplays = this.has('ordered') && world.chance(0.3);
+  }
 
   has(feature: Feature): boolean {
     return this.features.has(feature);

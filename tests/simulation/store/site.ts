@@ -58,6 +58,8 @@ export class Site {
   locksHeldSinceMs = Number.POSITIVE_INFINITY;
   /** Keys that some client has tried to delete. */
   readonly deletedKeys = new Set<string>();
+  /** The trims that some client has requested, in any bucket. */
+  readonly trims: { readonly key: string; readonly below: number }[] = [];
   /** Names of the clients, for partitions. */
   readonly clients: string[] = [];
   readonly injections: Injection[] = [];

@@ -10,6 +10,7 @@ import { ShardState } from '../../../src/storage/state-machine/shards/shard-stat
 import { memoryEngine } from '../../support/memory-engine.js';
 import { Violation } from '../checks.js';
 import type { SimNode } from '../sim-node.js';
+import { judgeRevisionIndexes, liveHeadsOf } from './revision-indexes.js';
 
 const shardsOf = ({ store }: SimNode): readonly ShardState[] =>
   store === undefined ? [] : [...(Reflect.get(store, 'shards') as ReadonlyMap<ShardId, ShardState>).values()];
@@ -33,6 +34,7 @@ function tablesOf(shard: ShardState): Readonly<Record<string, unknown>> {
     uniqueFields: shard.uniqueFields.encode().toString('hex'),
     cuts: shard.cuts.encode().toString('hex'),
     droppedBuckets: shard.droppedBuckets.ranges,
+    heads: liveHeadsOf(shard),
   };
 }
 
@@ -40,10 +42,11 @@ function tablesOf(shard: ShardState): Readonly<Record<string, unknown>> {
 export async function judgeTables(node: SimNode): Promise<number> {
   const shards = shardsOf(node).filter((shard) => isWritten(shard) && shard.appliedIndex > 0);
   if (shards.length === 0 || node.machine.engine.isDamaged) return 0;
+  judgeRevisionIndexes(node, shards);
   const copy = memoryEngine(queueMicrotask);
   const batch = copy.batch();
   for (const [key, value] of node.machine.engine.dump())
-    if (!'dixf'.includes(String.fromCharCode(key[0] as number))) batch.put(key, value);
+    if (!'dixfo'.includes(String.fromCharCode(key[0] as number))) batch.put(key, value);
   batch.write(false, () => {});
   const known = Reflect.get(node.store as object, 'knownIndexes') as KnownIndexes;
   for (const [shard, inMemory] of shards.map((one) => [one, tablesOf(one)] as const)) {
@@ -59,6 +62,18 @@ export async function judgeTables(node: SimNode): Promise<number> {
     );
   }
   return shards.length;
+}
+
+/** Checks that, at rest, all replicas of a shard have the same heads of ordered buckets. */
+export function judgeHeads(nodes: readonly SimNode[]): void {
+  const seen = new Map<ShardId, ReturnType<typeof liveHeadsOf>>();
+  for (const shard of nodes.flatMap(shardsOf).filter(isWritten)) {
+    const heads = liveHeadsOf(shard);
+    const other = seen.get(shard.shardId) ?? heads;
+    if (!isDeepStrictEqual(heads, other))
+      throw new Violation('replicas', `shard ${shard.shardId} has the heads ${JSON.stringify([heads, other])}`);
+    seen.set(shard.shardId, heads);
+  }
 }
 
 /** Checks that, at rest, a node's quota usage matches its engine. */

@@ -5,6 +5,7 @@
 import type { BucketId } from '../../../src/base/index.js';
 import type { MapBucket } from '../../../src/protocol/wire/index.js';
 import { Violation } from '../checks.js';
+import { Sequence } from './sequence.js';
 
 export type Version = {
   readonly revision: number;
@@ -17,6 +18,8 @@ export type Version = {
   /** The index of the log entry that made the change. */
   readonly index: number;
 };
+
+export type Change = Omit<Version, 'appliedMs' | 'index'>;
 
 const neverWritten: Version = {
   revision: 0,
@@ -35,6 +38,8 @@ export class BucketTruth {
   /** All settings that the bucket has had, oldest first. */
   settings: readonly MapBucket[] = [];
   isRemoved = false;
+  /** Empty unless the bucket is ordered. */
+  sequence = new Sequence();
 
   /** Returns false if another replica has applied the change before. */
   record(key: string, version: Version): boolean {
@@ -88,9 +93,11 @@ export class Timeline {
   /** Truncates to the entries that a forced recovery kept in each shard. */
   cut(keptIndex: (key: Buffer) => number): void {
     this.values.clear();
-    for (const { keys } of this.buckets.values()) {
+    for (const bucket of this.buckets.values()) {
+      const { keys, sequence } = bucket;
+      bucket.sequence = sequence.upTo(keptIndex(sequence.prefix));
       for (const [key, versions] of keys) {
-        const last = keptIndex(Buffer.from(key, 'latin1'));
+        const last = keptIndex(Buffer.concat([sequence.prefix, Buffer.from(key, 'latin1')]));
         const kept = versions.filter(({ index }) => index <= last);
         keys.set(key, kept);
         for (const { value } of kept) if (value !== undefined) this.values.add(value);
@@ -102,9 +109,9 @@ export class Timeline {
   fork(): Timeline {
     const fork = new Timeline();
     for (const value of this.values) fork.values.add(value);
-    for (const [id, { keys, settings, isRemoved }] of this.buckets) {
+    for (const [id, { keys, settings, isRemoved, sequence }] of this.buckets) {
       const bucket = fork.bucket(id);
-      Object.assign(bucket, { settings, isRemoved });
+      Object.assign(bucket, { settings, isRemoved, sequence: sequence.upTo() });
       for (const [key, versions] of keys) bucket.keys.set(key, versions);
     }
     return fork;

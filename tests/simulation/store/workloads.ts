@@ -5,6 +5,7 @@
 import { pause } from '../../../src/base/index.js';
 import type { AtRest } from './at-rest.js';
 import { LeaseLoad } from './lease-load.js';
+import { OrderedLoad } from './ordered-load.js';
 import { expected, Program } from './program.js';
 import { ReadLoad } from './read-load.js';
 import type { Run } from './run.js';
@@ -108,6 +109,8 @@ export class Workloads {
     const thinkMs = site.source === undefined ? this.thinkMs : 2 * this.thinkMs;
     loop(thinkMs, () => this.writes.step(program, bucket()));
     loop(2 * thinkMs, () => reads.step(bucket()));
+    const ordered = new OrderedLoad(run, program);
+    if (run.has('ordered') && program.isDirect) loop(4 * thinkMs, () => ordered.step(bucket()));
     if (run.has('leaderless') && site.source === undefined) loop(4 * thinkMs, () => this.sets.step(program));
     if (run.has('burst') && site.source === undefined) loop(3000, () => this.burst(program, reads, bucket()));
     if (run.has('lock')) void program.repeat(goesOn, 400, () => leases.takeLock(program, bucket()));
@@ -127,6 +130,7 @@ export class Workloads {
     const { run, survivors } = this;
     this.writes.judgeAtRest();
     await atRest.judgeReads(survivors);
+    await atRest.untilOverdueVersionsGo();
     for (const program of survivors.filter(({ site }) => site.source === undefined && run.has('leaderless')))
       await atRest.served(`${program.name} reads the sets`, () => this.sets.judgeAtRest(program));
     const { nowMs } = run.world;

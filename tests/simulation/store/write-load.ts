@@ -6,6 +6,7 @@
  * 3. A transaction is atomic.
  * 4. A repeated request id gets its first response, for as long as nodes remember it.
  * 5. A key has the TTL of its write, or else that of its bucket.
+ * 6. In an ordered bucket, a write gets a higher revision than every write that was committed before its request.
  */
 import { isRingraftError, messageOf, type RingraftError } from '../../../src/base/index.js';
 import type { WriteOptions } from '../../../src/client/direct/index.js';
@@ -137,6 +138,7 @@ export class WriteLoad {
         const version = truth.versionsOf(key).find((one) => one.value === value);
         if (version?.revision !== revision)
           return `${key} got ${shown(value)} at ${revision}, but had ${truth.versionsOf(key).map(describe)}`;
+        if (revision <= call.revision) return `${key} got revision ${revision}, after a write at ${call.revision}`;
         return wrongExpiry(moment, version, options.ttlMs);
       });
       return true;
@@ -182,9 +184,13 @@ export class WriteLoad {
     const [left] = keys;
     const isConditional = program.between(0, 1) === 0;
     const revision = isConditional ? ((await program.keys.get(call.bucket, left))?.revision ?? 0) : undefined;
+    // An ordered bucket is in one shard, so only a key of another bucket makes the transaction take two phases.
+    const isWide =
+      call.era?.bucket.ordered === true && program.site.source === undefined && program.between(0, 1) === 0;
+    const elsewhere = isWide ? [{ op: 'get', bucket: call.bucket === 'a' ? 'b' : 'a', key: left } as const] : [];
     const request = {
       if: revision === undefined ? [] : [{ key: left, revision }],
-      do: [...values].map(([key, value]) => ({ op: 'put', key, value }) as const),
+      do: [...[...values].map(([key, value]) => ({ op: 'put', key, value }) as const), ...elsewhere],
     };
     await this.track(program, { call, values, ifRevision: revision }, async () => {
       const requestId = `transaction ${shown(values.get(left))}`;

@@ -1,0 +1,82 @@
+/** The oracle's view of an ordered bucket: every version that it ever had, by revision, and which of them it still retains. */
+import type { Version as StoredVersion } from '../../../src/protocol/wire/index.js';
+
+export type Entry = Required<Omit<StoredVersion, 'value'>> & {
+  readonly key: string;
+  /** Undefined for a marker. */
+  readonly value: string | undefined;
+  readonly expiresAtMs: number;
+  readonly origin: 'write' | 'replay' | 'restore';
+  /** The index of the log entry that wrote it. */
+  readonly index: number;
+};
+
+export class Sequence {
+  /** What the bucket's stored keys begin with. Empty if the bucket is not ordered, or was never written. */
+  prefix: Buffer = Buffer.alloc(0);
+  /** The entry with the highest revision. */
+  newest: Entry | undefined;
+  /** Whether a key has ever lost all its versions. */
+  hasDeletedRecord = false;
+  private entries = new Map<number, Entry>();
+  /** For each revision that is no longer retained, the index of the log entry that dropped it. */
+  private dropped = new Map<number, number>();
+  /** For each revision that a restore or a recovery made the bucket leap to, the index of that log entry. */
+  private leaps = new Map<number, number>();
+
+  get floor(): number {
+    return Math.max(0, ...this.leaps.keys());
+  }
+
+  /** The bucket's next write must take the revision after this one. */
+  get revision(): number {
+    return Math.max(this.newest?.revision ?? 0, this.floor);
+  }
+
+  get all(): readonly Entry[] {
+    return [...this.entries.values()];
+  }
+
+  get retained(): readonly Entry[] {
+    return this.all.filter(({ revision }) => this.retains(revision));
+  }
+
+  at(revision: number): Entry | undefined {
+    return this.entries.get(revision);
+  }
+
+  retains(revision: number): boolean {
+    return this.entries.has(revision) && !this.dropped.has(revision);
+  }
+
+  /** Newest first. */
+  retainedOf(key: string): readonly Entry[] {
+    return this.all
+      .filter((entry) => entry.key === key && this.retains(entry.revision))
+      .sort((a, b) => b.revision - a.revision);
+  }
+
+  add(entry: Entry): void {
+    this.entries.set(entry.revision, entry);
+    if (entry.revision > (this.newest?.revision ?? 0)) this.newest = entry;
+  }
+
+  drop(revision: number, index: number): void {
+    this.dropped.set(revision, index);
+  }
+
+  leap(floor: number, index: number): void {
+    if (floor > this.floor) this.leaps.set(floor, index);
+  }
+
+  /** A copy with the changes of the log entries up to this index. */
+  upTo(last = Number.POSITIVE_INFINITY): Sequence {
+    const copy = new Sequence();
+    copy.prefix = this.prefix;
+    copy.hasDeletedRecord = this.hasDeletedRecord;
+    for (const entry of this.entries.values()) if (entry.index <= last) copy.add(entry);
+    copy.dropped = new Map([...this.dropped].filter(([, index]) => index <= last));
+    copy.leaps = new Map([...this.leaps].filter(([, index]) => index <= last));
+    return copy;
+  }
+}

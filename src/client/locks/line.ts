@@ -12,6 +12,7 @@
  * 1. A holder has seen, in linearizable reads after it got its ticket, that fewer than `limit` clients have a smaller one.
  * 2. While an indexed place exists, it has an index entry whose number is at most its ticket. As in Lamport's bakery algorithm, a client announces
  *    itself before it draws a ticket: it writes a provisional entry under the revision of its lease. A waiter then moves the entry to its ticket.
+ *    In an ordered bucket, keys have lower revisions than leases. There the entry is first moved to its own revision.
  * 3. The ID of an indexed place begins with `indexedMark`. All other places sort before it, and are read in full.
  * 4. A waiter watches its predecessor only. The first waiter of a semaphore watches the holders.
  */
@@ -101,10 +102,11 @@ export class Place {
    */
   async acquire(): Promise<number> {
     this.entryRevision = await this.put(this.entry, waitingValue);
+    if (this.entryRevision < this.lease.revision) await this.moveEntry(this.entryRevision);
     this.ticket = await this.put(this.lease.name, waitingValue);
     if (!(await this.isFree())) {
       if (this.wait.isPastDeadline) this.wait.noteObstacle();
-      await this.moveEntry();
+      await this.moveEntry(this.ticket);
       await this.untilFirst();
       await this.confirmLease();
     }
@@ -190,10 +192,10 @@ export class Place {
     }
   }
 
-  private async moveEntry(): Promise<void> {
+  private async moveEntry(number: number): Promise<void> {
     const { keys, bucket } = this.parts;
     const provisional = this.entry;
-    this.entry = this.entryAt(this.ticket);
+    this.entry = this.entryAt(number);
     this.entryRevision = await this.put(this.entry, waitingValue);
     // A bucket with history would keep the versions of a key that is only deleted.
     await this.retry(() => keys.delete(bucket, provisional, { purge: true }));
@@ -223,7 +225,7 @@ export class Place {
 
   /**
    * Counts the clients ahead of this one, from `ahead` and a second scan. A scan is not a snapshot and can miss an
-   * index entry that is being moved. An entry moves only once, so one of two scans finds it.
+   * index entry that is being moved. An entry moves only once after its ticket is drawn, so one of two scans finds it.
    */
   private async recount(ahead: readonly Contender[]): Promise<number> {
     return new Set([...ahead, ...(await this.indexedAhead())].map(({ id }) => id)).size;

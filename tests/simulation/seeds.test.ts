@@ -26,6 +26,11 @@ const samples: readonly (readonly [flags: readonly string[], seeds: number, cove
     2,
     { 'features that met': some(({ pairs = [] }) => pairs.length) },
   ],
+  [
+    ['--store', '--on', 'ordered,watch,history', '--off', 'bulk,mirror,burst,upgrade'],
+    1,
+    { 'a watcher of an ordered bucket': some(({ pairs = [] }) => Number(pairs.includes('ordered + watch'))) },
+  ],
   [['--value-files'], 1, { 'reclaimed value files': some(({ valueFiles }) => valueFiles) }],
 ];
 

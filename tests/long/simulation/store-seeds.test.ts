@@ -49,6 +49,24 @@ const bugs: Readonly<Record<keyof typeof storeMutants, readonly [on: readonly Fe
     'older-survivor-chosen': [['recovery'], ['state-machine safety', 'leader completeness']],
     'holder-ignores-its-key': [['lock'], ['lock']],
     'history-fills-quota': [['history', 'quota'], ['liveness']],
+    'drop-takes-revision': [
+      ['ordered', 'ttl'],
+      ['sequence', 'revision index'],
+    ],
+    'head-lost-in-split': [
+      ['ordered', 'split'],
+      ['sequence', 'revision index', 'revision read'],
+    ],
+    'sequence-does-not-leap': [
+      ['ordered', 'recovery'],
+      ['revision', 'restore'],
+    ],
+    'marker-dropped-early': [['ordered', 'ttl'], ['marker']],
+    'revision-index-keeps-entry': [['ordered'], ['revision index']],
+    'changes-coalesced': [['ordered', 'watch', 'history'], ['order']],
+    'resume-skips-revision': [['ordered', 'watch'], ['order']],
+    'older-version-unreadable': [['ordered', 'history'], ['revision read']],
+    'lock-entry-above-ticket': [['ordered', 'lock'], ['lock']],
   };
 
 for (const [mutant, [on, checks]] of Object.entries(bugs)) {

@@ -9,6 +9,7 @@ import { clientMutants } from '../client-mutants.js';
 import { leaseMeetingMutants } from '../lease-mutants.js';
 import { lineageMutants } from '../lineage-mutants.js';
 import { mirrorMutants } from '../mirror-mutants.js';
+import { orderedMutants } from '../ordered-mutants.js';
 import { recoveryMutants } from '../recovery-mutants.js';
 
 /** A lock holder renews its lease but never checks its key. */
@@ -27,6 +28,7 @@ export const storeMutants = {
   ...mirrorMutants,
   ...clientMutants,
   ...recoveryMutants,
+  ...orderedMutants,
   'token-of-another-history': lineageMutants['token-of-another-history'],
   'holder-ignores-its-key': holderIgnoresItsKey,
   'history-fills-quota': historyFillsQuota,

@@ -62,6 +62,7 @@ export async function startServices(site: Site, node: SimNode): Promise<void> {
     otherSites: new OtherSites({ clock: host.clusterClock, client }),
   });
   host.onBuckets = () => watches.onMap();
+  site.onOrderedReads(life, watches.ordered);
   const named = { prefix: subjectPrefix, cluster, version: 'simulated', nodeId };
   startService(bus, client, { ...named, clock: host.clusterClock, watches, map });
   if (site.source === undefined) return;

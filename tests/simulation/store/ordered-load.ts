@@ -6,7 +6,8 @@
  * 3. An acknowledged trim has dropped what it covers.
  * 4. Replayed versions keep their revisions, and never follow a write of another client.
  */
-import { type OrderedCalls, orderedCallsOf, type RingraftClient } from '../../../src/client/direct/index.js';
+import { isRingraftError } from '../../../src/base/index.js';
+import { orderedCallsOf, type RingraftClient } from '../../../src/client/direct/index.js';
 import { KeyChange, type MapBucket, Mark } from '../../../src/protocol/wire/index.js';
 import { Violation } from '../checks.js';
 import { wallStartMs } from '../life.js';
@@ -19,7 +20,7 @@ import type { Site } from './site.js';
 
 type Step = {
   readonly call: Call;
-  readonly calls: OrderedCalls;
+  readonly calls: ReturnType<typeof orderedCallsOf>;
   readonly bucket: MapBucket;
 };
 
@@ -35,7 +36,7 @@ export class OrderedLoad {
     const call = new Call(program.site, name, program.name);
     const bucket = await (program.keys as RingraftClient).bucketNamed(name);
     if (bucket.ordered !== true) return;
-    const kinds = [this.last, this.mark, this.mark];
+    const kinds: ((step: Step) => Promise<unknown>)[] = [this.last, this.mark, this.mark];
     if (this.run.hasTrims) kinds.push(this.trim);
     await program.pick(kinds).call(this, { call, bucket, calls: orderedCallsOf(program.keys) });
   }
@@ -111,7 +112,11 @@ export async function replayInto(run: Run, site: Site, client: RingraftClient, n
   for (const [at, { revision, value }] of versions.entries()) {
     const outcome = outcomes[at];
     const isApplied = sequence.at(revision)?.value === value.toString();
-    if (outcome?.ok === true ? !isApplied : isApplied && outcome?.error.happened === 'no')
+    if (
+      outcome?.ok === true
+        ? !isApplied
+        : isApplied && isRingraftError(outcome?.error) && outcome.error.happened === 'no'
+    )
       throw new Violation('sequence', `the replay of ${revision} in ${name} ends with ${JSON.stringify(outcome)}`);
     const written = sequence.all.find((entry) => entry.origin === 'write' && entry.revision < revision);
     if (isApplied && written !== undefined)

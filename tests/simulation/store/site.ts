@@ -4,6 +4,7 @@
  */
 import { newestFeatureLevel } from '../../../src/base/index.js';
 import { connectClient, type RingraftClient } from '../../../src/client/direct/index.js';
+import type { OrderedReads } from '../../../src/node/watch/index.js';
 import { levelOf, type ManagerRequest, type MapChange } from '../../../src/protocol/wire/index.js';
 import { checkLeases } from '../agreement.js';
 import { ClusterOrders } from '../cluster-orders.js';
@@ -73,6 +74,8 @@ export class Site {
   upgradedMs = Number.POSITIVE_INFINITY;
   onChange: (bucket: BucketTruth, key: string, version: Version) => void = () => {};
   onMapChange: () => void = () => {};
+  /** Called whenever a node has started its services. */
+  onOrderedReads: (life: Life, reads: OrderedReads) => void = () => {};
   private orders!: ClusterOrders;
   private faults: readonly Fault[] = [];
   private faultsBeginMs = 0;

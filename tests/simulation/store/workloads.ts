@@ -8,6 +8,7 @@ import { LeaseLoad } from './lease-load.js';
 import { OrderedLoad } from './ordered-load.js';
 import { expected, Program } from './program.js';
 import { ReadLoad } from './read-load.js';
+import { readByRevision } from './revision-reads.js';
 import type { Run } from './run.js';
 import { SetLoad } from './set-load.js';
 import type { Site } from './site.js';
@@ -40,6 +41,8 @@ export class Workloads {
     this.sets = new SetLoad(run);
     this.writes = new WriteLoad(run);
     this.thinkMs = run.world.pick([60, 150, 400]);
+    if (!run.has('ordered')) return;
+    for (const site of sites) site.onOrderedReads = (life, reads) => readByRevision(run, site, life, reads);
   }
 
   get isIdle(): boolean {

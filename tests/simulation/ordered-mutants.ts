@@ -1,0 +1,100 @@
+/** Mutants of ordered buckets; see `mutants.ts`. The whole-store simulation finds them. */
+import { Place } from '../../src/client/locks/line.js';
+import { OrderedRequest } from '../../src/node/watch/ordered/ordered-request.js';
+import { OrderedWriter } from '../../src/storage/state-machine/commands/ordered-writer.js';
+import { VersionReader } from '../../src/storage/state-machine/ordered/version-reader.js';
+import { VersionTail } from '../../src/storage/state-machine/ordered/version-tail.js';
+import { orderKey } from '../../src/storage/state-machine/records/revision-index.js';
+import { BucketHeads } from '../../src/storage/state-machine/shards/bucket-heads.js';
+
+/** Dropping a record takes a revision that no version has. */
+function dropTakesRevision(): void {
+  const drop = OrderedWriter.prototype['drop'];
+  OrderedWriter.prototype['drop'] = function (this: OrderedWriter, shard, of, before) {
+    drop.call(this, shard, of, before);
+    shard.heads.edit(of).revision++;
+  };
+}
+
+/** The new half of a split shard gets the keys of a bucket, but not its sequence. */
+function headLostInSplit(): void {
+  const { giveAway } = BucketHeads.prototype;
+  BucketHeads.prototype.giveAway = function (this: BucketHeads, arc) {
+    giveAway.call(this, arc);
+    return new BucketHeads();
+  };
+}
+
+/** After a forced recovery, a bucket goes on from the last revision that survived. */
+function sequenceDoesNotLeap(): void {
+  OrderedWriter.prototype.leap = () => {};
+}
+
+/** A marker is dropped by the first sweep that sees it. */
+function markerDroppedEarly(): void {
+  OrderedWriter.prototype.expireMarker = function (this: OrderedWriter, shard, of, before) {
+    this['drop'](shard, of, before);
+  };
+}
+
+/** The revision index keeps the entry of a value that was overwritten. */
+function revisionIndexKeepsEntry(): void {
+  const account = OrderedWriter.prototype['account'];
+  OrderedWriter.prototype['account'] = function (this: OrderedWriter, shard, of, before, after) {
+    account.call(this, shard, of, before, after);
+    if (before === undefined || after.length !== 1) return;
+    const key = orderKey(shard.heads.edit(of).ring, of.bucketId, before.revision);
+    this['parts'].pipeline.pendingOf(shard).put(key, Buffer.from('stale'));
+  };
+}
+
+/** A watcher gets only the last of a key's recent changes, as in a sharded bucket. */
+function changesCoalesced(): void {
+  const { since } = VersionTail.prototype;
+  VersionTail.prototype.since = function (this: VersionTail, ...asked) {
+    const found = since.apply(this, asked);
+    const versions = found?.versions.filter(
+      (one, at, all) => !all.slice(at + 1).some(({ key }) => key.equals(one.key)),
+    );
+    return found && versions && { ...found, versions };
+  };
+}
+
+/** A watcher that resumes from a plain revision misses the next one. */
+function resumeSkipsRevision(): void {
+  const { answer } = OrderedRequest.prototype;
+  OrderedRequest.prototype.answer = function (this: OrderedRequest) {
+    const position = this['position'];
+    if (!this['isListing'] && this['seenShardRevision'] === undefined)
+      this['position'] = { ...position, after: position.after + 1 };
+    return answer.call(this);
+  };
+}
+
+/** A read by revision finds only the newest version of each key. */
+function olderVersionUnreadable(): void {
+  const { read } = VersionReader.prototype;
+  VersionReader.prototype.read = function (this: VersionReader, shardId, asked) {
+    return read.call(this, shardId, { ...asked, isNewestOnly: true });
+  };
+}
+
+/** A client's index entry stays under the revision of its lease, which in an ordered bucket is above the tickets. */
+function lockEntryAboveTicket(): void {
+  const moveEntry = Place.prototype['moveEntry'];
+  Place.prototype['moveEntry'] = async function (this: Place, number) {
+    if (this['ticket'] > 0) await moveEntry.call(this, number);
+  };
+}
+
+export const orderedMutants = {
+  'drop-takes-revision': dropTakesRevision,
+  'head-lost-in-split': headLostInSplit,
+  'sequence-does-not-leap': sequenceDoesNotLeap,
+  'marker-dropped-early': markerDroppedEarly,
+  'revision-index-keeps-entry': revisionIndexKeepsEntry,
+  'changes-coalesced': changesCoalesced,
+  'resume-skips-revision': resumeSkipsRevision,
+  'older-version-unreadable': olderVersionUnreadable,
+  'lock-entry-above-ticket': lockEntryAboveTicket,
+} as const;

@@ -37,7 +37,15 @@ import {
 import type { NodeSurroundings } from './faults/index.js';
 import { startJetStream } from './jetstream-api/index.js';
 import { type DiskSpaceMonitor, type Host, logFacts } from './multiraft/index.js';
-import { greatestRevision, hasSeen, joinedTokens, type SiteDots, Watches, withoutLineage } from './watch/index.js';
+import {
+  greatestRevision,
+  hasSeen,
+  joinedTokens,
+  rewoundToken,
+  type SiteDots,
+  Watches,
+  withoutLineage,
+} from './watch/index.js';
 
 /** The smallest `max_payload` that a node works with: four times the longest key, plus overhead. */
 const minPayloadBytes = 32 * 1024;
@@ -124,7 +132,7 @@ export async function serve(setting: Setting, opened: Opened, stopping: AbortSig
   const serving = { ...connected, host, client, tracer };
   const watches = startWatches(serving);
   const { service, jetStream } = startApis(serving, watches);
-  const mirrors = startMirrors(serving);
+  const mirrors = startMirrors(serving, watches);
 
   const servers = config.nats.servers.map((server) => parseNatsAddress(server).shown);
   logger.info({ directory, servers, shards: beginning.map.shards.length, version }, 'serving');
@@ -374,7 +382,7 @@ function startApis(serving: Serving, watches: Watches) {
   return { service, jetStream };
 }
 
-function startMirrors({ config, nodeId, clock, logger, host, client }: Serving): MirrorKeeper {
+function startMirrors({ config, nodeId, clock, logger, host, client }: Serving, { ordered }: Watches): MirrorKeeper {
   const mirrors = new MirrorKeeper({
     clock,
     clusterClock: host.clusterClock,
@@ -385,7 +393,8 @@ function startMirrors({ config, nodeId, clock, logger, host, client }: Serving):
     connect: (from, onFailing) => connectForChanges(remoteOf(config, from), onFailing),
     map: () => host.maps.current,
     leadsAt: (position) => host.homes.leaderOf(host.homes.shardAt(position)) === nodeId,
-    tokens: { joined: joinedTokens, greatestRevision, withoutLineage },
+    tokens: { joined: joinedTokens, greatestRevision, withoutLineage, rewound: rewoundToken },
+    ordered,
     sites: {
       settled: async (signal) => host.sites?.settled(signal),
       hasSeen: (token, bucket, events) => hasSeen(token, bucket, host.homes.founding.shards, events as SiteDots),

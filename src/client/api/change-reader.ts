@@ -136,7 +136,7 @@ export class ChangeReader {
     // After a reset, the same revision may belong to another write.
     if (page.isReset) this.ahead.clear();
     const isWhole = page.changes.every(({ op, value }) => op !== 'put' || value !== undefined);
-    if (isWhole && this.ahead.size === 0) return page;
+    if ((isWhole && this.ahead.size === 0) || this.watched.versions === 'outline') return page;
     const changes: WatchedChange[] = [];
     for (const change of page.changes) {
       if (this.isKnown(change)) continue;
@@ -147,9 +147,15 @@ export class ChangeReader {
   }
 
   /** Returns undefined if the key was removed in the meantime, which a later page reports. */
-  private async read({ key, revision, isLeased }: WatchedChange): Promise<WatchedChange | undefined> {
+  private async read(change: WatchedChange): Promise<WatchedChange | undefined> {
+    const { key, revision, isLeased } = change;
     // A leaderless bucket has no revisions, and no consistency levels.
     const options = revision === 0 ? {} : ({ consistency: 'linearizable', available: false } as const);
+    if (change.version !== undefined) {
+      // A newer value would break the order of the revisions.
+      const kept = await this.parts.keys.get(this.watched.bucket, key, { ...options, revision });
+      return kept && { ...change, value: kept.value };
+    }
     const found = await this.parts.keys.get(this.watched.bucket, key, options);
     if (found === undefined) return undefined;
     // A newer value of a key with a {tag} may be attached to a lease. A read does not show that, so wait until the

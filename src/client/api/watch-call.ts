@@ -5,12 +5,17 @@ import type { BusMessage } from '../../protocol/transport/index.js';
 import {
   encodePublicRequest,
   lineageHeader,
+  type Mark,
+  markOfWord,
   nodeHeader,
   type ResetReason,
   requestHeaders,
   resetReasonOf,
   strictLineage,
   unfitForSubject,
+  versionsHeader,
+  type WatchedSequence,
+  type WatchedVersions,
 } from '../../protocol/wire/index.js';
 import type { Outgoing } from './api-call.js';
 import { isProtobuf, protobufHeaders } from './key-call.js';
@@ -25,6 +30,8 @@ export type Watched = {
   readonly isExact: boolean;
   /** Return no change until every shard has confirmed that the token belongs to its history. */
   readonly isStrict?: boolean;
+  /** For an ordered bucket: see `versionsHeader`. */
+  readonly versions?: WatchedVersions;
 };
 
 export type WatchedChange = {
@@ -39,6 +46,8 @@ export type WatchedChange = {
   readonly siblings?: readonly Buffer[];
   /** The put attached the key to a lease. Nodes of release 0.2 do not report it. */
   readonly isLeased?: true;
+  /** Present if the page has a `sequence`. */
+  readonly version?: { readonly writtenAtMs: number; readonly mark: Mark; readonly isSuperseded: boolean };
 };
 
 /** One response to a watch request. */
@@ -55,6 +64,8 @@ export type ChangePage = {
   readonly merge?: string;
   /** The node has no contact with the leader of a watched shard. A node of release 0.2 does not report this. */
   readonly lacksLeader?: true;
+  /** Present if `versions` were asked for and the bucket is ordered, except with `lacksLeader`. */
+  readonly sequence?: WatchedSequence;
 };
 
 export type WatchParameters = Watched & {
@@ -85,8 +96,8 @@ export class WatchCall {
 
   /** Equal for two calls only if they ask for the same. Bucket names and tokens contain no space. */
   get identity(): string {
-    const { bucket, prefix, isExact, isStrict, since, isFresh, isForSite, settled } = this.asked;
-    return `${bucket} ${isExact} ${isStrict} ${isFresh} ${isForSite} ${settled} ${since} ${prefix.toString('latin1')}`;
+    const { bucket, prefix, isExact, isStrict, versions, since, isFresh, isForSite, settled } = this.asked;
+    return `${bucket} ${isExact} ${isStrict} ${versions} ${isFresh} ${isForSite} ${settled} ${since} ${prefix.toString('latin1')}`;
   }
 
   /** See `LongPollCall.message`. Throws if no permitted form can express the request. */
@@ -94,7 +105,11 @@ export class WatchCall {
     const { form, asked } = this;
     const subject = node === undefined ? this.subject : this.subjectAtNode;
     const lineage = asked.isStrict === true ? strictLineage : 'true';
-    const named = { [lineageHeader]: lineage, ...(node === undefined ? {} : { [nodeHeader]: node }) };
+    const named = {
+      [lineageHeader]: lineage,
+      ...(asked.versions && { [versionsHeader]: asked.versions }),
+      ...(node === undefined ? {} : { [nodeHeader]: node }),
+    };
     const { prefix, isExact, since, isFresh, bucket, isForSite, settled } = asked;
     const behind = form.isInSubject ? behindBucket(asked) : undefined;
     if (form.isInSubject && behind === undefined && !form.tryOther(false)) {
@@ -168,10 +183,17 @@ function reasonIn(word: unknown): Pick<ChangePage, 'resetReason'> {
   return resetReason === undefined ? {} : { resetReason };
 }
 
+type VersionFields = { readonly writtenAtMs?: unknown; readonly marker?: unknown; readonly superseded?: unknown };
+
+const versionIn = ({ writtenAtMs, marker, superseded }: VersionFields): Pick<WatchedChange, 'version'> => ({
+  version: { writtenAtMs: Number(writtenAtMs ?? 0), mark: markOfWord(marker), isSuperseded: superseded === true },
+});
+
 function protobufPage(message: BusMessage, subject: string, bucket: string): ChangePage {
   const answer = decodeAnswer('KvWatchAnswer', message, subject, false);
   if (answer.error) throw errorOf(answer.error, bucket);
-  const changes = (answer.events ?? []).map(({ op, key, value, revision, expiresAtMs, siblings, leased }) => ({
+  const changes = (answer.events ?? []).map(({ op, key, value, revision, expiresAtMs, siblings, leased, ...rest }) => ({
+    ...(answer.sequence && versionIn(rest)),
     op: operationOf(op, subject),
     key: key ? asBuffer(key) : emptyBytes,
     value: value ? asBuffer(value) : undefined,
@@ -188,12 +210,14 @@ function protobufPage(message: BusMessage, subject: string, bucket: string): Cha
     ...reasonIn(answer.resetReason),
     ...(answer.noLeader === true && { lacksLeader: true }),
     ...(answer.merge && { merge: answer.merge }),
+    ...(answer.sequence && { sequence: answer.sequence as WatchedSequence }),
   };
 }
 
 function jsonPage(message: BusMessage, subject: string): ChangePage {
   const page = parseObject(message.payload);
   if (page === undefined || !Array.isArray(page.events)) throw senseless(subject, 'it tells no events', false);
+  const sequence = page.sequence as WatchedSequence | undefined;
   const changes = page.events.map((event: unknown) => {
     const fields = (typeof event === 'object' && event !== null ? event : {}) as Readonly<Record<string, unknown>>;
     const key = bytesOfField(fields, 'key');
@@ -204,6 +228,7 @@ function jsonPage(message: BusMessage, subject: string): ChangePage {
       ...{ revision: Number(revision ?? 0), expiresAtMs: Number(expiresAtMs ?? 0) },
       ...(Array.isArray(siblings) ? { siblings: siblings.map((one) => bytesOfShown(one) ?? emptyBytes) } : {}),
       ...(leased === true && { isLeased: true as const }),
+      ...(sequence && versionIn(fields)),
     };
   });
   const { since } = page;
@@ -214,5 +239,6 @@ function jsonPage(message: BusMessage, subject: string): ChangePage {
     isReset: page.reset === true,
     ...(page.noLeader === true && { lacksLeader: true }),
     ...reasonIn(page.resetReason),
+    ...(sequence && { sequence }),
   };
 }

@@ -2,7 +2,13 @@ export type { KeyClient, RingraftClient } from './client-interface.js';
 export * from './common.js';
 export { connectClient } from './connect.js';
 export { Inbox } from './inbox.js';
-export { type OrderedWriteOptions, orderedCallsOf, type ReplayedVersion, type Trim } from './ordered-calls.js';
+export {
+  type CopyStep,
+  type OrderedWriteOptions,
+  orderedCallsOf,
+  type ReplayedVersion,
+  type Trim,
+} from './ordered-calls.js';
 export * from './transactions/fields.js';
 export * from './transactions/types.js';
 export * from './types.js';

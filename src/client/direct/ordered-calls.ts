@@ -2,22 +2,33 @@
  * The operations of ordered buckets that treat markers as JetStream does. They serve the JetStream API and the copying of
  * a JetStream bucket. All other operations reach an ordered bucket through the client's usual methods.
  */
-import { assert, emptyBytes } from '../../base/index.js';
+import { assert, emptyBytes, storedKeyIn } from '../../base/index.js';
 import {
+  Branch,
+  ComparedPart,
+  ComparisonOperator,
   ConditionKind,
+  type CopiedRange,
   decodeVersions,
+  encodeCopiedRange,
   encodeRestored,
+  encodeRevision,
   encodeSkip,
+  type KeyName,
   type MapBucket,
   type Mark,
   type Operation,
   OperationKind,
+  StepKind,
+  type TransactionOperation,
+  TransactionStatus,
   type Version,
   type VersionPage,
 } from '../../protocol/wire/index.js';
 import type { Batches, BatchOf } from './batches.js';
-import { checkedRevision, placedIn, readOperation, writeOperation } from './operation-builder.js';
-import type { Submit } from './transactions/steps.js';
+import { checkedRevision, keyBytes, placedIn, readOperation, writeOperation } from './operation-builder.js';
+import { errorOfOutcome } from './transactions/request.js';
+import { answerIn, type Submit, stepOperation } from './transactions/steps.js';
 import type { Key, Settled, WriteOptions } from './types.js';
 import { readVersionPage, type VersionPagesParts } from './version-pages.js';
 
@@ -34,6 +45,18 @@ export type ReplayedVersion = Version & {
   /** Milliseconds since 1970; 0: never. */
   readonly expiresAtMs: number;
 };
+
+/** What a mirror writes in one transaction. */
+export type CopyStep = CopiedRange & {
+  /** In ascending order. */
+  readonly versions?: readonly ReplayedVersion[];
+  /** The number of versions that the source keeps of each key. */
+  readonly history?: number;
+  readonly trims?: readonly Trim[];
+};
+
+/** The key with a mirror's progress, in the shard of its bucket: the revision that it must have, and its next value. */
+export type ProgressWrite = KeyName & { readonly revision: number; readonly value: Buffer };
 
 /** The methods that take a `MapBucket` reject with NOT_FOUND if it was removed, even if another has its name now. */
 export class OrderedCalls {
@@ -93,6 +116,36 @@ export class OrderedCalls {
   /** See `readVersionPage`. */
   versions(bucket: MapBucket, after: number, maxCount: number): Promise<VersionPage> {
     return readVersionPage(this.parts, bucket, after, maxCount);
+  }
+
+  /**
+   * Writes to a mirror. Returns the new revision of its progress. Nothing is written if the progress has another revision
+   * (`superseded`), or the bucket's newest revision is not `step.after` (`outdated`).
+   */
+  async copy(bucket: MapBucket, step: CopyStep, progress: ProgressWrite): Promise<number | 'superseded' | 'outdated'> {
+    const { versions = [], trims = [], history = 0 } = step;
+    const { bucketId, key, revision, value } = progress;
+    const plain = { ttlMs: 0, place: 0, maxValueBytes: 0, maxVersions: 0 };
+    const copying = (kind: OperationKind, key: Key, value: Buffer): TransactionOperation => ({
+      ...{ ...plain, kind, value, maxVersions: history },
+      ...{ bucketId: bucket.id, key: storedKeyIn(bucket, keyBytes(key)) },
+    });
+    const thenDo = [
+      { ...plain, kind: OperationKind.Put, bucketId, key, value },
+      ...versions.map(({ key, expiresAtMs, ...version }) =>
+        copying(OperationKind.Replay, key, encodeRestored({ versions: [version], expiresAtMs })),
+      ),
+      ...trims.map(({ key, below }) => copying(OperationKind.Trim, key, encodeRevision(below))),
+      copying(OperationKind.Restore, 'range', encodeCopiedRange(step)),
+    ];
+    const comparison = { part: ComparedPart.Revision, operator: ComparisonOperator.Equal, value: emptyBytes };
+    const asked = { kind: StepKind.Transact, comparisons: [{ ...comparison, bucketId, key, revision }], thenDo };
+    const answer = answerIn(await this.parts.submit(stepOperation(progress, asked), this.parts.timeoutMs));
+    if (answer.status === TransactionStatus.Outdated) return 'outdated';
+    const [outcome] = answer.outcomes;
+    if (answer.branch !== Branch.Then || outcome === undefined) return 'superseded';
+    if (answer.status === TransactionStatus.Impossible) throw errorOfOutcome(undefined, outcome);
+    return outcome.revision;
   }
 
   private batchOf(build: BatchOf['build']): BatchOf {

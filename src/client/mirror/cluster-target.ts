@@ -1,19 +1,19 @@
 /**
  * The mirror bucket in this cluster. Its progress is stored per shard, in keys of `mirrorsBucket` that share a shard
- * with the data.
+ * with the data. An ordered bucket has one shard.
  */
-import { type Clock, RingraftError } from '../../base/index.js';
+import { type Clock, orderedPrefix, RingraftError } from '../../base/index.js';
 import { arcAt, ringHash } from '../../protocol/ring/index.js';
 import { type ClusterMap, type MapBucket, mirrorsBucket, notesPrefixOf } from '../../protocol/wire/index.js';
-import type { RingraftClient } from '../direct/index.js';
+import { type CopyStep, orderedCallsOf, type RingraftClient } from '../direct/index.js';
 import type { HeldProgress, MirroredChange, MirrorTarget, OldKey } from './follower.js';
 import { decodeProgress, encodeProgress, type Progress } from './progress.js';
 
 export type ClusterTargetParts = {
   readonly clock: Clock;
-  readonly client: Pick<RingraftClient, 'get' | 'transact' | 'scan' | 'restoreMany'>;
+  readonly client: Pick<RingraftClient, 'get' | 'transact' | 'scan' | 'restoreMany' | 'bucketNamed'>;
   readonly map: Pick<ClusterMap, 'shards'>;
-  readonly bucket: Pick<MapBucket, 'id' | 'name'>;
+  readonly bucket: MapBucket;
 };
 
 const keysPerPage = 1000;
@@ -38,8 +38,11 @@ export class ClusterTarget implements MirrorTarget {
   constructor(private readonly parts: ClusterTargetParts) {
     const { map, bucket } = parts;
     // These never change, because no shard is split while a mirror exists.
-    this.starts = map.shards.map(({ arcStart }) => arcStart).sort((one, other) => one - other);
-    this.progressKeys = keysIn(this.starts, notesPrefixOf(bucket));
+    const starts = map.shards.map(({ arcStart }) => arcStart).sort((one, other) => one - other);
+    const keys = keysIn(starts, notesPrefixOf(bucket));
+    const only = bucket.ringTag === undefined ? undefined : arcAt(starts, ringHash(orderedPrefix(bucket.ringTag)));
+    this.starts = only === undefined ? starts : [0];
+    this.progressKeys = only === undefined ? keys : keys.slice(only, only + 1);
   }
 
   get shards(): number {
@@ -76,6 +79,14 @@ export class ClusterTarget implements MirrorTarget {
     const written = results[0]?.revision;
     if (written !== undefined) return written;
     throw new RingraftError('BAD_REQUEST', `bucket ${bucket.name} and its mirror's progress do not share a shard`);
+  }
+
+  /** Like `write`, for an ordered bucket. See `OrderedCalls.copy`. */
+  async copy(revision: number, progress: Progress, step: CopyStep): Promise<number | 'superseded' | 'outdated'> {
+    const { client, bucket } = this.parts;
+    const { id: bucketId } = await client.bucketNamed(mirrorsBucket);
+    const key = Buffer.from(this.progressKeys[0] as string);
+    return orderedCallsOf(client).copy(bucket, step, { bucketId, key, revision, value: encodeProgress(progress) });
   }
 
   /** Makes every shard assign only revisions greater than `floor` from now on. */

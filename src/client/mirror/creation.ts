@@ -2,10 +2,11 @@
  * Creates a mirror. It first refuses a source that cannot be followed, if a node can reach that source. `MirrorKeeper`
  * checks again later.
  */
-import { afterEffect, isRingraftError, parseNatsAddress, RingraftError } from '../../base/index.js';
+import { afterEffect, isRingraftError, levelFor, parseNatsAddress, RingraftError, supports } from '../../base/index.js';
 import {
   type BucketAddress,
   type ClusterMap,
+  levelOf,
   linkKeyOf,
   type MapBucket,
   type MergeKind,
@@ -17,13 +18,15 @@ import { fetchBuckets, fetchMap, runBucketCommand, type Waiter, waitUntil } from
 import type { RingraftClient } from '../direct/index.js';
 import { checkJoin, noteJoined } from './joined-before.js';
 import { confirmEveryMs } from './remote-bucket.js';
-import { cycleOf, isLeaderlessSource, linkTo, thirdSiteOf } from './topology.js';
+import { cycleOf, isLeaderlessSource, linkTo, otherKindWords, thirdSiteOf } from './topology.js';
 
 export type MirrorRequest = {
   readonly name: string;
   readonly mirror: Mirroring;
   /** The CRDT type, for a leaderless bucket that is new in this cluster. */
   readonly merge?: MergeKind | undefined;
+  /** Whether the source is ordered, for a source that cannot be asked now. */
+  readonly ordered?: boolean | undefined;
 };
 
 /** The dependencies of creation, promotion and resync. `timeoutMs` is the timeout of one request. */
@@ -141,6 +144,23 @@ async function checkSource(
   return source;
 }
 
+/** Whether the new mirror is ordered. Throws BAD_REQUEST if it cannot be of the same kind as its source. */
+function isToBeOrdered(
+  { mirror, merge, ordered }: MirrorRequest,
+  source: SourceDescription | undefined,
+  known: MapBucket | undefined,
+  level: number,
+): boolean {
+  const isOrdered = source?.rules === undefined ? ordered === true : source.rules.ordered === true;
+  const bad = (message: string) => new RingraftError('BAD_REQUEST', message, { happened: 'no' });
+  if (isOrdered !== (ordered ?? isOrdered)) throw bad(otherKindWords(mirror, isOrdered));
+  if (!isOrdered) return false;
+  const what = `the mirror of the ordered bucket ${mirror.bucket} of ${mirror.from}`;
+  if (merge !== undefined || known?.merging !== undefined) throw bad(`${what} cannot be leaderless`);
+  if (supports(level, 'orderedBuckets')) return true;
+  throw bad(`${what} needs feature level ${levelFor('orderedBuckets')}, and this cluster has ${level}`);
+}
+
 /**
  * Rejects with CONFLICT if the source is the bucket itself, or would form a cycle or a third site. An existing
  * leaderless bucket keeps its data.
@@ -159,6 +179,7 @@ export async function createMirror(
     const why = 'a bucket with leaders cannot follow it; say with --merge how it merges there';
     throw new RingraftError('BAD_REQUEST', `bucket ${mirror.bucket} of ${mirror.from} is leaderless: ${why}`);
   }
+  const ordered = isToBeOrdered(wish, source, known, levelOf(await fetchMap(client, timeoutMs)));
   await createNotesBucket(parts);
   const isJoin = known?.merging !== undefined;
   if (isJoin) await checkJoin(client, known, mirror, buckets);
@@ -167,7 +188,7 @@ export async function createMirror(
   const merging = merge && ({ mode: 'leaderless', merge, ...(ttlMs && { ttlMs }) } as const);
   const order = isJoin
     ? ({ op: 'configureBucket', name, mirror, ...(merge && { merge }) } as const)
-    : ({ op: 'createBucket', name, mirror, ...merging } as const);
+    : ({ op: 'createBucket', name, mirror, ...merging, ...(ordered && { ordered }) } as const);
   const made = await runBucketCommand(client, order, timeoutMs);
   try {
     // Record which source the mirror follows now: a `mirror create` that would form a cycle or add a third site may run

@@ -108,6 +108,8 @@ export type FollowerState = {
   readonly isCopying: boolean;
   /** The number of changes written. */
   readonly changes: number;
+  /** For an ordered bucket: the number of pages that were compared with the source. */
+  readonly compared?: number;
 };
 
 /** This follower must stop, because another one has taken over or the mirror has ended. */
@@ -130,13 +132,13 @@ export async function hasDiverged(target: Pick<MirrorTarget, 'progressOf'>): Pro
 }
 
 /** The limits of one write. A transaction has at most 128 operations, one of which is the progress. */
-const maxChangesPerWrite = 100;
-const maxBytesPerWrite = 256 * 1024;
+export const maxChangesPerWrite = 100;
+export const maxBytesPerWrite = 256 * 1024;
 /**
  * The interval at which an idle follower stores its token. It must stay recent, because a source remembers deleted keys
  * for an hour.
  */
-const idleCheckpointMs = 60_000;
+export const idleCheckpointMs = 60_000;
 
 const noPlace: Partial<Progress> = {};
 

@@ -25,7 +25,9 @@ import {
   type Mirroring,
   mirrorsBucket,
   type TakenKey,
+  type VersionPage,
 } from '../../protocol/wire/index.js';
+import type { Watched } from '../api/index.js';
 import type { RingraftClient } from '../direct/index.js';
 import { ClusterTarget } from './cluster-target.js';
 import { Diverged, Ended, Follower, type FollowerParts, hasDiverged, Superseded } from './follower.js';
@@ -38,8 +40,10 @@ import {
   placeKeyOf,
   statusKeyOf,
 } from './metadata-keys.js';
+import { OrderedFollower, Renewing } from './ordered-follower.js';
 import { decodeOtherSite, type OtherSite, settledWord } from './other-sites.js';
 import { type Remote, RemoteBucket } from './remote-bucket.js';
+import { inheritRules, renewMirror } from './renewal.js';
 import { RuleKeeper } from './rules.js';
 import { SiteFollower, type SitePage } from './site-follower.js';
 import { SiteTombstoneCollector } from './site-tombstone-collector.js';
@@ -65,7 +69,10 @@ export type MirrorKeeperParts = {
   /** The operations on watch tokens that a follower needs. */
   readonly tokens: Pick<Required<FollowerParts>, 'joined' | 'greatestRevision'> & {
     readonly withoutLineage: (token: string) => string;
+    readonly rewound: (token: string, revision: number) => string;
   };
+  /** Reads the ordered buckets of this cluster. */
+  readonly ordered: { outline(bucket: MapBucket & { readonly ringTag: number }, after: number): Promise<VersionPage> };
   /** Tombstone collection for leaderless buckets that two sites write. See `SiteTombstoneCollectorParts`. */
   readonly sites: {
     settled(signal: AbortSignal): Promise<DotsOfSite | undefined>;
@@ -96,6 +103,8 @@ type Connection = {
 
 /** Whether two sites write the bucket, or once did. Its tombstones then need `SiteTombstoneCollector`. */
 const isShared = ({ merging }: MapBucket): boolean => merging?.sharedSince !== undefined;
+
+const allOf = ({ bucket }: Mirroring): Watched => ({ bucket, prefix: emptyBytes, isExact: false, isStrict: true });
 
 /** Identifies the work for a bucket. When it changes, the work is restarted. */
 const taskOf = ({ name, mirror }: MapBucket): string => JSON.stringify([name, mirror?.from, mirror?.bucket]);
@@ -228,6 +237,7 @@ export class MirrorKeeper {
     // Check this before connecting, so that the operator sees a divergence even while the source is unreachable.
     if (bucket.merging === undefined && (await hasDiverged(this.targetOf(bucket)))) throw new Diverged();
     reporter.endDivergence();
+    if (bucket.ordered === true) await this.continueRenewal(bucket);
     const remote = await this.parts.connect(bucket.mirror.from, (error) => void reporter.fail(error.message));
     const control = new AbortController();
     const { signal } = control;
@@ -246,7 +256,9 @@ export class MirrorKeeper {
       await monitor.refresh();
       const connection = { remote, monitor, reporter, signal };
       const { merging } = bucket;
-      if (merging === undefined) await this.followLeaders(bucket, connection);
+      const { ringTag } = bucket;
+      if (ringTag !== undefined) await this.followOrdered({ ...bucket, ringTag }, connection);
+      else if (merging === undefined) await this.followLeaders(bucket, connection);
       else await Promise.race([this.followSite({ ...bucket, merging }, connection, settled), monitor.run()]);
     } finally {
       ended.removeEventListener('abort', end);
@@ -298,15 +310,71 @@ export class MirrorKeeper {
     await follower.run(signal);
   }
 
-  private async followLeaders(
-    bucket: MirroredBucket,
-    { remote, monitor, reporter, signal }: Connection,
-  ): Promise<void> {
-    const { clusterClock: clock, random, client, logger, tokens, map } = this.parts;
-    const { from, bucket: source } = bucket.mirror;
+  private open(
+    watched: Watched,
+    since: string | undefined,
+    from: string,
+    { remote, monitor, reporter }: Connection,
+  ): RemoteBucket {
     const onSilence = (silentMs: number): void =>
       void reporter.fail(`${from} has not answered for ${formatDuration(silentMs)}`);
-    const watched = { bucket: source, prefix: emptyBytes, isExact: false, isStrict: true };
+    return new RemoteBucket({
+      clock: this.parts.clusterClock,
+      changes: remote.read(watched, since),
+      monitor,
+      onSilence,
+    });
+  }
+
+  /** Needs no connection to the source, because a renewal that has begun blocks a promotion. */
+  private async continueRenewal(bucket: MirroredBucket): Promise<void> {
+    const { progress } = await this.targetOf(bucket).progressOf(0);
+    if (progress?.isEnded) return;
+    if (progress?.ordered === undefined) await inheritRules(this.parts.client, bucket);
+    if (progress?.ordered?.isRenewing !== true) return;
+    await renewMirror(this.parts.client, bucket);
+    throw new Renewing();
+  }
+
+  private async followOrdered(
+    bucket: MirroredBucket & { readonly ringTag: number },
+    connection: Connection,
+  ): Promise<void> {
+    const { clusterClock: clock, random, client, logger, tokens, ordered } = this.parts;
+    const { remote, monitor, reporter, signal } = connection;
+    const { mirror } = bucket;
+    const rules = new RuleKeeper({ client, logger, bucket });
+    const follower = new OrderedFollower({
+      random,
+      rewound: tokens.rewound,
+      target: this.targetOf(bucket),
+      open: (since) => this.open({ ...allOf(mirror), versions: 'all' }, since, mirror.from, connection),
+      sourceOutline: async (after) => {
+        signal.throwIfAborted();
+        const reader = remote.read({ ...allOf(mirror), versions: 'outline' }, String(after));
+        const close = (): void => reader.close();
+        signal.addEventListener('abort', close);
+        return reader.next().finally(() => {
+          signal.removeEventListener('abort', close);
+          close();
+        });
+      },
+      ownOutline: (after) => ordered.outline(bucket, after),
+      notOrdered: () => monitor.otherKind(),
+      rest: () => pauseUnlessAborted(clock, retryPauseMs / 10, signal),
+      onRules: async (reported, isEmpty) => {
+        await rules.take(reported);
+        // The markers of a first copy may be old, so their TTL is looked up at once.
+        if (isEmpty) await rules.attempt;
+      },
+      onPage: (state) => reporter.note(state),
+    });
+    await follower.run(signal);
+  }
+
+  private async followLeaders(bucket: MirroredBucket, connection: Connection): Promise<void> {
+    const { clusterClock: clock, random, client, logger, tokens, map } = this.parts;
+    const { reporter, signal } = connection;
     const rules = new RuleKeeper({ client, logger, bucket });
     const follower: Follower = new Follower({
       random,
@@ -314,7 +382,9 @@ export class MirrorKeeper {
       greatestRevision: tokens.greatestRevision,
       readable: (token) => (supports(levelOf(map()), 'lineage') ? token : tokens.withoutLineage(token)),
       target: this.targetOf(bucket),
-      open: (since) => new RemoteBucket({ clock, changes: remote.read(watched, since), monitor, onSilence }),
+      // Only an ordered source honours `versions`, and so gives itself away before anything is copied.
+      open: (since) =>
+        this.open({ ...allOf(bucket.mirror), versions: 'newest' }, since, bucket.mirror.from, connection),
       rest: () => pauseUnlessAborted(clock, retryPauseMs / 10, signal),
       onRules: (reported) => rules.take(reported),
       onPage: ({ wholeMs, isCopying, changes }) => reporter.note({ wholeMs, isCopying, changes }),

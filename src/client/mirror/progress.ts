@@ -1,5 +1,21 @@
 /** A mirror's progress in one shard. The record is written in the same log entry as the data that it describes. */
-import { isObject } from '../../protocol/wire/index.js';
+import { type Fields, isObject } from '../../protocol/wire/index.js';
+
+/** The part of the progress that only the mirror of an ordered bucket has. */
+export type OrderedProgress = {
+  /** The bucket's newest revision. `since` may be of a page that goes further. */
+  readonly copiedUpTo: number;
+  /** The newest version of some key here may be one that the source has superseded, whose TTL and lease are unknown. */
+  readonly hasSuperseded: boolean;
+  /** The source's `purgeNumber` when it was last seen. */
+  readonly purgeNumber: number;
+  /** The mirror may have versions that the source has removed, and that no running comparison is sure to find. */
+  readonly isComparisonDue: boolean;
+  /** Present while a comparison runs: the revision that it has reached. */
+  readonly comparedUpTo?: number | undefined;
+  /** The bucket is to be replaced by an empty one. That cannot be called off, so it cannot be promoted. */
+  readonly isRenewing?: true;
+};
 
 export type Progress = {
   /** Identifies the write, so that a follower that got no response can find out whether it happened. */
@@ -40,6 +56,7 @@ export type Progress = {
   readonly isResyncAsked?: true;
   /** The bucket is being promoted, or has been. */
   readonly isEnded?: true;
+  readonly ordered?: OrderedProgress;
 };
 
 export const noProgress: Progress = {
@@ -61,6 +78,18 @@ export function encodeProgress(progress: Progress): Buffer {
 }
 
 const tokenIn = (value: unknown): string | undefined => (typeof value === 'string' ? value : undefined);
+
+function orderedIn(found: Fields): OrderedProgress {
+  const { copiedUpTo, hasSuperseded, purgeNumber, isComparisonDue, comparedUpTo, isRenewing } = found;
+  return {
+    copiedUpTo: Number(copiedUpTo),
+    hasSuperseded: hasSuperseded === true,
+    purgeNumber: Number(purgeNumber),
+    isComparisonDue: isComparisonDue === true,
+    ...(typeof comparedUpTo === 'number' && { comparedUpTo }),
+    ...(isRenewing === true && { isRenewing }),
+  };
+}
 
 /** Returns undefined if the bytes are not a progress record. */
 export function decodeProgress(bytes: Buffer): Progress | undefined {
@@ -88,5 +117,6 @@ export function decodeProgress(bytes: Buffer): Progress | undefined {
     ...(isDiverged === true && { isDiverged }),
     ...(isResyncAsked === true && { isResyncAsked }),
     ...(isEnded === true && found.isResumable !== true && { isEnded }),
+    ...(isObject(found.ordered) && { ordered: orderedIn(found.ordered) }),
   };
 }

@@ -114,6 +114,7 @@ async function untilCaughtUp(
 function hasAdvanced(last: MirrorStatus | undefined, next: MirrorStatus): boolean {
   if (next.problem !== undefined) return false;
   if (last === undefined || next.confirmed > last.confirmed) return true;
+  if ((next.compared ?? 0) > (last.compared ?? 0)) return true;
   return last.isCopying && (!next.isCopying || next.changes > last.changes);
 }
 
@@ -146,11 +147,20 @@ const shardsOf = ({ shards }: MirrorTarget): readonly number[] => Array.from({ l
 export const readProgress = (target: MirrorTarget): Promise<readonly Progress[]> =>
   Promise.all(shardsOf(target).map(async (shard) => (await target.progressOf(shard)).progress ?? noProgress));
 
+class IsRenewing extends RingraftError {
+  constructor() {
+    super('CONFLICT', 'the mirror is being emptied, to copy its source again: promote it afterwards', {
+      happened: 'no',
+    });
+  }
+}
+
 /** Marks the shard as ended, and deletes `keys` in the same transaction. */
 async function endShard(target: MirrorTarget, shard: number, keys: readonly Buffer[] = []): Promise<void> {
   const deletions = keys.map((key) => ({ key, value: undefined, expiresAtMs: 0 }));
   for (;;) {
     const { progress = noProgress, revision } = await target.progressOf(shard);
+    if (progress.ordered?.isRenewing) throw new IsRenewing();
     if (progress.isEnded && keys.length === 0) return;
     const ended = { ...progress, writer: '', isEnded: true } as const;
     if ((await target.write(shard, revision, ended, deletions)) !== undefined) return;
@@ -179,13 +189,37 @@ async function freeLocks(target: ClusterTarget, level: number): Promise<readonly
   const revisions = progress.map(({ sourceRevision = 0 }) => sourceRevision);
   const floor = highest(revisions, 0) + revisionHeadroom;
   if (supports(level, 'backups') && floor < maxRevisionFloor) await target.raiseRevisions(floor);
-  else warnings.push('fencing numbers may be smaller here than they were at the source');
+  else warnings.push(smallerFencesWords);
   if (progress.every(({ omitsLeased, isCopying }) => omitsLeased && !isCopying)) return warnings;
   await deleteLockKeys(target);
   if (progress.every(({ omitsLeased, page }) => omitsLeased || page === 0)) return warnings;
   return [...warnings, unflaggedWords];
 }
 
+/**
+ * Like `freeLocks`, for an ordered bucket, which from now on assigns its own revisions. It continues the sequence without a
+ * gap if it has everything. Otherwise clients may hold revisions of the source that must not be assigned again.
+ */
+async function takeSequenceOver(target: ClusterTarget, isWhole: boolean): Promise<readonly string[]> {
+  for (;;) {
+    const { progress = noProgress, revision } = await target.progressOf(0);
+    const floor = (progress.sourceRevision ?? 0) + (isWhole ? 0 : revisionHeadroom);
+    const upTo = floor < maxRevisionFloor ? floor : 0;
+    if (typeof (await target.copy(revision, progress, { after: 0, upTo, isLast: true })) !== 'number') continue;
+    const { hasSuperseded, isComparisonDue, comparedUpTo } = progress.ordered ?? {};
+    if (hasSuperseded) await deleteLockKeys(target);
+    return [
+      ...(upTo < floor ? [smallerFencesWords] : []),
+      ...(hasSuperseded ? [supersededWords] : []),
+      ...(isComparisonDue || comparedUpTo !== undefined ? [uncomparedWords] : []),
+    ];
+  }
+}
+
+const smallerFencesWords = 'fencing numbers may be smaller here than they were at the source';
+const supersededWords =
+  'some keys may have an older value from the history of the source, without its TTL or lease: the keys of locks were deleted, and other such keys stay until they are deleted';
+const uncomparedWords = 'versions that the source has purged may still be here';
 const unflaggedWords =
   'keys were copied by or from release 0.2, which does not flag leases: the keys of locks were deleted, and other keys that were on a lease stay until they are deleted';
 const copyingWords = 'a copy of the source was not complete: keys may be missing, or left from before that copy';
@@ -257,7 +291,9 @@ export async function promoteMirror(
   );
   try {
     await endMirror(target);
-    const ofLocks = await freeLocks(target, levelOf(map));
+    const ofLocks = await (bucket.ordered === true
+      ? takeSequenceOver(target, whole.isWhole)
+      : freeLocks(target, levelOf(map)));
     const ofCopy = (await readProgress(target)).some(({ isCopying }) => isCopying) ? [copyingWords] : [];
     const duplicates: Duplicates[] = [];
     for (const index of uniqueIndexes) {
@@ -267,6 +303,7 @@ export async function promoteMirror(
     const { epoch } = await open(settings);
     return { epoch, ...whole, ...(rules && { rules }), duplicates, warnings: [...ofCopy, ...warnings, ...ofLocks] };
   } catch (error) {
+    if (error instanceof IsRenewing) throw error;
     throw afterEffect(error, `bucket ${bucket.name} has stopped following; run the promotion again`);
   }
 }

@@ -1,7 +1,7 @@
 /** The source of a mirror with leaders. It is read over the public subjects, with an application's permissions. */
 import { type Clock, emptyBytes } from '../../base/index.js';
 import type { SourceDescription } from '../../protocol/wire/index.js';
-import type { ChangeReader, Watched } from '../api/index.js';
+import type { ChangeReader, ReadPage, Watched } from '../api/index.js';
 import type { MirroredPage, MirrorSource } from './follower.js';
 import type { SiteFollowerParts } from './site-follower.js';
 
@@ -33,10 +33,13 @@ export type RemoteBucketParts = {
     readonly latest: SourceDescription | undefined;
     refresh(): Promise<SourceDescription | undefined>;
     checkReset(): Promise<void>;
+    otherKind(): Error;
   };
   /** Called with the time for which the source has not responded. */
   readonly onSilence: (silentMs: number) => void;
 };
+
+export type DescribedPage = ReadPage & Pick<MirroredPage, 'rules' | 'asOfMs'>;
 
 type Confirmation = {
   readonly number: number;
@@ -92,17 +95,28 @@ export class RemoteBucket implements MirrorSource {
     this.close();
   }
 
-  async next(): Promise<MirroredPage> {
-    const { monitor } = this.parts;
-    const flagsLeases = monitor.latest?.cluster !== undefined;
+  /** See `ChangeReader.confirm`. */
+  confirm(): number {
+    return this.parts.changes.confirm();
+  }
+
+  /** The next page, with its changes as the source has sent them. */
+  async read(): Promise<DescribedPage> {
     const page = await this.parts.changes.next().catch((error: unknown) => {
       throw this.failure ?? error;
     });
-    const { changes, since, isCaughtUp, isReset, resetReason, confirms } = page;
-    if (isReset && resetReason !== 'diverged') await monitor.checkReset();
-    const answered = this.takeConfirmation(confirms);
+    if (page.isReset && page.resetReason !== 'diverged') await this.parts.monitor.checkReset();
+    const answered = this.takeConfirmation(page.confirms);
     const description = answered?.description ?? this.firstDescription;
     this.firstDescription = undefined;
+    return { ...page, rules: description?.rules, asOfMs: answered?.askedMs };
+  }
+
+  /** For a mirror that is not ordered. */
+  async next(): Promise<MirroredPage> {
+    const flagsLeases = this.parts.monitor.latest?.cluster !== undefined;
+    const { changes, since, isCaughtUp, isReset, resetReason, rules, asOfMs, sequence } = await this.read();
+    if (sequence !== undefined && resetReason !== 'diverged') throw this.parts.monitor.otherKind();
     return {
       changes: changes.map(({ op, key, value, expiresAtMs, isLeased }) => ({
         key,
@@ -115,8 +129,8 @@ export class RemoteBucket implements MirrorSource {
       isReset,
       resetReason,
       flagsLeases,
-      rules: description?.rules,
-      asOfMs: answered?.askedMs,
+      rules,
+      asOfMs,
     };
   }
 

@@ -1,8 +1,9 @@
 /**
  * Resync: makes a mirror copy its source again, whatever history the source has now. Keys that the source lacks are
- * deleted when the copy is complete.
+ * deleted when the copy is complete. An ordered bucket is emptied first (`renewal.ts`).
  */
 import { highest, isRingraftError, RingraftError } from '../../base/index.js';
+import { liveBucket } from '../../protocol/wire/index.js';
 import { fetchMap, waitUntil } from '../admin/index.js';
 import { ClusterTarget } from './cluster-target.js';
 import type { MirrorCommandParts } from './creation.js';
@@ -44,7 +45,10 @@ export async function resyncMirror(parts: MirrorCommandParts, bucket: MirroredBu
   await askForResync(new ClusterTarget({ clock, client, bucket, map: await fetchMap(client, timeoutMs) }));
   // The request holds even if this wait times out. The wait only keeps the next `mirror status` from showing the old
   // divergence.
-  const look = async (): Promise<boolean> => (await fetchMirrorStatus(client, bucket, timeoutMs))?.isDiverged !== true;
+  const isRenewed = async (): Promise<boolean> =>
+    bucket.ordered === true && liveBucket((await fetchMap(client, timeoutMs)).buckets, bucket.name)?.id !== bucket.id;
+  const look = async (): Promise<boolean> =>
+    (await fetchMirrorStatus(client, bucket, timeoutMs))?.isDiverged !== true || isRenewed();
   await waitUntil(parts, { unmet: () => '', timeoutMs, look, onSilence: () => {} }).catch((error: unknown) => {
     if (!isRingraftError(error, 'TIMEOUT')) throw error;
   });

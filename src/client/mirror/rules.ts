@@ -1,7 +1,7 @@
 /**
  * The rules (settings and indexes) of a mirror's source. History and indexes are adopted while the mirror follows,
  * because they change no key and take time to fill. The other settings are only recorded, and take effect at the
- * promotion.
+ * promotion. An ordered mirror also adopts the TTLs, which decide how long it keeps markers.
  *
  * Invariant: what an operator has configured on the mirror stays, unless the source has something else under the same
  * name.
@@ -21,7 +21,8 @@ import {
 import { fetchBuckets, isPassing, runBucketCommand } from '../admin/index.js';
 import type { RingraftClient } from '../direct/index.js';
 
-const commandTimeoutMs = 10_000;
+export const commandTimeoutMs = 10_000;
+const unset = { history: 1, ttlMs: 0, markerTtlMs: 0 } as const;
 
 export async function askRules(client: RingraftClient, bucket: MapBucket): Promise<NotedRules> {
   return decodeNotedRules(jsonOfNote(await client.get(mirrorsBucket, rulesKeyOf(bucket))));
@@ -55,10 +56,12 @@ export function adoptionOrders(
   const dropped = before
     .filter((old) => !source.indexes.some((rule) => rule.name === old.name))
     .filter((old) => indexes.some((own) => own.name === old.name && own.on === old.on));
-  const isHistoryGiven = source.history !== undefined || adopted?.history !== undefined;
-  const history = source.history ?? 1;
+  const settings = (bucket.ordered === true ? (['history', 'ttlMs', 'markerTtlMs'] as const) : (['history'] as const))
+    .filter((setting) => source[setting] !== undefined || adopted?.[setting] !== undefined)
+    .map((setting) => [setting, source[setting] ?? unset[setting]] as const)
+    .filter(([setting, value]) => value !== (bucket[setting] ?? unset[setting]));
   return [
-    ...(isHistoryGiven && history !== (bucket.history ?? 1) ? [{ op: 'configureBucket', name, history } as const] : []),
+    ...(settings.length > 0 ? [{ op: 'configureBucket', name, ...Object.fromEntries(settings) } as const] : []),
     ...dropped.map(({ name: index }) => ({ op: 'dropIndex', name, index }) as const),
     ...source.indexes.flatMap((rule) =>
       indexOrders(
@@ -127,6 +130,9 @@ export class RuleKeeper {
   /** The rules that are being adopted, or were adopted last. */
   private adoption: { readonly rules: BucketRules; isRunning: boolean } | undefined;
 
+  /** Resolves when the latest attempt to adopt rules has ended. */
+  attempt: Promise<void> = Promise.resolve();
+
   constructor(private readonly parts: RuleKeeperParts) {}
 
   /** Resolves once the rules are recorded. */
@@ -140,7 +146,8 @@ export class RuleKeeper {
       await client.put(mirrorsBucket, rulesKeyOf(bucket), JSON.stringify(next));
       this.noted = next;
     }
-    if (adoption?.isRunning !== true && !isEqual(adoption?.rules, source)) void this.adopt(source, next.adopted);
+    if (adoption?.isRunning !== true && !isEqual(adoption?.rules, source))
+      this.attempt = this.adopt(source, next.adopted);
   }
 
   private async adopt(rules: BucketRules, adopted: BucketRules | undefined): Promise<void> {

@@ -10,7 +10,7 @@ import { isPassing } from '../admin/index.js';
 import type { RingraftClient } from '../direct/index.js';
 import type { MirroredBucket } from './metadata-keys.js';
 import { confirmEveryMs, type Remote } from './remote-bucket.js';
-import { cycleOf, linkTo, thirdSiteOf } from './topology.js';
+import { cycleOf, linkTo, otherKindWords, thirdSiteOf } from './topology.js';
 
 export type SourceMonitorParts = {
   readonly clock: Clock;
@@ -67,6 +67,13 @@ export class SourceMonitor {
     }
   }
 
+  /** The error for a source that is ordered while the mirror is not, or the other way round. */
+  otherKind(): RingraftError {
+    const { name, mirror, ordered } = this.parts.bucket;
+    const remedy = `remove bucket ${name} and run kvctl mirror create again, or keep its data with kvctl mirror promote ${name} --force`;
+    return new RingraftError('CONFLICT', `${otherKindWords(mirror, ordered !== true)}: ${remedy}`);
+  }
+
   private async describe(): Promise<SourceDescription | undefined> {
     const { clock, client, remote, bucket, signal } = this.parts;
     const source = await remote.describe(bucket.mirror.bucket, signal);
@@ -74,6 +81,7 @@ export class SourceMonitor {
     this.latest = source;
     const link = linkTo(bucket.mirror, source, clock.wallMs());
     if (link !== undefined) await client.put(mirrorsBucket, linkKeyOf(bucket), JSON.stringify(link)).catch(unlessBug);
+    if (source.rules !== undefined && source.rules.ordered !== bucket.ordered) throw this.otherKind();
     const cluster = this.parts.cluster();
     if (cluster === undefined) return source;
     const own = { cluster, bucket: bucket.name };

@@ -17,6 +17,7 @@ type Report = {
   readonly wholeMs: number;
   readonly isCopying: boolean;
   readonly changes: number;
+  readonly compared?: number;
   readonly problem?: string;
   readonly isDiverged?: true;
 };

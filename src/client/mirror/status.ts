@@ -13,6 +13,8 @@ export type MirrorStatus = {
   readonly isCopying: boolean;
   /** The number of changes written since the node began to follow. */
   readonly changes: number;
+  /** For an ordered bucket: the number of pages that the node has compared with the source. */
+  readonly compared?: number;
   /** Why no changes arrive. */
   readonly problem?: string;
   /** The source has another history, and the mirror has stopped. */
@@ -26,7 +28,7 @@ const count = (value: unknown): number => (typeof value === 'number' ? value : 0
 export function decodeStatus(bytes: Buffer): MirrorStatus | undefined {
   const found: unknown = JSON.parse(bytes.toString());
   if (!isObject(found)) return undefined;
-  const { node, saidMs, wholeMs, confirmed, isCopying, changes, problem, isDiverged } = found;
+  const { node, saidMs, wholeMs, confirmed, isCopying, changes, compared, problem, isDiverged } = found;
   return {
     node: String(node),
     saidMs: count(saidMs),
@@ -34,6 +36,7 @@ export function decodeStatus(bytes: Buffer): MirrorStatus | undefined {
     confirmed: count(confirmed),
     isCopying: isCopying === true,
     changes: count(changes),
+    ...(typeof compared === 'number' && { compared }),
     ...(typeof problem === 'string' && { problem }),
     ...(isDiverged === true && { isDiverged }),
   };

@@ -45,3 +45,9 @@ export function thirdSiteOf(own: BucketAddress, mirror: Mirroring, source: Sourc
   const instead = `if this site replaces that one, run there first: kvctl mirror create ${mirror.bucket} --from <this cluster>`;
   return `${joined}, and a leaderless bucket has no third site; ${instead}`;
 }
+
+/** Why a mirror cannot follow this source, if only one of the two is ordered. */
+export const otherKindWords = ({ from, bucket }: Mirroring, isSourceOrdered: boolean): string =>
+  isSourceOrdered
+    ? `bucket ${bucket} of ${from} is ordered, and its mirror is not`
+    : `bucket ${bucket} of ${from} is not ordered, and its mirror is`;

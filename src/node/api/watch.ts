@@ -7,6 +7,9 @@ import {
   maxTokenInHeader,
   strictLineage,
   updatesOnlyHeader,
+  versionsHeader,
+  type WatchedVersions,
+  watchedVersions,
 } from '../../protocol/wire/index.js';
 import { type EventSink, hasIdentity, type Pages, type WatchAnswer, type WatchEvent } from '../watch/index.js';
 import { descriptionWork } from './description.js';
@@ -56,6 +59,13 @@ function isFromNowIn(headers: BusMessage['headers'], since: string | undefined):
   return header === 'true';
 }
 
+function versionsIn(headers: BusMessage['headers']): WatchedVersions | undefined {
+  const header = headers?.[versionsHeader];
+  const versions = watchedVersions.find((word) => word === header);
+  if (versions === header) return versions;
+  throw badRequest(`header ${versionsHeader} is none of ${watchedVersions.join(', ')}`);
+}
+
 export function prepareWatch(
   fields: Fields,
   bucketName: string,
@@ -76,6 +86,7 @@ export function prepareWatch(
   const timeoutMs = timeoutOf(fields) ?? usualTimeoutMs;
   const isFresh = fields.boolean('fresh') === true;
   const isFromNow = isFromNowIn(headers, since);
+  const versions = versionsIn(headers);
   const isForSite = fields.boolean('forSite') === true;
   const settled = fields.string('settled');
   const beat = beatOf(fields);
@@ -96,6 +107,7 @@ export function prepareWatch(
       timeoutMs,
       isFresh,
       isFromNow,
+      versions,
       isStrict,
       hasBeat: beat !== undefined,
       isForSite,
@@ -160,8 +172,8 @@ class EventPage implements EventSink<Answer> {
     return true;
   }
 
-  private encode({ op, key, value, revision, expiresAtMs, siblings, isLeased }: WatchEvent): Buffer {
-    const lifetime = { ...(expiresAtMs > 0 && { expiresAtMs }), ...(isLeased && { leased: true }) };
+  private encode({ op, key, value, revision, expiresAtMs, siblings, isLeased, version }: WatchEvent): Buffer {
+    const lifetime = { ...(expiresAtMs > 0 && { expiresAtMs }), ...(isLeased && { leased: true }), ...version };
     if (this.form === 'protobuf') {
       return encodePublicAnswer('KvWatchAnswer', { events: [{ op, key, value, revision, ...lifetime, siblings }] });
     }
@@ -170,13 +182,15 @@ class EventPage implements EventSink<Answer> {
     return Buffer.from(`${JSON.stringify({ op, ...bytesField('key', key), ...shown, ...facts, ...lifetime })},`);
   }
 
-  finish({ since, isCaughtUp: caughtUp, isReset, resetReason, merge, lacksLeader, otherNodes }: WatchAnswer): Answer {
+  finish(answer: WatchAnswer): Answer {
+    const { since, isCaughtUp: caughtUp, isReset, resetReason, merge, lacksLeader, otherNodes, sequence } = answer;
     const headers = headersOf(this.form);
     const rest = {
       since,
       caughtUp,
       ...(isReset ? { reset: true, resetReason } : {}),
       ...(merge === undefined ? {} : { merge }),
+      ...(sequence && { sequence }),
       ...(lacksLeader === true && { noLeader: true, otherNodes: [...(otherNodes ?? [])] }),
     };
     if (this.form === 'protobuf') {

@@ -151,6 +151,28 @@ export function renameBucket(map: ClusterMap, order: BucketCommand<'renameBucket
   };
 }
 
+export function renewMirror(
+  map: ClusterMap,
+  { name, id }: BucketCommand<'renewMirror'>,
+  wallMs: number,
+): ChangeDraft | undefined {
+  const known = bucketOf(map, name);
+  if (known.id !== id || known.mirror === undefined) return undefined;
+  if (known.ordered !== true) throw bad(`bucket ${name} is not ordered: it copies its source again in place`);
+  const bucket = wholeBucket({
+    ...known,
+    ...replacing(map, known),
+    id: unusedId(map),
+    indexes: [],
+    createdAtMs: wallMs,
+  });
+  return {
+    kind: 'bucketCreated',
+    summary: `bucket ${name} (${bucket.id}), in place of (${id}), to copy its source again`,
+    buckets: [bucket, { ...known, isRemoved: true }],
+  };
+}
+
 export function removeBucket(map: ClusterMap, { name }: BucketCommand<'removeBucket'>): ChangeDraft {
   const known = bucketOf(map, name);
   return {

@@ -113,6 +113,7 @@ const operations: OperationChecks & Readonly<Record<ManagerRequest['op'], unknow
     mirror: optional('an object of from and bucket, or null', (value) => value === null || isMirroring(value)),
   },
   renameBucket: { name: bucketName, to: bucketName, replace: optional('true or false', isFlag) },
+  renewMirror: { name: bucketName, id: required('the id of a bucket', isCount) },
   removeBucket: { name: bucketName },
   createIndex: {
     name: bucketName,

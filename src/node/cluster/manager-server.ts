@@ -368,6 +368,10 @@ export class ManagerServer {
         return ofBucket(request.name, (map) => bucketOrders.configureBucket(map, request));
       case 'renameBucket':
         return ofBucket(request.to, (map) => bucketOrders.renameBucket(map, request));
+      case 'renewMirror':
+        return ofBucket(request.name, (map) =>
+          bucketOrders.renewMirror(map, request, Math.floor(this.parts.clock.wallMs())),
+        );
       case 'removeBucket':
         return ofBucket(request.name, (map) => bucketOrders.removeBucket(map, request));
       case 'createIndex':

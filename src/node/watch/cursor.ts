@@ -11,6 +11,7 @@ import {
   type MapBucket,
   type ResetReason,
   type ShardChanges,
+  type WatchedVersions,
 } from '../../protocol/wire/index.js';
 import type { Change } from '../../storage/state-machine/index.js';
 import type { ShardFeed } from './bucket-feed.js';
@@ -36,6 +37,8 @@ export type WatchQuery<Message = unknown> = {
   readonly isFresh: boolean;
   /** Without `since`: the watcher wants no existing keys, only later changes. */
   readonly isFromNow?: boolean | undefined;
+  /** For an ordered bucket: see `versionsHeader`. */
+  readonly versions?: WatchedVersions | undefined;
   /**
    * The watcher may hold the last copy of the data. Until its token is validated against every shard, it gets no
    * response other than NO_LEADER.

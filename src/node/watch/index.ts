@@ -9,7 +9,7 @@ export { type OrderedReads, retainedVersions } from './ordered/ordered-reads.js'
 export { isOrdered, type OrderedBucket } from './ordered/version-requests.js';
 export type { Selection } from './prefix-index.js';
 export type { EventSink, Pages, WatchAnswer, WatchEvent } from './response-format.js';
-export { greatestRevision, hasIdentity, joinedTokens, withoutLineage } from './resume-token.js';
+export { greatestRevision, hasIdentity, joinedTokens, rewoundToken, withoutLineage } from './resume-token.js';
 export type { RetainedRemovals } from './retained-removals.js';
 export type { ResponseSink } from './watcher-groups.js';
 export { type WatchedMap, Watches, type WatchesParts } from './watches.js';

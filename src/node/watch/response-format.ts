@@ -1,5 +1,5 @@
 /** The contents of a watch response, and the interface through which an API encodes them. */
-import type { ChangeName, ResetReason } from '../../protocol/wire/index.js';
+import type { ChangeName, MarkerWord, ResetReason, WatchedSequence } from '../../protocol/wire/index.js';
 
 export type WatchEvent = {
   readonly op: ChangeName;
@@ -13,6 +13,12 @@ export type WatchEvent = {
   readonly siblings?: readonly Buffer[];
   /** The put attached the key to a lease. */
   readonly isLeased?: true;
+  /** For a watcher that has asked for the versions of an ordered bucket. */
+  readonly version?: {
+    readonly writtenAtMs: number;
+    readonly marker?: NonNullable<MarkerWord>;
+    readonly superseded?: true;
+  };
 };
 
 /** Collects the events of one response, up to its size limit, and encodes the message. */
@@ -48,4 +54,6 @@ export type WatchAnswer = {
   readonly lacksLeader?: boolean;
   /** With `lacksLeader`: some nodes that the watcher can ask instead. */
   readonly otherNodes?: readonly string[];
+  /** For a watcher that has asked for the versions of an ordered bucket. */
+  readonly sequence?: WatchedSequence;
 };

@@ -290,3 +290,10 @@ export function joinedTokens(since: string, told: string): string {
     numbers: numbers.every((number) => number !== undefined) ? numbers : undefined,
   });
 }
+
+/** Sets the token of an ordered bucket back to an earlier revision. It still proves the history that it was issued for. */
+export function rewoundToken(token: string, revision: number): string {
+  const place = decodePlace(token);
+  if (place?.since.length !== 2) throw wrong('it is not of an ordered bucket');
+  return encodePlace({ ...place, since: [revision, place.since[1] as number], ahead: newestOf(place), isTold: false });
+}

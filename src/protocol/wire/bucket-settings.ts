@@ -149,7 +149,7 @@ export type BucketSetting = {
 
 /** Ten years. */
 export const maxTtlMs = 10 * 366 * 24 * 3_600_000;
-const maxVersions = 64;
+export const maxVersions = 64;
 /** For a description, and for metadata, as JSON. */
 const maxLabelBytes = 1024;
 

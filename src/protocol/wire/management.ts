@@ -188,6 +188,11 @@ export type ManagerRequest =
    * the same atomic change. From feature level 10.
    */
   | { readonly op: 'renameBucket'; readonly name: string; readonly to: string; readonly replace?: boolean }
+  /**
+   * Replaces an ordered mirror with an empty one that has its settings, without its indexes. Changes nothing unless the
+   * bucket of that name has this id and is still a mirror. From feature level 15.
+   */
+  | { readonly op: 'renewMirror'; readonly name: string; readonly id: number }
   /** Permanently removes the bucket and its data. */
   | { readonly op: 'removeBucket'; readonly name: string }
   /** Fails with CONFLICT if the bucket has an index of that name with another definition. From feature level 7. */
@@ -212,6 +217,7 @@ const bucketOrders = [
   'createBucket',
   'configureBucket',
   'renameBucket',
+  'renewMirror',
   'removeBucket',
   'createIndex',
   'setUnique',

@@ -32,11 +32,13 @@ export type BucketHead = {
   readonly vanishedAfter: number;
   /** The last revision that was copied from another store; 0 if none was. Above it, the bucket has its own writes. */
   readonly replayedUpTo: number;
+  /** The shard's revision of the last trim that dropped a version. */
+  readonly trimmedAt: number;
 };
 
 export const emptyHead: BucketHead = {
   ...{ revision: 0, writtenAtMs: 0, versions: 0, keys: 0, bytes: 0 },
-  ...{ droppedUpTo: 0, droppedAt: 0, vanishedAt: 0, vanishedAfter: 0, replayedUpTo: 0 },
+  ...{ droppedUpTo: 0, droppedAt: 0, vanishedAt: 0, vanishedAfter: 0, replayedUpTo: 0, trimmedAt: 0 },
 };
 
 /** A point in the history of the bucket's shard (`failover-log.ts`). With the number 0, only the revision is checked. */

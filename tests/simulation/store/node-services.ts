@@ -7,7 +7,13 @@ import { connectRequests, findCluster, Watcher } from '../../../src/client/api/i
 import { connectClient } from '../../../src/client/direct/index.js';
 import { MirrorKeeper, type MirrorKeeperParts, OtherSites } from '../../../src/client/mirror/index.js';
 import { startService } from '../../../src/node/api/index.js';
-import { greatestRevision, joinedTokens, Watches, withoutLineage } from '../../../src/node/watch/index.js';
+import {
+  greatestRevision,
+  joinedTokens,
+  rewoundToken,
+  Watches,
+  withoutLineage,
+} from '../../../src/node/watch/index.js';
 import type { ClusterMap } from '../../../src/protocol/wire/index.js';
 import type { Life } from '../life.js';
 import type { Network } from '../network.js';
@@ -74,7 +80,8 @@ export async function startServices(site: Site, node: SimNode): Promise<void> {
       random,
       nodeId,
       client,
-      tokens: { joined: joinedTokens, greatestRevision, withoutLineage },
+      tokens: { joined: joinedTokens, greatestRevision, withoutLineage, rewound: rewoundToken },
+      ordered: watches.ordered,
     },
     logger: { debug: log, info: log, warn: log, error: log },
     connect: connectorTo(site.source.network, life, random),

@@ -30,6 +30,11 @@ const timeoutMs = 10_000;
  * which saves the follower a read.
  */
 const overdueMs = 10_000;
+/**
+ * How long an ordered mirror waits for its source's marker of an expiry. It cannot write a marker of its own, so reclaiming
+ * the value resets its watchers.
+ */
+const sourceMarkerMs = 10_000;
 
 export type ExpirySweeperParts = {
   readonly clock: Clock;
@@ -102,8 +107,10 @@ export class ExpirySweeper {
         if (expired.expiresAtMs < clock.wallMs() - overdueMs) overdue.push(expired);
         continue;
       }
+      const bucket = maps.bucket(expired.bucketId);
+      if (bucket?.ordered && bucket.mirror && expired.expiresAtMs > clock.wallMs() - sourceMarkerMs) continue;
       const known = commands.get(group);
-      const command = reclaimOf(expired, maps.bucket(expired.bucketId));
+      const command = reclaimOf(expired, bucket);
       if (known === undefined) commands.set(group, [command]);
       else known.push(command);
     }

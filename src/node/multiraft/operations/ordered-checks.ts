@@ -1,16 +1,23 @@
 /** Validates what is particular to ordered buckets: the prefix of their keys, and the operations that only they have. */
-import { fitsBucket, isRingraftError, orderedPrefixBytes } from '../../../base/index.js';
+import { type BucketId, fitsBucket, isRingraftError, orderedPrefixBytes } from '../../../base/index.js';
 import {
   ConditionKind,
   changeWords,
+  copiedRangeBytes,
+  decodeCopiedRange,
   decodeRestored,
+  isCopying,
   isKeptUnique,
   KeyChange,
   type MapBucket,
   Mark,
+  maxVersions,
   type Operation,
   OperationKind,
+  revisionBytes,
+  StepKind,
   skipIn,
+  type TransactionStep,
   type Version,
 } from '../../../protocol/wire/index.js';
 
@@ -35,7 +42,11 @@ const isWellFormed = ({ revision, writtenAtMs, kind, mark = Mark.Plain, value }:
   (kind === KeyChange.Put ? mark === Mark.Plain : mark <= Mark.Hidden && value.length === 0);
 
 /** Checks the versions that a restore or a replay brings, newest first. */
-function faultOfVersions({ kind, value, expectedRevision }: Operation): string | undefined {
+function faultOfVersions({
+  kind,
+  value,
+  expectedRevision,
+}: Pick<Operation, 'kind' | 'value' | 'expectedRevision'>): string | undefined {
   if (expectedRevision >= maxRevision) return 'a revision is below 2^47';
   if (kind === OperationKind.Restore && value.length === 0) return undefined;
   const skipped = kind === OperationKind.Replay ? skipIn(value) : undefined;
@@ -69,4 +80,38 @@ export function faultOfOrder(operation: Operation, bucket: MapBucket): string | 
   if (kind === OperationKind.Trim && value.length > 1) return 'the maximum count of a trim is one byte';
   const isMarkWrong = kind === OperationKind.Delete && (value.length > 1 || (value[0] ?? 0) > Mark.Hidden);
   return isMarkWrong ? 'unknown kind of marker' : undefined;
+}
+
+/** Checks a step with operations of `copy-steps.ts`. `bucketOf` finds every bucket of the step. */
+export function faultOfCopy(step: TransactionStep, bucketOf: (id: BucketId) => MapBucket): string | undefined {
+  const { kind, thenDo, elseDo } = step;
+  const last = thenDo.at(-1);
+  if (
+    kind !== StepKind.Transact ||
+    elseDo.length > 0 ||
+    last?.kind !== OperationKind.Restore ||
+    last.value.length !== copiedRangeBytes
+  )
+    return 'versions are copied in one shard, without an alternative, and with their range last';
+  const bucket = bucketOf(last.bucketId);
+  if (bucket.mirror === undefined || bucket.ringTag === undefined) return `bucket ${bucket.name} is no ordered mirror`;
+  const { after, upTo, isLast } = decodeCopiedRange(last.value);
+  let expectedRevision = after;
+  for (const operation of thenDo.slice(0, -1)) {
+    const { kind, value, bucketId } = operation;
+    if (isCopying(operation) !== (bucketId === bucket.id))
+      return 'a step that copies versions writes their bucket in no other way';
+    if (!isCopying(operation)) continue;
+    if (isLast || kind === OperationKind.Restore) return 'a step has one range, and the last range has no versions';
+    if (kind === OperationKind.Trim) {
+      if (value.length !== revisionBytes) return 'a trim has a revision';
+      continue;
+    }
+    if (skipIn(value) !== undefined) return 'a step skips revisions only with its range';
+    const fault = faultOfVersions({ kind, value, expectedRevision });
+    if (fault !== undefined) return fault;
+    if (operation.maxVersions > maxVersions) return `a key has at most ${maxVersions} versions`;
+    expectedRevision = (decodeRestored(value).versions[0] as Version).revision;
+  }
+  return expectedRevision <= upTo && upTo < maxRevision ? undefined : 'a range has its versions, and ends below 2^47';
 }

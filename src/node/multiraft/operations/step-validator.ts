@@ -17,6 +17,7 @@ import {
   encodeStep,
   gatesBucketId,
   hasIndexId,
+  isCopying,
   isKeptUnique,
   type KeyName,
   keysOfStep,
@@ -39,7 +40,7 @@ import {
 } from '../../../storage/state-machine/index.js';
 import type { HostLimits } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
-import { faultOfKey } from './ordered-checks.js';
+import { faultOfCopy, faultOfKey } from './ordered-checks.js';
 import { errorResult } from './results.js';
 import { faultOfSize, followsWords, givesTime } from './validator.js';
 import { appendLimitOf, type ValueLimitParts } from './value-limit.js';
@@ -57,7 +58,8 @@ const hasWork = (kind: StepKind): boolean =>
   kind === StepKind.Transact || kind === StepKind.Prepare || kind === StepKind.Decide;
 
 function faultOfOperation({ kind, value, ttlMs }: TransactionOperation): string | undefined {
-  if (isWriteInTransaction(kind) === undefined) return `a transaction has no operation of kind ${kind}`;
+  if (isWriteInTransaction(kind) === undefined && !isCopying({ kind }))
+    return `a transaction has no operation of kind ${kind}`;
   if (kind === OperationKind.Increment && Number.isNaN(numberIn(value)))
     return 'an amount is a whole number within 2^53';
   return ttlMs <= maxTtlMs ? undefined : 'a time to live is at most ten years';
@@ -133,9 +135,15 @@ export class StepValidator {
       const refusal = this.refusalOfKey(requestId, name, shardId, mapEpoch);
       if (refusal !== undefined) return refusal;
     }
+    if (step.thenDo.some(isCopying) || step.elseDo.some(isCopying)) {
+      const misfit = faultOfCopy(step, (id) => this.parts.maps.bucket(id) as MapBucket);
+      if (misfit !== undefined) return errorResult(requestId, 'BAD_REQUEST', misfit);
+    }
     let isChanged = false;
     for (const one of [...step.thenDo, ...step.elseDo]) {
-      const { bucketId, key, value, ttlMs, kind } = one;
+      const { bucketId, key, ttlMs, kind } = one;
+      // A copied version was accepted when it was first written.
+      const value = isCopying(one) ? emptyBytes : one.value;
       const bucket = inForce(this.parts.maps.bucket(bucketId) as MapBucket);
       const size =
         faultOfSize({ key, value, expectedValue: emptyBytes }, bucket, this.parts) ?? this.faultOfOldCheck(one, bucket);
@@ -237,6 +245,7 @@ export class StepValidator {
     const own = operation as Own<TransactionOperation>;
     if (hasTimeOfBucket) own.ttlMs = bucket.ttlMs;
     if (operation.kind === OperationKind.Append) own.maxValueBytes = appendLimitOf(this.parts, bucket);
-    own.maxVersions = bucket.history ?? 0;
+    // A copied version brings its source's setting, which the mirror may not have adopted yet.
+    own.maxVersions = Math.max(bucket.history ?? 0, isCopying(operation) ? operation.maxVersions : 0);
   }
 }

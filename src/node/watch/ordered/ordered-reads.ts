@@ -2,7 +2,7 @@
  * Reads ordered buckets for this node's watchers and JetStream clients: from the bucket's feed where it reaches, and
  * otherwise from the leader.
  */
-import type { BucketId, ShardId } from '../../../base/index.js';
+import { type BucketId, emptyBytes, type ShardId } from '../../../base/index.js';
 import { noClaim, type VersionPage, type VersionQuery } from '../../../protocol/wire/index.js';
 import type { Selection } from '../prefix-index.js';
 import { backfillKind, type ReadAdmission } from '../read-admission.js';
@@ -25,6 +25,7 @@ export type Following = {
   readonly turns?: ReadAdmission;
 };
 
+const outlineTimeoutMs = 5000;
 const maxBytesOfFeed = 1024 * 1024;
 const maxBytesOfFeeds = 8 * 1024 * 1024;
 
@@ -42,6 +43,12 @@ export class OrderedReads {
     let waiting = 0;
     for (const feed of this.feeds.values()) waiting += feed.waiting;
     return waiting;
+  }
+
+  /** A linearizable read of one page of the retained versions after a revision, without their values. */
+  outline(bucket: OrderedBucket, after: number): Promise<VersionPage> {
+    const query = { ...retainedVersions, after, withoutValues: true };
+    return this.read(bucket, { prefix: emptyBytes, isExact: false }, query, outlineTimeoutMs);
   }
 
   /** The next page of a reader that follows the bucket. It may have values even if the query wants none. */

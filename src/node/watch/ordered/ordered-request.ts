@@ -6,7 +6,8 @@
  * failover number proves. So the mirrors of every release can join and compare these tokens. A plain number also serves as
  * a token, without that proof.
  *
- * Invariant: a watcher that may have missed the marker of a key that it knows is reset.
+ * Invariant: a watcher that may have missed the marker of a key that it knows is reset, unless it has asked for `versions`.
+ * Such a watcher gets what the history retains, markers included, and is reset only for another history.
  */
 import { type Clock, isRingraftError, RingraftError } from '../../../base/index.js';
 import {
@@ -15,9 +16,12 @@ import {
   KeyChange,
   type KeyVersion,
   lacksValue,
+  markerWords,
   type ResetReason,
   type VersionPage,
   type VersionQuery,
+  type WatchedSequence,
+  type WatchedVersions,
 } from '../../../protocol/wire/index.js';
 import type { ActiveWatchQuery } from '../cursor.js';
 import { minHoldMs } from '../hold-deadline.js';
@@ -35,7 +39,11 @@ export type OrderedRequestParts = {
 };
 
 /** A watcher without a position lists everything that exists when its first page is read. */
-const listing: VersionQuery = { ...retainedVersions, isNewestOnly: true };
+const listings = {
+  newest: { ...retainedVersions, isNewestOnly: true },
+  all: retainedVersions,
+  outline: { ...retainedVersions, withoutValues: true },
+} as const satisfies Record<WatchedVersions, VersionQuery>;
 
 /** A put without a value tells the watcher to get the key. */
 function eventOf(version: KeyVersion): WatchEvent {
@@ -46,8 +54,20 @@ function eventOf(version: KeyVersion): WatchEvent {
     : event;
 }
 
+function versionEventOf(found: KeyVersion, withoutValue: boolean): WatchEvent {
+  const { value, ...event } = eventOf(found);
+  const marker = markerWords[found.mark];
+  const version = {
+    writtenAtMs: found.writtenAtMs,
+    ...(marker && { marker }),
+    ...(found.isSuperseded && { superseded: true as const }),
+  };
+  return { ...event, ...(value && !withoutValue && { value }), version };
+}
+
 export class OrderedRequest {
-  private position = listing;
+  private readonly listing: VersionQuery;
+  private position: VersionQuery;
   /** The watcher knows no key from before `position.retainedUpTo` that it was not sent in this listing. */
   private isListing = true;
   /** The shard's revision up to which the watcher knows of removals without a marker. Undefined if it gave a plain number. */
@@ -61,11 +81,14 @@ export class OrderedRequest {
     private readonly parts: OrderedRequestParts,
     private readonly query: ActiveWatchQuery & { readonly bucket: OrderedBucket },
   ) {
-    const { since, foreign, bucket } = query;
+    const { since, foreign, bucket, versions } = query;
+    const listing = listings[versions ?? 'newest'];
+    this.listing = listing;
+    this.position = listing;
     if (since === undefined) return;
     const revision = revisionIn(since);
     if (revision !== undefined) {
-      this.position = { ...retainedVersions, after: revision, retainedUpTo: 0 };
+      this.position = { ...(versions ? listing : { ...retainedVersions, retainedUpTo: 0 }), after: revision };
       this.isListing = false;
       return;
     }
@@ -86,7 +109,7 @@ export class OrderedRequest {
   }
 
   private reset(reason: ResetReason | undefined): void {
-    this.position = listing;
+    this.position = this.listing;
     this.isListing = true;
     this.isTold = false;
     this.isReset = true;
@@ -101,10 +124,10 @@ export class OrderedRequest {
       if (page === undefined)
         return { since: this.query.since as string, isCaughtUp: false, isReset: false, lacksLeader: true };
       if (page.isDiverged) this.reset('diverged');
-      else if (this.mayHaveMissed(page)) this.reset('expired');
+      else if (this.query.versions === undefined && this.mayHaveMissed(page)) this.reset('expired');
       else {
         const isCaughtUp = this.take(page);
-        if (isCaughtUp || this.query.events.count > 0 || clock.nowMs() >= endsMs) return this.told(isCaughtUp);
+        if (isCaughtUp || this.query.events.count > 0 || clock.nowMs() >= endsMs) return this.told(page, isCaughtUp);
       }
     }
   }
@@ -113,6 +136,7 @@ export class OrderedRequest {
   private async nextPage(leftMs: number, isFresh: boolean): Promise<VersionPage | undefined> {
     const { reads } = this.parts;
     const { bucket, selection, since, turns, isFromNow, isStrict, hasBeat } = this.query;
+    const { listing } = this;
     const isNew = this.position === listing;
     if (isNew && isFromNow === true && !this.isReset) {
       const page = await reads.read(bucket, selection, { ...listing, maxCount: 0 }, Math.max(leftMs, minReadMs));
@@ -144,13 +168,15 @@ export class OrderedRequest {
 
   /** Adds the page's events, as many as fit. Returns whether the watcher has caught up. */
   private take(page: VersionPage): boolean {
-    const retainedUpTo = this.position === listing ? page.firstHead : this.position.retainedUpTo;
+    const { events, versions } = this.query;
+    const isFirst = this.position.retainedUpTo === this.listing.retainedUpTo;
+    const retainedUpTo = isFirst ? page.firstHead : this.position.retainedUpTo;
     let after = page.upTo;
     for (const version of page.versions) {
       const { revision, kind, expiresAtMs } = version;
       const isGone = kind !== KeyChange.Put || (expiresAtMs > 0 && expiresAtMs <= page.wallMs);
-      if (isGone && this.isListing && revision <= retainedUpTo) continue;
-      if (this.query.events.add(eventOf(version))) continue;
+      if (isGone && this.isListing && revision <= retainedUpTo && versions === undefined) continue;
+      if (events.add(versions ? versionEventOf(version, versions === 'outline') : eventOf(version))) continue;
       after = revision - 1;
       break;
     }
@@ -160,8 +186,26 @@ export class OrderedRequest {
     return this.isTold;
   }
 
-  private told(isCaughtUp: boolean): WatchAnswer {
-    const { bucket, identity } = this.query;
+  private sequenceOf({ head, wallMs }: VersionPage): WatchedSequence {
+    const { revision, versions, keys, bytes, droppedUpTo, vanishedAt, trimmedAt } = head;
+    const { history = 1, ttlMs } = this.query.bucket;
+    const purgeNumber = Math.max(vanishedAt, trimmedAt);
+    return {
+      upTo: this.position.after,
+      revision,
+      versions,
+      keys,
+      bytes,
+      droppedUpTo,
+      purgeNumber,
+      history,
+      ttlMs,
+      nowMs: wallMs,
+    };
+  }
+
+  private told(page: VersionPage, isCaughtUp: boolean): WatchAnswer {
+    const { bucket, identity, versions } = this.query;
     const { after, retainedUpTo, shardRevision, failoverNumber } = this.position;
     const hasAhead = retainedUpTo > after;
     const since = encodePlace({
@@ -177,6 +221,12 @@ export class OrderedRequest {
       isAheadUnsent: hasAhead && this.isListing,
       numbers: identity && [0, failoverNumber],
     });
-    return { since, isCaughtUp, isReset: this.isReset, resetReason: this.resetReason };
+    return {
+      since,
+      isCaughtUp,
+      isReset: this.isReset,
+      resetReason: this.resetReason,
+      ...(versions && { sequence: this.sequenceOf(page) }),
+    };
   }
 }

@@ -9,7 +9,14 @@
  * 4. Every change of a record is in the shard's change ring or leaves a removal record, as incremental backups require.
  */
 import { emptyBytes, orderedPrefixBytes, userKeyOf } from '../../../base/index.js';
-import { KeyChange, type KeyName, Mark, usualMarkerTtlMs, type Version } from '../../../protocol/wire/index.js';
+import {
+  type CopiedRange,
+  KeyChange,
+  type KeyName,
+  Mark,
+  usualMarkerTtlMs,
+  type Version,
+} from '../../../protocol/wire/index.js';
 import type { ChangeRing } from '../changes/change-ring.js';
 import type { RecentVersions } from '../ordered/recent-versions.js';
 import { isHidden, newestIn, type VersionList, versionsAfterWrite } from '../records/ordered-versions.js';
@@ -106,6 +113,7 @@ export class OrderedWriter {
     if (isHidden(all[0] as Version) || (older.length + 1 === all.length && newest !== undefined)) return 0;
     if (newest !== undefined) this.replace(shard, of, before, [newest, ...older], before.expiresAtMs, 0);
     else this.drop(shard, of, before);
+    shard.heads.edit(of).trimmedAt = shard.revision;
     return newest === undefined ? all.length : all.length - older.length - 1;
   }
 
@@ -120,6 +128,14 @@ export class OrderedWriter {
   skip(shard: ShardState, of: KeyName, revision: number): void {
     this.raise(shard, of, revision);
     shard.heads.edit(of).replayedUpTo = revision;
+  }
+
+  /** Moves a mirror's sequence to the end of the range that it has copied, whose last revisions may have no version. */
+  advance(shard: ShardState, of: KeyName, { upTo, isLast }: CopiedRange): void {
+    if (upTo > shard.revision) shard.revision = upTo + replayHeadroom;
+    const head = shard.heads.edit(of);
+    head.revision = Math.max(head.revision, upTo);
+    head.replayedUpTo = isLast ? 0 : head.revision;
   }
 
   /** Makes the bucket assign only revisions above `floor`. */
@@ -166,7 +182,8 @@ export class OrderedWriter {
     head.revision = version.revision;
     head.writtenAtMs = version.writtenAtMs;
     this.parts.recent.note(shard, of, version, expiresAtMs, isLeased);
-    const after = versionsAfterWrite(version, before, of.maxVersions ?? 0, shard.timeMs);
+    // A replayed version keeps the history that it kept when it was first written, even if that has expired since.
+    const after = versionsAfterWrite(version, before, of.maxVersions ?? 0, version.writtenAtMs);
     const endMs = version.kind === KeyChange.Put ? expiresAtMs : removedAtMs;
     this.replace(shard, of, before, after, endMs, version.revision);
   }

@@ -27,6 +27,7 @@ const numbers = [
   'vanishedAt',
   'vanishedAfter',
   'replayedUpTo',
+  'trimmedAt',
 ] as const;
 const numbersAt = 6;
 const headBytes = numbersAt + 6 * numbers.length;

@@ -18,6 +18,7 @@ import {
   codeNumber,
   encodeTransactionAnswer,
   isAnyKey,
+  isCopying,
   type KeyLock,
   type KeyName,
   type KeyPlan,
@@ -26,6 +27,7 @@ import {
   okCode,
   StepKind,
   type TransactionAnswer,
+  type TransactionOperation,
   TransactionStatus,
   type TransactionStep,
 } from '../../../protocol/wire/index.js';
@@ -38,6 +40,7 @@ import { elsewhereOutcome, lockedOutcome, type Outcome } from '../sessions/outco
 import type { ShardState } from '../shards/shard-state.js';
 import type { WritePipeline } from '../shards/write-pipeline.js';
 import { comparisonHolds } from './comparisons.js';
+import { applyCopy, continuesSequence } from './copies.js';
 import { fitAsJson } from './json-bytes.js';
 import { type Before, type BranchPlan, carryOut, endOf, liveIn, planBranch } from './plans.js';
 
@@ -97,8 +100,26 @@ export class TransactionParticipant {
     if (isOfDroppedBucket(asked)) return ofDroppedBucket;
     if (isOutdated(asked)) return answered(TransactionStatus.Outdated, emptyBytes);
     const branch = allHold(asked) ? Branch.Then : Branch.Else;
-    const plan = planBranch(shard, branch === Branch.Then ? step.thenDo : step.elseDo, asked.before, asked.command);
-    return this.carryOutAll(asked, branch, plan, []);
+    const operations = branch === Branch.Then ? step.thenDo : step.elseDo;
+    const last = operations.at(-1);
+    if (last !== undefined && isCopying(last)) return this.copy(asked, last);
+    return this.carryOutAll(asked, branch, planBranch(shard, operations, asked.before, asked.command), []);
+  }
+
+  /** Applies a mirror's step: its progress first, which may be refused, and then the versions that it copies. */
+  private copy(asked: StepCase, last: TransactionOperation): Outcome {
+    const { shard, step, before, command } = asked;
+    if (!continuesSequence(shard, last)) return answered(TransactionStatus.Outdated, emptyBytes);
+    const plan = planBranch(
+      shard,
+      step.thenDo.filter((operation) => !isCopying(operation)),
+      before,
+      command,
+    );
+    const outcome = this.carryOutAll(asked, Branch.Then, plan, []);
+    if (outcome.code !== okCode || plan.outcomes.some(({ code }) => code !== okCode)) return outcome;
+    for (const operation of step.thenDo.filter(isCopying)) applyCopy(this.writer.ordered, shard, operation, before);
+    return outcome;
   }
 
   private prepare(asked: StepCase): Outcome {

@@ -3,7 +3,7 @@ import { shownBucket } from '../../../../client/admin/index.js';
 import { createMirror } from '../../../../client/mirror/index.js';
 import { type MergeKind, mergeKinds } from '../../../../protocol/wire/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
-import { type Command, optionalText, text } from '../../frame/command.js';
+import { type Command, flag, optionalText, text } from '../../frame/command.js';
 import { nameArgument } from '../../parts/bucket-settings.js';
 import { orderPartsOf } from '../../parts/mirrors.js';
 
@@ -23,6 +23,10 @@ export const create: Command = {
         requiresArg: true,
         describe: 'To create a leaderless mirror: the merge kind of the source bucket',
       })
+      .option('ordered', {
+        type: 'boolean',
+        describe: 'The source bucket is ordered; needed only if it cannot be reached, or does not exist yet',
+      })
       .example('$0 mirror create orders --from paris', 'replicate orders from the cluster paris asynchronously'),
   async run(context, args) {
     const name = text(args, 'name');
@@ -30,7 +34,8 @@ export const create: Command = {
     const bucket = optionalText(args, 'source') ?? name;
     const { io } = context;
     const merge = optionalText(args, 'merge') as MergeKind | undefined;
-    const made = await createMirror(await orderPartsOf(context), { name, mirror: { from, bucket }, merge });
+    const ordered = flag(args, 'ordered') || undefined;
+    const made = await createMirror(await orderPartsOf(context), { name, mirror: { from, bucket }, merge, ordered });
     const isShared = made.bucket.merging !== undefined;
     const next = isShared
       ? `both sites may write it once that one follows this one, too: run there\n  kvctl mirror create ${bucket} --from <this cluster>${name === bucket ? '' : ` --source ${name}`}`

@@ -10,9 +10,10 @@ import { nameArgument } from '../../parts/bucket-settings.js';
 import { askMirror, orderPartsOf } from '../../parts/mirrors.js';
 
 function rulesWords(rules: BucketRules): readonly string[] {
-  const { indexes, ttlMs, maxBytes, maxValueBytes, ...others } = rules;
+  const { indexes, ttlMs, maxBytes, maxValueBytes, markerTtlMs, ordered: _, ...others } = rules;
   return [
     ...(ttlMs === undefined ? [] : [`TTL ${formatDuration(ttlMs)}`]),
+    ...(markerTtlMs === undefined ? [] : [`marker TTL ${formatDuration(markerTtlMs)}`]),
     ...(maxBytes === undefined ? [] : [`quota ${formatBytes(maxBytes)}`]),
     ...(maxValueBytes === undefined ? [] : [`values up to ${formatBytes(maxValueBytes)}`]),
     ...Object.entries(others).map(([name, value]) => `${name} ${value}`),

@@ -19,7 +19,8 @@ export const resync: Command = {
     const bucket = await askMirror(context, name);
     checkResync(bucket);
     const { from, bucket: source } = bucket.mirror;
-    const question = `Replace the data of ${name} with what ${source} of ${from} has now? Keys that only the mirror has are deleted for good.`;
+    const emptied = bucket.ordered === true ? ' The bucket is ordered, so it is emptied first.' : '';
+    const question = `Replace the data of ${name} with what ${source} of ${from} has now? Keys that only the mirror has are deleted for good.${emptied}`;
     if (!flag(args, 'yes') && !(await confirmed(io, question))) {
       io.err.write('nothing was changed\n');
       return io.signal.aborted ? exitCodes.interrupted : exitCodes.error;

@@ -1,0 +1,39 @@
+/** Watches that report the versions of an ordered bucket as they are stored (docs/api.md, "Versions of an ordered bucket"). */
+import { Mark } from './versions.js';
+
+/** Other buckets and release 0.2 ignore the header. A response shows with its `sequence` that the header was honoured. */
+export const versionsHeader = 'Ringraft-Versions';
+
+/** What the watch begins with: the newest version of each key, all retained versions, or those without their values. */
+export const watchedVersions = ['newest', 'all', 'outline'] as const;
+export type WatchedVersions = (typeof watchedVersions)[number];
+
+/** The names of the marks in events. A plain marker has none. */
+export const markerWords = {
+  [Mark.Plain]: undefined,
+  [Mark.Purge]: 'purge',
+  [Mark.Transient]: 'transient',
+  [Mark.Hidden]: 'hidden',
+} as const;
+export type MarkerWord = (typeof markerWords)[Mark];
+
+export const markOfWord = (word: unknown): Mark =>
+  Object.values(Mark).find((mark) => markerWords[mark] === word) ?? Mark.Plain;
+
+export type WatchedSequence = {
+  /** The watcher has been sent everything up to this revision. */
+  readonly upTo: number;
+  /** These five are those of the `BucketHead`. */
+  readonly revision: number;
+  readonly versions: number;
+  readonly keys: number;
+  readonly bytes: number;
+  readonly droppedUpTo: number;
+  /** Rises whenever versions are removed without a marker. */
+  readonly purgeNumber: number;
+  /** The bucket's settings. */
+  readonly history: number;
+  readonly ttlMs: number;
+  /** The leader's wall clock. */
+  readonly nowMs: number;
+};

@@ -2,6 +2,7 @@ export type { KeyClient, RingraftClient } from './client-interface.js';
 export * from './common.js';
 export { connectClient } from './connect.js';
 export { Inbox } from './inbox.js';
+export { onBucket } from './on-bucket.js';
 export {
   type CopyStep,
   type OrderedWriteOptions,

@@ -35,7 +35,7 @@ import { readVersionPage, type VersionPagesParts } from './version-pages.js';
 export type OrderedCallsParts = VersionPagesParts & { readonly batches: Batches; readonly submit: Submit };
 
 /** Unlike elsewhere, `ifRevision` also matches a marker, and 0 does not. */
-export type OrderedWriteOptions = Pick<WriteOptions, 'ifRevision' | 'requestId' | 'ttlMs'>;
+export type OrderedWriteOptions = Pick<WriteOptions, 'ifRevision' | 'requestId' | 'ttlMs' | 'timeoutMs'>;
 
 /** Drops the versions of a key whose revisions are below `below`. More than `maxCount` of them are a CONFLICT. */
 export type Trim = { readonly key: Key; readonly below: number; readonly maxCount?: number };
@@ -58,16 +58,33 @@ export type CopyStep = CopiedRange & {
 /** The key with a mirror's progress, in the shard of its bucket: the revision that it must have, and its next value. */
 export type ProgressWrite = KeyName & { readonly revision: number; readonly value: Buffer };
 
+function trimOperation({ id }: MapBucket, { key, below, maxCount }: Trim): Operation {
+  const value = maxCount === undefined ? emptyBytes : Buffer.of(Math.min(maxCount, 0xff));
+  return { ...writeOperation(OperationKind.Trim, id, key, value, {}), expectedRevision: below };
+}
+
 /** The methods that take a `MapBucket` reject with NOT_FOUND if it was removed, even if another has its name now. */
 export class OrderedCalls {
   constructor(private readonly parts: OrderedCallsParts) {}
 
   /** The key's newest version, which may be a marker. The read is linearizable. */
-  async last(bucket: MapBucket, key: Key): Promise<Version | undefined> {
+  async last(bucket: MapBucket, key: Key, timeoutMs = this.parts.timeoutMs): Promise<Version | undefined> {
     const operation = readOperation(bucket.id, key, { consistency: 'linearizable' }, OperationKind.History);
     operation.condition = ConditionKind.LastRevision;
-    const { found, value } = await this.parts.submit(placedIn(bucket, operation), this.parts.timeoutMs);
+    const { found, value } = await this.parts.submit(placedIn(bucket, operation), timeoutMs);
     return found ? decodeVersions(value).versions[0] : undefined;
+  }
+
+  /** The key's version with this revision, which may be a marker or have expired. The read is linearizable. */
+  async versionAt(
+    bucket: MapBucket,
+    key: Key,
+    revision: number,
+    timeoutMs = this.parts.timeoutMs,
+  ): Promise<Version | undefined> {
+    const operation = readOperation(bucket.id, key, { consistency: 'linearizable', revision }, OperationKind.History);
+    const { found, value } = await this.parts.submit(placedIn(bucket, operation), timeoutMs);
+    return found ? decodeVersions(value).versions.find((version) => version.revision === revision) : undefined;
   }
 
   /** Writes a value, or a marker whether or not the key exists. Returns the revision. */
@@ -77,17 +94,18 @@ export class OrderedCalls {
         ? writeOperation(OperationKind.Delete, bucket.id, key, Buffer.of(what), options)
         : writeOperation(OperationKind.Put, bucket.id, key, what, options);
     if (options.ifRevision !== undefined) operation.condition = ConditionKind.LastRevision;
-    return (await this.parts.submit(placedIn(bucket, operation), this.parts.timeoutMs)).revision;
+    return (await this.parts.submit(placedIn(bucket, operation), options.timeoutMs ?? this.parts.timeoutMs)).revision;
   }
 
   /** Returns the number of dropped versions for each key. */
   trim(bucket: MapBucket, trims: readonly Trim[]): Promise<Settled<number>[]> {
-    const build = (at: number): Operation => {
-      const { key, below, maxCount } = trims[at] as Trim;
-      const value = maxCount === undefined ? emptyBytes : Buffer.of(Math.min(maxCount, 0xff));
-      return { ...writeOperation(OperationKind.Trim, bucket.id, key, value, {}), expectedRevision: below };
-    };
+    const build = (at: number): Operation => trimOperation(bucket, trims[at] as Trim);
     return this.parts.batches.runOn(bucket, trims.length, this.batchOf(build), ({ number }) => number);
+  }
+
+  /** Like `trim`, for one key. */
+  async trimKey(bucket: MapBucket, trim: Trim, timeoutMs = this.parts.timeoutMs): Promise<number> {
+    return (await this.parts.submit(placedIn(bucket, trimOperation(bucket, trim)), timeoutMs)).number;
   }
 
   /**

@@ -4,11 +4,13 @@ import {
   answerHeaders,
   hasWildcards,
   type KeyFilter,
+  markerHeaders,
   missingKeyMessage,
   missingVersionMessage,
   requestHeaders,
+  type WatchedVersions,
 } from '../../protocol/wire/index.js';
-import { nothing } from './changes.js';
+import { type Change, nothing, operationOf } from './changes.js';
 import type { Cluster } from './cluster.js';
 import { encodeKey, encodeValue, type KvCodecs, type Payload, undecodable } from './codecs.js';
 import { listedEntry, namedEntry, type Stored } from './entries.js';
@@ -17,14 +19,20 @@ import { versionsOf } from './history.js';
 import { Iteration } from './iteration.js';
 import { keyFilter, validateKey } from './keys.js';
 import { checked, KvWatchInclude, knownKvOptions, type OptionsOfCall, ttlMsOf } from './options.js';
+import { orderedHistory, removedKeys } from './ordered-listing.js';
 import { removeAll } from './removal.js';
-import { type Answer, type ApiRequest, oneKeyOf, type Requester, type SendRequest } from './requester.js';
+import { type Answer, type ApiRequest, oneKeyOf, type Requester, textOf } from './requester.js';
 import { keysOf } from './scanning.js';
 import type { KV, KvEntry, KvStatus, KvWatchEntry, PurgeResponse, QueuedIterator } from './types.js';
 import { WatchRequests } from './watch-requests.js';
-import { beginWatch, type ReceivedChange, watched } from './watching.js';
+import { beginWatch, type ReceivedChange, resumeWatch, watched } from './watching.js';
 
 const missing = new RegExp(`^(${missingKeyMessage}|${missingVersionMessage})`);
+
+/** As in `@nats-io/kv`. */
+const usualMarkerAgeMs = 30 * 60_000;
+
+type Question = Omit<ApiRequest, 'bucket'>;
 
 export type BucketParts = {
   readonly asker: Requester;
@@ -51,8 +59,9 @@ function ttlOf(ttl: string): number {
 const unlessZero = (number: number | undefined): number | undefined => Number(number ?? 0) || undefined;
 
 export class Bucket implements KV {
-  private checking: Promise<void> | undefined;
-  private isChecked = false;
+  private checking: Promise<boolean> | undefined;
+  /** Undefined until the bucket is checked, and again once it was found missing. */
+  private isOrdered: boolean | undefined;
 
   constructor(private readonly parts: BucketParts) {}
 
@@ -63,18 +72,44 @@ export class Bucket implements KV {
     return stored;
   }
 
-  private async ask(question: Omit<ApiRequest, 'bucket'>): Promise<Answer> {
+  /** `markers` is the value of the header `Ringraft-Markers`, which is sent only to an ordered bucket. */
+  private async ask(question: Question, markers?: 'true' | 'transient'): Promise<Answer> {
     const { asker, timeoutMs, name: bucket } = this.parts;
-    if (!this.isChecked) await this.check(question);
-    this.isChecked = true;
-    return asker.ask({ ...question, bucket, timeoutMs: question.timeoutMs ?? timeoutMs });
+    this.isOrdered ??= await this.check(question);
+    const options = this.isOrdered ? { [markerHeaders.markers]: markers, ...question.options } : question.options;
+    try {
+      return await asker.ask({ ...question, options, bucket, timeoutMs: question.timeoutMs ?? timeoutMs });
+    } catch (error) {
+      if (isStoreError(error, 'NOT_FOUND') && !isMissingKey(error)) this.isOrdered = undefined;
+      throw error;
+    }
+  }
+
+  /** Asks again, because a bucket of the other kind may have taken the name. */
+  private async isOrderedNow({ prefix, isOneKey }: KeyFilter): Promise<boolean> {
+    this.isOrdered = await this.check({ key: isOneKey ? prefix : `${prefix}>` });
+    return this.isOrdered;
+  }
+
+  /** Like `isOrderedNow`, without a request for a bucket that was not ordered. */
+  private async isStillOrdered(filter: KeyFilter): Promise<boolean> {
+    return this.isOrdered !== false && this.isOrderedNow(filter);
+  }
+
+  private watchRequests(filter: KeyFilter, versions: WatchedVersions | undefined): WatchRequests {
+    return new WatchRequests(
+      (question) => this.ask(question),
+      filter,
+      () => this.parts.asker.liveNode(),
+      versions,
+    );
   }
 
   /**
    * Checks that the bucket exists and has revisions, which an unconditional write would not detect. Calls that use the
-   * bucket's timeout share one request.
+   * bucket's timeout share one request. Resolves with whether the bucket is ordered.
    */
-  private check({ key, timeoutMs }: Omit<ApiRequest, 'bucket'>): Promise<void> {
+  private check({ key, timeoutMs }: Pick<Question, 'key' | 'timeoutMs'>): Promise<boolean> {
     const { asker, name } = this.parts;
     if (timeoutMs !== undefined) return asker.checkBucket(name, oneKeyOf(key), timeoutMs);
     this.checking ??= asker.checkBucket(name, oneKeyOf(key), this.parts.timeoutMs).finally(() => {
@@ -86,12 +121,14 @@ export class Bucket implements KV {
   private async write(key: string, value: Payload, options: ApiRequest['options'], timeout?: number): Promise<number> {
     const payload = encodeValue(this.parts.codec, value);
     const timeoutMs = unlessZero(timeout);
-    return revisionOf(await this.ask({ operation: 'put', key: this.stored(key), payload, options, timeoutMs }));
+    return revisionOf(await this.ask({ operation: 'put', key: this.stored(key), payload, options, timeoutMs }, 'true'));
   }
 
   async create(key: string, value: Payload, ttl?: string): Promise<number> {
     const ttlMs = ttl === undefined || ttl === '' ? undefined : ttlOf(ttl);
-    return this.write(key, value, { [requestHeaders.expectedRevision]: 0, [requestHeaders.ttlMs]: ttlMs });
+    // Without the header, revision 0 also matches a key that has only a marker.
+    const isAbsent = { [requestHeaders.expectedRevision]: 0, [markerHeaders.markers]: undefined };
+    return this.write(key, value, { ...isAbsent, [requestHeaders.ttlMs]: ttlMs });
   }
 
   async update(key: string, value: Payload, revision: number, timeout?: number): Promise<number> {
@@ -114,8 +151,12 @@ export class Bucket implements KV {
   private async read(rawKey: string, revision?: number): Promise<Stored | null> {
     try {
       const options = { [requestHeaders.atRevision]: revision };
-      const answer = await this.ask({ operation: 'get', key: rawKey, options });
-      return { rawKey, bytes: answer.data, revision: revisionOf(answer), operation: 'PUT' };
+      const answer = await this.ask({ operation: 'get', key: rawKey, options }, 'true');
+      const { headers, data: bytes } = answer;
+      const op = (headers.get(markerHeaders.op) ?? 'put') as Change['op'];
+      const operation = operationOf({ op, marker: headers.get(markerHeaders.marker) });
+      const writtenAtMs = Number(headers.get(markerHeaders.writtenAtMs) ?? 0);
+      return { rawKey, bytes, revision: revisionOf(answer), operation, writtenAtMs };
     } catch (error) {
       if (isMissingKey(error)) return null;
       throw error;
@@ -132,26 +173,36 @@ export class Bucket implements KV {
 
   async purgeDeletes(olderMillis?: number): Promise<PurgeResponse> {
     checked({ olderMillis }, knownKvOptions.purgeDeletes);
-    await this.check({ operation: 'get', key: 'a' }).catch((error: unknown) => {
+    const filter = this.filter(undefined);
+    const isOrdered = await this.isOrderedNow(filter).catch((error: unknown) => {
       // This user is limited to some keys of the bucket.
-      if (!isDenied(error)) throw error;
+      if (!isDenied(error) || this.isOrdered === true) throw error;
     });
-    return { success: true, purged: 0 };
+    if (isOrdered !== true) return { success: true, purged: 0 };
+    let purged = 0;
+    const keys = removedKeys(this.watchRequests(filter, 'outline'), filter, olderMillis ?? usualMarkerAgeMs);
+    await removeAll(keys, async ({ key, below }) => {
+      const options = { [markerHeaders.markers]: true, [markerHeaders.dropBelow]: below };
+      const { data } = await this.ask({ operation: 'del', key, options });
+      purged += Number(textOf(data));
+    });
+    return { success: true, purged };
   }
 
-  private async remove(key: string, { previousSeq }: OptionsOfCall['delete'], purge?: true): Promise<void> {
+  private async remove(key: string, { previousSeq, ttl }: OptionsOfCall['purge'], purge?: true): Promise<void> {
+    const markers = ttl && ttl !== 'never' ? 'transient' : 'true';
     const options = { [requestHeaders.purge]: purge };
     const expected = unlessZero(previousSeq);
     if (!hasWildcards(key)) {
       const condition = { [requestHeaders.expectedRevision]: expected };
-      await this.ask({ operation: 'del', key: this.stored(key), options: { ...options, ...condition } });
+      await this.ask({ operation: 'del', key: this.stored(key), options: { ...options, ...condition } }, markers);
       return;
     }
     if (expected !== undefined) {
       throw refused('previousSeq is the revision of one key, and cannot go with wildcards', 'previousSeq');
     }
     const keys = this.storedKeys(this.filter(key), new AbortController().signal);
-    await removeAll(keys, (found) => this.ask({ operation: 'del', key: found, options }));
+    await removeAll(keys, (found) => this.ask({ operation: 'del', key: found, options }, markers));
   }
 
   private filter(key: string | readonly string[] | undefined): KeyFilter {
@@ -186,11 +237,18 @@ export class Bucket implements KV {
   async history(given: OptionsOfCall['history'] = {}): Promise<QueuedIterator<KvWatchEntry>> {
     const options = checked(given, knownKvOptions.history);
     const filter = this.filter(options.key);
+    const entry = this.entriesFor(options.headers_only);
+    if (await this.isStillOrdered(filter)) {
+      const requests = this.watchRequests(filter, 'all');
+      const storedOf = (told: ReceivedChange): Promise<readonly Stored[]> => this.whole(told, false);
+      return new Iteration(async function* (signal) {
+        for await (const told of orderedHistory(requests, filter, signal)) yield* (await storedOf(told)).map(entry);
+      });
+    }
     // A scan does not list deleted keys, so their history is found only by the exact key.
     const keysIn = (signal: AbortSignal): AsyncIterable<string> | readonly string[] =>
       filter.isOneKey ? [filter.prefix] : this.storedKeys(filter, signal);
     const versions = (key: string): Promise<readonly Stored[]> => this.versions(key);
-    const entry = this.entriesFor(options.headers_only);
     return new Iteration(async function* (signal) {
       // A key's versions are held until those of the next key are known, since `delta` is 0 only if nothing follows.
       let held: readonly Stored[] = [];
@@ -224,18 +282,23 @@ export class Bucket implements KV {
   async watch(given: OptionsOfCall['watch'] = {}): Promise<QueuedIterator<KvWatchEntry>> {
     const options = checked(given, knownKvOptions.watch);
     const { include, ignoreDeletes, initializedFn = () => {} } = options;
-    if (unlessZero(options.resumeFromRevision) !== undefined) {
+    const from = unlessZero(options.resumeFromRevision);
+    const filter = this.filter(options.key);
+    const isOrdered = await (from === undefined ? this.isStillOrdered(filter) : this.isOrderedNow(filter));
+    if (from !== undefined && !isOrdered) {
       throw refused(
-        'revisions of two keys have no order, so a watch cannot begin at one: leave resumeFromRevision out',
+        `bucket ${this.parts.name} is not ordered, so a watch cannot begin at a revision: leave resumeFromRevision out`,
         'resumeFromRevision',
       );
     }
-    const filter = this.filter(options.key);
-    const ask: SendRequest = (question) => this.ask(question);
-    const requests = new WatchRequests(ask, filter, () => this.parts.asker.liveNode());
-    const beginning = await beginWatch(requests, include === KvWatchInclude.UpdatesOnly);
+    const isWithHistory = include === KvWatchInclude.AllHistory;
+    const versions = isWithHistory || from !== undefined ? 'all' : 'newest';
+    const requests = this.watchRequests(filter, isOrdered ? versions : undefined);
+    const beginning = await (from === undefined
+      ? beginWatch(requests, include === KvWatchInclude.UpdatesOnly)
+      : resumeWatch(requests, from));
     const storedOf = (told: ReceivedChange): Promise<readonly Stored[]> =>
-      this.whole(told, include === KvWatchInclude.AllHistory);
+      this.whole(told, isWithHistory && !isOrdered);
     const entry = this.entriesFor(options.headers_only);
     return new Iteration(async function* (signal) {
       for await (const told of watched(requests, filter, beginning, signal, initializedFn)) {
@@ -255,7 +318,9 @@ export class Bucket implements KV {
       const versions = await this.versions(rawKey, revision);
       return versions.map((version, at) => ({ ...version, delta: delta + versions.length - 1 - at }));
     }
-    const found = bytes === undefined ? await this.read(rawKey) : { bytes };
+    // In an ordered bucket, a newer value would break the order of the revisions.
+    const exactly = told.writtenAtMs === undefined ? undefined : revision;
+    const found = bytes === undefined ? await this.read(rawKey, exactly) : { bytes };
     return found === null ? [] : [{ ...told, ...found }];
   }
 

@@ -9,10 +9,14 @@ import {
   type MapBucket,
   managerSubject,
   mapSubject,
+  updatesOnlyHeader,
+  versionsHeader,
+  withoutEcho,
 } from '../../protocol/wire/index.js';
 import { errorOf, isDenied, refused } from './errors.js';
 import { type Information, type Requester, textOf, usualTimeoutMs } from './requester.js';
 import type { KvStatus } from './types.js';
+import type { Page } from './watch-requests.js';
 
 type BucketCommand = Extract<ManagerRequest, { readonly op: 'createBucket' | 'removeBucket' }>;
 
@@ -86,14 +90,27 @@ export class Cluster {
     return this.statusIn(map, bucket);
   }
 
-  private async statusIn(
-    { replication }: ClusterMap,
-    { name, ttlMs, maxValueBytes, history = 1 }: MapBucket,
-  ): Promise<KvStatus> {
-    const { data } = await this.asker.ask({ operation: 'count', bucket: name, key: '>', timeoutMs: this.timeoutMs });
+  private async totalsOf({ name: bucket, ordered }: MapBucket): Promise<Pick<KvStatus, 'values' | 'size'>> {
+    const asked = { bucket, key: '>', timeoutMs: this.timeoutMs };
+    if (ordered !== true)
+      return { values: Number(textOf((await this.asker.ask({ operation: 'count', ...asked })).data)) };
+    const options = { [versionsHeader]: 'outline', [updatesOnlyHeader]: true };
+    const { data } = await this.asker.ask({ operation: 'watch', ...asked, options });
+    const { sequence } = JSON.parse(textOf(data)) as Page;
+    if (sequence === undefined) throw errorOf({ code: 'BUSY', message: `bucket ${bucket} has just been replaced` });
+    return { values: sequence.versions, size: sequence.bytes };
+  }
+
+  private async statusIn({ replication }: ClusterMap, bucket: MapBucket): Promise<KvStatus> {
+    const { name, ttlMs, maxValueBytes, history = 1, maxBytes = -1, markerTtlMs = 0, description = '' } = bucket;
     return {
       bucket: name,
-      values: Number(textOf(data)),
+      ordered: bucket.ordered === true,
+      description,
+      metadata: { ...withoutEcho(bucket.metadata) },
+      ...(await this.totalsOf(bucket)),
+      markerTTL: markerTtlMs,
+      max_bytes: maxBytes,
       history,
       ttl: ttlMs,
       replicas: replication,

@@ -17,7 +17,8 @@ function checkServed(options: BucketOptions): void {
     if (options[name]) throw refused(`a bucket of Ringraft has no ${name}`, name);
   }
   for (const name of ['max_bytes', 'maxBucketSize'] as const) {
-    if ((options[name] ?? 0) > 0) throw refused(`${name} cannot be set here: kvctl bucket create --max-bytes`, name);
+    if ((options[name] ?? 0) > 0 && options.ordered !== true)
+      throw refused(`${name} needs ordered: true, or for a sharded bucket kvctl bucket create --max-bytes`, name);
   }
 }
 
@@ -68,9 +69,10 @@ export class Kvm {
 
   private async makeIfAbsent(name: string, options: BucketOptions): Promise<void> {
     const timeoutMs = timeoutMsOf(options);
-    if (await this.isThere(name, timeoutMs)) return;
+    if (await this.isThere(name, options)) return;
     checkServed(options);
-    const { ttl, maxValueSize = -1, history, replicas = 1 } = options;
+    const { ttl, maxValueSize = -1, history, replicas = 1, ordered, markerTTL, description, metadata } = options;
+    const maxBytes = Math.max(options.max_bytes ?? 0, 0) || (options.maxBucketSize ?? 0);
     const cluster = this.cluster.withTimeout(timeoutMs);
     const instead = `kvctl bucket create ${name}`;
     const replication = replicas > 1 ? await cluster.replication(instead) : 1;
@@ -83,10 +85,16 @@ export class Kvm {
       ...(history ? { history } : {}),
       ...(ttl ? { ttlMs: ttl } : {}),
       ...(maxValueSize > 0 ? { maxValueBytes: maxValueSize } : {}),
+      ...(description ? { description } : {}),
+      ...(metadata && Object.keys(metadata).length > 0 ? { metadata } : {}),
+      ...(ordered ? { ordered } : {}),
+      ...(ordered && markerTTL ? { markerTtlMs: markerTTL } : {}),
+      ...(maxBytes > 0 ? { maxBytes } : {}),
     } as const;
-    await cluster.order(request, instead).catch((error: unknown) => {
+    await cluster.order(request, instead).catch(async (error: unknown) => {
       // Another client created it first.
       if (!isStoreError(error, 'CONFLICT')) throw error;
+      if (ordered) await this.isThere(name, options);
     });
   }
 
@@ -96,9 +104,11 @@ export class Kvm {
     return new Bucket({ asker: this.asker, cluster: this.cluster.withTimeout(timeoutMs), name, codec, timeoutMs });
   }
 
-  private async isThere(name: string, timeoutMs: number | undefined): Promise<boolean> {
+  /** Throws if the program relies on an order that the existing bucket lacks. */
+  private async isThere(name: string, options: BucketOptions): Promise<boolean> {
     try {
-      await this.asker.checkBucket(name, 'a', timeoutMs);
+      const isOrdered = await this.asker.checkBucket(name, 'a', timeoutMsOf(options));
+      if (options.ordered && !isOrdered) throw refused(`bucket ${name} exists and is not ordered`, 'ordered');
       return true;
     } catch (error) {
       if (isStoreError(error, 'NOT_FOUND')) return false;

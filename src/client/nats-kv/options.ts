@@ -81,9 +81,7 @@ const bucketOptions = {
   maxValueSize: byteLimit,
   /** Every bucket has the cluster's replication factor. A higher number is refused. */
   replicas: count,
-  /** Accepted but not stored. No call returns it. */
   description: text,
-  /** Accepted but not stored. No call returns it. */
   metadata: orNull(anObject<Record<string, string>>()),
   /** Accepted and ignored: every bucket is on disk, which also meets the guarantees of `memory`. */
   storage,
@@ -91,9 +89,9 @@ const bucketOptions = {
   compression: flag,
   /** Accepted and ignored: it only permits stale reads, and every read is linearizable. */
   allow_direct: flag,
-  /** Accepted and ignored: every bucket allows a TTL per key and shows no delete markers. */
+  /** For how many milliseconds an ordered bucket shows the marker of an expiry. Other buckets have no markers. */
   markerTTL: count,
-  /** Refused when a bucket is created, unless it is -1 or 0 (no limit). */
+  /** The quota of an ordered bucket; -1 or 0 means no limit. A limit is refused when another bucket is created. */
   max_bytes: byteLimit,
   /** Refused when a bucket is created. */
   placement: streamSetting,
@@ -103,6 +101,11 @@ const bucketOptions = {
   mirror: streamSetting,
   /** Refused when a bucket is created. */
   sources: orNull(optionKind<unknown[]>('a list', Array.isArray)),
+};
+
+const ownBucketOptions = {
+  /** Gives a new bucket one sequence of revisions and delete markers, as in JetStream. It then lies in one shard. */
+  ordered: flag,
 };
 
 /** The aliases that `nats` 2 has for `max_bytes`, `placement` and `storage`. */
@@ -127,7 +130,7 @@ const deleteOptions = {
 
 const purgeOptions = {
   ...deleteOptions,
-  /** Accepted and ignored: it is the TTL of JetStream's purge marker, and a purge here leaves none. */
+  /** In an ordered bucket, any duration makes the marker stay for the bucket's `markerTTL`. Other buckets have no markers. */
   ttl: orNull(
     optionKind<string>(
       'a duration such as 90s, 1h30m or seconds',
@@ -147,7 +150,7 @@ const watchOptions = {
   ...historyOptions,
   ignoreDeletes: flag,
   include: orNull(oneOf(Object.values(KvWatchInclude))),
-  /** Refused unless it is 0: revisions of two keys have no order. */
+  /** The first revision to deliver. Refused above 0 unless the bucket is ordered. */
   resumeFromRevision: orNull(revision),
   /** Called once, after the entries that existed at the start. */
   initializedFn: callback<() => void>(),
@@ -156,14 +159,14 @@ const watchOptions = {
 /** The options of each call, by its name. For `update`, `purgeDeletes` and `keys` they are positional arguments. */
 export const knownKvOptions = {
   Kvm: knownOptions(kvmOptions),
-  bucket: knownOptions({ ...bucketOptions, ...olderBucketOptions }),
+  bucket: knownOptions({ ...bucketOptions, ...olderBucketOptions, ...ownBucketOptions }),
   put: knownOptions(putOptions),
   update: knownOptions({ revision, timeout }, 'argument'),
   get: knownOptions(getOptions),
   delete: knownOptions(deleteOptions),
   purge: knownOptions(purgeOptions),
   purgeDeletes: knownOptions(
-    { olderMillis: optionKind<number>('a number', (value) => typeof value === 'number') },
+    { olderMillis: optionKind<number>('a number', (value) => typeof value === 'number' && !Number.isNaN(value)) },
     'argument',
   ),
   keys: knownOptions({ filter }, 'argument'),
@@ -185,7 +188,7 @@ type Writable<Options> = { -readonly [Name in keyof Options]: Options[Name] };
 type AllOf<Description> = Writable<Required<ExactOptionsOf<Description>>>;
 
 export type KvmOptions = ExactOptionsOf<typeof kvmOptions>;
-export type KvOptions = AllOf<typeof bucketOptions>;
+export type KvOptions = AllOf<typeof bucketOptions> & Writable<ExactOptionsOf<typeof ownBucketOptions>>;
 export type KvPutOptions = AllOf<typeof putOptions>;
 export type KvDeleteOptions = AllOf<typeof deleteOptions>;
 export type KvPurgeOptions = AllOf<typeof purgeOptions>;
@@ -194,7 +197,7 @@ export type KvWatchOptions = Writable<ExactOptionsOf<typeof watchOptions>>;
 /** What each call takes: every option may be absent or `undefined`. */
 export type OptionsOfCall = {
   readonly Kvm: OptionsOf<typeof kvmOptions>;
-  readonly bucket: OptionsOf<typeof bucketOptions & typeof olderBucketOptions>;
+  readonly bucket: OptionsOf<typeof bucketOptions & typeof olderBucketOptions & typeof ownBucketOptions>;
   readonly put: OptionsOf<typeof putOptions>;
   readonly get: OptionsOf<typeof getOptions>;
   readonly delete: OptionsOf<typeof deleteOptions>;

@@ -1,11 +1,11 @@
-/** A delete with wildcards: one request for each key. */
+/** A delete with wildcards, or `purgeDeletes`: one request for each key. */
 import { afterEffect, isRingraftError } from '../../base/index.js';
 import { JetStreamApiError } from './errors.js';
 
 const deletionsAtATime = 100;
 
 /** Rejects with the first failure, which says `happened: no` only if no key was removed. */
-export async function removeAll(keys: AsyncIterable<string>, remove: (key: string) => Promise<unknown>): Promise<void> {
+export async function removeAll<Key>(keys: AsyncIterable<Key>, remove: (key: Key) => Promise<unknown>): Promise<void> {
   const failures: unknown[] = [];
   let begun = 0;
   let removing: Promise<unknown>[] = [];

@@ -3,7 +3,14 @@
  * for the key.
  */
 import { systemClock, systemRandom } from '../../base/index.js';
-import { errorHeaders, mergedHeaders, nodeHeader, requestHeaders } from '../../protocol/wire/index.js';
+import {
+  errorHeaders,
+  markerHeaders,
+  mergedHeaders,
+  nodeHeader,
+  orderedHeader,
+  requestHeaders,
+} from '../../protocol/wire/index.js';
 import type { Payload } from './codecs.js';
 import { errorOf, refused } from './errors.js';
 import { Resender } from './resending.js';
@@ -74,7 +81,9 @@ export class Requester {
     const { operation, bucket, key, payload = '', options = {}, timeoutMs, lateMs = 0, node } = question;
     // The request id and the timeout are headers only if the key is in the subject. In a body they are fields.
     const isWrite = writes.includes(operation);
-    const requestId = isWrite && key !== undefined ? this.resender.requestId() : undefined;
+    // Dropping versions takes no request id, and a second copy would find none to count.
+    const hasId = isWrite && key !== undefined && options[markerHeaders.dropBelow] === undefined;
+    const requestId = hasId ? this.resender.requestId() : undefined;
     const all =
       key === undefined
         ? {}
@@ -115,10 +124,10 @@ export class Requester {
     }
   }
 
-  /** Rejects if the bucket does not exist or is leaderless, and so has no revisions. */
-  async checkBucket(bucket: string, key: string, timeoutMs: number | undefined): Promise<void> {
+  /** Resolves with whether the bucket is ordered. Rejects if it does not exist or is leaderless, and so has no revisions. */
+  async checkBucket(bucket: string, key: string, timeoutMs: number | undefined): Promise<boolean> {
     const { headers } = await this.ask({ operation: 'exists', bucket, key }, timeoutMs);
-    if (!headers.has(mergedHeaders.context)) return;
+    if (!headers.has(mergedHeaders.context)) return headers.has(orderedHeader);
     throw refused(`bucket ${bucket} is leaderless: its values have no revision. The client of ringraft serves it`);
   }
 

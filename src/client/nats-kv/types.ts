@@ -32,9 +32,9 @@ export type KvEntry = {
   bucket: string;
   key: string;
   value: Uint8Array;
-  /** The time of the write, for entries of a history. Other entries report 1970. */
+  /** The time of the write, for entries of a history or an ordered bucket. Other entries report 1970. */
   created: Date;
-  /** Unique within the key, and increasing with each write. */
+  /** Increases with each write. It is unique within the key, or within an ordered bucket. */
   revision: number;
   /** At least this many entries follow. It is 0 for the last entry of a history, the last initial entry of a watch, and every update. */
   delta?: number;
@@ -54,8 +54,17 @@ export type KvWatchEntry = KvEntry & {
 
 export type KvStatus = {
   bucket: string;
-  /** The number of keys. */
+  ordered: boolean;
+  description: string;
+  metadata: Record<string, string>;
+  /** The number of keys. An ordered bucket counts its retained values and markers. */
   values: number;
+  /** For an ordered bucket: the bytes of the keys and values of all retained versions. */
+  size?: number;
+  /** In milliseconds; 0 if it is not set. */
+  markerTTL: number;
+  /** The quota in bytes. -1 means no limit. */
+  max_bytes: number;
   history: number;
   /** The bucket's TTL in milliseconds; 0 if keys do not expire. */
   ttl: number;
@@ -75,13 +84,16 @@ export type QueuedIterator<T> = {
 export type Lister<T> = { [Symbol.asyncIterator](): AsyncIterator<T>; next(): Promise<T[]> };
 
 export type RoKV = {
-  /** Resolves with null if the key does not exist or was deleted. */
+  /** Resolves with null if the key does not exist or was deleted. An ordered bucket returns the marker of a deletion. */
   get(key: string, options?: OptionsOfCall['get']): Promise<KvEntry | null>;
-  /** The retained versions, key by key and oldest first. With wildcards, only existing keys are included. */
+  /**
+   * The retained versions, key by key and oldest first. With wildcards, only existing keys are included. An ordered bucket
+   * yields all its values and markers, in the order of their revisions.
+   */
   history(options?: OptionsOfCall['history']): Promise<QueuedIterator<KvWatchEntry>>;
   /**
    * Yields the existing entries, then changes as they happen. Intermediate values of a key may be skipped, but never
-   * its last.
+   * its last. An ordered bucket yields every change that its history retains, in order.
    */
   watch(options?: OptionsOfCall['watch']): Promise<QueuedIterator<KvWatchEntry>>;
   status(): Promise<KvStatus>;
@@ -101,7 +113,10 @@ export type KV = RoKV & {
   delete(key: string, options?: OptionsOfCall['delete']): Promise<void>;
   /** Deletes a key with all its versions. */
   purge(key: string, options?: OptionsOfCall['purge']): Promise<void>;
-  /** Purges nothing, because a deletion leaves no marker. It rejects if the bucket does not exist. */
+  /**
+   * In an ordered bucket, drops the older versions of removed keys, and their markers that are at least this old (30 minutes
+   * by default). Other buckets have no markers.
+   */
   purgeDeletes(olderMillis?: number): Promise<PurgeResponse>;
   /** Removes the bucket and all its data, if NATS permits this user to. */
   destroy(): Promise<boolean>;

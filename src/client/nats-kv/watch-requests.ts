@@ -4,8 +4,14 @@
  * silent.
  */
 
-import type { KeyFilter } from '../../protocol/wire/index.js';
-import { lineageHeader, maxTokenInHeader, requestHeaders, updatesOnlyHeader } from '../../protocol/wire/index.js';
+import type { KeyFilter, WatchedSequence, WatchedVersions } from '../../protocol/wire/index.js';
+import {
+  lineageHeader,
+  maxTokenInHeader,
+  requestHeaders,
+  updatesOnlyHeader,
+  versionsHeader,
+} from '../../protocol/wire/index.js';
 import type { Change } from './changes.js';
 import { isDenied } from './errors.js';
 import { type SendRequest, textOf } from './requester.js';
@@ -29,6 +35,8 @@ export type Page = {
   readonly reset?: boolean;
   readonly noLeader?: boolean;
   readonly otherNodes?: readonly string[];
+  /** Present if versions were asked for and the bucket is ordered. */
+  readonly sequence?: WatchedSequence;
 };
 
 type Response = { readonly node: string | undefined; readonly page: Page };
@@ -41,11 +49,12 @@ export class WatchRequests {
   private isCaughtUp = false;
   private hasFailed = false;
 
-  /** `liveNode` resolves with the name of a node that responds now, if there is one. */
+  /** `liveNode` resolves with the name of a node that responds now, if there is one. `versions` is for an ordered bucket. */
   constructor(
     private readonly ask: SendRequest,
     private readonly filter: KeyFilter,
     private readonly liveNode: () => Promise<string | undefined>,
+    private readonly versions?: WatchedVersions,
   ) {}
 
   /** `isUpdatesOnly` skips the existing keys when there is no token. A node of release 0.2 sends them anyway. */
@@ -84,6 +93,7 @@ export class WatchRequests {
               [requestHeaders.exact]: exact,
               [requestHeaders.since]: since,
               [lineageHeader]: true,
+              [versionsHeader]: this.versions,
               [updatesOnlyHeader]: isUpdatesOnly && since === undefined ? true : undefined,
             },
           };

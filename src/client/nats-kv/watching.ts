@@ -3,14 +3,15 @@
  * node.
  *
  * Invariants:
- * 1. The program sees the changes of a key in order, ending with its newest state. Intermediate states may be skipped.
+ * 1. The program sees the changes of a key in order, ending with its newest state. Intermediate states may be skipped,
+ *    except those that the history of an ordered bucket retains.
  * 2. If the nodes no longer know which keys were deleted (`reset`), the program still gets the deletions, or an error
  *    that tells it to watch again.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { resultUnlessAborted } from '../../base/index.js';
 import type { KeyFilter } from '../../protocol/wire/index.js';
-import { bytesOf, type Change, operations } from './changes.js';
+import { bytesOf, type Change, isRetained, operationOf } from './changes.js';
 import type { Stored } from './entries.js';
 import { isDenied, isStoreError, JetStreamApiError, refused } from './errors.js';
 import type { Page, WatchRequests } from './watch-requests.js';
@@ -98,7 +99,11 @@ export type WatchStart = {
 /**
  * Retries once, at several nodes, because the first node may be silent or have no leader. It retries BUSY for longer.
  */
-async function openingPage(requests: WatchRequests, since: string | undefined, isUpdatesOnly = false): Promise<Page> {
+export async function openingPage(
+  requests: WatchRequests,
+  since: string | undefined,
+  isUpdatesOnly = false,
+): Promise<Page> {
   for (let failures = 0; ; failures++) {
     try {
       return await requests.pageAfter(since, isUpdatesOnly);
@@ -118,6 +123,20 @@ export async function beginWatch(requests: WatchRequests, isUpdatesOnly: boolean
   return { since: page.since, first: undefined };
 }
 
+/** Starts a watch of an ordered bucket at a revision. As in JetStream, one beyond the newest means the next. */
+export async function resumeWatch(requests: WatchRequests, revision: number): Promise<WatchStart> {
+  const page = await openingPage(requests, String(revision - 1));
+  return page.reset === true ? beginWatch(requests, true) : { since: page.since, first: page };
+}
+
+export const matchingIn = ({ events }: Page, filter: KeyFilter): readonly KnownChange[] =>
+  events.flatMap(({ key, ...change }) => (key !== undefined && filter.matches(key) ? { ...change, key } : []));
+
+export const receivedOf = (change: KnownChange): Omit<ReceivedChange, 'isUpdate' | 'delta'> => {
+  const { key: rawKey, revision, writtenAtMs } = change;
+  return { rawKey, revision, writtenAtMs, operation: operationOf(change), bytes: bytesOf(change) };
+};
+
 /** Yields the changes of a watch. `onCaughtUp` is called once all existing entries have been yielded. */
 export async function* watched(
   requests: WatchRequests,
@@ -133,18 +152,18 @@ export async function* watched(
   for (let page = first; ; page = undefined) {
     page ??= await nextPage(requests, since, signal);
     if (page === undefined) return;
-    const { events, caughtUp, reset } = page;
+    const { caughtUp, reset, sequence } = page;
     if (reset === true) known.reset();
-    const changes = events.flatMap(({ key, ...change }) =>
-      key !== undefined && filter.matches(key) ? { ...change, key } : [],
+    const matching = matchingIn(page, filter);
+    for (const change of matching) known.note(change);
+    // An update is delivered even if it has expired since, as it would have been a moment earlier.
+    const changes = matching.filter((change) =>
+      sequence === undefined || isCaughtUp ? change.marker !== 'hidden' : isRetained(change, sequence),
     );
-    for (const change of changes) known.note(change);
     const all = caughtUp ? [...changes, ...known.takeGone()] : changes;
     for (const [at, change] of all.entries()) {
-      const { op, key: rawKey, revision } = change;
       const left = all.length - 1 - at + (caughtUp ? 0 : 1);
-      const told = { rawKey, revision, operation: operations[op], bytes: bytesOf(change) };
-      yield { ...told, isUpdate: isCaughtUp, delta: isCaughtUp ? 0 : left };
+      yield { ...receivedOf(change), isUpdate: isCaughtUp, delta: isCaughtUp ? 0 : left };
     }
     ({ since } = page);
     if (!caughtUp || isCaughtUp) continue;

@@ -3,13 +3,15 @@
  * multi-key ones.
  */
 
-import { streamedHeader } from '../../protocol/wire/index.js';
+import type { BusMessage } from '../../protocol/transport/index.js';
+import { orderedHeader, streamedHeader } from '../../protocol/wire/index.js';
 import { prepareBatch } from './batch.js';
-import type { Endpoint, Work } from './endpoint.js';
+import type { Endpoint, Serving, Work } from './endpoint.js';
 import type { Fields } from './fields.js';
 import { prepareFind } from './find.js';
+import { markingIn, runMarked } from './marked-keys.js';
 import { type KeyOperation, keyOperations } from './operations.js';
-import { type Form, keyAnswer } from './response.js';
+import { type Answer, type Form, keyAnswer } from './response.js';
 import { maxEscapedBytes, surroundingBytes, tellingWithin } from './response-budget.js';
 import { prepareCount, prepareScan } from './scan.js';
 import { prepareStreamedBatch } from './streamed-batch.js';
@@ -24,23 +26,35 @@ function keyEndpoint([name, operation]: readonly [string, KeyOperation]): Endpoi
     raw: { subject: 'key', body: operation.body },
     message: 'KvRequest',
     mayBeEmpty: false,
-    prepare: (fields, bucket, form) => prepareOne(operation, fields, bucket, form),
+    prepare: (fields, bucket, form, _prefix, headers) => prepareOne(operation, fields, bucket, form, headers),
   };
 }
 
-function prepareOne(operation: KeyOperation, fields: Fields, bucket: string, form: Form): Work {
+function prepareOne(
+  operation: KeyOperation,
+  fields: Fields,
+  bucket: string,
+  form: Form,
+  headers: BusMessage['headers'],
+): Work {
   const asked = operation.parse(fields);
   fields.finish();
-  return {
-    weight: 1,
-    run: async ({ client, clock, maxPayloadBytes }) => {
-      const key = asked.key as Buffer;
-      const freeBytes = maxPayloadBytes - surroundingBytes - maxEscapedBytes * key.length;
-      const result = await client.run(bucket, operation.tellsOldValue ? tellingWithin(freeBytes, form, asked) : asked);
-      const shown = fittingVersions(operation.show(result, clock.wallMs()), form, freeBytes);
-      return keyAnswer(form, { key, ...shown }, operation.answerBody);
-    },
+  const { name } = operation;
+  const { options = {} } = asked;
+  const run = async ({ client, clock, maxPayloadBytes }: Serving): Promise<Answer> => {
+    const key = asked.key as Buffer;
+    const freeBytes = maxPayloadBytes - surroundingBytes - maxEscapedBytes * key.length;
+    const result = await client.run(bucket, operation.tellsOldValue ? tellingWithin(freeBytes, form, asked) : asked);
+    const shown = fittingVersions(operation.show(result, clock.wallMs()), form, freeBytes);
+    const answer = keyAnswer(form, { key, ...shown }, operation.answerBody);
+    if (name !== 'exists' || form !== 'raw' || (await client.bucketNamed(bucket)).ordered !== true) return answer;
+    return { ...answer, headers: { ...answer.headers, [orderedHeader]: 'true' } };
   };
+  const marking = markingIn(headers, name, options, fields, form);
+  if (marking === undefined) return { weight: 1, run };
+  const value = asked.op === 'put' ? (asked.value as Buffer) : undefined;
+  const request = { name, key: asked.key as Buffer, value, options, ...marking };
+  return { weight: 1, run: (serving) => runMarked(serving, bucket, request, () => run(serving)) };
 }
 
 const ranges = {

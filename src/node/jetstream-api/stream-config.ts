@@ -3,11 +3,15 @@
 import { isDeepStrictEqual } from 'node:util';
 import {
   bucketSettingList,
+  echoEntry,
+  encodeEchoed,
   hasSettingType,
   type MapBucket,
+  mistypedField,
+  originEntry,
   type RequestedBucketSettings,
+  withoutEcho,
 } from '../../protocol/wire/index.js';
-import { echoEntry, encodeEchoed, mistypedField, withoutEcho } from './echoed-settings.js';
 import { badRequest, type Refusal } from './errors.js';
 import { nanosecondsOfMs, streamOf, subjectOf } from './streams.js';
 
@@ -118,7 +122,12 @@ export function settingsFor(
   known: MapBucket | undefined,
 ): RequestedBucketSettings {
   if (known === undefined || known.ordered === true) {
-    const metadata = { ...wanted.metadata, [echoEntry]: encodeEchoed(config) };
+    const origin = known?.metadata?.[originEntry];
+    const metadata = {
+      ...wanted.metadata,
+      [echoEntry]: encodeEchoed(config),
+      ...(origin && { [originEntry]: origin }),
+    };
     return { description: '', markerTtlMs: 0, ...wanted, metadata, ordered: true };
   }
   // An update replaces the labels. A manager of release 0.2 refuses these fields, so they are sent only if needed.

@@ -1,7 +1,6 @@
 /** Describes buckets as streams: their configuration, and their state. */
-import type { ClusterMap, MapBucket } from '../../protocol/wire/index.js';
+import { type ClusterMap, echoedIn, type MapBucket, withoutEcho } from '../../protocol/wire/index.js';
 import { isOrdered, type OrderedBucket } from '../watch/index.js';
-import { echoedIn, withoutEcho } from './echoed-settings.js';
 import { badRequest, noStream, type Refusal } from './errors.js';
 import { everyKey, messagesIn, outlinePages } from './messages.js';
 import {

@@ -11,6 +11,7 @@ export * from './commands.js';
 export * from './comparisons.js';
 export * from './copy-steps.js';
 export * from './disk-speed.js';
+export * from './echoed-settings.js';
 export * from './edits.js';
 export * from './envelope-codec.js';
 export * from './expiries.js';

@@ -1,8 +1,20 @@
-/** Watches that report the versions of an ordered bucket as they are stored (docs/api.md, "Versions of an ordered bucket"). */
+/** Requests that see the versions of an ordered bucket as they are stored (docs/api.md, "Versions of an ordered bucket"). */
 import { Mark } from './versions.js';
 
 /** Other buckets and release 0.2 ignore the header. A response shows with its `sequence` that the header was honoured. */
 export const versionsHeader = 'Ringraft-Versions';
+
+/** The headers of single-key requests that treat a marker as a version, and those of their responses. */
+export const markerHeaders = {
+  markers: 'Ringraft-Markers',
+  dropBelow: 'Ringraft-Drop-Below',
+  op: 'Ringraft-Op',
+  marker: 'Ringraft-Marker',
+  writtenAtMs: 'Ringraft-Written-At',
+} as const;
+
+/** A response to `exists` has this header if the bucket is ordered. */
+export const orderedHeader = 'Ringraft-Ordered';
 
 /** What the watch begins with: the newest version of each key, all retained versions, or those without their values. */
 export const watchedVersions = ['newest', 'all', 'outline'] as const;

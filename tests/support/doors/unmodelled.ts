@@ -23,7 +23,7 @@ const login = 'user password token credentialsFile nkeySeedFile inboxPrefix tls'
 const holding = 'ttl wait signal';
 const kvBucket =
   'timeout codec bindOnly streamName history ttl maxValueSize replicas description metadata storage compression allow_direct markerTTL ' +
-  'max_bytes placement republish mirror sources maxBucketSize placementCluster backingStore';
+  'max_bytes placement republish mirror sources maxBucketSize placementCluster backingStore ordered';
 
 /** The options of each call. An empty string means that it has none, and refuses an object in their place. */
 export const optionsOutsideModel = {

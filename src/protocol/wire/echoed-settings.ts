@@ -2,9 +2,11 @@
  * The settings of a stream that have no effect on a bucket, such as its storage. Programs compare them with what they asked
  * for, so a bucket that a JetStream client created keeps them in one entry of its metadata. Pure.
  */
-import type { MapBucket } from '../../protocol/wire/index.js';
+import type { MapBucket } from './buckets.js';
 
 export const echoEntry = '_ringraft.stream';
+/** Another hidden entry: it identifies the stream that `kvctl move-in` has copied into the bucket. */
+export const originEntry = '_ringraft.origin';
 
 /** nats-server's values for a field that a request leaves out. The positions are stored: only append. */
 const defaults = {
@@ -53,6 +55,6 @@ export function echoedIn({ metadata }: Pick<MapBucket, 'metadata'>): Echoed | un
 
 /** The metadata that programs see. Undefined instead of empty. */
 export function withoutEcho(metadata: MapBucket['metadata']): MapBucket['metadata'] {
-  const { [echoEntry]: _, ...own } = metadata ?? {};
+  const { [echoEntry]: _, [originEntry]: __, ...own } = metadata ?? {};
   return Object.keys(own).length === 0 ? undefined : own;
 }

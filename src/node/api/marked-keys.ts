@@ -1,0 +1,122 @@
+/**
+ * `get`, `put` and `del` with the header `Ringraft-Markers`: in an ordered bucket they treat a marker as a version of its
+ * key, as JetStream does.
+ */
+import { emptyBytes, RingraftError } from '../../base/index.js';
+import { onBucket, orderedCallsOf, type ReadOptions, type WriteOptions } from '../../client/direct/index.js';
+import type { BusMessage } from '../../protocol/transport/index.js';
+import {
+  answerHeaders,
+  changeWords,
+  type MapBucket,
+  Mark,
+  markerHeaders,
+  markerWords,
+  missingKeyMessage,
+  type Version,
+} from '../../protocol/wire/index.js';
+import type { Serving } from './endpoint.js';
+import { badRequest, type Fields } from './fields.js';
+import type { Answer, Form } from './response.js';
+
+type Marking = { readonly isTransient: boolean; readonly dropBelow: number | undefined };
+
+type MarkedRequest = Marking & {
+  readonly name: string;
+  readonly key: Buffer;
+  /** Undefined except for a put. */
+  readonly value: Buffer | undefined;
+  readonly options: ReadOptions & WriteOptions;
+};
+
+const { markers: markersHeader, dropBelow: dropHeader } = markerHeaders;
+
+const ofEveryRequest = ['timeoutMs'];
+const ofWrites = [...ofEveryRequest, 'ifRevision', 'requestId'];
+const allowed: Readonly<Record<string, readonly string[]>> = {
+  get: [...ofEveryRequest, 'revision'],
+  put: [...ofWrites, 'ttlMs'],
+  del: [...ofWrites, 'purge'],
+};
+const fieldNames: Readonly<Record<string, string>> = { ifRevision: 'expectedRevision', ifValue: 'expectedValue' };
+
+/** Undefined for a request without the header. Throws BAD_REQUEST. */
+export function markingIn(
+  headers: BusMessage['headers'],
+  name: string,
+  options: MarkedRequest['options'],
+  fields: Fields,
+  form: Form,
+): Marking | undefined {
+  const word = headers?.[markersHeader];
+  const below = headers?.[dropHeader];
+  if (word === undefined && below === undefined) return undefined;
+  if (below !== undefined && (word !== 'true' || name !== 'del' || !/^\d{1,15}$/.test(below)))
+    throw badRequest(`header ${dropHeader} is a revision, for del with ${markersHeader}: true`);
+  const known = below === undefined ? allowed[name] : ofEveryRequest;
+  if (known === undefined || form !== 'raw')
+    throw badRequest(`header ${markersHeader} is for get, put and del with the key in the subject`);
+  const isTransient = word === 'transient' && options.purge === true;
+  if (word !== 'true' && !isTransient) throw badRequest(`header ${markersHeader} is true, or transient for a purge`);
+  const other = Object.keys(options).find((option) => !known.includes(option));
+  if (other !== undefined) {
+    const header = below === undefined ? markersHeader : dropHeader;
+    throw badRequest(`${fields.nameOf(fieldNames[other] ?? other)} cannot go with header ${header}`);
+  }
+  return { isTransient, dropBelow: below === undefined ? undefined : Number(below) };
+}
+
+async function visibleVersion(
+  { client, clock }: Serving,
+  bucket: MapBucket,
+  { key, options: { revision, timeoutMs } }: MarkedRequest,
+): Promise<Version | undefined> {
+  const calls = orderedCallsOf(client);
+  const last = await calls.last(bucket, key, timeoutMs);
+  if (last === undefined || last.mark === Mark.Hidden) return undefined;
+  if (revision === undefined || revision === last.revision) return last;
+  const older = await calls.versionAt(bucket, key, revision, timeoutMs);
+  return bucket.ttlMs > 0 && (older?.writtenAtMs ?? 0) + bucket.ttlMs <= clock.wallMs() ? undefined : older;
+}
+
+async function read(serving: Serving, bucket: MapBucket, request: MarkedRequest): Promise<Answer | undefined> {
+  const version = await visibleVersion(serving, bucket, request);
+  if (version === undefined) return undefined;
+  const marker = markerWords[version.mark ?? Mark.Plain];
+  const headers = {
+    [answerHeaders.revision]: String(version.revision),
+    [markerHeaders.op]: changeWords[version.kind],
+    [markerHeaders.writtenAtMs]: String(version.writtenAtMs),
+    ...(marker && { [markerHeaders.marker]: marker }),
+  };
+  return { payload: version.value, headers };
+}
+
+async function write({ client }: Serving, bucket: MapBucket, request: MarkedRequest): Promise<Answer> {
+  const { key, value, isTransient, dropBelow } = request;
+  const { purge, ...options } = request.options;
+  const calls = orderedCallsOf(client);
+  if (dropBelow !== undefined) {
+    const count = await calls.trimKey(bucket, { key, below: dropBelow }, options.timeoutMs);
+    return { payload: Buffer.from(String(count)), headers: {} };
+  }
+  const mark = isTransient ? Mark.Transient : purge === true ? Mark.Purge : Mark.Plain;
+  const revision = await calls.write(bucket, key, value ?? mark, options);
+  return { payload: emptyBytes, headers: { [answerHeaders.revision]: String(revision) } };
+}
+
+/** `asUsual` serves the request in a bucket that is not ordered. */
+export async function runMarked(
+  serving: Serving,
+  name: string,
+  request: MarkedRequest,
+  asUsual: () => Promise<Answer>,
+): Promise<Answer> {
+  const answer = await onBucket(serving.client, name, async (bucket) => {
+    if (bucket.ordered === true) return (request.name === 'get' ? read : write)(serving, bucket, request);
+    if (request.dropBelow !== undefined) throw badRequest(`header ${dropHeader}: bucket ${name} is not ordered`);
+    return asUsual();
+  });
+  if (answer === undefined) throw new RingraftError('NOT_FOUND', missingKeyMessage);
+  return answer;
+}

@@ -1,0 +1,189 @@
+/**
+ * Goal: with `ordered`, a bucket of `ringraft/kv` has JetStream's revisions, markers, history and watches.
+ * Method: one program runs with `@nats-io/kv` over real JetStream and with `ringraft/kv` over a real node, and all that it
+ * sees is compared. The rest checks what JetStream has no counterpart for.
+ */
+import { Kvm as NatsKvm } from '@nats-io/kv';
+import { connect, headers } from '@nats-io/transport-node';
+import t from 'tap';
+import { type KV, type KvEntry, Kvm, type KvWatchOptions } from '../../src/client/nats-kv/index.js';
+import { hangGuardMs } from '../support/hang-guard.js';
+import { startJetStream } from '../support/jetstream-comparison/servers.js';
+import { collect } from '../support/kv-checks.js';
+import { readyCluster } from '../support/ready-cluster.js';
+import { until } from '../support/until.js';
+
+t.setTimeout(hangGuardMs);
+
+const [real, cluster] = await Promise.all([startJetStream(t), readyCluster(t, { nodes: 1, shards: 2 })]);
+const [theirs, nats] = await Promise.all([connect({ servers: real.url }), connect({ servers: cluster.nats.url })]);
+t.teardown(() => Promise.all([theirs.close(), nats.close()]));
+const kvm = new Kvm(nats);
+const timeout = 60_000;
+
+const brief = (entry: KvEntry | null): string =>
+  entry === null ? 'none' : `${entry.revision} ${entry.operation} ${entry.key} ${entry.value.length}`;
+const historyOf = async (kv: KV): Promise<readonly string[]> => (await collect(kv.history())).map(brief);
+
+/** Starts a watch. The result reads its entries up to a revision. */
+async function watch(kv: KV, options: KvWatchOptions): Promise<(last: number) => Promise<readonly KvEntry[]>> {
+  const entries = await kv.watch(options);
+  return async (last) => {
+    const seen: KvEntry[] = [];
+    for await (const entry of entries) {
+      seen.push(entry);
+      if (entry.revision >= last) break;
+    }
+    return seen;
+  };
+}
+
+async function program(kv: KV): Promise<Readonly<Record<string, unknown>>> {
+  const failure = (call: Promise<unknown>) => call.catch(({ code, message }) => `${code} ${message}`);
+  const writes: unknown[] = [];
+  for (const value of ['1', '22', '333', '4444']) writes.push(await kv.put('x.a', value));
+  writes.push(await kv.put('x.b', '1'), await kv.delete('x.b'), await kv.put('y.c', '1'), await kv.purge('y.c'));
+  writes.push(await kv.delete('y.never'), await failure(kv.put('x.b', '', { previousSeq: 0 })));
+  writes.push(await failure(kv.create('x.a', '')), await failure(kv.delete('x.b', { previousSeq: 5 })));
+  writes.push(await kv.put('y.d', '1'), await kv.delete('y.d'));
+  const gets: string[] = [];
+  for (const key of ['x.a', 'x.b', 'y.c', 'y.never', 'absent']) {
+    for (const revision of [0, 1, 3, 5, 6, 7, 8, 99]) gets.push(brief(await kv.get(key, { revision })));
+  }
+  const histories = [];
+  for (const key of ['>', 'x.*', '*.c', 'x.b', 'absent'])
+    histories.push((await collect(kv.history({ key }))).map((entry) => `${brief(entry)}, ${entry.delta} follow`));
+  const keys = (await collect(kv.keys())).sort();
+  const counts = [(await kv.status()).values];
+  counts.push((await kv.purgeDeletes()).purged, (await kv.status()).values);
+  const trimmed = await historyOf(kv);
+
+  const options: KvWatchOptions[] = [
+    ...([{}, { include: 'history' }, { include: 'updates' }, { ignoreDeletes: true }, { key: 'x.*' }] as const),
+    ...[1, 4, 7, 12, 99].map((resumeFromRevision) => ({ resumeFromRevision })),
+    { resumeFromRevision: 3, key: 'x.a' },
+  ];
+  const watches = [];
+  for (const option of options) watches.push(await watch(kv, option));
+  writes.push(await kv.update('x.b', 'back', 6), await kv.delete('y.e'), await kv.create('y.e', 'new'));
+  writes.push(await kv.purge('y.e'), await kv.put('x.a', 'last'));
+  const watched = [];
+  // Revisions 13 and 14 are gone after the purge, so whether a watcher sees them depends on its speed.
+  for (const upTo of watches)
+    watched.push((await upTo(16)).filter(({ revision }) => revision < 13 || revision > 14).map(brief));
+  const { created } = (await kv.get('y.e')) as KvEntry;
+  // `@nats-io/kv` keeps a marker of the current millisecond.
+  await until('a millisecond has passed', () => Date.now() > created.getTime() + 2);
+  counts.push((await kv.purgeDeletes(0)).purged, (await kv.status()).values);
+  return { writes, gets, histories, keys, counts, trimmed, watched };
+}
+
+t.test('a program sees the same as with JetStream', async (t) => {
+  const kv = await kvm.create('same', { history: 3, ordered: true, timeout });
+  const beganMs = Date.now();
+  const seen = await program(kv);
+  const { counts, ...expected } = await program(
+    (await new NatsKvm(theirs).create('same', { history: 3, timeout })) as never,
+  );
+  // `purgeDeletes` of `@nats-io/kv` also removes x.b, which was written again after its deletion.
+  t.same(counts, [9, 2, 7, 6, 3]);
+  t.same(seen, { ...expected, counts: [9, 2, 7, 4, 5] });
+  t.same(await historyOf(kv), ['3 PUT x.a 3', '4 PUT x.a 4', '6 DEL x.b 0', '12 PUT x.b 4', '16 PUT x.a 4']);
+  const times = [
+    await kv.get('x.b', { revision: 6 }),
+    (await collect(kv.history({ key: 'x.b' })))[0],
+    (await (await watch(kv, { resumeFromRevision: 6 }))(6))[0],
+  ].map((entry) => Number(entry?.created));
+  t.equal(new Set(times).size, 1);
+  t.ok(
+    (times[0] as number) >= beganMs - 2000 && (times[0] as number) <= Date.now(),
+    'entries have the time of their write',
+  );
+});
+
+t.test('settings and labels are kept, and a bucket is sharded unless asked', async (t) => {
+  const labels = { description: 'for the shop', metadata: { team: 'a' } };
+  const sharded = await kvm.create('sharded', { ...labels, timeout });
+  t.match(await sharded.status(), { ...labels, ordered: false, values: 0, max_bytes: -1 });
+  await t.rejects(kvm.create('sharded', { ordered: true }), { code: 10003, message: /exists and is not ordered/ });
+  await t.rejects(sharded.watch({ resumeFromRevision: 1 }), { code: 10003, message: /is not ordered/ });
+  const kv = await kvm.create('kept', { ...labels, ordered: true, markerTTL: 90_000, max_bytes: 100_000, timeout });
+  await kv.put('key', 'value');
+  t.same(await kv.status(), {
+    ...{ ...labels, bucket: 'kept', ordered: true, values: 1, size: 8, markerTTL: 90_000, max_bytes: 100_000 },
+    ...{ history: 1, ttl: 0, replicas: 1, maxValueSize: -1 },
+  });
+
+  await kv.destroy();
+  await kvm.create('kept', { timeout });
+  await kv.put('key', 'value');
+  await kv.delete('key');
+  t.equal(await kv.get('key'), null, 'an open bucket follows a successor of the other kind');
+  t.same(await kv.purgeDeletes(0), { success: true, purged: 0 });
+});
+
+t.test('an expiry is a purge, except in a bucket with a TTL and no markerTTL', async (t) => {
+  const marked = await kvm.create('marked', { ordered: true, ttl: 3_600_000, markerTTL: 3_600_000, timeout });
+  const silent = await kvm.create('silent', { ordered: true, ttl: 3_600_000, timeout });
+  const upTo = await watch(silent, {});
+  const store = await cluster.client();
+  for (const kv of [marked, silent]) await kv.create('brief', '1', '1ms');
+  await until('the expiry is marked', async () => brief(await marked.get('brief')) === '2 PURGE brief 0');
+  const asked = headers();
+  asked.set('Ringraft-Versions', 'all');
+  await until('the hidden marker is written', async () =>
+    (await nats.request('kv.watch.silent.>', '', { headers: asked, timeout })).string().includes('hidden'),
+  );
+  t.equal((await store.put('silent', 'next', '1')).revision, 3);
+  t.equal(await silent.get('brief'), null);
+  t.same(await historyOf(silent), ['3 PUT next 1']);
+  t.same(
+    (await upTo(3)).map(brief).filter((line) => line !== '1 PUT brief 1'),
+    ['3 PUT next 1'],
+  );
+
+  const short = await kvm.create('short', { ordered: true, markerTTL: 1, timeout });
+  await short.purge('stays');
+  await short.purge('goes', { ttl: '1s' });
+  await until('a marker with a TTL goes', async () => (await historyOf(short)).join() === '1 PURGE stays 0');
+});
+
+t.test('a history and a watch span pages, with values that exceed one', async (t) => {
+  const kv = await kvm.create('large', { ordered: true, history: 2, timeout });
+  // In JSON each of these bytes takes six, so the third value fits into no response of a watch.
+  const bytes = [100_000, 100_001, 400_000, 1];
+  for (const [at, length] of bytes.entries()) await kv.put(`k${Math.max(at, 1)}`, Buffer.alloc(length, 1));
+  const expected = ['1 PUT k1 100000', '2 PUT k1 100001', '3 PUT k2 400000', '4 PUT k3 1'];
+  const history = await collect(kv.history());
+  t.same(history.map(brief), expected);
+  t.same(
+    history.map(({ delta }) => delta === 0),
+    [false, false, false, true],
+  );
+  t.same((await (await watch(kv, { resumeFromRevision: 2 }))(4)).map(brief), expected.slice(1));
+});
+
+t.test('the headers for markers are honoured or refused by name', async (t) => {
+  const markers = { 'Ringraft-Markers': 'true' };
+  const drop = { ...markers, 'Ringraft-Drop-Below': '99' };
+  await (await kvm.open('default')).put('x.a', 'stays');
+  for (const [subject, given, message] of [
+    ['del.default', drop, /bucket default is not ordered/],
+    ['del.same', { 'Ringraft-Drop-Below': '99' }, /Drop-Below is a revision, for del with/],
+    ['del.same', { ...drop, 'Ringraft-Drop-Below': 'all' }, /Drop-Below is a revision/],
+    [
+      'del.same',
+      { ...drop, 'Kv-Expected-Revision': '1' },
+      /Kv-Expected-Revision cannot go with header Ringraft-Drop-Below/,
+    ],
+    ['del.same', { 'Ringraft-Markers': 'transient' }, /is true, or transient for a purge/],
+    ['get.same', { ...markers, 'Kv-Consistency': 'one' }, /Kv-Consistency cannot go with/],
+    ['incr.same', markers, /is for get, put and del/],
+  ] as const) {
+    const sent = headers();
+    for (const [name, value] of Object.entries(given)) sent.set(name, value);
+    const reply = await nats.request(`kv.${subject}.x.a`, '', { headers: sent, timeout });
+    t.match(reply.json(), { error: { code: 'BAD_REQUEST', happened: 'no', message } });
+  }
+  for (const bucket of ['default', 'same']) t.equal((await (await kvm.open(bucket)).get('x.a'))?.operation, 'PUT');
+});

@@ -21,10 +21,10 @@ t.setTimeout(hangGuardMs);
 
 type Event = { readonly op: string; readonly key: string; readonly revision: number; readonly marker?: string };
 
-async function startSite(shards: number) {
+async function startSite(shards: number, maxPayload: string) {
   const leafPort = await freePort();
   const cluster = await readyCluster(t, {
-    ...{ nodes: 1, shards, natsConfig: `leafnodes { listen: "127.0.0.1:${leafPort}" }` },
+    ...{ nodes: 1, shards, natsConfig: `leafnodes { listen: "127.0.0.1:${leafPort}" }\nmax_payload: ${maxPayload}` },
     settings: { jetstreamDomain: 'ringraft', jetstreamLeafServers: [`nats://127.0.0.1:${leafPort}`] },
   });
   const nats = await connect({ servers: cluster.nats.url });
@@ -61,7 +61,7 @@ async function startSite(shards: number) {
 
 const link = await Link.open();
 t.teardown(() => link.close());
-const [paris, oslo] = await Promise.all([startSite(2), startSite(3)]);
+const [paris, oslo] = await Promise.all([startSite(2, '2MB'), startSite(3, '1MB')]);
 link.leadTo(paris.cluster.nats.url);
 
 const mirror = (name: string, ...more: string[]) =>
@@ -204,6 +204,17 @@ t.test('a mirror starts over for a new source bucket, and after a divergence onl
   link.cut();
   link.leadTo(paris.cluster.nats.url);
   link.heal();
+});
+
+t.test('a mirror copies values that exceed a page, and stops at one that its cluster cannot serve', async (t) => {
+  await paris.cluster.output('bucket', 'create', 'large', '--ordered');
+  const value = Buffer.alloc(500_000, 1);
+  await paris.store.put('large', 'fits', value);
+  await mirror('large');
+  t.ok((await until('the value arrives', () => oslo.store.get('large', 'fits'))).value.equals(value));
+  await paris.store.put('large', 'beyond', Buffer.alloc(950_000, 1));
+  await untilMirror(oslo.cluster, 'large', ({ problem = '' }) => /950000 bytes.*max_payload/.test(problem));
+  t.equal(await oslo.store.get('large', 'beyond'), undefined);
 });
 
 t.test('a mirror of the other kind is refused', async (t) => {

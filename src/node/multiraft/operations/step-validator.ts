@@ -43,7 +43,7 @@ import type { LocalMap } from '../map/local-map.js';
 import { faultOfCopy, faultOfKey } from './ordered-checks.js';
 import { errorResult } from './results.js';
 import { faultOfSize, followsWords, givesTime } from './validator.js';
-import { appendLimitOf, type ValueLimitParts } from './value-limit.js';
+import { appendLimitOf, faultOfRestoredSize, type ValueLimitParts } from './value-limit.js';
 
 const identityBytes = 8;
 const kinds: ReadonlySet<number> = new Set(Object.values(StepKind));
@@ -146,7 +146,9 @@ export class StepValidator {
       const value = isCopying(one) ? emptyBytes : one.value;
       const bucket = inForce(this.parts.maps.bucket(bucketId) as MapBucket);
       const size =
-        faultOfSize({ key, value, expectedValue: emptyBytes }, bucket, this.parts) ?? this.faultOfOldCheck(one, bucket);
+        faultOfSize({ key, value, expectedValue: emptyBytes }, bucket, this.parts) ??
+        (kind === OperationKind.Replay ? faultOfRestoredSize(this.parts, one.value) : undefined) ??
+        this.faultOfOldCheck(one, bucket);
       if (size !== undefined) return errorResult(requestId, 'TOO_LARGE', size);
       if (bucket.mirror !== undefined && kind !== OperationKind.Get && !this.isOfMirror(step)) {
         return errorResult(requestId, 'BAD_REQUEST', followsWords(bucket));

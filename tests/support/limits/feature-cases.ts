@@ -187,7 +187,7 @@ export const featureCases: LimitCases = {
       await p.done(p.subject('add', 'k'), Buffer.alloc(250_000, 'a'));
       await p.refused('TOO_LARGE', /more than \d+ bytes/, [p.subject('add', 'k'), Buffer.alloc(13_000, 'b')]);
       const needs = new RegExp(`needs a max_payload of ${p.stated(4_195_456)} `);
-      await p.refused('TOO_LARGE', needs, () => p.node.client.put(p.bucket, 'k', Buffer.alloc(2 ** 20)));
+      await p.refused('TOO_LARGE', needs, () => p.node.client.add(p.bucket, 'k', Buffer.alloc(2 ** 20)));
     },
   },
   'siblings of a key': {

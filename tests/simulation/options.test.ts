@@ -33,6 +33,7 @@ test('features of buckets meet only in the same bucket or its copy', (t) => {
   t.deepEqual(effects.pairs, ['lock + split', 'lock + ttl', 'split + ttl', 'split + watch']);
   const table = new PairTable();
   table.add(effects.pairs);
-  t.is(table.holes.length, (features.length * (features.length - 1)) / 2 - 4);
+  t.is(table.holes.length, (features.length * (features.length - 1)) / 2 - 5);
   t.true(table.holes.includes('ttl + watch'));
+  t.false(table.holes.includes('eviction + ordered'), 'no bucket can have both');
 });

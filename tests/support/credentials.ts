@@ -45,7 +45,7 @@ export class JwtOperator {
   get serverConfig(): string {
     const [operator, account] = [this.operator, this.account];
     const accountJwt = signed(operator, account, {
-      nats: { type: 'account', version: 2, limits: { ...unlimited, conn: -1 } },
+      nats: { type: 'account', version: 2, limits: { ...unlimited, conn: -1, leaf: -1 } },
     });
     return `
       operator: "${signed(operator, operator, { nats: { type: 'operator', version: 2 } })}"
@@ -53,13 +53,13 @@ export class JwtOperator {
       resolver_preload: { ${account.getPublicKey()}: "${accountJwt}" }`;
   }
 
-  /** The text of a `.creds` file. With `endMs` 0 it never expires. */
-  credentials(name: string, endMs: number): string {
+  /** The text of a `.creds` file. With `endMs` 0 it never expires. `claims` may hold permissions. */
+  credentials(name: string, endMs: number, claims: object = {}): string {
     const user = createUser();
     const jwt = signed(this.account, user, {
       name,
       exp: endMs / 1000,
-      nats: { type: 'user', version: 2, ...unlimited },
+      nats: { type: 'user', version: 2, ...unlimited, ...claims },
     });
     const block = (title: string, text: string) => `-----BEGIN ${title}-----\n${text}\n------END ${title}------\n\n`;
     return block('NATS USER JWT', jwt) + block('USER NKEY SEED', Buffer.from(user.getSeed()).toString());

@@ -6,6 +6,7 @@
  * responds to its probe, such as JetStream on another server. It must not take over while that responder restarts.
  */
 import { type Clock, emptyBytes, type Logger, type Timer } from '../../base/index.js';
+import { jetStreamSubjects } from '../../protocol/config/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 
 export type DefaultSubjectsParts = {
@@ -63,7 +64,7 @@ export class DefaultSubjects {
     if (this.subscriptions.length > 0) return;
     // Each cluster has its own queue group, so that a probe reaches all of them.
     const options = { queue: `ringraft-${cluster}` };
-    this.subscriptions = ['$JS.API.>', '$KV.>'].map((subject) =>
+    this.subscriptions = jetStreamSubjects({ jetstreamDefault: true }, '>').map((subject) =>
       bus.subscribe('client', subject, (message) => this.receive(message), options),
     );
     logger.info({}, 'JetStream clients are served without a domain');

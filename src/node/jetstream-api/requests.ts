@@ -1,7 +1,7 @@
 /** Routes each JetStream API request to its handler. */
 
 import { isRingraftError, type RingraftError } from '../../base/index.js';
-import { jetStreamRoot } from '../../protocol/config/index.js';
+import { flowControlRoot, flowControlVerb } from '../../protocol/config/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
 import type { ClusterMap, MapBucket } from '../../protocol/wire/index.js';
 import { type Answer, apiAnswer, directAnswer, jsonAnswer, messageAnswer, statusAnswer } from './answers.js';
@@ -123,7 +123,7 @@ const forConsumer =
 const handlers: Readonly<Record<string, Handler>> = {
   INFO: accountInfo,
   'CONSUMER.CREATE': ({ consumers, domain }, rest, { config }, { replyTo = '' }) =>
-    consumers.create(rest, config, jetStreamRoot(domain), replyTo),
+    consumers.create(rest, config, flowControlRoot(domain), replyTo),
   'CONSUMER.INFO': forConsumer('INFO'),
   'CONSUMER.DELETE': forConsumer('DELETE'),
   'CONSUMER.FLOW': forConsumer('FLOW'),
@@ -165,7 +165,7 @@ async function pull({ consumers }: HandlerParts, rest: string, message: BusMessa
 }
 
 /** Whether it is a client's answer to flow control, which has no reply subject. */
-export const isFlowControl = (asked: string): boolean => asked.startsWith('CONSUMER.FLOW.');
+export const isFlowControl = (asked: string): boolean => asked.startsWith(flowControlVerb);
 
 /** Whether the request writes no key. Only a publish to a key's subject does. */
 export const isRead = (asked: string): boolean => !asked.startsWith(writeRoot);

@@ -10,7 +10,7 @@
  */
 import { isRingraftError, type Logger } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
-import { jetStreamRoot } from '../../protocol/config/index.js';
+import { flowControlRoot, flowControlVerb, jetStreamRoot } from '../../protocol/config/index.js';
 import type { Bus, BusMessage, BusSubscription } from '../../protocol/transport/index.js';
 import { queueGroup } from '../../protocol/wire/index.js';
 import type { Responder, Ticket } from '../api/index.js';
@@ -63,12 +63,14 @@ class JetStreamService implements JetStreamApi {
     this.responder = responder;
     const handlerFor = (domain: string | undefined) => {
       const asking = { client, domain, consumers, managesBuckets, ordered: delivery.watches.ordered };
-      const root = jetStreamRoot(domain);
+      const [root, flowRoot] = [jetStreamRoot(domain), flowControlRoot(domain)];
       return (message: BusMessage): void => {
         const { subject } = message;
         // Without a domain, a write has no prefix. With the prefix it would get past permissions that deny the key.
         const isWhole = domain === undefined && (subject.startsWith('$KV.') || subject.startsWith(`${root}$KV.`));
-        this.receive(asking, isWhole ? subject : subject.slice(root.length), message);
+        if (subject.startsWith(flowRoot))
+          this.receive(asking, flowControlVerb + subject.slice(flowRoot.length), message);
+        else this.receive(asking, isWhole ? subject : subject.slice(root.length), message);
       };
     };
     if (isDefault === true) {

@@ -92,10 +92,10 @@ export class Consumers {
   }
 
   /**
-   * `rest` is `<stream>[.<name>[.<filter>]]`, and `root` the prefix under which the client reaches the API. Rejects with a
-   * RingraftError if the store refuses the listing.
+   * `rest` is `<stream>[.<name>[.<filter>]]`, and `flowRoot` the prefix of the client's answers to flow control.
+   * Rejects with a RingraftError if the store refuses the listing.
    */
-  async create(rest: string, config: unknown, root: string, replyTo: string): Promise<object | Refusal> {
+  async create(rest: string, config: unknown, flowRoot: string, replyTo: string): Promise<object | Refusal> {
     const { client, clock, mayAnswer } = this.parts;
     const [stream = '', name, ...filter] = rest.split('.');
     const bucketName = bucketOf(stream);
@@ -118,7 +118,7 @@ export class Consumers {
       throw new RingraftError('BUSY', `this node has ${maxConsumers} consumers`);
     }
     const source = await onBucket(client, bucketName, (current) => this.open(current, settings));
-    return this.add(link, root, bucketName, settings, source);
+    return this.add(link, flowRoot, bucketName, settings, source);
   }
 
   private async open(bucket: MapBucket, settings: ConsumerSettings): Promise<Source> {
@@ -141,7 +141,7 @@ export class Consumers {
   /** Returns the consumer's info from before its first delivery. */
   private add(
     link: Pick<ConsumerParts, 'leaf' | 'interest'>,
-    root: string,
+    flowRoot: string,
     bucket: string,
     settings: PushSettings | PullSettings,
     source: Source,
@@ -156,7 +156,7 @@ export class Consumers {
     const consumer =
       settings.type === 'pull'
         ? new PullConsumer(parts, bucket, settings, source)
-        : new PushConsumer(parts, bucket, settings, source, root);
+        : new PushConsumer(parts, bucket, settings, source, flowRoot);
     const subscription = bus.subscribe('client', subject, ({ payload, replyTo }) => {
       void this.execute(consumer, payload.toString()).then((answer) => {
         if (replyTo !== undefined) bus.publish('client', replyTo, Buffer.from(JSON.stringify(answer)));
@@ -177,7 +177,7 @@ export class Consumers {
   async order(verb: 'INFO' | 'DELETE' | 'FLOW', rest: string): Promise<object | Refusal> {
     const subject = this.subjectOf(rest);
     if (typeof subject !== 'string') return subject;
-    return (await this.send(subject, verb === 'FLOW' ? `CONSUMER.FLOW.${rest}` : verb)) ?? noConsumer;
+    return (await this.send(subject, verb === 'FLOW' ? `FLOW ${rest}` : verb)) ?? noConsumer;
   }
 
   /**
@@ -235,8 +235,7 @@ export class Consumers {
   }
 
   /**
-   * `command` is `INFO`, `DELETE`, `NEXT <reply subject> <body>`, or the subject, without its root, on which the client
-   * answered flow control.
+   * `command` is `INFO`, `DELETE`, `NEXT <reply subject> <body>`, or `FLOW <subject without its root>`.
    */
   private async execute(consumer: Consumer, command: string): Promise<object> {
     if (command === 'INFO') {
@@ -251,7 +250,7 @@ export class Consumers {
       return { code: 409, description: 'Consumer is push based' };
     }
     if (command === 'DELETE') consumer.end('deleted');
-    else if (consumer instanceof PushConsumer) consumer.onConfirmed(command);
+    else if (consumer instanceof PushConsumer) consumer.onConfirmed(command.slice('FLOW '.length));
     return { success: true };
   }
 

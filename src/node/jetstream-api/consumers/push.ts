@@ -25,13 +25,13 @@ export class PushConsumer extends Consumer {
   private timer: Timer | undefined;
   private stopListening = (): void => {};
 
-  /** `root` is the prefix of the API's subjects, with its trailing dot. */
+  /** `flowRoot` is the prefix of the client's answers to flow control, with its trailing dot. */
   constructor(
     parts: ConsumerParts,
     bucket: string,
     private readonly push: PushSettings,
     source: Source,
-    private readonly root: string,
+    private readonly flowRoot: string,
   ) {
     super(parts, bucket, push, source);
     this.hasListing = source.pending > 0;
@@ -73,7 +73,7 @@ export class PushConsumer extends Consumer {
 
   /** The client has answered the flow control request with this subject, which is given without its root. */
   onConfirmed(subject: string): void {
-    if (this.root + subject !== this.unconfirmed) return;
+    if (this.flowRoot + subject !== this.unconfirmed) return;
     this.unconfirmed = undefined;
     this.wake();
   }
@@ -132,7 +132,7 @@ export class PushConsumer extends Consumer {
     }
     if (this.hasEnded) return;
     if (this.push.hasFlowControl) {
-      this.unconfirmed = `${this.root}CONSUMER.FLOW.${this.stream}.${this.push.name}.${this.sequence}`;
+      this.unconfirmed = `${this.flowRoot}${this.stream}.${this.push.name}.${this.sequence}`;
       this.askForConfirmation();
     }
     await this.flushWindow();

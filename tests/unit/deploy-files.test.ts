@@ -82,6 +82,13 @@ test('the manifests have a valid configuration, whose nodes are the first pods, 
   const ask = (line: string) => parseDaemonFlags(flagsOf(line), { KVD_NODE: `${name}-3`, KVD_CONFIG: path });
   t.like(ask(founds), { join: undefined });
   t.like(ask(joins), { join: { cluster } });
+  for (const { nats, jetstreamLeafServers } of [loadConfig(path), joinConfig(path, newcomer)]) {
+    t.deepEqual(
+      jetstreamLeafServers,
+      nats.servers.map((url) => url.replace(':4222', ':7422')),
+      'every pod has a leaf connection',
+    );
+  }
   for (const mounted of ['/etc/ringraft', dataDirectory]) t.true(manifests.includes(`mountPath: ${mounted}\n`));
 });
 

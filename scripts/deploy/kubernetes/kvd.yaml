@@ -1,4 +1,5 @@
-# Three nodes of a Ringraft cluster, for an existing NATS service at nats:4222. docs/deployment.md says what to change.
+# Three nodes of a Ringraft cluster, for an existing NATS service at nats:4222, with its leafnode port at nats:7422.
+# docs/deployment.md says what to change.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -9,6 +10,8 @@ data:
       "cluster": "demo",
       "nodes": [{ "id": "kvd-0" }, { "id": "kvd-1" }, { "id": "kvd-2" }],
       "management": { "downAfterMs": 900000 },
+      "jetstreamDomain": "ringraft",
+      "jetstreamLeafServers": ["nats://nats:7422"],
       "nats": { "servers": ["nats://nats:4222"] }
     }
 ---

@@ -27,6 +27,8 @@ t.test('a program reaches only its own keys', async (t) => {
   await orders.put('a', 'own');
   t.equal((await orders.get('a'))?.string(), 'own');
   t.same(await collect(orders.keys()), ['a']);
+  const pulling = await (await cluster.connectAs('app-shop')).jetstream({ timeout: 20_000 }).consumers.get('KV_orders');
+  t.equal((await pulling.next())?.subject, '$KV.orders.a');
   await t.rejects(orders.destroy(), { message: /jetstreamManagesBuckets/i });
   await t.rejects(open('app-shop', 'carts'), refused);
   const carts = await open('app-web', 'carts');

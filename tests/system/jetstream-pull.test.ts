@@ -188,6 +188,30 @@ for (const bucket of buckets) {
   });
 }
 
+t.test('ordered bucket: a push consumer waits for a stopped reader, which then misses nothing', async (t) => {
+  const received: Msg[] = [];
+  const deliverSubject = createInbox();
+  const subscription = old.subscribe(deliverSubject, { callback: (_, message) => void received.push(message) });
+  const push = { deliver_subject: deliverSubject, flow_control: true, idle_heartbeat: 200 * ms };
+  const { create } = consumersOf(old, 'ordered');
+  const { num_pending: count } = await create('stopped', { ...push, filter_subject: '$KV.ordered.many.*' });
+  const entries = (): Msg[] => received.filter(({ subject }) => subject.startsWith('$KV.'));
+  await until('the consumer asks again', () => received.length - entries().length >= 3);
+  t.ok(entries().length * 3000 <= 512 * 1024, `${entries().length} of ${count} values`);
+  for (const value of ['first', 'second']) await store.put('ordered', 'many.late', value);
+  await until('all is delivered', () => {
+    received.findLast(({ reply }) => reply?.startsWith('$JS.FC.'))?.respond();
+    return entries().length === count + 2;
+  });
+  t.same(
+    entries()
+      .slice(count)
+      .map((message) => message.string()),
+    ['first', 'second'],
+  );
+  subscription.unsubscribe();
+});
+
 t.test('a consumer that is created again replaces the first, on whichever node', async (t) => {
   const { create, pull } = consumersOf(old, 'ordered');
   for (let times = 0; times < 9; times++) {

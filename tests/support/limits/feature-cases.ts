@@ -260,6 +260,7 @@ export const featureCases: LimitCases = {
     file: 'tests/unit/node/jetstream-api/consumers.test.ts',
     title: 'a stalled consumer gives way',
   },
+  'waiting pull requests': { file: 'tests/unit/node/jetstream-api/pull.test.ts', title: 'and 16,384 at a node' },
   'buckets ever created': { file: 'tests/unit/node/cluster/bucket-commands.test.ts', title: 'and 65,534 in a life' },
   shards: {
     async run(p) {

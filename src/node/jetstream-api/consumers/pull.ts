@@ -38,8 +38,14 @@ type Waiting = Pick<PullRequest, 'heartbeatMs' | 'isNoWait'> & {
 /** A timer cannot wait arbitrarily long. */
 const maxTimerMs = 3_600_000;
 
-/** Some clients subscribe once with a wildcard, and give each request its own last token. */
-const subscriptionsOf = (replyTo: string): readonly string[] => [replyTo, replyTo.replace(/[^.]+$/, '*')];
+/**
+ * Some clients subscribe once with a wildcard, and give each request its own last token. From 2.10 on, nats-server has one
+ * subscription for all responses to other accounts.
+ */
+function subscriptionsOf(replyTo: string): readonly string[] {
+  const ofImports = /^_R_\.[^.]+\./.exec(replyTo)?.[0];
+  return [replyTo, ofImports === undefined ? replyTo.replace(/[^.]+$/, '*') : `${ofImports}>`];
+}
 
 /** The size by which clients count `max_bytes`. The reply subject includes the key's subject after an `@`. */
 const sizeOf = ({ payload, options: { replyTo = '', headers } }: Message): number =>

@@ -122,7 +122,6 @@ t.test('what a bucket cannot be is refused by name, and creates nothing', async 
     t.match(await ask(`STREAM.${verb}.KV_odd`), { error: { err_code: 10059 } }, verb);
   const nested = `{"metadata":{"a":${'['.repeat(20_000)}${']'.repeat(20_000)}}}`;
   t.match((await old.request('$JS.API.STREAM.CREATE.KV_odd', nested, { timeout })).string(), /metadata must be/);
-  t.match((await ask('$KV.staff.a')).error?.description, /is not served/);
   t.equal((await cluster.kvctl(['bucket', 'create', 'cache', '--max-bytes', '1MiB', '--evict'])).code, 0);
   t.match((await ask('STREAM.UPDATE.KV_cache')).error?.description, /eviction policy/);
   t.match((await ask('STREAM.DELETE.KV_carts')).error?.description, /leaderless/);

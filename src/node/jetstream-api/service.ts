@@ -7,6 +7,9 @@
  *    is refused with a message that says what to do instead.
  * 2. A write without a reply subject is still executed, and so is an answer to flow control. Any other request without
  *    one is ignored.
+ * 3. Without a domain, a write has no prefix, and `$JS.API.$KV.>` is no request. Executing it would get past permissions
+ *    that deny the key. Refusing it would report a failure for a write that succeeds, because an account that imports
+ *    `$JS.API.>` and `$KV.>` under one prefix sends each write to both.
  */
 import { isRingraftError, type Logger } from '../../base/index.js';
 import type { RingraftClient } from '../../client/direct/index.js';
@@ -66,11 +69,10 @@ class JetStreamService implements JetStreamApi {
       const [root, flowRoot] = [jetStreamRoot(domain), flowControlRoot(domain)];
       return (message: BusMessage): void => {
         const { subject } = message;
-        // Without a domain, a write has no prefix. With the prefix it would get past permissions that deny the key.
-        const isWhole = domain === undefined && (subject.startsWith('$KV.') || subject.startsWith(`${root}$KV.`));
+        if (domain === undefined && subject.startsWith(`${root}$KV.`)) return;
         if (subject.startsWith(flowRoot))
           this.receive(asking, flowControlVerb + subject.slice(flowRoot.length), message);
-        else this.receive(asking, isWhole ? subject : subject.slice(root.length), message);
+        else this.receive(asking, subject.startsWith(root) ? subject.slice(root.length) : subject, message);
       };
     };
     if (isDefault === true) {

@@ -18,6 +18,8 @@ const headerNames = {
   stream: 'Nats-Expected-Stream',
   messageId: 'Nats-Msg-Id',
   ttl: 'Nats-TTL',
+  /** nats-server adds this to a request that it imports from another account. It asks for nothing. */
+  origin: 'Nats-Request-Info',
 } as const;
 const known: ReadonlySet<string> = new Set(Object.values(headerNames));
 

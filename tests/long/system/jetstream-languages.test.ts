@@ -1,37 +1,57 @@
 /**
- * Goal: Go and C programs written for JetStream's key-value buckets can use Ringraft buckets by setting only the
- * domain.
- * Method: such programs, built with Debian's client packages, run against a real cluster, and every printed line is
- * checked. Needs `apt-get install golang-go golang-github-nats-io-go-nats-dev gcc libc6-dev libnats-dev`; a missing
- * language is skipped.
+ * Goal: Go, Python and C programs written for JetStream's key-value buckets run unchanged with ordered buckets of their
+ * own, and can use a sharded bucket by setting only the domain.
+ * Method: such programs run against a real cluster, and every printed line is checked. The unchanged ones must print the
+ * same with real JetStream. Needs `apt-get install golang-go golang-github-nats-io-go-nats-dev gcc libc6-dev libnats-dev`
+ * and `pip install nats-py`; a missing language is skipped.
  */
-import { spawnSync } from 'node:child_process';
+import { execFile, spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import t from 'tap';
-import { allNew, TestCluster } from '../../support/cluster.js';
 import { hangGuardMs } from '../../support/hang-guard.js';
+import { startJetStream, startRingraft } from '../../support/jetstream-comparison/servers.js';
 import { freePort } from '../../support/nats-server.js';
+import { readyCluster } from '../../support/ready-cluster.js';
+
+type Command = readonly [program: string, ...args: string[]];
 
 type Language = {
-  readonly compiler: string;
-  readonly source: string;
-  /** A path that exists if the client library is installed. */
-  readonly client: string;
-  readonly args: (source: string, binary: string) => readonly string[];
-  readonly prints: string;
+  /** Why the language cannot be tested on this machine, or false. */
+  readonly lacking: string | false;
+  /** Returns the command that runs the program. */
+  readonly build: (source: string, binary: string) => Promise<Command>;
+  readonly unchanged: string;
+  readonly withDomain?: { readonly source: string; readonly prints: string };
 };
 
+t.setTimeout(hangGuardMs);
+
+const directory = mkdtempSync(join(tmpdir(), 'ringraft languages '));
+t.teardown(() => rmSync(directory, { recursive: true, force: true }));
+
 const goPackages = '/usr/share/gocode';
+const env = { ...process.env, GOPATH: goPackages, GO111MODULE: 'off', GOCACHE: join(directory, 'cache'), GOFLAGS: '' };
+
+/** Returns what the command prints. Rejects if it fails. */
+const run = async ([program, ...args]: Command): Promise<string> =>
+  (await promisify(execFile)(program, args, { env })).stdout;
+
+function lacking(compiler: string, client: string): string | false {
+  if (spawnSync(compiler, ['--help']).error !== undefined) return `${compiler} is not installed`;
+  return existsSync(client) ? false : `${client} is not there`;
+}
 
 const languages: Readonly<Record<string, Language>> = {
   Go: {
-    compiler: 'go',
-    source: 'jetstream-go-client.go',
-    client: join(goPackages, 'src', 'github.com', 'nats-io', 'nats.go'),
-    args: (source, binary) => ['build', '-o', binary, source],
-    prints: `a bucket that is not there: nats: bucket not found
+    lacking: lacking('go', join(goPackages, 'src', 'github.com', 'nats-io', 'nats.go')),
+    build: (source, binary) => run(['go', 'build', '-o', binary, source]).then(() => [binary]),
+    unchanged: 'jetstream-go-ordered.go',
+    withDomain: {
+      source: 'jetstream-go-client.go',
+      prints: `a bucket that is not there: nats: bucket not found
 making it: nats: there is no bucket nowhere; an administrator makes it: kvctl bucket create nowhere, or sets jetstreamManagesBuckets
 making one that is there: orders
 get: true
@@ -47,13 +67,20 @@ keys: [go.a] <nil>
 watch: one, then the marker: true
 watch: go.a KeyValueDeleteOp
 `,
+    },
+  },
+  Python: {
+    lacking: spawnSync('python3', ['-c', 'import nats.js']).status !== 0 && 'python3 with nats-py is not installed',
+    build: async (source) => ['python3', source],
+    unchanged: 'jetstream-python-ordered.py',
   },
   C: {
-    compiler: 'gcc',
-    source: 'jetstream-c-client.c',
-    client: '/usr/include/nats/nats.h',
-    args: (source, binary) => ['-o', binary, source, '-lnats'],
-    prints: `a bucket that is not there: Not Found
+    lacking: lacking('gcc', '/usr/include/nats/nats.h'),
+    build: (source, binary) => run(['gcc', '-o', binary, source, '-lnats']).then(() => [binary]),
+    unchanged: 'jetstream-c-ordered.c',
+    withDomain: {
+      source: 'jetstream-c-client.c',
+      prints: `a bucket that is not there: Not Found
 a bucket: OK
 get: Not Found
 create: OK
@@ -74,44 +101,53 @@ c.a is one
 delete: OK
 c.a is deleted: 1
 `,
+    },
   },
 };
 
-function lacking({ compiler, client }: Language): string | false {
-  if (spawnSync(compiler, ['--help']).error !== undefined) return `${compiler} is not installed`;
-  return existsSync(client) ? false : `${client} is not there`;
-}
+/** The output of the unchanged program in every language. Revision 1 has left the history, and 2 is that of another key. */
+const unchangedPrints = `status: 5 values, history 3, TTL 3600 s
+revision: 3 PUT chairs [2]
+revision: 1 not found
+revision: 2 not found
+history: 3 PUT chairs [2]
+history: 4 PUT chairs [3]
+history: 5 PUT chairs [4]
+history: 2 PUT lamps [7]
+history: 6 DEL lamps []
+key: chairs
+initial: 5 PUT chairs [4]
+initial: 6 DEL lamps []
+change: 7 PUT lamps [8]
+change: 8 PURGE chairs []
+without markers: 3 values
+bucket: not found
+`;
 
-t.setTimeout(hangGuardMs);
+const commandOf = ({ build }: Language, source: string): Promise<Command> =>
+  build(join(process.cwd(), 'tests', 'long', 'system', source), join(directory, `${source}.out`));
 
-const directory = mkdtempSync(join(tmpdir(), 'ringraft languages '));
-let cluster: TestCluster | undefined;
-t.teardown(async () => {
-  await cluster?.stop();
-  rmSync(directory, { recursive: true, force: true });
+t.test('unchanged programs', async (t) => {
+  const [jetStream, ringraft] = [await startJetStream(t), await startRingraft(t)];
+  for (const [name, language] of Object.entries(languages)) {
+    await t.test(`a program in ${name} prints what it prints with JetStream`, { skip: language.lacking }, async (t) => {
+      const command = await commandOf(language, language.unchanged);
+      t.equal(await run([...command, jetStream.url]), unchangedPrints, 'JetStream');
+      t.equal(await run([...command, ringraft.url]), unchangedPrints, 'Ringraft');
+    });
+  }
 });
 
-for (const [name, language] of Object.entries(languages)) {
-  t.test(`a program in ${name} for JetStream, given the domain`, { skip: lacking(language) }, async (t) => {
-    const { compiler, source, args, prints } = language;
-    const binary = join(directory, compiler);
-    const env = {
-      ...process.env,
-      GOPATH: goPackages,
-      GO111MODULE: 'off',
-      GOCACHE: join(directory, 'cache'),
-      GOFLAGS: '',
-    };
-    const path = join(process.cwd(), 'tests', 'long', 'system', source);
-    const built = spawnSync(compiler, args(path, binary), { env, encoding: 'utf8' });
-    t.equal(built.status, 0, built.stderr);
-    const buckets = [{ name: 'orders', id: 1 }];
-    const leaf = `127.0.0.1:${await freePort()}`;
-    const settings = { jetstreamDomain: 'ringraft', jetstreamLeafServers: [`nats://${leaf}`], buckets };
-    cluster ??= await TestCluster.start({ shards: 2, natsConfig: `leafnodes { listen: "${leaf}" }`, settings });
-    await cluster.untilLed(allNew);
-    const ran = spawnSync(binary, [cluster.nats.url], { encoding: 'utf8' });
-    t.equal(ran.stdout, prints);
-    t.equal(ran.status, 0);
-  });
-}
+t.test('programs that are given the domain', async (t) => {
+  const leaf = `127.0.0.1:${await freePort()}`;
+  const buckets = [{ name: 'orders', id: 1 }];
+  const settings = { jetstreamDomain: 'ringraft', jetstreamLeafServers: [`nats://${leaf}`], buckets };
+  const cluster = await readyCluster(t, { shards: 2, natsConfig: `leafnodes { listen: "${leaf}" }`, settings });
+  for (const [name, language] of Object.entries(languages)) {
+    const { withDomain } = language;
+    if (withDomain === undefined) continue;
+    await t.test(`a program in ${name} uses a sharded bucket`, { skip: language.lacking }, async (t) => {
+      t.equal(await run([...(await commandOf(language, withDomain.source)), cluster.nats.url]), withDomain.prints);
+    });
+  }
+});

@@ -1,6 +1,6 @@
 /**
  * Reclaims the disk space of keys whose TTL has expired. Expired keys are already invisible to all reads, so this is
- * not urgent.
+ * not urgent, except that the watchers of an ordered bucket wait for the marker.
  *
  * Invariants:
  * 1. Only a leader reclaims the keys of its shards, through a log command, so that every replica removes the same keys.
@@ -81,6 +81,7 @@ export class ExpirySweeper {
       this.schedule(soonMs);
       return;
     }
+    store.hints.flushDueBy(clock.wallMs() + everyMs);
     store.hints.due(clock.wallMs(), this.after, maxPerRound).then(
       (keys) => {
         if (this.stopped) return;

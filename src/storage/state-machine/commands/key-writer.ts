@@ -257,7 +257,9 @@ export class KeyWriter {
   }
 
   addHint(shard: ShardState, of: KeyOf, expiresAtMs: number): void {
-    this.parts.pipeline.pendingOf(shard).put(expiryKey(expiresAtMs, dataKeyOf(of)), indexValue);
+    const pending = this.parts.pipeline.pendingOf(shard);
+    pending.put(expiryKey(expiresAtMs, dataKeyOf(of)), indexValue);
+    if (isOrderedKey(of.key)) pending.firstOrderedHintMs = Math.min(pending.firstOrderedHintMs, expiresAtMs);
     this.parts.hints.noteGrowth(1);
   }
 

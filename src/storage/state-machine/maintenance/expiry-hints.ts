@@ -72,6 +72,16 @@ export class ExpiryHints {
     return expiredKeys(this.parts.engine, nowMs, after, count);
   }
 
+  /**
+   * Starts to write the pending hints of ordered buckets that are due by then, because `due` reads only the engine. In
+   * such a bucket, clients see when a marker appears and when it goes.
+   */
+  flushDueBy(wallMs: number): void {
+    for (const shard of this.parts.shards.values()) {
+      if (shard.pending !== undefined && shard.pending.firstOrderedHintMs <= wallMs) void this.waits.written(shard);
+    }
+  }
+
   /** Removes the stale ones of these hints, reading a few values at a time. Returns how many it removed. */
   async dropStale(hints: readonly ExpiredKey[], mayDrop: (hint: ExpiredKey) => boolean = () => true): Promise<number> {
     let dropped = 0;

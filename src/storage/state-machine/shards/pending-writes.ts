@@ -21,6 +21,8 @@ export class PendingWrites {
   /** The values of `bytes` and `added` that the pipeline has accounted for so far. */
   countedBytes = 0;
   countedAdded = 0;
+  /** The earliest time among the expiry hints of ordered buckets. */
+  firstOrderedHintMs = Number.POSITIVE_INFINITY;
   /** Callbacks to run once the changes are written. */
   readonly actions: (() => void)[] = [];
 

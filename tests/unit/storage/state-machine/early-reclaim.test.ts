@@ -2,9 +2,12 @@
  * Goal: every expired key is eventually reclaimed, whatever the clocks do. A leader whose clock is briefly ahead may
  * find a key that has not expired yet; if the expiry hint were deleted then, the key would stay forever.
  */
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from '#ava';
+import { orderedPrefix, systemClock } from '../../../../src/base/index.js';
 import { CommandKind } from '../../../../src/protocol/wire/index.js';
 import { StoreFixture } from '../../../support/store-fixture.js';
+import { until } from '../../../support/until.js';
 
 test('a key that was found expired too early is found again', async (t) => {
   const fixture = await StoreFixture.start();
@@ -32,4 +35,19 @@ test('the expiry hint of a replaced value is deleted', async (t) => {
     (await fixture.store.hints.due(10_000, undefined, 10)).map(({ expiresAtMs }) => expiresAtMs),
     [9000],
   );
+});
+
+test('a pending hint of an ordered bucket is written when it is about to be due, and no other is', async (t) => {
+  // No timer fires, so pending changes are never written because of their age.
+  const fixture = await StoreFixture.start({ clock: { ...systemClock, after: () => ({ cancel() {} }) } });
+  const { hints } = fixture.store;
+  const found = async (): Promise<number> => (await hints.due(3000, undefined, 10)).length;
+  const ordered = { bucketId: 2, key: `${orderedPrefix(1).toString('latin1')}k`, value: 'v', expiresAtMs: 2000 };
+  await fixture.apply({ featureLevel: 15, commands: [{ key: 'k', value: 'v', expiresAtMs: 1500 }, ordered] });
+  hints.flushDueBy(1999);
+  for (let turn = 0; turn < 20; turn++) await nextTurn();
+  t.is(await found(), 0);
+  hints.flushDueBy(2000);
+  await until('the hints are written', async () => (await found()) > 0);
+  t.is(await found(), 2);
 });

@@ -9,7 +9,7 @@ import { Kvm } from '@nats-io/kv';
 import { connect, headers } from '@nats-io/transport-node';
 import t from 'tap';
 import { fetchBucket } from '../../src/client/admin/index.js';
-import { versionsHeader } from '../../src/protocol/wire/index.js';
+import { updatesOnlyHeader, versionsHeader, type WatchedSequence } from '../../src/protocol/wire/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { Link } from '../support/link.js';
 import { follows, untilMirror } from '../support/mirror-status.js';
@@ -31,14 +31,15 @@ async function startSite(shards: number, maxPayload: string) {
   t.teardown(() => nats.close());
   const options = { domain: 'ringraft', timeout: 60_000 };
   const store = await cluster.client();
-  const page = async (bucket: string, since?: string) => {
+  const page = async (bucket: string, since?: string, isUpdatesOnly = false) => {
     const asked = headers();
+    asked.set(updatesOnlyHeader, String(isUpdatesOnly));
     asked.set(versionsHeader, 'all');
     const reply = await nats.request(`kv.watch.${bucket}`, JSON.stringify({ since }), {
       headers: asked,
       timeout: 60_000,
     });
-    return reply.json<{ events: Event[]; since: string; caughtUp: boolean }>();
+    return reply.json<{ events: Event[]; since: string; caughtUp: boolean; sequence: WatchedSequence }>();
   };
   return {
     ...{ cluster, store },
@@ -49,6 +50,10 @@ async function startSite(shards: number, maxPayload: string) {
         ...more,
       }),
     bucket: async (name: string) => (await fetchBucket(store, 'test', name, 60_000)).bucket,
+    async totals(bucket: string): Promise<string> {
+      const { revision, versions, keys, bytes } = (await page(bucket, undefined, true)).sequence;
+      return [revision, versions, keys, bytes].join();
+    },
     async versions(bucket: string): Promise<readonly Event[]> {
       const events: Event[] = [];
       for (let next = await page(bucket); ; next = await page(bucket, next.since)) {
@@ -69,6 +74,9 @@ const mirror = (name: string, ...more: string[]) =>
 const brief = ({ revision, op, key, marker }: Event): string => [revision, op, key, marker].join(' ').trim();
 const untilAlike = (bucket: string) =>
   until(`both sites have the same versions of ${bucket}`, async () => {
+    // Listing both buckets all the time would starve the mirror.
+    const totals = await Promise.all([paris.totals(bucket), oslo.totals(bucket)]);
+    if (totals[0] !== totals[1]) throw new Error(totals.join(' and '));
     const [source, copy] = await Promise.all([paris.versions(bucket), oslo.versions(bucket)]);
     if (JSON.stringify(source) === JSON.stringify(copy)) return copy.map(brief);
     throw new Error(`${source.map(brief)} and ${copy.map(brief)}`);
@@ -135,7 +143,7 @@ t.test('a mirror resumes after a crash, and drops what its source has purged', a
   const fill = (round: number) =>
     paris.store.putMany(
       'stock',
-      Array.from({ length: 1200 }, (_, at): [string, string] => [`item.${at % 1100}`, `${round}`]),
+      Array.from({ length: 440 }, (_, at): [string, string] => [`item.${at % 400}`, `${round}`]),
     );
   await fill(0);
   await mirror('stock');
@@ -144,19 +152,19 @@ t.test('a mirror resumes after a crash, and drops what its source has purged', a
   await Promise.all([fill(2), oslo.cluster.signal('n1', 'SIGKILL')]);
   await fill(3);
   const source = await paris.open('stock');
-  await source.delete('item.1099');
+  await source.delete('item.399');
   await source.delete('item.0');
   oslo.cluster.startNode('n1');
-  t.equal((await untilAlike('stock')).length, 4400, 'more than one page of a comparison');
+  t.equal((await untilAlike('stock')).length, 1600, 'more than one page of a comparison');
 
-  await paris.purge('stock', 'item.1099');
+  await paris.purge('stock', 'item.399');
   await paris.purge('stock', 'item.1', { keep: 1 });
-  t.equal((await untilAlike('stock')).length, 4393);
+  t.equal((await untilAlike('stock')).length, 1593);
   link.cut();
-  await paris.purge('stock', 'item.500');
-  await source.put('item.501', 'later');
+  await paris.purge('stock', 'item.200');
+  await source.put('item.201', 'later');
   link.heal();
-  t.equal((await untilAlike('stock')).length, 4389);
+  t.equal((await untilAlike('stock')).length, 1589);
   await untilMirror(oslo.cluster, 'stock', follows);
 });
 

@@ -1,0 +1,138 @@
+/**
+ * Goal: release 0.2 cannot damage or misread an ordered bucket. None exists beside a node of that release; its direct client is
+ * refused by name and writes nothing; and what it does through the NATS API works.
+ * Method: a cluster of the release is upgraded, with the release's library and kvctl connected throughout.
+ */
+import { connect } from 'nats';
+import t from 'tap';
+import { TestCluster } from '../support/cluster.js';
+import { hangGuardMs } from '../support/hang-guard.js';
+import { operationTimeoutMs, Requester } from './doors.js';
+import { untilLevel } from './feature-level.js';
+import { connectPrograms, listOf } from './features/feature.js';
+import { presentBuild, releasedBuild, releases } from './releases.js';
+import { replaceNode, until } from './replacement.js';
+
+t.setTimeout(hangGuardMs);
+
+const [releasedCode, presentCode] = [await releasedBuild(releases[1]), await presentBuild()];
+const cluster = await TestCluster.start({ shards: 4, kvd: releasedCode.kvd });
+t.teardown(() => cluster.stop());
+const released = await connectPrograms(t, cluster, releasedCode);
+const present = await connectPrograms(t, cluster, presentCode);
+const nats = await connect({ servers: cluster.nats.url });
+t.teardown(() => nats.close());
+const name = 'ordered';
+
+const bucketNames = async (): Promise<readonly string[]> =>
+  (await present.client.map()).map.buckets.map((bucket) => bucket.name);
+
+t.test('no ordered bucket is created while a node of release 0.2 is in the cluster', async (t) => {
+  const unknownField = /createBucket takes no field "ordered"/;
+  const create = () => present.store.admin.createBucket(name, { ordered: true, history: 5 });
+  const refuses = async (when: string, message: RegExp): Promise<void> => {
+    await t.rejects(create(), { code: 'BAD_REQUEST', message }, when);
+    await t.rejects(present.kvctl('bucket', 'create', name, '--ordered'), { message }, `${when}: kvctl`);
+    t.strictSame(await bucketNames(), ['default', 'other'], 'and no bucket of another kind takes its place');
+  };
+  await untilLevel(cluster, present.client, releasedCode.level);
+  await refuses('with a released manager', unknownField);
+  for (const id of ['n1', 'n2']) await replaceNode(cluster, id, presentCode);
+  // n3 may be the manager until n1, the preferred one, takes over.
+  await until('the manager is upgraded', cluster, async () => {
+    const outcome = await create().then(() => 'created', String);
+    return unknownField.test(outcome) ? outcome : undefined;
+  });
+  await refuses('with one released node left', /ordered buckets need feature level 15, and the cluster has 14/);
+  await replaceNode(cluster, 'n3', presentCode);
+  await untilLevel(cluster, present.client, presentCode.level);
+  await create();
+  await present.store.admin.createIndex(name, 'number', '$');
+  t.equal((await present.client.put(name, 'kept', '7')).revision, 1, 'after the upgrade it can be created');
+});
+
+t.test('the direct client of release 0.2 is refused by name, and writes nothing', async (t) => {
+  const { client } = released;
+  const bucket = released.store.bucket(name);
+  const only = async <T>(outcomes: Promise<readonly ({ ok: true } | { ok: false; error: T })[]>): Promise<void> => {
+    const [outcome] = await outcomes;
+    if (outcome?.ok === false) throw outcome.error;
+  };
+  const calls: Record<string, () => Promise<unknown>> = {
+    get: () => client.get(name, 'kept'),
+    'get at level one': () => client.get(name, 'kept', { consistency: 'one' }),
+    'get at level quorum': () => client.get(name, 'kept', { consistency: 'quorum' }),
+    exists: () => client.exists(name, 'kept'),
+    history: () => client.history(name, 'kept'),
+    getMany: () => only(client.getMany(name, ['kept'])),
+    getTogether: () => client.getTogether(name, ['kept', 'new']),
+    scan: () => listOf(client.scan(name)),
+    'scan of a prefix': () => listOf(client.scan(name, { prefix: Buffer.from('k') })),
+    count: () => client.count(name),
+    find: () => listOf(client.find(name, { number: 7 })),
+    findCount: () => client.findCount(name, { number: 7 }),
+    put: () => client.put(name, 'new', '1'),
+    putMany: () => only(client.putMany(name, [['new', '1']])),
+    delete: () => client.delete(name, 'kept'),
+    getdel: () => client.getdel(name, 'kept'),
+    incr: () => client.incr(name, 'kept'),
+    append: () => client.append(name, 'kept', '0'),
+    touch: () => client.touch(name, 'kept', 60_000),
+    grant: () => client.grant(name, '{lease}', 60_000),
+    lock: () => bucket.lock('report'),
+    transaction: () => client.transact(name, { do: [{ op: 'put', key: 'new', value: '1' }] }),
+    'transaction with another bucket': () =>
+      client.transact('other', {
+        do: [
+          ...['a', 'b', 'c', 'd'].map((key) => ({ op: 'put', key, value: '1' }) as const),
+          { op: 'put', bucket: name, key: 'new', value: '1' },
+        ],
+      }),
+  };
+  const message = /bucket ordered is ordered, which a direct client of release 0\.2 or earlier does not support/;
+  for (const [call, run] of Object.entries(calls))
+    await t.rejects(run(), { code: 'BAD_REQUEST', happened: 'no', message }, call);
+  await t.rejects(released.kvctl('put', '-b', name, 'new', '1'), { message }, 'kvctl put');
+
+  const stored = await listOf(present.client.scan(name));
+  t.strictSame(
+    stored.map(({ key, value, revision }) => `${key} ${value} ${revision}`),
+    ['kept 7 1'],
+  );
+  t.equal(await present.client.count('other'), 0, 'no part of a transaction is applied');
+  t.equal((await present.client.put(name, 'next', '8')).revision, 2, 'and no revision was taken');
+  await client.put('other', 'a', 'free');
+  t.equal((await client.get('other', 'a'))?.value.toString(), 'free', 'the client still serves other buckets');
+});
+
+t.test('requests of the NATS API, as release 0.2 knows them, work', async (t) => {
+  const requester = new Requester(nats, name);
+  await requester.ask('put', 'plain', 'one', 'first');
+  await requester.ask('put', 'plain', 'one', 'first');
+  t.equal(await requester.ask('get', 'plain'), 'one');
+  t.equal(await requester.ask('incr', 'kept', '', 'second'), '8');
+  const ask = async (operation: string, body: object) =>
+    (await nats.request(`kv.${operation}.${name}`, JSON.stringify(body), { timeout: operationTimeoutMs })).json();
+  t.match(await ask('put', { key: 'json', value: 'two' }), { revision: 5 }, 'the repeated put took one revision');
+  t.match(await ask('get', { key: 'json' }), { value: 'two', revision: 5 });
+  t.match(await ask('cas', { key: 'json', value: 'three', expectedRevision: 4 }), { error: { code: 'CONFLICT' } });
+  await requester.ask('del', 'next', '', 'third');
+  const { items } = (await ask('scan', {})) as { items: { key: string; value: string }[] };
+  t.strictSame(
+    items.map(({ key, value }) => `${key} ${value}`),
+    ['json two', 'kept 8', 'plain one'],
+  );
+});
+
+t.test('the watch of release 0.2, which uses the NATS API, lists the keys and gets every change', async (t) => {
+  const signal = AbortSignal.timeout(operationTimeoutMs);
+  const seen: string[] = [];
+  for await (const event of released.store.bucket(name).watch({ prefix: 'json', signal })) {
+    seen.push(event.type === 'put' ? `put ${event.key} ${event.value} ${event.revision}` : event.type);
+    if (event.type === 'delete') break;
+    if (event.type !== 'caughtUp') continue;
+    for (const value of ['a', 'b']) await present.client.put(name, 'json', value);
+    await present.client.delete(name, 'json');
+  }
+  t.strictSame(seen, ['put json two 5', 'caughtUp', 'put json a 7', 'put json b 8', 'delete']);
+});

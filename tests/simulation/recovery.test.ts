@@ -1,8 +1,9 @@
 import test from '#ava';
-import { isRingraftError, type NodeId, nodeId } from '../../src/base/index.js';
+import { isRingraftError, type NodeId, nodeId, orderedPrefix } from '../../src/base/index.js';
 import { createUniqueIndex, type EqualValues, equalValuesWords } from '../../src/client/admin/index.js';
 import type { RaftPeers } from '../../src/node/multiraft/event-loop/peers.js';
 import type { Host } from '../../src/node/multiraft/index.js';
+import { ringHash } from '../../src/protocol/ring/index.js';
 import { generationOf, type MapShard, maxFrozenMs, middleOf } from '../../src/protocol/wire/index.js';
 import { findDuplicates } from '../../src/tools/recovery/index.js';
 import { NextMap } from '../../src/tools/recovery/next-map.js';
@@ -200,9 +201,12 @@ test(
 
 for (const afterMs of [0, 2, 4, 8, 32]) {
   test(
-    `a recovery ${afterMs} ms into a split keeps every key`,
+    `a recovery ${afterMs} ms into a split keeps every key, and reuses no revision of an ordered bucket`,
     clusterScenario({ shards: 1, seeds }, async (t, s) => {
       await s.begin();
+      const ringTag = [1, 2, 3, 4, 5, 6, 7, 8].find((tag) => ringHash(orderedPrefix(tag)) >= 2 ** 31) as number;
+      await s.ask({ op: 'createBucket', name: 'upper', ordered: true, ringTag });
+      await s.wait(s.client.raw.put('upper', 'key', 'before'));
       const kept = await fill(s, 'kept');
       await s.rest('all replicas have the keys');
       s.order({ op: 'split', shard: 1, at: 2 ** 31 });
@@ -211,6 +215,8 @@ for (const afterMs of [0, 2, 4, 8, 32]) {
       lose(s, lost);
       await recover(s, lost);
       await expectAll(t, s, kept.keys());
+      const { revision } = await s.wait(s.client.raw.put('upper', 'key', 'after'));
+      t.true(revision > (s.map.recovery?.revision as number), `revision ${revision}`);
       await returnEmpty(s, lost);
     }),
   );

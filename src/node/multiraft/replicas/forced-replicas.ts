@@ -41,7 +41,7 @@ import {
   type HardState,
   type SnapshotMetadata,
 } from '../../../raft/index.js';
-import { type ShardPosition, type StateMachine, splitOrderOf } from '../../../storage/state-machine/index.js';
+import { type Arc, type ShardPosition, type StateMachine, splitOrderOf } from '../../../storage/state-machine/index.js';
 import type { RecoveredGroup, Wal } from '../../../storage/wal/index.js';
 import { allShards, arcOf, isPlacedOn, type LocalMap } from '../map/local-map.js';
 import { uniqueRuleCommands } from '../map/unique-commands.js';
@@ -161,7 +161,10 @@ function force(
   const ofBuckets =
     shard.id === systemShardId
       ? []
-      : [...uniqueRuleCommands(maps.current), ...orderedLeaps(maps.current, shard, recovery.revision)];
+      : [
+          ...uniqueRuleCommands(maps.current),
+          ...orderedLeaps(maps.current, maps.firstArcOf(shard.id), recovery.revision),
+        ];
   const commands = [leap, ...ofBuckets];
   const batch = { timeStampMs: clock.wallMs(), featureLevel: maps.featureLevel, sessions: [], commands };
   const configuration = encodeConfiguration({ ...soleVoter(forced), epoch: shard.epoch });
@@ -183,11 +186,14 @@ function force(
   return { hardState: raised, snapshot, entries: all };
 }
 
-/** Makes the shard's ordered buckets leap too, including those of which no write has survived. */
-const orderedLeaps = ({ buckets }: ClusterMap, { arcStart, arcEnd }: MapShard, expectedRevision: number) =>
+/**
+ * Makes the shard's ordered buckets leap too, including those of which no write has survived. The arc is the one before
+ * any split, because the log may lack splits that the map has. A command for a bucket that has left does nothing.
+ */
+const orderedLeaps = ({ buckets }: ClusterMap, { start, end }: Arc, expectedRevision: number) =>
   buckets.flatMap(({ id, ringTag, isRemoved }) => {
     if (ringTag === undefined || isRemoved) return [];
     const key = orderedPrefix(ringTag);
-    const isHere = ringHash(key) >= arcStart && ringHash(key) < arcEnd;
+    const isHere = ringHash(key) >= start && ringHash(key) < end;
     return isHere ? [ownCommand(CommandKind.Restore, id, key, { expectedRevision })] : [];
   });

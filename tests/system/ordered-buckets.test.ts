@@ -218,6 +218,21 @@ t.test('backups keep revisions, markers and history, and a restore never reuses 
   t.match(await listing(bucket, { afterRevision: lost }), [/^reset/], 'also once the sequence has passed the revision');
 });
 
+t.test('a restore continues above the revisions of the bucket that it replaces, even after a leap', async (t) => {
+  const bucket = await ordered('leapt');
+  const directory = join(cluster.directory, 'before-leap');
+  await bucket.put('a', 'saved');
+  await kvctl('backup', 'create', directory);
+  // A forced recovery uses the same command.
+  const leap = { key: Buffer.from('floor'), versions: [], floor: 2 ** 36, expiresAtMs: 0 };
+  await (await cluster.client()).restoreMany('leapt', [leap]);
+  const { revision: lost } = await bucket.put('a', 'lost');
+  t.equal(lost, 2 ** 36 + 1);
+  await kvctl('backup', 'restore', directory, 'leapt', '--replace');
+  t.same(await listing(bucket, { afterRevision: lost }), ['reset expired', 'put a saved 1']);
+  t.ok((await bucket.put('a', 'new')).revision > lost);
+});
+
 t.test('an export imports into a bucket of the other kind', async (t) => {
   const file = join(cluster.directory, 'one.ndjson');
   await kvctl('export', file, '-b', 'one');

@@ -24,7 +24,7 @@ import type { Chain } from './chain.js';
 import { type BackupFile, interimName, isInterim } from './manifest.js';
 import { checkFiles, countLeased, keyLines, mergingLines } from './reading.js';
 import { putRecords } from './restored-records.js';
-import { RestoringKeys, type RestoringParts } from './restoring-keys.js';
+import { continueAbove, RestoringKeys, type RestoringParts } from './restoring-keys.js';
 
 const managerMs = 10_000;
 
@@ -149,8 +149,12 @@ export async function restoreBackup(
     for (const one of wanted) flaws.set(one.bucket.id, await addIndexes(parts, one));
     if (parts.signal.aborted) throw new RingraftError('CLOSED', 'interrupted');
     // The check is repeated: a client may have written to an empty bucket meanwhile.
-    await checkNames(parts.client, wanted, options.replaces);
+    const current = await checkNames(parts.client, wanted, options.replaces);
     await checkInterims(parts.client, wanted);
+    for (const { bucket, name, interim } of wanted) {
+      const replaced = liveBucket(current, name);
+      if (bucket.ordered === true && replaced?.ordered === true) await continueAbove(parts.client, replaced, interim);
+    }
     await renameInterims(parts.client, wanted);
     return wanted.map(({ name, bucket: { id, mirror } }) => ({
       bucket: name,

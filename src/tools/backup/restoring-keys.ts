@@ -6,9 +6,9 @@
  * cluster, so every later write gets a greater revision.
  */
 import { type Clock, isRingraftError, RingraftError, supports } from '../../base/index.js';
-import type { RingraftClient, Settled } from '../../client/direct/index.js';
+import { orderedCallsOf, type RingraftClient, type Settled } from '../../client/direct/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
-import { levelOf, type RestoredKey, type Version } from '../../protocol/wire/index.js';
+import { levelOf, type MapBucket, type RestoredKey, type Version } from '../../protocol/wire/index.js';
 import type { Chain } from './chain.js';
 import { LatestLines } from './latest-lines.js';
 import type { BackupFile, Manifest } from './manifest.js';
@@ -33,6 +33,19 @@ export const floorOf = ({ revision, takenAtMs }: Manifest, nowMs: number): numbe
   const floor = revision + spareRevisions + revisionsPerMs * Math.max(0, nowMs - takenAtMs);
   return floor < maxFloor ? floor : revision + spareRevisions;
 };
+
+/** A key without versions, which only raises the revision floor. */
+const floorKey = (floor: number): RestoredKey => ({ key: Buffer.from('floor'), versions: [], floor, expiresAtMs: 0 });
+
+/**
+ * Makes an ordered bucket continue above the one that it is about to replace. That one's sequence may have leapt past
+ * the floor since the backup, as in a forced recovery.
+ */
+export async function continueAbove(client: RingraftClient, replaced: MapBucket, target: string): Promise<void> {
+  const { head } = await orderedCallsOf(client).versions(replaced, 0, 0);
+  const [outcome] = await client.restoreMany(target, [floorKey(head.revision + spareRevisions)], writeMs);
+  if (outcome?.ok === false) throw outcome.error;
+}
 
 export type RestoringParts = {
   readonly client: RingraftClient;
@@ -71,7 +84,7 @@ export class RestoringKeys {
     for (const { id, ordered } of this.chain.newest.manifest.buckets) {
       const name = this.targets.get(id);
       if (name === undefined || ordered !== true) target ??= name;
-      else await this.send(name, [{ key: Buffer.from('floor'), versions: [], floor: this.floor, expiresAtMs: 0 }]);
+      else await this.send(name, [floorKey(this.floor)]);
     }
     if (target === undefined) return;
     const { map } = await this.parts.client.map();

@@ -33,7 +33,9 @@ export class RecentVersions {
     if (held?.shard !== shard) return;
     const { revision, writtenAtMs, kind, mark = Mark.Plain, value } = version;
     const userKey = userKeyOf(key);
-    const bytes = Buffer.concat([userKey, value]);
+    // `Buffer.concat` would take a slice of Node's pool, and each slice keeps 8 KiB alive.
+    const bytes = Buffer.allocUnsafeSlow(userKey.length + value.length);
+    value.copy(bytes, userKey.copy(bytes));
     held.tail.add({
       ...{ revision, writtenAtMs, kind, mark, expiresAtMs, isLeased, isSuperseded: false },
       key: bytes.subarray(0, userKey.length),

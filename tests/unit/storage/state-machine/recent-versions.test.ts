@@ -43,3 +43,13 @@ test('a reader gets all versions after its revision, or none if some were droppe
     t.is(revisionsAfter(tail.after - 1), undefined);
   }
 });
+
+test('a small version keeps no more memory alive than its key and value', (t) => {
+  const recent = new RecentVersions();
+  const bucketId = 1 as BucketId;
+  const tail = recent.tailOf(shard, bucketId, 0);
+  const version = { revision: 1, writtenAtMs: 1, kind: KeyChange.Put, value: Buffer.from('value') };
+  recent.note(shard, { bucketId, key: Buffer.from('key') }, version, 0, false);
+  const [kept] = tail.since(0, () => true, everything)?.versions ?? [];
+  t.deepEqual([String(kept?.key), String(kept?.value), kept?.value.buffer.byteLength], ['key', 'value', 8]);
+});

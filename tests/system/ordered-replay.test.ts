@@ -2,7 +2,7 @@
 import t from 'tap';
 import { runBucketCommand } from '../../src/client/admin/index.js';
 import { orderedCallsOf, type ReplayedVersion, type Settled } from '../../src/client/direct/index.js';
-import { KeyChange, type MapBucket, type RequestedBucketSettings } from '../../src/protocol/wire/index.js';
+import { KeyChange, type MapBucket, Mark, type RequestedBucketSettings } from '../../src/protocol/wire/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { readyCluster } from '../support/ready-cluster.js';
 
@@ -83,4 +83,15 @@ t.test('a full bucket takes replayed values only if they add nothing, and marker
   t.equal(await replay(1, put(2, 'a', 600)), 'ok');
   t.equal(await replay(2, { ...put(3, 'a', 0), kind: KeyChange.Delete }), 'ok');
   t.equal(await replay(3, put(4, 'b', 600)), 'ok');
+});
+
+t.test('a full bucket takes a marker for a key that it has, but not for another one', async (t) => {
+  const bucket = await create('markers', { maxBytes: 1000 });
+  const mark = (key: string) => calls.write(bucket, key, Mark.Plain, {});
+  await calls.write(bucket, 'a', Buffer.alloc(600), {});
+  await calls.write(bucket, 'b'.repeat(300), Buffer.alloc(1), {});
+  await t.rejects(mark('c'.repeat(300)), { code: 'BUCKET_FULL', happened: 'no' });
+  t.equal(await mark('b'.repeat(300)), 3);
+  t.equal(await mark('a'), 4);
+  t.equal(await mark('c'.repeat(300)), 5);
 });

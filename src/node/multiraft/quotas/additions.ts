@@ -34,6 +34,9 @@ function additionOf({ kind, bucketId, key, value }: Write, bounded: BucketsWithQ
       ? none
       : additionOf({ kind: OperationKind.Put, bucketId, key, value: replayed }, bounded);
   }
+  // A delete that names a marker writes it even for a missing key.
+  if (kind === OperationKind.Delete && bucket.ordered === true && value.length > 0)
+    return [{ bucket, key, bytes: key.length + maxVersionHeadBytes, isReplacing: false }];
   const hasVersions = bucket.history !== undefined || bucket.ordered === true;
   const isValue = kind === OperationKind.Put || kind === OperationKind.Append;
   if (!isValue && kind !== OperationKind.Increment && !(kind === OperationKind.Touch && hasVersions)) return none;

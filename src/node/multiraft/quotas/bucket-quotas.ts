@@ -102,7 +102,8 @@ export class BucketQuotas {
 
   /** Returns why the client should retry the write later, if it should. */
   delayOf(group: Group, operation: Operation): string | undefined {
-    if (this.bounded.size === 0) return undefined;
+    // A delete never waits, and no history is dropped for its marker.
+    if (this.bounded.size === 0 || operation.kind === OperationKind.Delete) return undefined;
     const additions = additionsOf(operation, this.bounded);
     if (additions.length === 0) return undefined;
     for (const [bucket, bytes] of bytesByBucket(additions)) {

@@ -39,6 +39,8 @@ export function overfills(
   current: StoredValue | undefined,
 ): boolean {
   if (!isFullFor(command, command.bucketId)) return false;
+  // The leader flags a delete only if it names a marker, which would be a new record for a missing key.
+  if (command.kind === CommandKind.Delete) return held === undefined;
   const { maxVersions } = command;
   const value =
     command.kind === CommandKind.Touch ? current && valueIn(current) : valueAfter(shard, command, held, current);

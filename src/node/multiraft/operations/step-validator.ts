@@ -139,6 +139,11 @@ export class StepValidator {
       const misfit = faultOfCopy(step, (id) => this.parts.maps.bucket(id) as MapBucket);
       if (misfit !== undefined) return errorResult(requestId, 'BAD_REQUEST', misfit);
     }
+    for (const { part, bucketId } of step.comparisons) {
+      const bucket = part === ComparedPart.LastRevision ? this.parts.maps.bucket(bucketId) : undefined;
+      if (bucket !== undefined && bucket.ordered !== true)
+        return errorResult(requestId, 'BAD_REQUEST', `bucket ${bucket.name} is not ordered`);
+    }
     let isChanged = false;
     for (const one of [...step.thenDo, ...step.elseDo]) {
       const { bucketId, key, ttlMs, kind } = one;

@@ -8,12 +8,13 @@
  * 2. A pass reads the values of a sample of each page of hints, and reads all of them only if the sample has stale
  *    hints. Keys that are never overwritten thus cost almost nothing.
  */
-import { BackgroundWork, type BucketId, type Clock, type ShardId } from '../../../base/index.js';
-import type { MapBucket } from '../../../protocol/wire/index.js';
+import { BackgroundWork, type BucketId, type Clock, isOrderedKey, type ShardId } from '../../../base/index.js';
+import { type MapBucket, Mark } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
 import { isIntact } from '../records/checksums.js';
 import { readAllSoundly } from '../records/isolated-reads.js';
 import { decodeExpiryKey, type ExpiredKey, expiryKey, expiryRange, storedKeyOf } from '../records/keys.js';
+import { newestIn } from '../records/ordered-versions.js';
 import { pages } from '../records/ranges.js';
 import { decodeValue, type StoredValue } from '../records/stored-values.js';
 import { endedAtMs, isRemoved } from '../records/versions.js';
@@ -64,7 +65,7 @@ export class ExpiryHints {
 
   /** Sets the buckets' TTLs. The history of a removed key is kept for the TTL of its bucket. */
   useBuckets(buckets: readonly Pick<MapBucket, 'id' | 'ttlMs'>[]): void {
-    this.bucketTtlsMs = new Map(buckets.flatMap(({ id, ttlMs = 0 }) => (ttlMs > 0 ? [[id, ttlMs]] : [])));
+    this.bucketTtlsMs = new Map(buckets.map(({ id, ttlMs = 0 }) => [id, ttlMs]));
   }
 
   /** See `expiredKeys`. */
@@ -110,6 +111,11 @@ export class ExpiryHints {
       if (value === undefined || (!isRemoved(value) && value.expiresAtMs !== hint.expiresAtMs)) stale.push(hint);
       const ttlMs = this.bucketTtlsMs.get(hint.bucketId);
       if (value === undefined || !isRemoved(value) || ttlMs === undefined) continue;
+      if (ttlMs === 0) {
+        // A snapshot brings a hint for every marker. No leader reclaims one that stays for ever.
+        if (isOrderedKey(hint.key) && (newestIn(value).mark ?? Mark.Plain) < Mark.Transient) stale.push(hint);
+        continue;
+      }
       const endMs = endedAtMs(value) + ttlMs;
       if (endMs !== hint.expiresAtMs) ofRemovedKeys.push({ hint, proper: expiryKey(endMs, storedKeyOf(hint)) });
     }

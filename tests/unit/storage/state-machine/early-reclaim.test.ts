@@ -4,7 +4,7 @@
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from '#ava';
-import { orderedPrefix, systemClock } from '../../../../src/base/index.js';
+import { type BucketId, orderedPrefix, systemClock, userKeyOf } from '../../../../src/base/index.js';
 import { CommandKind } from '../../../../src/protocol/wire/index.js';
 import { StoreFixture } from '../../../support/store-fixture.js';
 import { until } from '../../../support/until.js';
@@ -50,4 +50,25 @@ test('a pending hint of an ordered bucket is written when it is about to be due,
   hints.flushDueBy(2000);
   await until('the hints are written', async () => (await found()) > 0);
   t.is(await found(), 2);
+});
+
+test('the hint of a marker that stays for ever is stale, and that of a transient marker is not', async (t) => {
+  const fixture = await StoreFixture.start();
+  const { hints } = fixture.store;
+  const removals = [CommandKind.Delete, CommandKind.Purge].flatMap((kind) => {
+    const of = { bucketId: 2, key: `${orderedPrefix(1).toString('latin1')}${kind}` };
+    return [
+      { ...of, value: 'v' },
+      { ...of, kind },
+    ];
+  });
+  await fixture.apply({ featureLevel: 15, timeMs: 1000, commands: removals });
+  await fixture.sync();
+  const due = await hints.due(3000, undefined, 10);
+  t.deepEqual([due.length, await hints.dropStale(due)], [2, 0], 'while the TTL of the bucket is unknown');
+  hints.useBuckets([{ id: 2 as BucketId, ttlMs: 0 }]);
+  t.is(await hints.dropStale(due), 1);
+  await fixture.sync();
+  const kept = (await hints.due(3000, undefined, 10)).map(({ key }) => userKeyOf(key).toString());
+  t.deepEqual(kept, [`${CommandKind.Purge}`]);
 });

@@ -20,7 +20,7 @@ import { Call } from './reads.js';
 import { isUsedByWorkloads, type Run } from './run.js';
 import { orderTimeoutMs, type Site } from './site.js';
 import { judgeHeads, judgeTables, judgeTallies } from './tables.js';
-import { isLeased } from './truth.js';
+import { isLeased } from './keys.js';
 
 const hangTimeoutMs = 120_000;
 const maxFilledBytes = 6000;

@@ -6,6 +6,9 @@ export const hotKey = (program: Program): string => `${program.pick(['hot', 'hot
 /** Cold keys are many and seldom written. They fill a quota, and expire by the bucket's TTL. */
 export const coldKey = (program: Program): string => `kept-${program.between(4, 40)}`;
 
+/** Workloads give a `{tag}` to leased keys and to no others. */
+export const isLeased = (key: string): boolean => key.startsWith('{');
+
 export const isDeletable = (key: string): boolean => /^(hot|member)-/.test(key);
 
 /** These keys compete for a few unique values. */

@@ -5,6 +5,7 @@
  * 2. When it reports that it is complete up to a time, it is.
  * 3. It never discards the last copy of a value that its source lost in a rollback or with its cluster. Only `resync`
  *    allows that.
+ * 4. An ordered mirror that is complete has had every version that its source retains, and a promotion continues the sequence.
  */
 import { RingraftError } from '../../../src/base/index.js';
 import { fetchBucket } from '../../../src/client/admin/index.js';
@@ -28,7 +29,8 @@ import { command } from './operator.js';
 import { Call, type Moment, mayHaveExpired, wrongListing } from './reads.js';
 import type { Run } from './run.js';
 import { orderTimeoutMs, type Site } from './site.js';
-import { type BucketTruth, describe, isLeased, type Timeline, type Version } from './truth.js';
+import { type BucketTruth, describe, shown, type Timeline, type Version } from './truth.js';
+import { isLeased } from './keys.js';
 
 const name = 'a';
 /** A mirror polls its source every two seconds. */
@@ -46,6 +48,8 @@ export class Mirroring {
   private followedMs = 0;
   /** Whether the source may have diverged while the mirror was unprotected. */
   private mayBeWrong = false;
+  /** The mirror's era at its last change. An ordered mirror is replaced when it must copy its source again. */
+  private changed: Era | undefined;
 
   constructor(
     private readonly run: Run,
@@ -70,22 +74,26 @@ export class Mirroring {
   }
 
   async mirror(): Promise<boolean> {
-    const wish = { name, mirror: { from: 'first', bucket: name } };
+    const wish = { name, mirror: { from: 'first', bucket: name }, ...(this.run.isMirrorOrdered && { ordered: true }) };
     await command(this.site, (parts) => createMirror({ ...parts, timeoutMs: orderTimeoutMs }, wish));
     return true;
   }
 
   async promote(isForced = this.run.world.chance(0.7)): Promise<boolean> {
-    const { source, site, run, following } = this;
-    if (following === undefined) return false;
+    const { source, site, run } = this;
+    if (this.following === undefined) return false;
     this.hasPromotionBegun = true;
     const call = new Call(source, name, 'a promotion');
     const settingsBefore = call.era?.truth.settings.length ?? 0;
     // A mirror of the last release cannot recognize leased keys, except those of locks.
     site.keepsLeasedKeys ||= !this.isProtected;
-    const { isWhole, rules } = await this.order((parts, bucket) => promoteMirror(parts, bucket, { isForced }));
+    const { isWhole, rules, warnings } = await this.order((parts, bucket) => promoteMirror(parts, bucket, { isForced }));
     if (run.isLoaded) run.effects.note('promotion', name);
+    site.keepsLeasedKeys ||= warnings.some((words) => words.includes('without its TTL or lease'));
     if (!isWhole || !this.isProtected || this.mayBeWrong) return true;
+    const following = site.eras.of(name) as Era;
+    const { revision } = following.truth.sequence;
+    if (revision < call.revision) call.judge('promotion', () => `it goes on after ${revision}, not ${call.revision}`);
     call.judge('promotion', (moment) => this.wrongCopy(following, moment));
     call.judge('promotion', ({ truth }) => {
       const promoted = rulesOf(following.bucket);
@@ -136,6 +144,10 @@ export class Mirroring {
     const era = this.following;
     if (era === undefined) return;
     this.followedMs = version.appliedMs;
+    const { changed = era } = this;
+    this.changed = era;
+    for (const held of changed === era ? [] : changed.truth.liveKeys)
+      this.judgeLoss(held, changed.truth.newest(held), undefined);
     if (bucket === era.truth) this.judgeChange(era, key, version);
     else if (key === `${name}.${era.bucket.id}/status` && version.value !== undefined) {
       this.status = decodeStatus(Buffer.from(version.value));
@@ -144,19 +156,23 @@ export class Mirroring {
   }
 
   private judgeChange({ truth }: Era, key: string, version: Version): void {
-    const { source, site } = this;
+    const { source } = this;
     const { value } = version;
     if (value !== undefined && !source.timelines.some(({ values }) => values.has(value)))
       throw new Violation('mirror', `the source never had ${describe(version)} of ${key}`);
     this.run.effects.note('mirror', name);
-    const before = truth.before(key, version.revision);
+    this.judgeLoss(key, truth.before(key, version.revision), value);
+  }
+
+  private judgeLoss(key: string, before: Version, value: string | undefined): void {
+    const { source, site } = this;
     const { value: old } = before;
     if (old === undefined || !old.startsWith('{"id"') || isLeased(key) || mayHaveExpired(site, before)) return;
     const last = source.timelines.findLastIndex(({ values }) => values.has(old));
     if (last === source.timelines.length - 1 || this.wholeMs <= this.resyncedMs || !this.isProtected || this.mayBeWrong)
       return;
     if (wasFollowedBy(source.timelines, key, old, value)) return;
-    throw new Violation('mirror', `the last copy of ${key}, ${describe(before)}, became ${describe(version)}`);
+    throw new Violation('mirror', `the last copy of ${key}, ${describe(before)}, became ${shown(value)}`);
   }
 
   private judgeWhole(mirror: Era, { wholeMs, isCopying, isDiverged }: MirrorStatus): void {
@@ -177,6 +193,11 @@ export class Mirroring {
 
   /** Clients' writes to a promoted mirror do not count. */
   private wrongCopy({ truth }: Era, moment: Moment): string | undefined {
+    const lacking = moment.truth.sequence.retained.find(({ key, revision }) => {
+      const written = moment.truth.versionsOf(key).find((version) => version.revision >= revision);
+      return written !== undefined && written.appliedMs < moment.fromMs && truth.sequence.at(revision) === undefined;
+    });
+    if (lacking !== undefined) return `it never got ${JSON.stringify(lacking)}`;
     const found = new Map<string, string>();
     for (const key of truth.keys.keys()) {
       const version = truth.versionsOf(key).findLast(({ appliedMs }) => appliedMs <= this.followedMs);

@@ -122,10 +122,11 @@ export class Operator {
 
   private drawNewSettings(name: string): RequestedBucketSettings {
     const { run, site } = this;
-    const isPossible = run.has('ordered') && site.upgradedMs <= run.world.nowMs && !(run.has('mirror') && name === 'a');
-    return isPossible && run.world.chance(0.8)
-      ? { ...this.drawSettings(true), ordered: true }
-      : this.drawSettings(false);
+    const isOrdered =
+      run.has('mirror') && name === 'a'
+        ? run.isMirrorOrdered
+        : run.has('ordered') && site.upgradedMs <= run.world.nowMs && run.world.chance(0.8);
+    return { ...this.drawSettings(isOrdered), ...(isOrdered && { ordered: true }) };
   }
 
   private drawSettings(isOrdered: boolean): RequestedBucketSettings {

@@ -12,7 +12,7 @@ import { KeyChange, type MapBucket, Mark } from '../../../src/protocol/wire/inde
 import { Violation } from '../checks.js';
 import { wallStartMs } from '../life.js';
 import { coldKey, hotKey } from './keys.js';
-import type { Program } from './program.js';
+import { expected, type Program } from './program.js';
 import { Call, mayHaveExpired } from './reads.js';
 import type { Run } from './run.js';
 import type { Entry } from './sequence.js';
@@ -37,7 +37,8 @@ export class OrderedLoad {
     const bucket = await (program.keys as RingraftClient).bucketNamed(name);
     if (bucket.ordered !== true) return;
     const kinds: ((step: Step) => Promise<unknown>)[] = [this.last, this.mark, this.mark];
-    if (this.run.hasTrims) kinds.push(this.trim);
+    // A mirror refuses a trim, and the request would excuse a wrong one by its follower.
+    if (this.run.hasTrims && program.site.eras.of(name)?.bucket.mirror === undefined) kinds.push(this.trim);
     await program.pick(kinds).call(this, { call, bucket, calls: orderedCallsOf(program.keys) });
   }
 
@@ -122,4 +123,5 @@ export async function replayInto(run: Run, site: Site, client: RingraftClient, n
     if (isApplied && written !== undefined)
       throw new Violation('sequence', `${revision} was replayed in ${name} after a write at ${written.revision}`);
   }
+  if (world.chance(0.5)) await orderedCallsOf(client).skip(bucket, revision, revision + 7).catch(expected);
 }

@@ -1,10 +1,11 @@
 /**
  * Feeds the oracle with the changes of records in ordered buckets, and checks each of them:
  *
- * 1. A new version takes the revision after the bucket's newest, from 1. Only a restore, a recovery or a replay skips some.
+ * 1. A new version takes the revision after the bucket's newest, from 1. Only a restore, a recovery or a copy skips some.
  * 2. A record has exactly the versions that its key retained, and a write keeps as many as the bucket's history allows.
  * 3. Any other version is dropped only by a trim that covers it, or as a marker whose time is over or whose space is needed.
  * 4. A value disappears without a marker only by a trim, or if it expires while the bucket is being copied.
+ * 5. A mirror writes only versions of its source, and trims only those that the source has dropped.
  */
 import { orderedPrefixBytes, userKeyOf } from '../../../src/base/index.js';
 import { KeyChange, type KeyName, Mark, usualMarkerTtlMs, type Version } from '../../../src/protocol/wire/index.js';
@@ -51,7 +52,7 @@ export class OrderedRecorder {
     private readonly parts: OrderedRecorderParts,
     writer: OrderedWriter,
   ) {
-    const { restore, replay, raise } = writer;
+    const { restore, replay, skip, advance, raise } = writer;
     const during = (origin: Entry['origin'], work: () => void): void => {
       this.origin = origin;
       work();
@@ -59,6 +60,16 @@ export class OrderedRecorder {
     };
     writer.restore = (...asked) => during('restore', () => restore.apply(writer, asked));
     writer.replay = (...asked) => during('replay', () => replay.apply(writer, asked));
+    const noteSkip = (shard: ShardState, of: KeyName, revision: number): void =>
+      parts.guarded(() => this.bucketOf(of).sequence.skip(revision, shard.appliedIndex + 1));
+    writer.skip = (shard, of, revision) => {
+      noteSkip(shard, of, revision);
+      during('replay', () => skip.call(writer, shard, of, revision));
+    };
+    writer.advance = (shard, of, range) => {
+      noteSkip(shard, of, range.upTo);
+      advance.call(writer, shard, of, range);
+    };
     writer.raise = (shard, of, floor) => {
       if (this.origin === 'write') parts.guarded(() => this.bucketOf(of).sequence.leap(floor, shard.appliedIndex + 1));
       raise.call(writer, shard, of, floor);
@@ -69,6 +80,12 @@ export class OrderedRecorder {
     const bucket = this.parts.site.timeline.bucket(bucketId);
     if (bucket.sequence.prefix.length === 0) bucket.sequence.prefix = Buffer.from(key.subarray(0, orderedPrefixBytes));
     return bucket;
+  }
+
+  /** The buckets of the source site, in any timeline, that the entry may have been copied from. */
+  private sourcesOf(entry: Entry): readonly BucketTruth[] {
+    const { timelines = [] } = this.parts.site.source ?? {};
+    return timelines.flatMap(({ buckets }) => [...buckets.values()]).filter(({ sequence }) => sequence.isSourceOf(entry));
   }
 
   private fail(check: string, { of }: RecordChange, what: string): never {
@@ -127,16 +144,21 @@ export class OrderedRecorder {
     this.parts.site.effects.note('ordered', this.bucketOf(of).settings.at(-1)?.name ?? '');
   }
 
-  private judgeWrite(change: RecordChange, { revision, kind, mark, origin }: Entry, held: readonly Entry[]): void {
-    const { shard, of, after } = change;
-    const { sequence, settings } = this.bucketOf(of);
+  private judgeWrite(change: RecordChange, written: Entry, held: readonly Entry[]): void {
+    const { revision, kind, mark, origin, writtenAtMs } = written;
+    const { of, after } = change;
+    const { sequence } = this.bucketOf(of);
+    const isMirrored = origin === 'replay' && this.parts.site.source !== undefined;
+    const settings = (isMirrored ? this.sourcesOf(written) : [this.bucketOf(of)]).flatMap((one) => one.settings);
+    if (isMirrored && settings.length === 0)
+      this.fail('mirror', change, `gets ${JSON.stringify(written)}, which the source never had`);
     if (origin === 'replay' ? revision <= sequence.revision : revision !== sequence.revision + 1)
       this.fail('sequence', change, `gets revision ${revision} after ${sequence.revision}`);
     const [last] = held;
     const startsOver =
       last === undefined ||
       last.mark === Mark.Hidden ||
-      hasExpired(last, shard.timeMs) ||
+      hasExpired(last, writtenAtMs) ||
       (kind !== KeyChange.Put && mark !== Mark.Plain);
     const explains = ({ history = 1 }): boolean =>
       revisionsOf(after.slice(1)) === revisionsOf(startsOver ? [] : held.slice(0, history - 1));
@@ -153,7 +175,9 @@ export class OrderedRecorder {
     const what = `goes from versions ${revisionsOf(held)} to ${revisionsOf(after)}`;
     site.trace(site.name, 'dropped', { bucketId: of.bucketId, key: last.key, what });
     if (revisionsOf(after) !== revisionsOf(held.slice(0, after.length))) this.fail('versions', change, what);
-    const isTrimmed = site.trims.some(({ key, below }) => key === last.key && last.revision < below);
+    const isTrimmed =
+      site.trims.some(({ key, below }) => key === last.key && last.revision < below) ||
+      (last.origin === 'replay' && this.sourcesOf(last).some((source) => !source.sequence.retains(last.revision)));
     const isOver = (): boolean => {
       const timeMs = Math.min(shard.timeMs, site.expiredUpToMs);
       if (last.value !== undefined) return hasExpired(last, timeMs) && sequence.newest?.origin === 'replay';

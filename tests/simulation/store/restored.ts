@@ -4,7 +4,8 @@ import type { Era } from './eras.js';
 import { type Moment, mayHaveExpired } from './reads.js';
 import { fieldOf, type Run } from './run.js';
 import type { Entry } from './sequence.js';
-import { describe, isLeased, shown, type Version } from './truth.js';
+import { describe, shown, type Version } from './truth.js';
+import { isLeased } from './keys.js';
 
 /** `revision` is that of an ordered bucket when the backup began. */
 export type Backup = Moment & { readonly untilMs: number; readonly revision: number };

@@ -20,6 +20,8 @@ export class Run {
   /** Trims, and expiries after a replay, reset the watchers of an ordered bucket, which would hide what they miss. */
   readonly hasTrims: boolean;
   readonly hasReplays: boolean;
+  /** Whether the bucket that is mirrored is ordered. It keeps its kind, or its mirror could not follow it. */
+  readonly isMirrorOrdered: boolean;
 
   constructor(
     readonly world: World,
@@ -30,6 +32,7 @@ export class Run {
   ) {
     this.hasTrims = this.has('ordered') && world.chance(0.5);
     this.hasReplays = this.has('ordered') && world.chance(0.3);
+    this.isMirrorOrdered = this.has('ordered') && this.has('mirror') && !this.has('upgrade') && world.chance(0.8);
   }
 
   has(feature: Feature): boolean {

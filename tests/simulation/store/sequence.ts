@@ -1,5 +1,6 @@
 /** The oracle's view of an ordered bucket: every version that it ever had, by revision, and which of them it still retains. */
-import type { Version as StoredVersion } from '../../../src/protocol/wire/index.js';
+import { Mark, type Version as StoredVersion } from '../../../src/protocol/wire/index.js';
+import { isLeased } from './keys.js';
 
 export type Entry = Required<Omit<StoredVersion, 'value'>> & {
   readonly key: string;
@@ -23,6 +24,9 @@ export class Sequence {
   private dropped = new Map<number, number>();
   /** For each revision that a restore or a recovery made the bucket leap to, the index of that log entry. */
   private leaps = new Map<number, number>();
+  /** Likewise for the revisions that a copy has skipped to. */
+  private skips = new Map<number, number>();
+  private skippedTo = 0;
 
   get floor(): number {
     return Math.max(0, ...this.leaps.keys());
@@ -30,7 +34,7 @@ export class Sequence {
 
   /** The bucket's next write must take the revision after this one. */
   get revision(): number {
-    return Math.max(this.newest?.revision ?? 0, this.floor);
+    return Math.max(this.newest?.revision ?? 0, this.floor, this.skippedTo);
   }
 
   get all(): readonly Entry[] {
@@ -47,6 +51,14 @@ export class Sequence {
 
   retains(revision: number): boolean {
     return this.entries.has(revision) && !this.dropped.has(revision);
+  }
+
+  /** Whether the entry is one of this sequence, or the marker that stands for a leased value in a mirror. */
+  isSourceOf({ revision, key, writtenAtMs, kind, mark, value }: Entry): boolean {
+    const own = this.at(revision);
+    if (own?.key !== key || own.writtenAtMs !== writtenAtMs) return false;
+    if (isLeased(key) && own.value !== undefined && value === undefined) return mark === Mark.Transient;
+    return own.kind === kind && own.mark === mark && own.value === value;
   }
 
   /** Newest first. */
@@ -69,6 +81,12 @@ export class Sequence {
     if (floor > this.floor) this.leaps.set(floor, index);
   }
 
+  skip(revision: number, index: number): void {
+    if (revision <= this.revision) return;
+    this.skips.set(revision, index);
+    this.skippedTo = revision;
+  }
+
   /** A copy with the changes of the log entries up to this index. */
   upTo(last = Number.POSITIVE_INFINITY): Sequence {
     const copy = new Sequence();
@@ -77,6 +95,7 @@ export class Sequence {
     for (const entry of this.entries.values()) if (entry.index <= last) copy.add(entry);
     copy.dropped = new Map([...this.dropped].filter(([, index]) => index <= last));
     copy.leaps = new Map([...this.leaps].filter(([, index]) => index <= last));
+    for (const [revision, index] of this.skips) if (index <= last) copy.skip(revision, index);
     return copy;
   }
 }

@@ -30,9 +30,6 @@ const neverWritten: Version = {
   index: 0,
 };
 
-/** Workloads give a `{tag}` to leased keys and to no others. */
-export const isLeased = (key: string): boolean => key.startsWith('{');
-
 export class BucketTruth {
   readonly keys = new Map<string, readonly Version[]>();
   /** All settings that the bucket has had, oldest first. */

@@ -1,11 +1,15 @@
 /** Mutants of ordered buckets; see `mutants.ts`. The whole-store simulation finds them. */
 import { Place } from '../../src/client/locks/line.js';
+import { OrderedFollower } from '../../src/client/mirror/ordered-follower.js';
 import { OrderedRequest } from '../../src/node/watch/ordered/ordered-request.js';
 import { OrderedWriter } from '../../src/storage/state-machine/commands/ordered-writer.js';
 import { VersionReader } from '../../src/storage/state-machine/ordered/version-reader.js';
 import { VersionTail } from '../../src/storage/state-machine/ordered/version-tail.js';
 import { orderKey } from '../../src/storage/state-machine/records/revision-index.js';
 import { BucketHeads } from '../../src/storage/state-machine/shards/bucket-heads.js';
+
+const lastOfEachKey = <Change extends { readonly key: Buffer }>(changes: readonly Change[]): Change[] =>
+  changes.filter((one, at) => !changes.slice(at + 1).some(({ key }) => key.equals(one.key)));
 
 /** Dropping a record takes a revision that no version has. */
 function dropTakesRevision(): void {
@@ -53,10 +57,7 @@ function changesCoalesced(): void {
   const { since } = VersionTail.prototype;
   VersionTail.prototype.since = function (this: VersionTail, ...asked) {
     const found = since.apply(this, asked);
-    const versions = found?.versions.filter(
-      (one, at, all) => !all.slice(at + 1).some(({ key }) => key.equals(one.key)),
-    );
-    return found && versions && { ...found, versions };
+    return found && { ...found, versions: lastOfEachKey(found.versions) };
   };
 }
 
@@ -87,6 +88,22 @@ function lockEntryAboveTicket(): void {
   };
 }
 
+/** A copy gives each version the time of its arrival. */
+function copyTakesOwnTime(): void {
+  const { replay } = OrderedWriter.prototype;
+  OrderedWriter.prototype.replay = function (this: OrderedWriter, shard, of, before, version, expiresAtMs) {
+    replay.call(this, shard, of, before, { ...version, writtenAtMs: shard.timeMs }, expiresAtMs);
+  };
+}
+
+/** A mirror writes only the last of a key's versions in each page. */
+function mirrorOmitsHistory(): void {
+  const copy = OrderedFollower.prototype['copy'];
+  OrderedFollower.prototype['copy'] = function (this: OrderedFollower, page, sequence) {
+    return copy.call(this, { ...page, changes: lastOfEachKey(page.changes) }, sequence);
+  };
+}
+
 export const orderedMutants = {
   'drop-takes-revision': dropTakesRevision,
   'head-lost-in-split': headLostInSplit,
@@ -97,4 +114,6 @@ export const orderedMutants = {
   'resume-skips-revision': resumeSkipsRevision,
   'older-version-unreadable': olderVersionUnreadable,
   'lock-entry-above-ticket': lockEntryAboveTicket,
+  'copy-takes-own-time': copyTakesOwnTime,
+  'mirror-omits-history': mirrorOmitsHistory,
 } as const;

@@ -67,6 +67,8 @@ const bugs: Readonly<Record<keyof typeof storeMutants, readonly [on: readonly Fe
     'resume-skips-revision': [['ordered', 'watch'], ['order']],
     'older-version-unreadable': [['ordered', 'history'], ['revision read']],
     'lock-entry-above-ticket': [['ordered', 'lock'], ['lock']],
+    'copy-takes-own-time': [['ordered', 'mirror'], ['mirror']],
+    'mirror-omits-history': [['ordered', 'mirror', 'history'], ['mirror']],
   };
 
 for (const [mutant, [on, checks]] of Object.entries(bugs)) {

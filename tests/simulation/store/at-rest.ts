@@ -11,6 +11,7 @@ import { Violation } from '../checks.js';
 import { leftOfCopies } from '../leaderless-buckets.js';
 import { wallStartMs } from '../life.js';
 import type { Era } from './eras.js';
+import { isLeased } from './keys.js';
 import { leaseTtlMs, lockPartsFor } from './lease-load.js';
 import { command } from './operator.js';
 import { markerTtlsOf } from './ordered-recorder.js';
@@ -20,7 +21,6 @@ import { Call } from './reads.js';
 import { isUsedByWorkloads, type Run } from './run.js';
 import { orderTimeoutMs, type Site } from './site.js';
 import { judgeHeads, judgeTables, judgeTallies } from './tables.js';
-import { isLeased } from './keys.js';
 
 const hangTimeoutMs = 120_000;
 const maxFilledBytes = 6000;

@@ -24,13 +24,13 @@ import { Violation } from '../checks.js';
 import { wallStartMs } from '../life.js';
 import type { AtRest } from './at-rest.js';
 import type { Era } from './eras.js';
+import { isLeased } from './keys.js';
 import { clusterName } from './node-services.js';
 import { command } from './operator.js';
 import { Call, type Moment, mayHaveExpired, wrongListing } from './reads.js';
 import type { Run } from './run.js';
 import { orderTimeoutMs, type Site } from './site.js';
 import { type BucketTruth, describe, shown, type Timeline, type Version } from './truth.js';
-import { isLeased } from './keys.js';
 
 const name = 'a';
 /** A mirror polls its source every two seconds. */
@@ -87,7 +87,9 @@ export class Mirroring {
     const settingsBefore = call.era?.truth.settings.length ?? 0;
     // A mirror of the last release cannot recognize leased keys, except those of locks.
     site.keepsLeasedKeys ||= !this.isProtected;
-    const { isWhole, rules, warnings } = await this.order((parts, bucket) => promoteMirror(parts, bucket, { isForced }));
+    const { isWhole, rules, warnings } = await this.order((parts, bucket) =>
+      promoteMirror(parts, bucket, { isForced }),
+    );
     if (run.isLoaded) run.effects.note('promotion', name);
     site.keepsLeasedKeys ||= warnings.some((words) => words.includes('without its TTL or lease'));
     if (!isWhole || !this.isProtected || this.mayBeWrong) return true;

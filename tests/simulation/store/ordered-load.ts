@@ -123,5 +123,8 @@ export async function replayInto(run: Run, site: Site, client: RingraftClient, n
     if (isApplied && written !== undefined)
       throw new Violation('sequence', `${revision} was replayed in ${name} after a write at ${written.revision}`);
   }
-  if (world.chance(0.5)) await orderedCallsOf(client).skip(bucket, revision, revision + 7).catch(expected);
+  if (world.chance(0.5))
+    await orderedCallsOf(client)
+      .skip(bucket, revision, revision + 7)
+      .catch(expected);
 }

@@ -85,7 +85,9 @@ export class OrderedRecorder {
   /** The buckets of the source site, in any timeline, that the entry may have been copied from. */
   private sourcesOf(entry: Entry): readonly BucketTruth[] {
     const { timelines = [] } = this.parts.site.source ?? {};
-    return timelines.flatMap(({ buckets }) => [...buckets.values()]).filter(({ sequence }) => sequence.isSourceOf(entry));
+    return timelines
+      .flatMap(({ buckets }) => [...buckets.values()])
+      .filter(({ sequence }) => sequence.isSourceOf(entry));
   }
 
   private fail(check: string, { of }: RecordChange, what: string): never {

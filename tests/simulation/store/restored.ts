@@ -1,11 +1,11 @@
 /** Checks a restored bucket: each key has a value from the time of the backup, transactions are atomic, and an ordered bucket is a prefix of its sequence. */
 import { Violation } from '../checks.js';
 import type { Era } from './eras.js';
+import { isLeased } from './keys.js';
 import { type Moment, mayHaveExpired } from './reads.js';
 import { fieldOf, type Run } from './run.js';
 import type { Entry } from './sequence.js';
 import { describe, shown, type Version } from './truth.js';
-import { isLeased } from './keys.js';
 
 /** `revision` is that of an ordered bucket when the backup began. */
 export type Backup = Moment & { readonly untilMs: number; readonly revision: number };

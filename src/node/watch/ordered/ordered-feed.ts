@@ -40,10 +40,13 @@ const keptMs = 60_000;
 const pageLimits = { maxBytes: 256 * 1024, maxCount: 4096 };
 const maxSpans = 16;
 
-/** While the feed lags, it reports its own end as the head, so that its readers wait instead of asking again at once. */
+/**
+ * While the feed lags, it reports its own end as the head, so that its readers wait instead of asking again at once. That
+ * includes a value that vanished while the page was read.
+ */
 const endOf = (page: VersionPage): VersionPage => ({
   ...{ ...page, versions: [], isComplete: true, firstHead: page.upTo },
-  head: { ...page.head, revision: page.upTo },
+  head: { ...page.head, revision: page.upTo, vanishedAt: Math.min(page.head.vanishedAt, page.shardRevision) },
 });
 
 export class OrderedFeed {

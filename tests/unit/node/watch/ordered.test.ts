@@ -1,0 +1,97 @@
+/**
+ * Goal: a reader of an ordered bucket misses no key and no removal when its pages come from different places: the leader's
+ * storage, the leader's memory and the node's feed.
+ * Method: a scripted leader. The test gives the response to each read, and to each poll of the feed.
+ */
+import { setImmediate } from 'node:timers/promises';
+import test, { type ExecutionContext } from '#ava';
+import { systemClock as clock, emptyBytes } from '../../../../src/base/index.js';
+import type { OrderedBucket, WatchEvent } from '../../../../src/node/watch/index.js';
+import { OrderedReads, retainedVersions } from '../../../../src/node/watch/ordered/ordered-reads.js';
+import { OrderedRequest } from '../../../../src/node/watch/ordered/ordered-request.js';
+import { initHash } from '../../../../src/protocol/ring/index.js';
+import {
+  type BucketHead,
+  type ChangesRequest,
+  emptyHead,
+  KeyChange,
+  Mark,
+  type VersionPage,
+} from '../../../../src/protocol/wire/index.js';
+
+await initHash();
+
+const bucket = { id: 2, name: 'b', ordered: true, ringTag: 1, ttlMs: 0 } as OrderedBucket;
+const selection = { prefix: emptyBytes, isExact: false };
+const hourMs = 3_600_000;
+
+type Scripted = Partial<Omit<VersionPage, 'head'>> & { readonly upTo: number; readonly head: Partial<BucketHead> };
+
+/** `puts` has the revision of each key. By default the page is from the leader's memory. */
+function pageOf(puts: Record<string, number>, { head, ...rest }: Scripted): VersionPage {
+  const { revision = rest.upTo } = head;
+  const versions = Object.entries(puts).map(([key, revision]) => ({
+    ...{ key: Buffer.from(key), revision, kind: KeyChange.Put, mark: Mark.Plain, value: emptyBytes, valueBytes: 0 },
+    ...{ writtenAtMs: 1, expiresAtMs: 0, isLeased: false, isSuperseded: false },
+  }));
+  const usual = { shardRevision: revision, failoverNumber: 1, firstHead: revision, wallMs: 1 };
+  return {
+    ...usual,
+    isComplete: true,
+    isDiverged: false,
+    versions,
+    head: { ...emptyHead, ...head, revision },
+    ...rest,
+  };
+}
+
+function nodeOf(t: ExecutionContext) {
+  const script: VersionPage[] = [];
+  let answerPoll = (_: object): void => {};
+  const ask = async (_: string, { isFresh }: ChangesRequest) =>
+    isFresh ? { versions: script.shift() ?? t.fail('an unexpected read') } : new Promise((done) => (answerPoll = done));
+  const leaders = { of: () => 'n1', noteRight: () => {} };
+  const reads = new OrderedReads({ clock, questions: { ask }, leaders, shardAt: () => 1, check: () => {} } as never);
+  const follow = (after: number, shardRevision: number, waitMs: number) => {
+    const query = { ...retainedVersions, retainedUpTo: 0, after, shardRevision, failoverNumber: 1 };
+    return reads.follow(bucket, selection, query, { isFresh: false, waitMs, timeoutMs: hourMs });
+  };
+  return {
+    reads,
+    script,
+    follow,
+    /** Starts the feed at a revision, as another watcher would, and then gives it a page. */
+    async feed(revision: number, page: VersionPage) {
+      script.push(pageOf({}, { upTo: revision, head: {} }));
+      const followed = follow(revision, revision, hourMs);
+      await setImmediate();
+      answerPoll({ versions: page });
+      await followed;
+    },
+    answerPoll: (page: VersionPage) => answerPoll({ versions: page }),
+    /** One request of a native watcher. */
+    async watch(since: string | undefined) {
+      const keys: string[] = [];
+      const events = {
+        add: ({ key }: WatchEvent) => keys.push(key.toString()) > 0,
+        get count() {
+          return keys.length;
+        },
+      };
+      const query = { bucket, selection, since, events, timeoutMs: hourMs, isFresh: false };
+      return { ...(await new OrderedRequest({ clock, reads, selectionNumber: 1 }, query as never).answer()), keys };
+    },
+  };
+}
+
+test('a reader waits while the feed has yet to reach a purge that it has heard of', async (t) => {
+  const node = nodeOf(t);
+  const head = { vanishedAt: 3, vanishedAfter: 2 };
+  // The purge was applied while the leader read this page from its storage.
+  await node.feed(1, pageOf({ b: 2 }, { upTo: 2, shardRevision: 2, isComplete: false, head }));
+  const followed = node.follow(2, 2, hourMs);
+  await setImmediate();
+  t.is(node.reads.waiting, 1, 'a consumer would otherwise ask again at once, and never yield to the event loop');
+  node.answerPoll(pageOf({}, { upTo: 2, shardRevision: 3, head }));
+  t.like(await followed, { shardRevision: 3, head });
+});

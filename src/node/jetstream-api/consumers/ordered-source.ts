@@ -115,7 +115,8 @@ export class OrderedSource implements Source {
   private async fetch(waitMs: number): Promise<boolean> {
     const { watches, client } = this.parts;
     const { bucket, selection, query } = this;
-    const how = { isFresh: false, waitMs, timeoutMs: readMs };
+    // A listing skips a key that was written again, and the feed may not have that write yet.
+    const how = { isFresh: !this.isCaughtUp, waitMs, timeoutMs: readMs };
     const page = await watches.ordered.follow(bucket, selection, query, how).catch(async (error: unknown) => {
       if (!isRingraftError(error, 'BUSY') || (await client.bucketNamed(bucket.name)).id === bucket.id) throw error;
     });

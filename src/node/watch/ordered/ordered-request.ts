@@ -120,7 +120,8 @@ export class OrderedRequest {
     const { clock } = this.parts;
     const endsMs = clock.nowMs() + this.query.timeoutMs;
     for (let isFresh = this.query.isFresh || this.query.isStrict === true; ; isFresh = false) {
-      const page = await this.nextPage(Math.max(0, endsMs - clock.nowMs()), isFresh);
+      // A listing skips a key that was written again, and the feed may not have that write yet.
+      const page = await this.nextPage(Math.max(0, endsMs - clock.nowMs()), isFresh || this.isListing);
       if (page === undefined)
         return { since: this.query.since as string, isCaughtUp: false, isReset: false, lacksLeader: true };
       if (page.isDiverged) this.reset('diverged');
@@ -218,7 +219,7 @@ export class OrderedRequest {
       },
       since: [after, shardRevision],
       ahead: hasAhead ? [retainedUpTo, shardRevision] : undefined,
-      isAheadUnsent: hasAhead && this.isListing,
+      isAheadUnsent: this.isListing && !isCaughtUp,
       numbers: identity && [0, failoverNumber],
     });
     return {

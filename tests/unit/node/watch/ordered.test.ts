@@ -6,6 +6,9 @@
 import { setImmediate } from 'node:timers/promises';
 import test, { type ExecutionContext } from '#ava';
 import { systemClock as clock, emptyBytes } from '../../../../src/base/index.js';
+import { Budget } from '../../../../src/node/jetstream-api/consumers/budget.js';
+import { OrderedSource } from '../../../../src/node/jetstream-api/consumers/ordered-source.js';
+import { settingsOf } from '../../../../src/node/jetstream-api/consumers/settings.js';
 import type { OrderedBucket, WatchEvent } from '../../../../src/node/watch/index.js';
 import { OrderedReads, retainedVersions } from '../../../../src/node/watch/ordered/ordered-reads.js';
 import { OrderedRequest } from '../../../../src/node/watch/ordered/ordered-request.js';
@@ -94,4 +97,39 @@ test('a reader waits while the feed has yet to reach a purge that it has heard o
   t.is(node.reads.waiting, 1, 'a consumer would otherwise ask again at once, and never yield to the event loop');
   node.answerPoll(pageOf({}, { upTo: 2, shardRevision: 3, head }));
   t.like(await followed, { shardRevision: 3, head });
+});
+
+/** The keys a, b and z exist. While the first page is read, b and then z are written again. The feed has only b so far. */
+async function nodeWithLaggingFeed(t: ExecutionContext) {
+  const node = nodeOf(t);
+  await node.feed(3, pageOf({ b: 4 }, { upTo: 4, head: {} }));
+  const head = { revision: 5, keys: 3 };
+  node.script.push(
+    pageOf({ a: 1 }, { upTo: 3, firstHead: 3, shardRevision: 3, isComplete: false, head }),
+    pageOf({ b: 4, z: 5 }, { upTo: 5, head }),
+  );
+  return node;
+}
+
+test('a new watcher has every key when it is caught up, even if the feed lags', async (t) => {
+  const node = await nodeWithLaggingFeed(t);
+  const first = await node.watch(undefined);
+  t.like(first, { keys: ['a'], isCaughtUp: false });
+  const second = await node.watch(first.since);
+  t.deepEqual([second.keys, second.isCaughtUp], [['b', 'z'], true]);
+  node.answerPoll(pageOf({ z: 5, later: 6 }, { upTo: 6, head: {} }));
+  await setImmediate();
+  t.deepEqual((await node.watch(second.since)).keys, ['later'], 'changes come from the feed');
+});
+
+test('the listing of a consumer has every key, even if the feed lags', async (t) => {
+  const { reads } = await nodeWithLaggingFeed(t);
+  const config = { ack_policy: 'none', deliver_policy: 'last_per_subject' };
+  const settings = settingsOf('b', { name: undefined, filter: undefined, replyTo: '_INBOX.b' }, config, 'name');
+  const parts = { clock, watches: { ordered: reads }, pageBudget: new Budget(2 ** 30, () => false) };
+  const source = new OrderedSource(parts as never, bucket, settings as never);
+  await source.open();
+  const keys = [];
+  while (source.pending > 0) keys.push(...((await source.next()) ?? []).map(({ key }) => key));
+  t.deepEqual(keys, ['a', 'b', 'z']);
 });

@@ -182,7 +182,10 @@ export class OrderedRequest {
       break;
     }
     this.position = { ...this.position, ...positionAfter(page), after, retainedUpTo };
-    this.seenShardRevision = page.shardRevision;
+    // A page from memory was not checked for dropped markers. One that it does not reach may be gone by the next page.
+    const { droppedUpTo, droppedAt } = page.head;
+    const isDropAhead = page.isComplete && droppedUpTo > after && droppedAt > (this.seenShardRevision ?? 0);
+    this.seenShardRevision = isDropAhead ? Math.min(page.shardRevision, droppedAt - 1) : page.shardRevision;
     this.isTold = !hasNews(page.head, this.position);
     return this.isTold;
   }
@@ -208,7 +211,8 @@ export class OrderedRequest {
   private told(page: VersionPage, isCaughtUp: boolean): WatchAnswer {
     const { bucket, identity, versions } = this.query;
     const { after, retainedUpTo, shardRevision, failoverNumber } = this.position;
-    const hasAhead = retainedUpTo > after;
+    const seen = this.seenShardRevision ?? shardRevision;
+    const hasAhead = retainedUpTo > after || shardRevision > seen;
     const since = encodePlace({
       ...{
         bucketId: bucket.id,
@@ -217,7 +221,7 @@ export class OrderedRequest {
         reading: undefined,
         identity,
       },
-      since: [after, shardRevision],
+      since: [after, seen],
       ahead: hasAhead ? [retainedUpTo, shardRevision] : undefined,
       isAheadUnsent: this.isListing && !isCaughtUp,
       numbers: identity && [0, failoverNumber],

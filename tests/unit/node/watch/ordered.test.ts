@@ -133,3 +133,23 @@ test('the listing of a consumer has every key, even if the feed lags', async (t)
   while (source.pending > 0) keys.push(...((await source.next()) ?? []).map(({ key }) => key));
   t.deepEqual(keys, ['a', 'b', 'z']);
 });
+
+test('a watcher is reset if a dropped marker has left the memory of the leader before its turn', async (t) => {
+  const { script, watch } = nodeOf(t);
+  // Key a was deleted at revision 3, and its marker was purged.
+  const head = { revision: 3, droppedUpTo: 3, droppedAt: 4 };
+  script.push(pageOf({ a: 2 }, { upTo: 2, shardRevision: 4, head }));
+  const { since } = await watch('1');
+  const stored = pageOf({}, { upTo: 3, shardRevision: 4, isComplete: false, head });
+  script.push(stored, stored);
+  t.like(await watch(since), { isReset: true, resetReason: 'expired', isCaughtUp: true });
+  script.push(pageOf({ marker: 3 }, { upTo: 3, shardRevision: 4, head }));
+  t.like(await watch(since), { isReset: false, isCaughtUp: true }, 'no reset while the memory has it');
+});
+
+test('a replay from revision 0 is not reset for a marker that was dropped before it began', async (t) => {
+  const { script, watch } = nodeOf(t);
+  const stored = { shardRevision: 5, isComplete: false, head: { revision: 4, droppedUpTo: 3, droppedAt: 5 } };
+  script.push(pageOf({ a: 1 }, { upTo: 1, ...stored }), pageOf({ b: 4 }, { upTo: 4, ...stored }));
+  t.like(await watch((await watch('0')).since), { keys: ['b'], isReset: false, isCaughtUp: true });
+});

@@ -156,11 +156,13 @@ export class OrderedRequest {
   }
 
   /** Whether a removal that the watcher needs has left no marker, or no longer has one. A watcher at revision 0 knows no key. */
-  private mayHaveMissed({ isComplete, head }: VersionPage): boolean {
+  private mayHaveMissed({ isComplete, head, versions }: VersionPage): boolean {
     const { position, isListing } = this;
     const seen = this.seenShardRevision;
     const { after, retainedUpTo } = position;
-    if (after === 0 && (isListing || retainedUpTo === 0)) return false;
+    // A page from memory still has the values that a purge has removed.
+    if (after === 0 && (isListing || retainedUpTo === 0))
+      return isComplete && versions.length > 0 && head.vanishedAt > (seen ?? 0);
     if (seen === undefined ? head.vanishedAt > 0 && head.vanishedAfter >= after : head.vanishedAt > seen) return true;
     // A key whose marker was dropped before the last page was either reported then, or never sent.
     if (isComplete || head.droppedAt <= (seen ?? 0)) return false;

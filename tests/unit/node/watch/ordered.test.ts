@@ -153,3 +153,11 @@ test('a replay from revision 0 is not reset for a marker that was dropped before
   script.push(pageOf({ a: 1 }, { upTo: 1, ...stored }), pageOf({ b: 4 }, { upTo: 4, ...stored }));
   t.like(await watch((await watch('0')).since), { keys: ['b'], isReset: false, isCaughtUp: true });
 });
+
+test('a watcher at revision 0 does not get purged values from the memory of the leader', async (t) => {
+  const { script, watch } = nodeOf(t);
+  const purged = { upTo: 1, shardRevision: 2, head: { vanishedAt: 2, vanishedAfter: 1 } };
+  script.push(pageOf({ a: 1 }, purged), pageOf({}, { ...purged, isComplete: false }));
+  const { keys, resetReason } = await watch('0');
+  t.deepEqual([keys, resetReason], [[], 'expired']);
+});

@@ -28,6 +28,8 @@ export type VersionRequestsParts = {
 };
 
 export const retryMs = 25;
+/** No cluster allows longer keys. A request that is too large to send would count as silence of the leader. */
+const maxPrefixBytes = 65_535;
 
 export class VersionRequests {
   constructor(private readonly parts: VersionRequestsParts) {}
@@ -60,7 +62,7 @@ export class VersionRequests {
     return answer?.versions ?? undefined;
   }
 
-  /** A linearizable read, with retries. Rejects with NO_LEADER after `timeoutMs`, and with the errors of `check`. */
+  /** A linearizable read, with retries. Rejects with NO_LEADER after `timeoutMs`, TOO_LARGE, and the errors of `check`. */
   async read(
     bucket: OrderedBucket,
     selection: Selection,
@@ -68,6 +70,8 @@ export class VersionRequests {
     timeoutMs: number,
   ): Promise<VersionPage> {
     const { clock, check } = this.parts;
+    if (selection.prefix.length > maxPrefixBytes)
+      throw new RingraftError('TOO_LARGE', `a key or a filter has at most ${maxPrefixBytes} bytes`);
     const endsMs = clock.nowMs() + timeoutMs;
     for (;;) {
       check(bucket);

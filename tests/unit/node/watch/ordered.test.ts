@@ -161,3 +161,12 @@ test('a watcher at revision 0 does not get purged values from the memory of the 
   const { keys, resetReason } = await watch('0');
   t.deepEqual([keys, resetReason], [[], 'expired']);
 });
+
+test('a prefix that is longer than any key is refused, and does not make the leader seem silent', async (t) => {
+  const { reads, script } = nodeOf(t);
+  const read = (bytes: number) =>
+    reads.read(bucket, { prefix: Buffer.alloc(bytes), isExact: true }, retainedVersions, hourMs);
+  script.push(pageOf({}, { upTo: 1, head: {} }));
+  await t.throwsAsync(read(65_536), { code: 'TOO_LARGE' });
+  t.like(await read(65_535), { upTo: 1 });
+});

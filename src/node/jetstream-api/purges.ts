@@ -25,9 +25,11 @@ type Listed = { readonly key: Buffer; readonly revisions: number[] };
 async function listed({ ordered }: StreamParts, bucket: OrderedBucket, filter: KeyFilter): Promise<readonly Listed[]> {
   const found = new Map<string, Listed>();
   let bytes = 0;
-  for await (const { versions } of outlinePages(ordered, bucket, selectionIn(filter))) {
+  let last: number | undefined;
+  for await (const { versions, head } of outlinePages(ordered, bucket, selectionIn(filter))) {
+    last ??= head.revision;
     for (const { key, revision, mark } of versions) {
-      if (mark === Mark.Hidden || !filter.matches(key.toString())) continue;
+      if (revision > last || mark === Mark.Hidden || !filter.matches(key.toString())) continue;
       const known = found.get(mapKey(key));
       if (known === undefined) found.set(mapKey(key), { key: Buffer.from(key), revisions: [revision] });
       else known.revisions.push(revision);

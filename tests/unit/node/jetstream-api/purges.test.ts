@@ -1,5 +1,7 @@
-/** Goal: a purge holds a bounded list of keys, and removes nothing unless it has listed them all. */
+/** Goal: a purge holds a bounded list of keys, removes only what it may, and says truly whether it has removed any. */
 import test from '#ava';
+import { RingraftError } from '../../../../src/base/index.js';
+import type { Trim } from '../../../../src/client/direct/index.js';
 import { purgeStream } from '../../../../src/node/jetstream-api/purges.js';
 import type { StreamParts } from '../../../../src/node/jetstream-api/streams.js';
 import { Mark, type VersionQuery } from '../../../../src/protocol/wire/index.js';
@@ -29,4 +31,27 @@ test('a purge of too many keys is refused before it removes any', async (t) => {
 
 test('a purge fails if the bucket is rolled back while its keys are listed', async (t) => {
   await t.throwsAsync(purgeStream(partsOf(2000).parts, 'KV_big', {}), { code: 'BUSY', message: /rolled back/ });
+});
+
+/** A bucket with the keys k1 and k2, one on each page. `late` is written while the first page is on its way. */
+function smallBucket(settings: object = {}) {
+  const trimmed: string[] = [];
+  const versionOf = (key: string, revision: number) => ({ key: Buffer.from(key), revision, mark: Mark.Plain });
+  const read = async (_bucket: unknown, _selection: unknown, { after }: VersionQuery) =>
+    after === 0
+      ? { versions: [versionOf('k1', 1)], upTo: 1, head: { revision: 2 } }
+      : { versions: [versionOf('k2', 2), versionOf('late', 3)], upTo: 3, head: { revision: 3 } };
+  const calls = {
+    trim: async (_bucket: unknown, trims: readonly Trim[]) =>
+      trims.map(({ key }) => ({ ok: trimmed.push(key.toString()) > 0, result: 1 })),
+    write: () => Promise.reject(new RingraftError('BUSY', 'the shard is overloaded')),
+  };
+  const client = { bucketNamed: async () => ({ ...bucket, ...settings }), ordered: calls };
+  return { trimmed, parts: { client, ordered: { read } } as unknown as StreamParts };
+}
+
+test('a key that is written during a purge stays', async (t) => {
+  const { parts, trimmed } = smallBucket();
+  t.deepEqual(await purgeStream(parts, 'KV_big', {}), { success: true, purged: 2 });
+  t.deepEqual(trimmed, ['k1', 'k2']);
 });

@@ -2,7 +2,7 @@
  * Writes from JetStream clients, which publish to the subject of a key. Their headers become conditions and options.
  */
 
-import { messageTtlOf } from '../../base/index.js';
+import { afterEffect, messageTtlOf } from '../../base/index.js';
 import { orderedCallsOf, type WriteOptions } from '../../client/direct/index.js';
 import type { BusHeaders, BusMessage } from '../../protocol/transport/index.js';
 import { filterOfAll, hasWildcards, Mark, unfitForSubject } from '../../protocol/wire/index.js';
@@ -79,11 +79,13 @@ export async function write(
     if (bucket.merging !== undefined) return leaderlessRefusal('STREAM.', bucket);
     if (isOrdered(bucket)) {
       const what = isDeletion ? markOf(operation, headers) : payload;
-      if (operation === 'PURGE' && hasWildcards(key)) {
-        const refusal = await purgeMatching(parts, bucket, key, options);
-        if (refusal !== undefined) return refusal;
+      const purged = operation === 'PURGE' && hasWildcards(key) ? await purgeMatching(parts, bucket, key, options) : 0;
+      if (typeof purged !== 'number') return purged;
+      try {
+        return { stream, seq: await orderedCallsOf(client).write(bucket, key, what, options), domain };
+      } catch (error) {
+        throw purged === 0 ? error : afterEffect(error, 'the matching keys were purged');
       }
-      return { stream, seq: await orderedCallsOf(client).write(bucket, key, what, options), domain };
     }
     const { revision } = isDeletion
       ? await client.delete(name, key, operation === 'PURGE' ? { ...options, purge: true } : options)
@@ -100,16 +102,15 @@ function markOf(operation: string, headers: BusHeaders): Mark {
 
 /**
  * In JetStream, a purge of a key with wildcards also removes the keys that match. `>` is refused, because NATS lets a user
- * with a permission for one token (`*`) publish to it.
+ * with a permission for one token (`*`) publish to it. Returns the number of removed messages.
  */
 async function purgeMatching(
   parts: StreamParts,
   bucket: OrderedBucket,
   key: string,
   { ifRevision }: WriteOptions,
-): Promise<Refusal | undefined> {
+): Promise<Refusal | number> {
   if (key.split('.').includes('>') || ifRevision !== undefined)
     return badRequest('a purge of several keys has no > and no expected sequence: purge the stream with a filter');
-  await dropMessages(parts, bucket, filterOfAll([key]), (revisions) => revisions);
-  return undefined;
+  return dropMessages(parts, bucket, filterOfAll([key]), (revisions) => revisions);
 }

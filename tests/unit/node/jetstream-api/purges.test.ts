@@ -4,6 +4,7 @@ import { RingraftError } from '../../../../src/base/index.js';
 import type { Trim } from '../../../../src/client/direct/index.js';
 import { purgeStream } from '../../../../src/node/jetstream-api/purges.js';
 import type { StreamParts } from '../../../../src/node/jetstream-api/streams.js';
+import { write } from '../../../../src/node/jetstream-api/writes.js';
 import { Mark, type VersionQuery } from '../../../../src/protocol/wire/index.js';
 
 const bucket = { id: 2, name: 'big', ordered: true, ringTag: 1 };
@@ -54,4 +55,12 @@ test('a key that is written during a purge stays', async (t) => {
   const { parts, trimmed } = smallBucket();
   t.deepEqual(await purgeStream(parts, 'KV_big', {}), { success: true, purged: 2 });
   t.deepEqual(trimmed, ['k1', 'k2']);
+});
+
+test('a purge with a wildcard admits that it has removed keys if its marker is refused', async (t) => {
+  const { parts, trimmed } = smallBucket();
+  const message = { payload: Buffer.alloc(0), headers: { 'KV-Operation': 'PURGE' } };
+  const error = await t.throwsAsync(write({ ...parts, domain: undefined }, 'big.*', message as never));
+  t.like(error, { code: 'BUSY', happened: 'unknown' });
+  t.true(trimmed.includes('k1'));
 });

@@ -6,7 +6,7 @@
  */
 import { highest, mapKey, RingraftError } from '../../base/index.js';
 import { orderedCallsOf, type Trim } from '../../client/direct/index.js';
-import { filterOfAll, type KeyFilter, Mark, unfitForSubject } from '../../protocol/wire/index.js';
+import { echoedIn, filterOfAll, type KeyFilter, Mark, unfitForSubject } from '../../protocol/wire/index.js';
 import { isOrdered, type OrderedBucket } from '../watch/index.js';
 import { badRequest, noStream, type Refusal, unserved } from './errors.js';
 import { outlinePages, selectionIn } from './messages.js';
@@ -91,6 +91,7 @@ export async function purgeStream(
       const instead = `kvctl -b ${name} del --prefix removes the keys there are`;
       return unserved('STREAM.PURGE', `nothing is left of deleted keys that could be purged; ${instead}`);
     }
+    if (echoedIn(bucket)?.deny_purge === true) return unserved('STREAM.PURGE', 'stream purge not permitted');
     const keys = await listed(parts, bucket, filterOfAll([pattern]));
     const all = keys.flatMap(({ revisions }) => revisions).sort((one, other) => other - one);
     const below = seq || (keep === 0 ? highest(all, 0) + 1 : (all[keep - 1] ?? 0));

@@ -5,6 +5,7 @@ import type { Trim } from '../../../../src/client/direct/index.js';
 import { purgeStream } from '../../../../src/node/jetstream-api/purges.js';
 import type { StreamParts } from '../../../../src/node/jetstream-api/streams.js';
 import { write } from '../../../../src/node/jetstream-api/writes.js';
+import { echoEntry, encodeEchoed } from '../../../../src/protocol/wire/echoed-settings.js';
 import { Mark, type VersionQuery } from '../../../../src/protocol/wire/index.js';
 
 const bucket = { id: 2, name: 'big', ordered: true, ringTag: 1 };
@@ -63,4 +64,10 @@ test('a purge with a wildcard admits that it has removed keys if its marker is r
   const error = await t.throwsAsync(write({ ...parts, domain: undefined }, 'big.*', message as never));
   t.like(error, { code: 'BUSY', happened: 'unknown' });
   t.true(trimmed.includes('k1'));
+});
+
+test('a stream that was created with deny_purge is not purged', async (t) => {
+  const { parts, trimmed } = smallBucket({ metadata: { [echoEntry]: encodeEchoed({ deny_purge: true }) } });
+  t.like(await purgeStream(parts, 'KV_big', {}), { error: { err_code: 10110 } });
+  t.deepEqual(trimmed, []);
 });

@@ -6,7 +6,7 @@
  * bucket at every start.
  */
 
-import { isRingraftError } from '../../base/index.js';
+import { afterEffect, isRingraftError } from '../../base/index.js';
 import { runBucketCommand } from '../../client/admin/index.js';
 import { type ClusterMap, filterOfAll, liveBucket, type MapBucket } from '../../protocol/wire/index.js';
 import { isOrdered } from '../watch/index.js';
@@ -62,16 +62,19 @@ export async function configureStream(
     return unserved(operation, `bucket ${name} is a cache, and would lose its eviction policy: keep max_bytes`);
   }
   const op = known === undefined ? 'createBucket' : 'configureBucket';
+  let isConfigured = false;
   try {
     const { bucket } = await runBucketCommand(
       parts.client,
       { op, name, ...settingsFor(config, wanted, known) },
       managerMs,
     );
+    isConfigured = true;
     if (isOrdered(bucket) && wanted.history < (known?.history ?? 1))
       await dropMessages(parts, bucket, filterOfAll(['>']), (revisions) => revisions.slice(0, -wanted.history));
     return await infoOf(bucket, map, parts, known === undefined);
   } catch (error) {
+    if (isConfigured) throw afterEffect(error, 'the bucket has the new settings');
     if (!isRingraftError(error, 'CONFLICT') || isRepeated) throw error;
     // Another client has created it meanwhile.
     return configureStream(parts, operation, stream, config, true);

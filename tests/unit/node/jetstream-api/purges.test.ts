@@ -3,6 +3,7 @@ import test from '#ava';
 import { RingraftError } from '../../../../src/base/index.js';
 import type { Trim } from '../../../../src/client/direct/index.js';
 import { purgeStream } from '../../../../src/node/jetstream-api/purges.js';
+import { configureStream } from '../../../../src/node/jetstream-api/stream-commands.js';
 import type { StreamParts } from '../../../../src/node/jetstream-api/streams.js';
 import { write } from '../../../../src/node/jetstream-api/writes.js';
 import { echoEntry, encodeEchoed } from '../../../../src/protocol/wire/echoed-settings.js';
@@ -70,4 +71,14 @@ test('a stream that was created with deny_purge is not purged', async (t) => {
   const { parts, trimmed } = smallBucket({ metadata: { [echoEntry]: encodeEchoed({ deny_purge: true }) } });
   t.like(await purgeStream(parts, 'KV_big', {}), { error: { err_code: 10110 } });
   t.deepEqual(trimmed, []);
+});
+
+test('an update admits that it has shortened the history if the older versions cannot be dropped', async (t) => {
+  const client = {
+    map: async () => ({ map: { buckets: [{ ...bucket, history: 5 }], replication: 3 } }),
+    manage: async () => ({ bucket, epoch: 2 }),
+  };
+  const parts = { ...partsOf(0).parts, client, managesBuckets: true } as unknown as StreamParts;
+  const updating = configureStream(parts, 'STREAM.UPDATE', 'KV_big', { max_msgs_per_subject: 1 });
+  t.like(await t.throwsAsync(updating), { code: 'BUSY', happened: 'unknown' });
 });

@@ -114,8 +114,8 @@ function grantInDomain({ bucket, keyTokens }: Grant): readonly string[] {
       ...['INFO', 'CREATE', 'UPDATE', 'MSG.GET'].map((verb) => `STREAM.${verb}.${stream}`),
       ...withAllBelow(`DIRECT.GET.${stream}`),
       `$KV.${bucket}.>`,
-      // A node refuses a purge, and without `jetstreamManagesBuckets` a deletion, with a message that names the
-      // alternative. If NATS denied them, the client would only time out.
+      // A node refuses the purge of a sharded bucket, and without `jetstreamManagesBuckets` a deletion, with a message
+      // that names the alternative. If NATS denied them, the client would only time out.
       ...['DELETE', 'PURGE'].map((verb) => `STREAM.${verb}.${stream}`),
       ...withAllBelow(`CONSUMER.CREATE.${stream}`),
       ...ofConsumers,

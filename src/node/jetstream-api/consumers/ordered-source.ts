@@ -5,8 +5,8 @@
  * Invariants:
  * 1. The listing ends with the first page that reaches the bucket's newest revision. Clients take `pending` 0 for that end,
  *    so the last entry of every earlier page is held back.
- * 2. The first `pending` is 0 only if the listing is empty. It is exact unless the bucket changes meanwhile or counting
- *    takes too long, and then it is too high: clients also stop after that many messages.
+ * 2. The first `pending` is 0 only if the listing is empty. It covers the messages that existed at the start, and errs
+ *    on the high side: clients also stop after that many messages. Later writes make the listing longer than that.
  */
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import {

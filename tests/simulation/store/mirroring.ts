@@ -146,7 +146,7 @@ export class Mirroring {
     const era = this.following;
     if (era === undefined) return;
     this.followedMs = version.appliedMs;
-    const { changed = era } = this;
+    const changed = this.changed ?? era;
     this.changed = era;
     for (const held of changed === era ? [] : changed.truth.liveKeys)
       this.judgeLoss(held, changed.truth.newest(held), undefined);

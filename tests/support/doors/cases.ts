@@ -74,7 +74,7 @@ function isSeenByRefusal(op: Op, option: Option): boolean {
   if (option === 'strict') return !adminOps.includes(op);
   if (option === 'context') return !['put', 'del', 'remove', 'edit', 'disable'].includes(op);
   if (option === 'consistency') return ['members', 'contains'].includes(op);
-  return op === 'changeBucket' && option === 'merge';
+  return op === 'changeBucket' && (option === 'merge' || option === 'ordered');
 }
 
 /**

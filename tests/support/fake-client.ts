@@ -413,6 +413,7 @@ export async function kvctl(argv: readonly string[], options: RunOptions = {}): 
       requests.push(request);
       return client;
     },
+    openJetStream: () => Promise.reject(new Error('the fake has no JetStream stream')),
     readJetStream: async function* () {
       yield* options.jetStream ?? [];
     },

@@ -6,8 +6,11 @@ import {
   CredentialCheck,
   connectNats,
   type JetStreamEntry,
+  type JetStreamStream,
   type NatsOptions,
+  openJetStreamStream,
   readJetStreamBucket,
+  type StreamAddress,
   tlsServersOf,
 } from '../../protocol/transport/index.js';
 import {
@@ -49,6 +52,12 @@ export const readJetStream = (
   request: Omit<ConnectRequest, 'cluster'>,
   bucket: string,
 ): AsyncIterable<JetStreamEntry> => readJetStreamBucket(natsOptions(request), bucket);
+
+/** Opens the stream of a JetStream key-value bucket. */
+export const openJetStream = (
+  request: Omit<ConnectRequest, 'cluster'>,
+  address: StreamAddress,
+): Promise<JetStreamStream> => openJetStreamStream(natsOptions(request), address, request.timeoutMs);
 
 export async function connect(request: ConnectRequest): Promise<RingraftClient> {
   const { cluster, timeoutMs, node } = request;

@@ -1,4 +1,4 @@
-export type { JetStreamEntry } from '../../protocol/transport/index.js';
+export type { JetStreamEntry, JetStreamStream, StreamAddress } from '../../protocol/transport/index.js';
 export type { ChangePage, ResetReason, Watched, WatchedChange } from '../api/index.js';
 export {
   type Changes,
@@ -8,6 +8,7 @@ export {
   checkCredentials,
   connect,
   connectForChanges,
+  openJetStream,
   type ReadingOptions,
   readChanges,
   readJetStream,

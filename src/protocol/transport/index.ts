@@ -2,6 +2,13 @@ export * from './bus.js';
 export { CredentialCheck, tlsServersOf } from './credential-check.js';
 export { CredentialWatch } from './credential-watch.js';
 export { type JetStreamEntry, readJetStreamBucket } from './jetstream-bucket.js';
+export {
+  type JetStreamInfo,
+  type JetStreamStream,
+  openJetStreamStream,
+  type StreamAddress,
+  type StreamMessage,
+} from './jetstream-stream.js';
 export * from './large-responses.js';
 export { LeafLink, type LeafPort } from './leaf-link.js';
 export type * from './local-channel.js';

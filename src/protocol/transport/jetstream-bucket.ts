@@ -1,6 +1,7 @@
 /** Reads a JetStream key-value bucket, for migration to Ringraft. */
-import { messageOf, messageTtlOf, RingraftError, systemClock } from '../../base/index.js';
-import type { Bus, BusMessage } from './bus.js';
+import { messageOf, messageTtlOf, RingraftError } from '../../base/index.js';
+import type { BusMessage } from './bus.js';
+import { deliveryOf, JetStreamRequests, nanosPerMs } from './jetstream-requests.js';
 import { connectNats } from './nats-bus.js';
 import type { NatsOptions } from './nats-options.js';
 
@@ -11,15 +12,11 @@ export type JetStreamEntry = {
   readonly expiresAtMs: number | undefined;
 };
 
-const nanosPerMs = 1_000_000;
 const fetchTimeoutMs = 5000;
 /** The fetch size. It is small because each message may be a mebibyte. */
 const messagesPerPage = 64;
 /** The server deletes a consumer that has been inactive for this long. */
 const consumerIdleMs = 60_000;
-
-/** `sequence` counts the consumer's deliveries from 1, and `pending` those that remain. */
-type Delivery = { readonly sequence: number; readonly storedAtMs: number; readonly pending: number };
 
 type StreamInfo = {
   readonly config: { readonly subjects?: readonly string[]; readonly max_age: number };
@@ -32,31 +29,8 @@ function messageTtlMs(text: string | undefined): number | undefined {
   return messageTtlOf(text);
 }
 
-/** Sends a request, and collects its responses until `isLast` holds for one, or until the timeout. */
-function gather(
-  bus: Bus,
-  subject: string,
-  request: object,
-  isLast: (message: BusMessage, count: number) => boolean,
-): Promise<readonly BusMessage[]> {
-  return new Promise((resolve) => {
-    const messages: BusMessage[] = [];
-    const end = (): void => {
-      timer.cancel();
-      subscription.unsubscribe();
-      resolve(messages);
-    };
-    const replyTo = bus.newInbox();
-    const subscription = bus.subscribe('client', replyTo, (message) => {
-      if (isLast(message, messages.push(message))) end();
-    });
-    const timer = systemClock.after(2 * fetchTimeoutMs, end);
-    bus.publish('client', `$JS.API.${subject}`, Buffer.from(JSON.stringify(request)), { replyTo });
-  });
-}
-
-async function call<Answer>(bus: Bus, subject: string, request: object): Promise<Answer> {
-  const [response] = await gather(bus, subject, request, () => true);
+async function call<Answer>(requests: JetStreamRequests, subject: string, request: object): Promise<Answer> {
+  const [response] = await requests.gather(subject, request, 2 * fetchTimeoutMs, () => true);
   if (response === undefined) throw new Error(`no response to $JS.API.${subject}`);
   if (response.noResponders) throw new Error('the server or the account has no JetStream');
   const answer = JSON.parse(response.payload.toString()) as Answer & { readonly error?: { description: string } };
@@ -64,26 +38,11 @@ async function call<Answer>(bus: Bus, subject: string, request: object): Promise
   return answer;
 }
 
-/**
- * Reads the facts of a delivery from the subject for acknowledgements. Its long form
- * has a domain and an account before the stream. Returns undefined for a status message, which has no such subject.
- */
-function deliveryOf({ replyTo }: BusMessage): Delivery | undefined {
-  const tokens = replyTo?.split('.');
-  if (tokens === undefined) return undefined;
-  const at = tokens.length === 9 ? 7 : 9;
-  return {
-    sequence: Number(tokens[at - 1]),
-    storedAtMs: Number(tokens[at]) / nanosPerMs,
-    pending: Number(tokens[at + 1]),
-  };
-}
-
-async function* entriesOf(bus: Bus, bucket: string): AsyncGenerator<JetStreamEntry> {
+async function* entriesOf(requests: JetStreamRequests, bucket: string): AsyncGenerator<JetStreamEntry> {
   const stream = `KV_${bucket}`;
-  const { config, state } = await call<StreamInfo>(bus, `STREAM.INFO.${stream}`, {});
+  const { config, state } = await call<StreamInfo>(requests, `STREAM.INFO.${stream}`, {});
   if (state.messages === 0) return;
-  const { name } = await call<{ readonly name: string }>(bus, `CONSUMER.CREATE.${stream}`, {
+  const { name } = await call<{ readonly name: string }>(requests, `CONSUMER.CREATE.${stream}`, {
     stream_name: stream,
     config: {
       deliver_policy: 'last_per_subject',
@@ -95,12 +54,13 @@ async function* entriesOf(bus: Bus, bucket: string): AsyncGenerator<JetStreamEnt
       num_replicas: 1,
     },
   });
+  const next = `CONSUMER.MSG.NEXT.${stream}.${name}`;
   const pull = { batch: messagesPerPage, expires: fetchTimeoutMs * nanosPerMs };
   const endsPage = (message: BusMessage, count: number): boolean =>
     count === messagesPerPage || (deliveryOf(message)?.pending ?? 0) === 0;
   for (let sequence = 0; ; ) {
     let count = 0;
-    for (const message of await gather(bus, `CONSUMER.MSG.NEXT.${stream}.${name}`, pull, endsPage)) {
+    for (const message of await requests.gather(next, pull, 2 * fetchTimeoutMs, endsPage)) {
       const delivery = deliveryOf(message);
       if (delivery === undefined) continue;
       count++;
@@ -128,7 +88,7 @@ export async function* readJetStreamBucket(options: NatsOptions, bucket: string)
   if (!/^[-\w]+$/.test(bucket)) throw new RingraftError('BAD_REQUEST', `no bucket of JetStream is called ${bucket}`);
   const bus = await connectNats(options, ['client']);
   try {
-    yield* entriesOf(bus, bucket);
+    yield* entriesOf(new JetStreamRequests(bus), bucket);
   } catch (cause) {
     if (cause instanceof RingraftError) throw cause;
     const isMissing = /stream not found/i.test(messageOf(cause));

@@ -33,6 +33,7 @@ const ofLists: readonly Entry[] = [
   ['watch', async () => (await import('./commands/watch.js')).watch],
   ['import', async () => (await import('./commands/import.js')).importCommand],
   ['export', async () => (await import('./commands/export.js')).exportCommand],
+  ['move-in', async () => (await import('./commands/move-in.js')).moveInCommand],
 ];
 
 const ofLeases: readonly Entry[] = [

@@ -3,19 +3,26 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { packageRoot } from '../../base/index.js';
-import { connect, readChanges, readJetStream } from '../../client/connection/index.js';
+import { connect, openJetStream, readChanges, readJetStream } from '../../client/connection/index.js';
 import { exitCodes } from '../terminal/index.js';
 import { run } from './run.js';
 
 const { version } = JSON.parse(readFileSync(join(packageRoot(), 'package.json'), 'utf8')) as { version: string };
 
+const echoMs = 500;
+
 async function main(): Promise<void> {
   const interrupt = new AbortController();
+  let outlasts = false;
+  let interruptedMs = 0;
   process.on('SIGINT', () => {
+    // Under npx one Ctrl-C arrives twice: from the terminal, and passed on by npm.
+    if (outlasts && interrupt.signal.aborted && performance.now() - interruptedMs < echoMs) return;
     // The first Ctrl-C asks the command to stop. A second one, or a delay of two seconds, ends the process.
     if (interrupt.signal.aborted) process.exit(exitCodes.interrupted);
+    interruptedMs = performance.now();
     interrupt.abort();
-    setTimeout(() => process.exit(exitCodes.interrupted), 2000).unref();
+    if (!outlasts) setTimeout(() => process.exit(exitCodes.interrupted), 2000).unref();
   });
   // EPIPE is not a failure: the reader has closed the pipe, as in `kvctl scan | head`.
   process.stdout.on('error', (error: NodeJS.ErrnoException) =>
@@ -30,7 +37,11 @@ async function main(): Promise<void> {
     env: process.env,
     signal: interrupt.signal,
   };
-  process.exitCode = await run(process.argv.slice(2), io, { version, connect, readChanges, readJetStream });
+  const outlastInterrupt = (): void => {
+    outlasts = true;
+  };
+  const adapters = { connect, readChanges, readJetStream, openJetStream };
+  process.exitCode = await run(process.argv.slice(2), io, { version, outlastInterrupt, ...adapters });
 }
 
 await main();

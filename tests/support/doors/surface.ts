@@ -155,7 +155,7 @@ const otherDataCommands = {
 };
 
 const otherCommands =
-  'import export init up down demo status ui bench metrics hot slow exporter cluster node shard autoscale mirror backup fault ring completion';
+  'import export move-in init up down demo status ui bench metrics hot slow exporter cluster node shard autoscale mirror backup fault ring completion';
 
 async function commandLine({ doors }: Opened): Promise<Comparison[]> {
   const below = async (...group: string[]): Promise<string[]> => {

@@ -7,7 +7,9 @@ import type {
   ChangePage,
   ConnectRequest,
   JetStreamEntry,
+  JetStreamStream,
   ReadingOptions,
+  StreamAddress,
   Watched,
 } from '../../../client/connection/index.js';
 import type { Consistency, RingraftClient } from '../../../client/direct/index.js';
@@ -46,6 +48,9 @@ export type Dependencies = {
   connect(request: ConnectRequest): Promise<RingraftClient>;
   /** Reads every key of a JetStream key-value bucket. */
   readJetStream(request: Omit<ConnectRequest, 'cluster'>, bucket: string): AsyncIterable<JetStreamEntry>;
+  openJetStream(request: Omit<ConnectRequest, 'cluster'>, address: StreamAddress): Promise<JetStreamStream>;
+  /** Lifts the time limit that the process has after the first Ctrl-C. */
+  outlastInterrupt?(): void;
   /** Streams the responses of a watch, starting at the resume token `since`, until the signal is aborted. */
   readChanges(
     request: ConnectRequest,
@@ -148,6 +153,11 @@ export class Context {
   /** Aborted by Ctrl-C. */
   get signal(): AbortSignal {
     return this.io.signal;
+  }
+
+  /** For a command whose work goes on after Ctrl-C, for as long as it takes. A second Ctrl-C still ends the process. */
+  outlastInterrupt(): void {
+    this.dependencies.outlastInterrupt?.();
   }
 
   /** Resolves after `ms`, or at Ctrl-C. */
@@ -283,6 +293,26 @@ export class Context {
     const { config, servers } =
       server === undefined ? this.target() : { config: undefined, servers: server.split(',') };
     return this.dependencies.readJetStream({ config, servers, timeoutMs: this.timeoutMs }, bucket);
+  }
+
+  /**
+   * Opens the stream of a JetStream bucket. `from` is a name under `remotes` or a list of servers, and by default the
+   * cluster's NATS. The cluster's login is never sent to other servers. `credentialsFile` replaces any other login.
+   */
+  jetStreamStream(
+    address: StreamAddress,
+    from: string | undefined,
+    credentialsFile: string | undefined,
+  ): Promise<JetStreamStream> {
+    const { config, servers: own } = this.target();
+    const remote = Object.entries(config?.remotes ?? {}).find(([name]) => name === from)?.[1];
+    if (from !== undefined && remote === undefined && !from.includes(':'))
+      throw new RingraftError('BAD_REQUEST', '--from is neither a NATS URL nor a name under "remotes" in --config');
+    const servers = [...(from === undefined ? own : (remote?.servers ?? from.split(',')))];
+    const known = from === undefined ? config?.nats : remote;
+    const login = credentialsFile === undefined ? known : { credentialsFile, ...(known?.tls && { tls: known.tls }) };
+    const request = { config: { nats: { ...login, servers } }, servers, timeoutMs: this.timeoutMs };
+    return this.dependencies.openJetStream(request, address);
   }
 
   async close(): Promise<void> {

@@ -122,6 +122,7 @@ test('del --prefix prompts on a terminal, and takes anything but yes for no', as
     const code = await run(['del', '--prefix', 'a/'], io, {
       version: '0',
       connect: async () => client,
+      openJetStream: () => Promise.reject(new Error('not used')),
       readJetStream: async function* () {},
       readChanges: async function* () {},
     });

@@ -1,0 +1,85 @@
+/** Requests to the API of real JetStream, and the messages that its consumers deliver. */
+import { type RingraftError, systemClock } from '../../base/index.js';
+import type { Bus, BusMessage } from './bus.js';
+
+export const nanosPerMs = 1_000_000;
+
+/** `sequence` counts the consumer's deliveries from 1, and `pending` those that remain. */
+export type Delivery = {
+  readonly sequence: number;
+  readonly streamSequence: number;
+  readonly storedAtMs: number;
+  readonly pending: number;
+};
+
+/**
+ * Reads the facts of a delivery from the subject for acknowledgements. Its long form
+ * has a domain and an account before the stream. Returns undefined for a status message, which has no such subject.
+ */
+export function deliveryOf({ replyTo }: BusMessage): Delivery | undefined {
+  const tokens = replyTo?.split('.');
+  if (tokens === undefined) return undefined;
+  const at = tokens.length === 9 ? 7 : 9;
+  return {
+    streamSequence: Number(tokens[at - 2]),
+    sequence: Number(tokens[at - 1]),
+    // A number cannot hold the nanoseconds, and might be rounded up to the next millisecond.
+    storedAtMs: Number(tokens[at]?.slice(0, -3)) / 1000,
+    pending: Number(tokens[at + 1]),
+  };
+}
+
+/** A denial fails all requests in flight, so concurrent ones should have the same subject. */
+export class JetStreamRequests {
+  private readonly ends = new Set<(error?: RingraftError) => void>();
+  readonly prefix: string;
+
+  constructor(
+    private readonly bus: Bus,
+    domain?: string,
+  ) {
+    this.prefix = domain === undefined ? '$JS.API' : `$JS.${domain}.API`;
+    bus.onError((_lane, error) => {
+      if (error.code === 'DENIED') for (const end of this.ends) end(error);
+    });
+  }
+
+  /** Ends the requests in flight as their timeouts would. */
+  abandon(): void {
+    for (const end of this.ends) end();
+  }
+
+  /**
+   * Collects the responses until `isLast` holds for one, or until the timeout. With `quietMs`, each response replaces the
+   * timeout by that time. Rejects with DENIED.
+   */
+  gather(
+    subject: string,
+    request: object | undefined,
+    timeoutMs: number,
+    isLast: (message: BusMessage, count: number) => boolean,
+    quietMs?: number,
+  ): Promise<readonly BusMessage[]> {
+    return new Promise((resolve, reject) => {
+      const messages: BusMessage[] = [];
+      const end = (error?: RingraftError): void => {
+        this.ends.delete(end);
+        timer.cancel();
+        subscription.unsubscribe();
+        if (error === undefined) resolve(messages);
+        else reject(error);
+      };
+      const replyTo = this.bus.newInbox();
+      const subscription = this.bus.subscribe('client', replyTo, (message) => {
+        if (isLast(message, messages.push(message))) end();
+        else if (quietMs !== undefined) {
+          timer.cancel();
+          timer = systemClock.after(quietMs, () => end());
+        }
+      });
+      let timer = systemClock.after(timeoutMs, () => end());
+      this.ends.add(end);
+      this.bus.publish('client', `${this.prefix}.${subject}`, Buffer.from(JSON.stringify(request) ?? ''), { replyTo });
+    });
+  }
+}

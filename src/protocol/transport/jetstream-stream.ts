@@ -1,0 +1,235 @@
+/**
+ * Reads all messages of a stream of real JetStream in order, through pull consumers that leave the stream unchanged.
+ *
+ * Invariants:
+ * 1. A page has every message that the stream held in its range during the whole read. A message that is lost on the way
+ *    shows as a gap in the consumer's deliveries, and then a new consumer starts after the last message that arrived.
+ *    Before 2.9.12, a purge of one subject moves a consumer past the messages of all others. For a server that may be
+ *    that old, the stream is asked about every sequence range that the consumer has skipped.
+ * 2. Every consumer reads the stream that the first `info` described, not a later one of the same name.
+ */
+import { isRingraftError, RingraftError } from '../../base/index.js';
+import type { Bus, BusHeaders, BusMessage } from './bus.js';
+import { deliveryOf, JetStreamRequests, nanosPerMs } from './jetstream-requests.js';
+import { connectNats } from './nats-bus.js';
+import type { NatsOptions } from './nats-options.js';
+
+export type JetStreamInfo = {
+  readonly config: Readonly<Record<string, unknown>>;
+  readonly created: string;
+  readonly state: { readonly messages: number; readonly last_seq: number };
+};
+
+export type StreamMessage = {
+  readonly sequence: number;
+  readonly storedAtMs: number;
+  readonly subject: string;
+  readonly payload: Buffer;
+  /** Undefined if they are malformed or too long. */
+  readonly headers: BusHeaders | undefined;
+};
+
+/** The page covers the sequences up to `upTo`, which may lie beyond its last message. */
+export type StreamPage = { readonly messages: readonly StreamMessage[]; readonly upTo: number };
+
+export type JetStreamStream = Pick<Stream, 'name' | 'info' | 'read' | 'close'>;
+
+type Consumer = {
+  readonly name: string;
+  readonly maxBatch: number;
+  readonly maySkip: boolean;
+  deliveries: number;
+  upTo: number;
+};
+type ConsumerInfo = {
+  readonly name: string;
+  /** Servers report this since 2.10. */
+  readonly ts?: string;
+  readonly config: { readonly max_batch?: number };
+  readonly delivered: { readonly consumer_seq: number; readonly stream_seq: number };
+};
+type ApiError = { readonly code: number; readonly err_code?: number; readonly description: string };
+
+const maxPageMessages = 2048;
+const maxPageBytes = 4 * 1024 * 1024;
+/** The server deletes a consumer that has been inactive for this long, such as that of a killed process. */
+const consumerIdleMs = 60_000;
+/** nats-server 2.9 sends no status message if a pull expires between two deliveries. A pause this long ends the page. */
+const quietMs = 1000;
+const maxConcurrentProbes = 32;
+const consumerNotFound = 10014;
+const messageNotFound = 10037;
+const streamNotFound = 10059;
+
+class Stream {
+  private readonly requests: JetStreamRequests;
+  private consumer: Consumer | undefined;
+  private createdMs: number | undefined;
+
+  constructor(
+    private readonly bus: Bus,
+    readonly name: string,
+    domain: string | undefined,
+    private readonly timeoutMs: number,
+  ) {
+    this.requests = new JetStreamRequests(bus, domain);
+    bus.onConnectionChange(() => this.requests.abandon());
+  }
+
+  /** A request without a connection would be dropped, and wait for its timeout. */
+  private checkConnected(): void {
+    if (!this.bus.isConnected('client')) throw new RingraftError('UNREACHABLE', "the source's NATS is not connected");
+  }
+
+  private async call<Answer>(subject: string, request?: object): Promise<Answer> {
+    this.checkConnected();
+    const [response] = await this.requests.gather(subject, request, this.timeoutMs, () => true);
+    const whole = `${this.requests.prefix}.${subject}`;
+    if (response === undefined) throw new RingraftError('TIMEOUT', `JetStream does not respond on ${whole}`);
+    if (response.noResponders) throw new RingraftError('UNREACHABLE', `no JetStream listens on ${whole}`);
+    let answer: Answer & { readonly error?: ApiError };
+    try {
+      answer = { ...JSON.parse(response.payload.toString()) };
+    } catch (cause) {
+      throw new RingraftError('BAD_REQUEST', `the response on ${whole} is not JSON`, { cause });
+    }
+    if (answer.error === undefined) return answer;
+    const { code, err_code: apiCode, description } = answer.error;
+    if (apiCode === streamNotFound) throw new RingraftError('NOT_FOUND', `JetStream has no stream ${this.name}`);
+    const message = `JetStream refuses ${whole}: ${description}`;
+    throw new RingraftError(code >= 500 ? 'UNREACHABLE' : 'BAD_REQUEST', message, { fields: { apiCode } });
+  }
+
+  /** Rejects with CONFLICT if the stream was deleted and created again since the first call. */
+  async info(): Promise<JetStreamInfo> {
+    const info = await this.call<JetStreamInfo>(`STREAM.INFO.${this.name}`, {});
+    const createdMs = Date.parse(info.created);
+    if (Number.isNaN(createdMs)) throw new RingraftError('BAD_REQUEST', `stream ${this.name} has no time of creation`);
+    this.createdMs ??= createdMs;
+    if (createdMs === this.createdMs) return info;
+    throw new RingraftError('CONFLICT', `stream ${this.name} of JetStream was deleted and created again meanwhile`);
+  }
+
+  /** The next messages after a sequence. If there are none, it waits for up to `waitMs`. A read that fails, or that makes no progress, may be retried. */
+  async read(after: number, waitMs: number): Promise<StreamPage> {
+    if (this.consumer?.upTo !== after) await this.start(after);
+    const consumer = this.consumer as Consumer;
+    // A consumer whose page fails is not used again.
+    consumer.upTo = Number.NaN;
+    const pulled = await this.pull(consumer, waitMs);
+    const reached = pulled.at(-1)?.sequence ?? (await this.passedBy(consumer));
+    if (reached === undefined) return { messages: [], upTo: after };
+    // A consumer starts earlier than requested if its server's replica of the stream is behind.
+    const page = { messages: pulled.filter(({ sequence }) => sequence > after), upTo: Math.max(after, reached) };
+    const skipped = consumer.maySkip ? await this.firstSkipped(after, page) : undefined;
+    if (skipped !== undefined)
+      return { messages: page.messages.filter(({ sequence }) => sequence < skipped), upTo: skipped - 1 };
+    consumer.upTo = page.upTo;
+    return page;
+  }
+
+  /** The first message in the page's range that the stream has and the page lacks. */
+  private async firstSkipped(after: number, { messages, upTo }: StreamPage): Promise<number | undefined> {
+    const ends = [...messages.map(({ sequence }) => sequence), upTo + 1];
+    const gaps = ends
+      .map((end, at) => ({ start: (ends[at - 1] ?? after) + 1, end }))
+      .filter(({ start, end }) => start < end);
+    for (let at = 0; at < gaps.length; at += maxConcurrentProbes) {
+      const probes = gaps.slice(at, at + maxConcurrentProbes).map(async ({ start, end }) => {
+        const next = await this.firstFrom(start);
+        return next < end ? [next] : [];
+      });
+      const [skipped] = (await Promise.all(probes)).flat();
+      if (skipped !== undefined) return skipped;
+    }
+    return undefined;
+  }
+
+  /** The lowest sequence from `start` on that has a message. Infinite if there is none. */
+  private async firstFrom(start: number): Promise<number> {
+    try {
+      const request = { seq: start, next_by_subj: '>' };
+      return (await this.call<{ message: { seq: number } }>(`STREAM.MSG.GET.${this.name}`, request)).message.seq;
+    } catch (error) {
+      if (isRingraftError(error) && error.fields.apiCode === messageNotFound) return Number.POSITIVE_INFINITY;
+      throw error;
+    }
+  }
+
+  private async start(after: number): Promise<void> {
+    await this.stop();
+    const { name, config, ts } = await this.call<ConsumerInfo>(`CONSUMER.CREATE.${this.name}`, {
+      stream_name: this.name,
+      config: {
+        ...{ deliver_policy: 'by_start_sequence', opt_start_seq: after + 1, ack_policy: 'none' },
+        ...{ inactive_threshold: consumerIdleMs * nanosPerMs, mem_storage: true, num_replicas: 1 },
+      },
+    });
+    const maxBatch = Math.min(config.max_batch || maxPageMessages, maxPageMessages);
+    this.consumer = { name, maxBatch, maySkip: ts === undefined, deliveries: 0, upTo: Number.NaN };
+    await this.info();
+    this.consumer.upTo = after;
+  }
+
+  /** Returns the messages up to the first gap. A gap leaves later pulls empty, until `passedBy` has noticed it. */
+  private async pull(consumer: Consumer, waitMs: number): Promise<readonly StreamMessage[]> {
+    this.checkConnected();
+    const { name, maxBatch: batch } = consumer;
+    const maxBytes = Math.max(maxPageBytes, 2 * this.bus.maxPayloadBytes);
+    const request = { batch, max_bytes: maxBytes, no_wait: true, expires: waitMs * nanosPerMs };
+    // The server ends a shorter page with a status message.
+    const isLast = (message: BusMessage, count: number): boolean =>
+      count === batch || deliveryOf(message) === undefined;
+    const subject = `CONSUMER.MSG.NEXT.${this.name}.${name}`;
+    const messages: StreamMessage[] = [];
+    for (const message of await this.requests.gather(subject, request, waitMs + this.timeoutMs, isLast, quietMs)) {
+      const delivery = deliveryOf(message);
+      if (delivery?.sequence !== consumer.deliveries + 1) break;
+      consumer.deliveries++;
+      const { subject, payload, headers = {}, hasBadHeaders } = message;
+      const { streamSequence: sequence, storedAtMs } = delivery;
+      messages.push({ sequence, storedAtMs, subject, payload, headers: hasBadHeaders ? undefined : headers });
+    }
+    return messages;
+  }
+
+  /** The last sequence that the consumer has delivered or found removed. Undefined if it is gone, or a delivery was lost. */
+  private async passedBy({ name, deliveries }: Consumer): Promise<number | undefined> {
+    try {
+      const { delivered } = await this.call<ConsumerInfo>(`CONSUMER.INFO.${this.name}.${name}`);
+      return delivered.consumer_seq === deliveries ? delivered.stream_seq : undefined;
+    } catch (error) {
+      if (isRingraftError(error) && error.fields.apiCode === consumerNotFound) return undefined;
+      throw error;
+    }
+  }
+
+  /** If the deletion fails, the consumer expires. */
+  private async stop(): Promise<void> {
+    const { consumer } = this;
+    this.consumer = undefined;
+    if (consumer === undefined || !this.bus.isConnected('client')) return;
+    await this.call(`CONSUMER.DELETE.${this.name}.${consumer.name}`).catch((error: unknown) => {
+      if (!isRingraftError(error)) throw error;
+    });
+  }
+
+  async close(): Promise<void> {
+    await this.stop();
+    await this.bus.close();
+  }
+}
+
+export type StreamAddress = { readonly bucket: string; readonly domain: string | undefined };
+
+/** Connects to the stream of a key-value bucket. `timeoutMs` applies to each request. */
+export async function openJetStreamStream(
+  options: NatsOptions,
+  { bucket, domain }: StreamAddress,
+  timeoutMs: number,
+): Promise<JetStreamStream> {
+  if (!/^[-\w]+$/.test(bucket)) throw new RingraftError('BAD_REQUEST', `no bucket of JetStream is called ${bucket}`);
+  if (domain !== undefined && !/^[^\s.*>]+$/.test(domain))
+    throw new RingraftError('BAD_REQUEST', `a domain is one token of a subject, not ${JSON.stringify(domain)}`);
+  return new Stream(await connectNats(options, ['client']), `KV_${bucket}`, domain, timeoutMs);
+}

@@ -1,0 +1,142 @@
+/** Creates the ordered bucket for a JetStream bucket, or checks that an existing one may receive the copy. */
+import { isDeepStrictEqual } from 'node:util';
+import { RingraftError } from '../../base/index.js';
+import { fetchBuckets, runBucketCommand } from '../../client/admin/index.js';
+import { orderedCallsOf, type RingraftClient } from '../../client/direct/index.js';
+import type { JetStreamInfo } from '../../protocol/transport/index.js';
+import {
+  type BucketHead,
+  bucketSettingList,
+  echoEntry,
+  encodeEchoed,
+  hasSettingType,
+  liveBucket,
+  type MapBucket,
+  originEntry,
+  withoutEcho,
+} from '../../protocol/wire/index.js';
+
+type Config = JetStreamInfo['config'];
+
+export type TargetParts = {
+  readonly client: RingraftClient;
+  /** The name of the bucket in Ringraft. */
+  readonly name: string;
+  readonly timeoutMs: number;
+  /** Reports something that is not copied as it is. */
+  readonly note: (text: string) => void;
+};
+
+const maxOf = (name: string): number => bucketSettingList.find((setting) => setting.name === name)?.max as number;
+
+/** In JetStream, 0 and -1 both mean no limit. */
+const limitOf = (value: unknown): number => (typeof value === 'number' ? Math.max(0, value) : 0);
+const millisecondsOf = (nanoseconds: unknown): number => Math.ceil(limitOf(nanoseconds) / 1e6);
+
+const isSet = (value: unknown): boolean =>
+  typeof value === 'object' && value !== null ? Object.values(value).some(Boolean) : Boolean(value) && value !== -1;
+
+/** These have no counterpart in a bucket. The messages that they brought about are copied like all others. */
+const uncopiedFields = 'sources republish subject_transform placement sealed max_msgs discard_new_per_subject'.split(
+  ' ',
+);
+
+export const ttlOf = (config: Config): number => millisecondsOf(config.max_age);
+
+function settingsOf(config: Config) {
+  // nats-server keeps its own version under `_nats.`.
+  const labels = Object.entries(config.metadata ?? {}).filter(([name]) => !name.startsWith('_nats.'));
+  return {
+    history: limitOf(config.max_msgs_per_subject),
+    ttlMs: ttlOf(config),
+    maxBytes: limitOf(config.max_bytes),
+    maxValueBytes: Math.min(limitOf(config.max_msg_size), maxOf('maxValueBytes')),
+    markerTtlMs: millisecondsOf(config.subject_delete_marker_ttl),
+    description: String(config.description ?? ''),
+    metadata: withoutEcho(Object.fromEntries(labels)) ?? {},
+  };
+}
+
+/** The settings of the source that the bucket does not have. `isDecisive`: the setting determines what is retained. */
+export function otherSettings(config: Config, bucket: MapBucket): readonly { text: string; isDecisive: boolean }[] {
+  const { history = 1, ttlMs, maxBytes = 0, maxValueBytes, markerTtlMs = 0, description = '' } = bucket;
+  const metadata = withoutEcho(bucket.metadata) ?? {};
+  const here = { history, ttlMs, maxBytes, maxValueBytes, markerTtlMs, description, metadata };
+  return Object.entries(settingsOf(config)).flatMap(([name, there]) => {
+    const own = here[name as keyof typeof here];
+    const values = typeof own === 'number' ? `is ${own} here and ${there} in JetStream` : "differs from JetStream's";
+    const isDecisive = name === 'history' || name === 'ttlMs';
+    return isDeepStrictEqual(own, there) ? [] : [{ text: `${name} ${values}`, isDecisive }];
+  });
+}
+
+function checkSource(config: Config, note: TargetParts['note']): void {
+  const refused = (why: string) => new RingraftError('BAD_REQUEST', `stream ${config.name} cannot be moved in: ${why}`);
+  const { history } = settingsOf(config);
+  if (isSet(config.mirror)) throw refused('it is a mirror; move its origin instead');
+  // A consumer would remove messages from any other kind of stream.
+  if (config.retention !== 'limits') throw refused(`its retention is ${config.retention}, not limits`);
+  if (history === 0 || history > maxOf('history'))
+    throw refused(`its history is ${history || 'unlimited'}, and that of a bucket is at most ${maxOf('history')}`);
+  if (limitOf(config.max_msg_size) > maxOf('maxValueBytes'))
+    note(`max_value_size is lowered from ${config.max_msg_size} to ${maxOf('maxValueBytes')}, the maximum of a bucket`);
+  for (const field of uncopiedFields) if (isSet(config[field])) note(`the setting ${field} is not copied`);
+}
+
+/** Throws CONFLICT unless every revision of the bucket was copied. */
+export function checkCopy({ name }: MapBucket, { revision, replayedUpTo }: BucketHead): void {
+  if (revision === replayedUpTo) return;
+  const since = replayedUpTo === 0 ? '' : `, after revision ${replayedUpTo}`;
+  const message = `bucket ${name} has writes of its own${since}: remove it, or move in under another name`;
+  throw new RingraftError('CONFLICT', message);
+}
+
+const originOf = ({ config, created }: JetStreamInfo): string =>
+  `${config.name} created ${new Date(created).toISOString()}`;
+
+async function create({ client, name, timeoutMs }: TargetParts, info: JetStreamInfo): Promise<MapBucket> {
+  const own = settingsOf(info.config);
+  const metadata = { ...own.metadata, [echoEntry]: encodeEchoed(info.config), [originEntry]: originOf(info) };
+  const settings: Readonly<Record<string, unknown>> = { ...own, metadata };
+  const unfit = bucketSettingList.find((each) => each.name in settings && !hasSettingType(each, settings[each.name]));
+  if (unfit !== undefined) {
+    const advice = `create ${name} with kvctl bucket create --ordered and the source's history and TTL, and run this again`;
+    throw new RingraftError('BAD_REQUEST', `the source's ${unfit.name} is not ${unfit.expected}: ${advice}`);
+  }
+  const command = { op: 'createBucket', name, ...own, metadata, ordered: true } as const;
+  return (await runBucketCommand(client, command, timeoutMs)).bucket;
+}
+
+/** Returns whether the bucket had to be changed. */
+async function adopt(parts: TargetParts, bucket: MapBucket, info: JetStreamInfo): Promise<boolean> {
+  const { client, name, timeoutMs, note } = parts;
+  const refused = (why: string) => new RingraftError('CONFLICT', `bucket ${name} ${why}`);
+  const instead = 'remove it, or move in under another name';
+  if (bucket.ordered !== true) throw refused(`is not ordered: ${instead}`);
+  if (bucket.mirror !== undefined) throw refused(`is a mirror: ${instead}`);
+  const { head } = await orderedCallsOf(client).versions(bucket, 0, 0);
+  checkCopy(bucket, head);
+  const origin = bucket.metadata?.[originEntry];
+  if (origin === undefined ? head.revision > 0 : origin !== originOf(info)) {
+    const from = origin ?? 'a source that its metadata no longer names';
+    throw refused(`was copied from ${from}, not from ${originOf(info)}: ${instead}`);
+  }
+  for (const { text, isDecisive } of otherSettings(info.config, bucket)) {
+    if (isDecisive) throw refused(`would retain other versions: ${text}. Change that with kvctl bucket config`);
+    note(text);
+  }
+  if (origin !== undefined) return false;
+  const metadata = { [echoEntry]: encodeEchoed(info.config), ...bucket.metadata, [originEntry]: originOf(info) };
+  await runBucketCommand(client, { op: 'configureBucket', name, metadata }, timeoutMs);
+  return true;
+}
+
+/** An existing bucket keeps its settings. */
+export async function prepareTarget(parts: TargetParts, info: JetStreamInfo) {
+  const { client, name, timeoutMs, note } = parts;
+  checkSource(info.config, note);
+  const known = liveBucket((await fetchBuckets(client, timeoutMs)).buckets, name);
+  const { id } = known ?? (await create(parts, info));
+  const isChanged = known === undefined || (await adopt(parts, known, info));
+  return { id, isCreated: known === undefined, isChanged };
+}

@@ -13,7 +13,14 @@ export const nanosecondsOfMs = 1_000_000;
  */
 export const unknownTime = '1970-01-01T00:00:01Z';
 
-export const timeOf = (ms: number | undefined): string => (ms ? new Date(ms).toISOString() : unknownTime);
+/**
+ * Times are reported one microsecond into their millisecond. nats.js holds nanoseconds in a number, and would read one in
+ * eight whole milliseconds as the one before.
+ */
+export const nanosecondsAt = (ms: number): string => `${ms}001000`;
+
+export const timeOf = (ms: number | undefined): string =>
+  ms ? `${new Date(ms).toISOString().slice(0, -1)}001Z` : unknownTime;
 
 export const streamOf = (bucket: string): string => `${streamPrefix}${bucket}`;
 export const subjectOf = (bucket: string, key: string): string => `$KV.${bucket}.${key}`;

@@ -11,7 +11,7 @@ import type { BusHeaders, LeafPort, PublishOptions } from '../../../protocol/tra
 import { isPassing } from '../../watch/index.js';
 import { statusLineOf } from '../answers.js';
 import { unsendableWords } from '../messages.js';
-import { streamOf, subjectOf, unknownTime } from '../streams.js';
+import { nanosecondsAt, streamOf, subjectOf, unknownTime } from '../streams.js';
 import type { Entry } from './entries.js';
 import type { Interest } from './interest.js';
 import type { ConsumerSettings } from './settings.js';
@@ -165,7 +165,7 @@ export abstract class Consumer {
     const entry = this.page.at(-1) as Entry;
     const { op, key, revision, value, writtenAtMs = Date.parse(unknownTime), headers: own = markers[op] } = entry;
     const { name, isHeadersOnly } = this.settings;
-    const numbers = `1.${revision}.${this.sequence + 1}.${writtenAtMs}000000.${this.pending - 1}`;
+    const numbers = `1.${revision}.${this.sequence + 1}.${nanosecondsAt(writtenAtMs)}.${this.pending - 1}`;
     const replyTo = `$JS.ACK.${this.stream}.${name}.${numbers}@${subjectOf(this.bucket, key)}`;
     const headers = isHeadersOnly ? { ...own, 'Nats-Msg-Size': String(entry.valueBytes) } : own;
     const payload = isHeadersOnly || op !== 'put' ? emptyBytes : (value ?? emptyBytes);

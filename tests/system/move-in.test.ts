@@ -139,7 +139,9 @@ t.test('a move goes on after a kill, a lost connection and a lost leader, while 
   await source.put('key.0', 'copied, and then purged');
   await until('the copy has caught up', async () => (await revisionOf('busy')) === count + 1);
   await there.streams.purge('KV_busy', { filter: '$KV.busy.key.0' });
-  await there.streams.purge('KV_busy', { seq: 1500 });
+  // The purge ends at a message that exists, because nats-server 2.9.10 would revive a removed one.
+  const middle = (await historyOf(there, 'busy'))[500] ?? '';
+  await there.streams.purge('KV_busy', { seq: Number.parseInt(middle, 10) });
   const last = await source.put('last', 'x');
 
   const { code, stdout, stderr } = await resumed.signal('SIGINT');
@@ -167,7 +169,11 @@ t.test('a purge of the stream reaches the copy while it follows', async (t) => {
 t.test('a purge of one key makes the reader skip no message of another', async (t) => {
   const source = await createKv(there, 'skipping');
   await source.put('first', 'x');
-  const stream = await openJetStreamStream({ servers: [url] }, { bucket: 'skipping', domain: undefined }, hangGuardMs);
+  const stream = await openJetStreamStream(
+    { servers: [url], name: 'test' },
+    { bucket: 'skipping', domain: undefined },
+    hangGuardMs,
+  );
   t.teardown(() => stream.close());
   t.equal((await stream.read(0, 50)).upTo, 1);
   // The purge moves the idle consumer of nats-server 2.9.10 to revision 5.
@@ -311,12 +317,15 @@ t.test('a source with a domain and users is reached with a login of its own', as
   for (const value of ['old', 'x']) await source.put('a', value);
   const config = join(cluster.directory, 'remotes.json');
   const remotes = { old: { servers: [hub.url], user: 'mover', password: 'secret' } };
-  writeFileSync(config, JSON.stringify({ cluster: 'test', nodes: [{ id: 'n1' }], remotes }));
+  writeFileSync(config, JSON.stringify({ cluster: 'test', nodes: [{ id: 'n1' }], replication: 1, remotes }));
   const run = (from: string, domain = 'hub') =>
     cluster.kvctl(['--config', config, 'move-in', 'near', '--source', 'far', '--from', from, '--domain', domain]);
   t.match(await run(hub.url), { code: 7 });
   t.match(await run(hub.url.replace('//', '//reader:secret@')), { code: 7, stderr: /CONSUMER\.CREATE\.KV_far/ });
-  t.match(await run('old', 'spoke'), { code: 1, stderr: /no JetStream listens on \$JS\.spoke\.API/ });
+  t.match(await run(hub.url.replace('//', '//owner:secret@'), 'spoke'), {
+    code: 1,
+    stderr: /no JetStream listens on \$JS\.spoke\.API/,
+  });
   t.match(await run('older'), { code: 2, stderr: /--from is neither/ });
   t.match(await run('old'), { code: 0 });
   t.equal((await client.get('near', 'a'))?.value.toString(), 'x');
@@ -324,15 +333,15 @@ t.test('a source with a domain and users is reached with a login of its own', as
 
 t.test("by default the source is on the cluster's own NATS, where it may restart", async (t) => {
   const beside = await readyCluster(t, { nodes: 1, shards: 1, natsConfig: jetStreamConfig(t) });
-  const manager = await managerAt(t, { servers: beside.nats.url, maxReconnectAttempts: -1, reconnectTimeWait: 50 });
+  const manager = await managerAt(t, { servers: beside.nats.url });
   const source = await createKv(manager, 'local', { history: 2 });
   await source.put('a', 'before');
   const moving = startMoveIn(t, beside, ['local', '--follow']);
   await moving.untilPrinted('press Ctrl-C');
   await beside.nats.stop();
   await beside.nats.start();
-  await until('JetStream is back', () => manager.streams.info('KV_local'));
-  const revision = await until('the source is written', () => source.put('a', 'after'));
+  const reopened = await openKv(await managerAt(t, { servers: beside.nats.url }), 'local');
+  const revision = await until('the source is written', () => reopened.put('a', 'after'));
   const { code, stdout, stderr } = await moving.signal('SIGINT');
   t.equal(code, 0, stderr);
   t.match(JSON.parse(stdout), { outcome: 'equal', revision, equal: 2 });
@@ -346,6 +355,9 @@ t.test("a secured cluster is filled with an administrator's login, and not with 
   for (const key of ['a', 'a', 'b']) await source.put(key, key);
   const run = (user: string, ...args: string[]) => secured.kvctl('--config', secured.configOf(user), ...args);
   t.match(await run('app-shop', 'move-in', 'guarded', '--from', url), { code: 7 });
+  // `kvctl up` has created the application's bucket.
+  t.match(await run('admin', 'move-in', 'guarded', '--from', url), { code: 4, stderr: /is not ordered: remove it/ });
+  t.match(await run('admin', 'bucket', 'rm', 'guarded', '--yes'), { code: 0 });
   t.match(await run('admin', 'move-in', 'guarded', '--from', url), { code: 0 });
   const { stdout } = await run('admin', '-b', 'guarded', 'get', 'a', '-o', 'json');
   t.match(JSON.parse(stdout.toString()), { value: 'a', revision: 2 });

@@ -305,7 +305,8 @@ export class Context {
     credentialsFile: string | undefined,
   ): Promise<JetStreamStream> {
     const { config, servers: own } = this.target();
-    const remote = Object.entries(config?.remotes ?? {}).find(([name]) => name === from)?.[1];
+    const remotes = this.args.config === undefined ? undefined : loadConfig(this.configPath).remotes;
+    const remote = Object.entries(remotes ?? {}).find(([name]) => name === from)?.[1];
     if (from !== undefined && remote === undefined && !from.includes(':'))
       throw new RingraftError('BAD_REQUEST', '--from is neither a NATS URL nor a name under "remotes" in --config');
     const servers = [...(from === undefined ? own : (remote?.servers ?? from.split(',')))];

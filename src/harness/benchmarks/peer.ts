@@ -11,12 +11,21 @@ import type { Dataset, ReadLevel, Workload } from './workload.js';
  * TypeScript client with an application's login, and `ringraft` by the direct client. `ordered` is an ordered bucket of
  * Ringraft through the client of JetStream.
  */
-export const peerNames = ['plain', 'application', 'ringraft', 'ordered', 'etcd', 'jetstream-sync', 'jetstream'] as const;
+export const peerNames = [
+  'plain',
+  'application',
+  'ringraft',
+  'ordered',
+  'etcd',
+  'jetstream-sync',
+  'jetstream',
+] as const;
 /** Measured only on request: another build of Ringraft, by plain requests and directly, and the bare baseline. */
 export type YardstickName = 'before-plain' | 'before' | 'bare';
 export type PeerName = (typeof peerNames)[number] | YardstickName;
 
-export const usesJetStreamClient = (name: PeerName): boolean => ['ordered', 'jetstream', 'jetstream-sync'].includes(name);
+export const usesJetStreamClient = (name: PeerName): boolean =>
+  ['ordered', 'jetstream', 'jetstream-sync'].includes(name);
 
 export const isRingraft = (name: PeerName): boolean =>
   ['plain', 'application', 'ringraft', 'before-plain', 'before'].includes(name);

@@ -4,7 +4,15 @@
  * Invariant: at most two windows of messages are unconfirmed by a client with flow control.
  */
 import { emptyBytes, type Timer } from '../../../base/index.js';
-import { Consumer, type ConsumerParts, consumerDeleted, type Ending, graceMs, type Message, statusMessage } from './consumer.js';
+import {
+  Consumer,
+  type ConsumerParts,
+  consumerDeleted,
+  type Ending,
+  graceMs,
+  type Message,
+  statusMessage,
+} from './consumer.js';
 import type { PushSettings } from './settings.js';
 import type { Source } from './source.js';
 

@@ -10,7 +10,8 @@ const conflict = codeNumber('CONFLICT');
 
 export const replay: Effect = (writer, shard, command, before) => {
   const { revision, replayedUpTo } = shard.heads.of(command.bucketId) ?? emptyHead;
-  if (revision !== command.expectedRevision || revision !== replayedUpTo) return { code: conflict, revision, found: false };
+  if (revision !== command.expectedRevision || revision !== replayedUpTo)
+    return { code: conflict, revision, found: false };
   const skipped = skipIn(command.value);
   if (skipped !== undefined) {
     writer.ordered.skip(shard, command, skipped);

@@ -237,11 +237,15 @@ t.test('ordered consumers miss nothing while nodes and the nats-server go', asyn
       });
       const fetching = await open(bucket, 'step.*');
       let isFetching = true;
+      // After a failure, this client creates a consumer for every call, and that of a sharded bucket starts over. So a
+      // call must have space for all keys, as docs/jetstream-kv.md says.
+      const needsBatch = bucket === 'sharded' && client.startsWith('@nats-io');
+      const take = async () =>
+        needsBatch ? collect(fetching.fetch({ ...briefly, max_messages: 100 })) : [await fetching.next({ ...briefly })];
       const loop = (async () => {
         // As with JetStream, the fetch during a failure may throw.
         while (isFetching) {
-          const message = await fetching.next({ ...briefly }).catch(() => null);
-          if (message !== null) fetched.push(message.string());
+          for (const message of await take().catch(() => [])) if (message !== null) fetched.push(message.string());
         }
       })();
       stops.push(() => {

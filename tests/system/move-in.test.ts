@@ -6,9 +6,11 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { headers } from '@nats-io/transport-node';
 import t from 'tap';
+import { systemClock } from '../../src/base/index.js';
 import { orderedCallsOf } from '../../src/client/direct/index.js';
-import { openJetStreamStream } from '../../src/protocol/transport/index.js';
+import { type JetStreamStream, openJetStreamStream } from '../../src/protocol/transport/index.js';
 import { KeyChange } from '../../src/protocol/wire/index.js';
+import { moveIn as runMoveIn } from '../../src/tools/move-in/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { startRingraft } from '../support/jetstream-comparison/servers.js';
 import { Link } from '../support/link.js';
@@ -219,6 +221,7 @@ t.test('the comparison names every kind of difference, and drops nothing that th
   ]);
   const { stdout } = await cluster.kvctl(['move-in', 'differs', '--from', url]);
   t.match(stdout.toString(), /different: 7 of 9 versions\n {2}revision 1, key lost: only in JetStream\n/);
+  t.match(stdout.toString(), /a key's oldest versions are dropped beyond 900,000 bytes/);
 });
 
 t.test('what expires during a move takes no revision, and is no difference', async (t) => {
@@ -289,6 +292,39 @@ t.test('an unfit target or source is refused by name, and nothing is written', a
   await there.streams.update('KV_two', { max_msgs_per_subject: 65 });
   await refused(2, /its history is 65/, 'two');
   await t.rejects(client.bucketNamed('two'), { code: 'NOT_FOUND' });
+});
+
+t.test('Ringraft is refused as the source, as when --from is forgotten', async (t) => {
+  await cluster.output('bucket', 'create', 'prepared', '--ordered');
+  await cluster.output('bucket', 'create', 'spread');
+  await client.put('spread', 'a', 'x');
+  // The first would be compared with itself, and the second reports no messages.
+  for (const args of [['prepared'], ['converted', '--source', 'spread']]) {
+    const { code, stderr } = await cluster.kvctl(['move-in', ...args]);
+    t.match({ code, stderr }, { code: 2, stderr: /Ringraft answers for it, not JetStream.* --from or --domain/ });
+  }
+  await t.rejects(client.bucketNamed('converted'), { code: 'NOT_FOUND' });
+});
+
+t.test('a copy is not equal if the source delivers fewer messages than it counts', async (t) => {
+  const source = await createKv(there, 'damaged');
+  for (const key of ['a', 'lost', 'b']) await source.put(key, 'x');
+  const address = { bucket: 'damaged', domain: undefined };
+  const whole = await openJetStreamStream({ servers: [url], name: 'test' }, address, hangGuardMs);
+  t.teardown(() => whole.close());
+  // The stream's leader reports the state, but the consumer is at a replica that lacks a message.
+  const stream: JetStreamStream = {
+    ...{ name: whole.name, info: () => whole.info(), close: () => whole.close() },
+    async read(after, waitMs) {
+      const { messages, upTo } = await whole.read(after, waitMs);
+      return { messages: messages.filter(({ sequence }) => sequence !== 2), upTo };
+    },
+  };
+  const moving = runMoveIn({
+    ...{ client, stream, clock: systemClock, name: 'damaged', timeoutMs: hangGuardMs, stallMs: hangGuardMs },
+    ...{ switchOver: undefined, stop: new AbortController().signal, onProgress() {}, onRetry() {}, note() {} },
+  });
+  await t.rejects(moving, { code: 'CONFLICT', message: /KV_damaged counts 3 messages, but delivers 2/ });
 });
 
 t.test('following ends by name when the target is written or the source is replaced', async (t) => {

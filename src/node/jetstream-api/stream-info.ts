@@ -85,6 +85,8 @@ export const infoOf = async (bucket: MapBucket, map: ClusterMap, parts: StreamPa
   config: configOf(bucket, map, parts),
   created: timeOf(bucket.createdAtMs),
   state: isOrdered(bucket) && !isNew ? await stateOf(parts, bucket) : emptyState,
+  // JetStream has no such field. It keeps `kvctl move-in` from taking a cluster for the source.
+  served_by: 'ringraft',
 });
 
 export type StreamInfo = Awaited<ReturnType<typeof infoOf>>;

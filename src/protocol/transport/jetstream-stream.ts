@@ -18,6 +18,8 @@ export type JetStreamInfo = {
   readonly config: Readonly<Record<string, unknown>>;
   readonly created: string;
   readonly state: { readonly messages: number; readonly last_seq: number };
+  /** Present if a Ringraft cluster has answered in the place of JetStream. */
+  readonly served_by?: string;
 };
 
 export type StreamMessage = {

@@ -19,6 +19,8 @@ export type Difference = {
 
 export type Compared = {
   equal: number;
+  /** The versions that the source has delivered. */
+  delivered: number;
   /** The equal versions whose messages have more than a version can hold. */
   withExtras: number;
   differenceCount: number;
@@ -46,7 +48,7 @@ function differenceOf(source: SourceVersion, copy: KeyVersion): Difference['what
 }
 
 export class Comparison {
-  private readonly found: Compared = { equal: 0, withExtras: 0, differenceCount: 0, differences: [] };
+  private readonly found: Compared = { equal: 0, delivered: 0, withExtras: 0, differenceCount: 0, differences: [] };
   private source: readonly SourceVersion[] = [];
   private sourceAt = 0;
   private sourceUpTo = 0;
@@ -89,6 +91,7 @@ export class Comparison {
         continue;
       }
       this.sourceAt++;
+      this.found.delivered++;
       if (next.revision === revision) return next;
       this.noteMissing(next, wallMs);
     }

@@ -4,6 +4,8 @@
  * Invariants:
  * 1. The target's newest revision is the only record of progress, so a move can be killed at any time and run again.
  * 2. The result is `equal` only if the source did not change during the comparison, apart from expiries.
+ * 3. The copy and the comparison read the source in the same way, so both would miss the same message. If nothing expires, the
+ *    source's own count must therefore confirm what was read.
  */
 import { afterEffect, isRingraftError, RingraftError } from '../../base/index.js';
 import type { JetStreamInfo } from '../../protocol/transport/index.js';
@@ -30,7 +32,7 @@ export type MoveInParts = TargetParts &
     readonly onProgress: (progress: MoveProgress) => void;
   };
 
-export type MoveInResult = Omit<Compared, 'withExtras'> & {
+export type MoveInResult = Omit<Compared, 'withExtras' | 'delivered'> & {
   /** `changing`: the source was written during every comparison. */
   readonly outcome: 'equal' | 'different' | 'changing';
   readonly isCreated: boolean;
@@ -47,7 +49,7 @@ const followWaitMs = 500;
 /** A sweep for purged versions reads both buckets, so it is followed by a pause of a multiple of its duration. */
 const sweepPauseFactor = 10;
 const minSweepPauseMs = 1000;
-const nothingCompared: Compared = { equal: 0, withExtras: 0, differenceCount: 0, differences: [] };
+const nothingCompared: Compared = { equal: 0, delivered: 0, withExtras: 0, differenceCount: 0, differences: [] };
 
 class Move {
   private readonly sides: Sides;
@@ -85,7 +87,7 @@ class Move {
     let compared: Compared | undefined;
     for (let round = 0; round < maxComparisons && compared === undefined; round++)
       compared = await this.compare(await this.catchUp(switchOver === undefined ? 'copying' : 'draining'));
-    const { withExtras, ...found } = compared ?? nothingCompared;
+    const { withExtras, delivered: _, ...found } = compared ?? nothingCompared;
     if (withExtras > 0)
       note(`the application's headers, or a marker's payload, are not copied: ${withExtras} versions`);
     const outcome = compared === undefined ? 'changing' : found.differenceCount > 0 ? 'different' : 'equal';
@@ -194,7 +196,10 @@ class Move {
     };
     if (!(await isUnchanged())) return undefined;
     const compared = await this.comparison(before.last_seq, isUnchanged).run();
-    return (await isUnchanged()) ? compared : undefined;
+    if (compared === undefined || !(await isUnchanged())) return undefined;
+    if (expires || compared.delivered === before.messages) return compared;
+    const counts = `stream ${config.name} counts ${before.messages} messages, but delivers ${compared.delivered}`;
+    throw new RingraftError('CONFLICT', `${counts}: its replicas may differ. Check them, and run this again`);
   }
 }
 

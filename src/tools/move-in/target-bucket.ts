@@ -70,9 +70,11 @@ export function otherSettings(config: Config, bucket: MapBucket): readonly { tex
   });
 }
 
-function checkSource(config: Config, note: TargetParts['note']): void {
+function checkSource({ config, served_by }: JetStreamInfo, note: TargetParts['note']): void {
   const refused = (why: string) => new RingraftError('BAD_REQUEST', `stream ${config.name} cannot be moved in: ${why}`);
   const { history } = settingsOf(config);
+  if (served_by === 'ringraft')
+    throw refused('Ringraft answers for it, not JetStream. Name the source with --from or --domain');
   if (isSet(config.mirror)) throw refused('it is a mirror; move its origin instead');
   // A consumer would remove messages from any other kind of stream.
   if (config.retention !== 'limits') throw refused(`its retention is ${config.retention}, not limits`);
@@ -134,7 +136,7 @@ async function adopt(parts: TargetParts, bucket: MapBucket, info: JetStreamInfo)
 /** An existing bucket keeps its settings. */
 export async function prepareTarget(parts: TargetParts, info: JetStreamInfo) {
   const { client, name, timeoutMs, note } = parts;
-  checkSource(info.config, note);
+  checkSource(info, note);
   const known = liveBucket((await fetchBuckets(client, timeoutMs)).buckets, name);
   const { id } = known ?? (await create(parts, info));
   const isChanged = known === undefined || (await adopt(parts, known, info));

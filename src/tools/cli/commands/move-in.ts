@@ -8,6 +8,7 @@ import { reportFailure, UsageError } from '../frame/failure.js';
 import { nameArgument } from '../parts/bucket-settings.js';
 
 const progressEveryMs = 2000;
+const missingHint = `one cause of "only in JetStream": a key's oldest versions are dropped beyond 900,000 bytes in total\n`;
 
 function progressText({ phase, revision, last, lagMs }: MoveProgress): string {
   const reached = `${phase}: revision ${formatCount(revision)}`;
@@ -47,7 +48,8 @@ function resultText(name: string, result: MoveInResult): string {
     return `${work}equal: ${counted(equal, 'version')} compared; the next write takes revision ${revision + 1}\n`;
   const more = differenceCount - differences.length;
   const list = `${differences.map(differenceText).join('')}${more > 0 ? `  and ${formatCount(more)} more\n` : ''}`;
-  return `${work}different: ${formatCount(differenceCount)} of ${counted(equal + differenceCount, 'version')}\n${list}`;
+  const hint = differences.some(({ what }) => what === 'missing') ? missingHint : '';
+  return `${work}different: ${formatCount(differenceCount)} of ${counted(equal + differenceCount, 'version')}\n${list}${hint}`;
 }
 
 async function move(context: Context, args: Arguments, switchOver: AbortSignal | undefined): Promise<number> {

@@ -187,3 +187,30 @@ t.test('the headers for markers are honoured or refused by name', async (t) => {
   }
   for (const bucket of ['default', 'same']) t.equal((await (await kvm.open(bucket)).get('x.a'))?.operation, 'PUT');
 });
+
+t.test('dropping versions never removes a value, which would reset the watchers of all other keys', async (t) => {
+  const kv = await kvm.create('shared', { ordered: true, history: 3, timeout });
+  for (const key of ['theirs.a', 'mine.a', 'mine.a']) await kv.put(key, '1');
+  const watchTheirs = async (since?: string) =>
+    (
+      await nats.request('kv.watch.shared', JSON.stringify({ prefix: 'theirs.', since, fresh: true }), { timeout })
+    ).json<{
+      since: string;
+      reset?: true;
+    }>();
+  const drop = async (key: string, below: number): Promise<string> => {
+    const sent = headers();
+    sent.set('Ringraft-Markers', 'true');
+    sent.set('Ringraft-Drop-Below', String(below));
+    return (await nats.request(`kv.del.shared.${key}`, '', { headers: sent, timeout })).string();
+  };
+  const { since } = await watchTheirs();
+  t.match(JSON.parse(await drop('mine.a', 4)), { error: { code: 'CONFLICT', happened: 'no' } });
+  t.same(await historyOf(kv), ['1 PUT theirs.a 1', '2 PUT mine.a 1', '3 PUT mine.a 1']);
+  t.equal((await watchTheirs(since)).reset, undefined);
+
+  t.equal(await drop('mine.a', 3), '1');
+  await kv.delete('mine.a');
+  t.same([await drop('mine.a', 10 ** 15 - 1), await drop('mine.never', 9)], ['2', '0']);
+  t.same(await historyOf(kv), ['1 PUT theirs.a 1']);
+});

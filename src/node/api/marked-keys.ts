@@ -8,6 +8,7 @@ import type { BusMessage } from '../../protocol/transport/index.js';
 import {
   answerHeaders,
   changeWords,
+  KeyChange,
   type MapBucket,
   Mark,
   markerHeaders,
@@ -92,16 +93,37 @@ async function read(serving: Serving, bucket: MapBucket, request: MarkedRequest)
   return { payload: version.value, headers };
 }
 
-async function write({ client }: Serving, bucket: MapBucket, request: MarkedRequest): Promise<Answer> {
+/**
+ * Returns the number of dropped versions. The key's current value is never dropped: without a marker, that would reset all
+ * watchers of the bucket, and the caller may have the permission for this key only.
+ */
+async function dropVersions(
+  { client }: Serving,
+  bucket: MapBucket,
+  { key, options: { timeoutMs } }: MarkedRequest,
+  below: number,
+): Promise<number> {
+  const calls = orderedCallsOf(client);
+  const last = await calls.last(bucket, key, timeoutMs);
+  if (last === undefined) return 0;
+  const { kind, revision } = last;
+  if (kind === KeyChange.Put && revision < below) {
+    const message = `header ${dropHeader}: the key has a value of revision ${revision}, which only a delete removes`;
+    throw new RingraftError('CONFLICT', message, { happened: 'no', fields: { revision } });
+  }
+  // A value that is written after the read has a higher revision, and so is spared.
+  return calls.trimKey(bucket, { key, below: Math.min(below, revision + 1) }, timeoutMs);
+}
+
+async function write(serving: Serving, bucket: MapBucket, request: MarkedRequest): Promise<Answer> {
   const { key, value, isTransient, dropBelow } = request;
   const { purge, ...options } = request.options;
-  const calls = orderedCallsOf(client);
   if (dropBelow !== undefined) {
-    const count = await calls.trimKey(bucket, { key, below: dropBelow }, options.timeoutMs);
+    const count = await dropVersions(serving, bucket, request, dropBelow);
     return { payload: Buffer.from(String(count)), headers: {} };
   }
   const mark = isTransient ? Mark.Transient : purge === true ? Mark.Purge : Mark.Plain;
-  const revision = await calls.write(bucket, key, value ?? mark, options);
+  const revision = await orderedCallsOf(serving.client).write(bucket, key, value ?? mark, options);
   return { payload: emptyBytes, headers: { [answerHeaders.revision]: String(revision) } };
 }
 

@@ -49,6 +49,10 @@ async function startSite(shards: number, maxPayload: string) {
         filter: `$KV.${bucket}.${key}`,
         ...more,
       }),
+    async resume(bucket: string, revision: number) {
+      const body = JSON.stringify({ since: String(revision), fresh: true });
+      return (await nats.request(`kv.watch.${bucket}`, body, { timeout: 60_000 })).json<{ reset?: true }>();
+    },
     bucket: async (name: string) => (await fetchBucket(store, 'test', name, 60_000)).bucket,
     async totals(bucket: string): Promise<string> {
       const { revision, versions, keys, bytes } = (await page(bucket, undefined, true)).sequence;
@@ -209,6 +213,13 @@ t.test('a mirror starts over for a new source bucket, and after a divergence onl
   await oslo.cluster.output('mirror', 'promote', 'bills', '--force');
   const { revision } = await oslo.store.put('bills', 'next', '1');
   t.equal(revision, 2 + 2 ** 32 + 1, 'a forced promotion leaves out the revisions that the source may have assigned');
+  const lost = await paris.store.put('bills', 'lost', '1');
+  t.match(
+    await oslo.resume('bills', lost.revision),
+    { reset: true, events: [{ key: 'old' }, { key: 'older' }, { key: 'next' }] },
+    'a watcher that knows such a revision is reset',
+  );
+  t.equal((await oslo.resume('bills', revision - 1)).reset, undefined);
   link.cut();
   link.leadTo(paris.cluster.nats.url);
   link.heal();

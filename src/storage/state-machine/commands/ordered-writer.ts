@@ -130,9 +130,13 @@ export class OrderedWriter {
     shard.heads.edit(of).replayedUpTo = revision;
   }
 
-  /** Moves a mirror's sequence to the end of the range that it has copied, whose last revisions may have no version. */
+  /**
+   * Moves a mirror's sequence to the end of the range that it has copied, whose last revisions may have no version.
+   * The revisions that a promotion leaves out may be those of writes that were lost with the source.
+   */
   advance(shard: ShardState, of: KeyName, { upTo, isLast }: CopiedRange): void {
     if (upTo > shard.revision) shard.revision = upTo + replayHeadroom;
+    if (isLast) this.leap(shard, of, upTo);
     const head = shard.heads.edit(of);
     head.revision = Math.max(head.revision, upTo);
     head.replayedUpTo = isLast ? 0 : head.revision;
@@ -148,8 +152,8 @@ export class OrderedWriter {
   }
 
   /**
-   * Raises the sequence after a restore or a recovery. A watcher that resumes from a revision below `floor` may know
-   * writes that were lost, so it is reset.
+   * Raises the sequence after a restore, a recovery or a promotion. A watcher that resumes from a revision below `floor`
+   * may know writes that were lost, so it is reset.
    */
   leap(shard: ShardState, of: KeyName, floor: number): void {
     const head = shard.heads.edit(of);

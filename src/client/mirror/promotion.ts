@@ -12,6 +12,7 @@ import {
   type BucketIndex,
   type BucketRules,
   levelOf,
+  maxOrdinaryValueBytes,
   type RequestedBucketSettings,
 } from '../../protocol/wire/index.js';
 import { equalValuesWords, fetchMap, runBucketCommand, waitUntil } from '../admin/index.js';
@@ -234,6 +235,22 @@ type Takeover = {
   readonly warnings: readonly string[];
 };
 
+/** Leaves out the settings that the manager would refuse at this feature level, and adds the reasons to `refusals`. */
+function supportedRules(source: BucketRules, level: number, refusals: string[]): BucketRules {
+  let rules = source;
+  const { maxBytes, evict: _evict, ...unbounded } = rules;
+  if (maxBytes !== undefined && !supports(level, 'caches')) {
+    refusals.push(`maxBytes needs feature level ${levelFor('caches')}`);
+    rules = unbounded;
+  }
+  const { maxValueBytes = 0, ...unlimited } = rules;
+  if (maxValueBytes > maxOrdinaryValueBytes && !supports(level, 'largeValues')) {
+    refusals.push(`a maxValueBytes above ${maxOrdinaryValueBytes} needs feature level ${levelFor('largeValues')}`);
+    rules = unlimited;
+  }
+  return rules;
+}
+
 /**
  * Runs every check of the source's settings and indexes that can refuse the promotion. The mirror keeps following
  * meanwhile, and also if this rejects.
@@ -246,10 +263,8 @@ async function prepareRules(
 ): Promise<Takeover> {
   const { source: rules, adopted } = await askRules(parts.client, bucket);
   const refusals = rules === undefined ? [] : [...(await adoptRules(parts.client, bucket, rules, adopted))];
-  const { indexes: _indexes, history: _history, ...wanted } = rules ?? { indexes: [] };
-  const { maxBytes, evict: _evict, ...unbounded } = wanted;
-  const hasQuotas = supports(level, 'caches');
-  if (maxBytes !== undefined && !hasQuotas) refusals.push(`maxBytes needs feature level ${levelFor('caches')}`);
+  const taken = rules && supportedRules(rules, level, refusals);
+  const { indexes: _indexes, history: _history, ...settings } = taken ?? { indexes: [] };
   const lacks = refusals.map((refusal) => `a rule of the source cannot be taken over: ${refusal}`);
   if (lacks.length > 0 && !isForced) {
     throw new RingraftError('CONFLICT', `${lacks.join('; ')}. --force promotes without`, { happened: 'no' });
@@ -257,7 +272,7 @@ async function prepareRules(
   const uniqueIndexes = await builtUniqueIndexes(parts, bucket);
   for (const index of isForced ? [] : uniqueIndexes) await checkNoDuplicates(parts, bucket, index);
   const warnings = rules === undefined ? [undescribedWords] : lacks;
-  return { rules, settings: hasQuotas ? wanted : unbounded, uniqueIndexes, warnings };
+  return { rules: taken, settings, uniqueIndexes, warnings };
 }
 
 async function checkNoDuplicates(parts: MirrorCommandParts, bucket: MirroredBucket, index: BucketIndex): Promise<void> {

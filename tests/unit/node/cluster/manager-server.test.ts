@@ -142,7 +142,7 @@ const wrongFields: readonly (readonly [string, object])[] = [
       { defaultLevel: 1 },
       { defaultLevel: 'eventual' },
       ...[-1, 1.5, '1', null, 2 ** 40].map((ttlMs) => ({ ttlMs })),
-      ...[-1, 1.5, '1', null, 900_001].map((maxValueBytes) => ({ maxValueBytes })),
+      ...[-1, 1.5, '1', null, 1_048_577].map((maxValueBytes) => ({ maxValueBytes })),
       ...[-0.1, 1.1, '0.5', null].map((cacheShare) => ({ cacheShare })),
       ...['on', 1, null].map((announce) => ({ announce })),
       { id: 7 },

@@ -40,7 +40,8 @@ export const editChecks: Readonly<Record<string, MergingCheck>> = {
     ];
     const bad: Change[] = [
       { op: 'delete', field: 'photo' },
-      { op: 'put', field: 'large', value: Buffer.alloc(300_000) },
+      // Within the limit of a value, and above that of a leaderless key with a max_payload of up to 2 MiB.
+      { op: 'put', field: 'large', value: Buffer.alloc(524_100) },
     ];
     const { context = '' } = await client.lookUp('map', key);
     const outcomes = await client.batch('map', [

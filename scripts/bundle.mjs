@@ -3,8 +3,8 @@
 // dist/lib the library, dist/console the pages of the web console, and dist/s3 the AWS SDK.
 //
 // Each bundle is a few files instead of about 300, mostly from libraries. Resolving and linking that many takes half
-// the time of a kvctl command, and a third of a second at every node start. The code is not minified, so stack traces
-// keep our names. It has no source maps, which would cost memory and time in every node.
+// the time of a kvctl command, and a third of a second at every node start. Our own chunks are not minified, so stack
+// traces keep our names. There are no source maps, which would cost memory and time in every node.
 import { chmodSync, cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
@@ -123,16 +123,14 @@ async function bundle(name, entryPoints, external, options = {}) {
   return target;
 }
 
-/**
- * Minifies the white space and syntax of a chunk that is almost entirely library code, but keeps its names.
- */
+/** Minifies a chunk that is almost entirely library code. */
 async function compactChunk(bundled, chunk) {
   const parts = join(bundled, 'parts');
   const path = join(
     parts,
     readdirSync(parts).find((name) => name.startsWith(`${chunk}-`)),
   );
-  const { code } = await transform(readFileSync(path, 'utf8'), { minifyWhitespace: true, minifySyntax: true });
+  const { code } = await transform(readFileSync(path, 'utf8'), { minify: true });
   writeFileSync(path, code);
 }
 

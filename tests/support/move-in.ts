@@ -1,10 +1,11 @@
 /** Real JetStream as the source of `kvctl move-in`, and the command as a process that a test can signal. */
+import assert from 'node:assert';
 import { spawn } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type JetStreamManager, jetstreamManager } from '@nats-io/jetstream';
-import { type KV, Kvm, type KvOptions } from '@nats-io/kv';
+import { type KV, type KvEntry, Kvm, type KvOptions } from '@nats-io/kv';
 import { type ConnectionOptions, connect } from '@nats-io/transport-node';
 import { kvctlPath, type TestCluster } from './cluster.js';
 import { startNatsServer } from './nats-server.js';
@@ -36,12 +37,23 @@ export const createKv = (manager: JetStreamManager, name: string, options: Parti
 
 export const openKv = (manager: JetStreamManager, name: string): Promise<KV> => new Kvm(manager.jetstream()).open(name);
 
+/**
+ * The millisecond in which the server stored an entry, read from the digits that it sent. The client's `created` passes
+ * the nanoseconds through a double, which rounds the last 128 ns of a millisecond up to the next one.
+ */
+function storedAt(entry: KvEntry): string {
+  const { reply } = (entry as unknown as { sm: { reply: string } }).sm;
+  const nanoseconds = reply.split('.').find((token) => /^\d{19}$/.test(token));
+  assert(nanoseconds, `no time in ${reply}`);
+  return new Date(Number(nanoseconds.slice(0, -6))).toISOString();
+}
+
 /** Every retained version as a JetStream client sees it. This shares no code with the command's own comparison. */
 export async function historyOf(manager: JetStreamManager, name: string): Promise<readonly string[]> {
   const lines: string[] = [];
   for await (const entry of await (await openKv(manager, name)).history()) {
     const value = Buffer.from(entry.value).toString('base64');
-    lines.push(`${entry.revision} ${entry.key} ${entry.operation} ${entry.created.toISOString()} ${value}`);
+    lines.push(`${entry.revision} ${entry.key} ${entry.operation} ${storedAt(entry)} ${value}`);
   }
   return lines;
 }

@@ -3,8 +3,8 @@
 // dist/lib the library, dist/console the pages of the web console, and dist/s3 the AWS SDK.
 //
 // Each bundle is a few files instead of about 300, mostly from libraries. Resolving and linking that many takes half
-// the time of a kvctl command, and a third of a second at every node start. Our own chunks are not minified, so stack
-// traces keep our names. There are no source maps, which would cost memory and time in every node.
+// the time of a kvctl command, and a third of a second at every node start. Our own code loses only its white space,
+// so stack traces keep our names. There are no source maps, which would cost memory and time in every node.
 import { chmodSync, cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
@@ -14,6 +14,9 @@ import { licencesOf } from './bundled-licences.mjs';
 import { hideRegexSymbols } from './hide-regex-symbols.mjs';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
+
+/** Lines stay short, because Node prints the whole line of an uncaught error. */
+const compact = { minifyWhitespace: true, lineLimit: 160 };
 
 /**
  * Marks our modules as free of side effects, so that a bundle includes only the names that it imports from an index.js.
@@ -113,6 +116,7 @@ async function bundle(name, entryPoints, external, options = {}) {
     plugins: [s3Sdk, oneTslib, declarations, rocksdb, sharedSettings],
     logLevel: 'error',
     metafile: true,
+    ...compact,
     // Bundled CommonJS libraries need `require` for Node's built-in modules.
     banner: {
       js: "import { createRequire as requireIn } from 'node:module'; const require = requireIn(import.meta.url);",
@@ -130,7 +134,7 @@ async function compactChunk(bundled, chunk) {
     parts,
     readdirSync(parts).find((name) => name.startsWith(`${chunk}-`)),
   );
-  const { code } = await transform(readFileSync(path, 'utf8'), { minify: true });
+  const { code } = await transform(readFileSync(path, 'utf8'), { minify: true, ...compact });
   writeFileSync(path, code);
 }
 

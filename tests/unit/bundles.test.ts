@@ -20,7 +20,8 @@ type Imports = { readonly eager: readonly string[]; readonly late: readonly stri
 function importsOf(path: string): Imports {
   const text = readFileSync(path, 'utf8');
   const of = (pattern: RegExp): readonly string[] => [...text.matchAll(pattern)].map(([, target]) => target as string);
-  return { eager: of(/^(?:import|export)\b[^;"]*"([^"]+)";$/gm), late: of(/\bimport\("([^"]+)"\)/g) };
+  const eager = of(/(?:^|[;}])(?:import|(?:import|export)\b[\w$\s{},*]*\bfrom)\s*"([^"]+)"/gm);
+  return { eager, late: of(/\bimport\(\s*"([^"]+)"\s*\)/g) };
 }
 
 /** The files and packages that a program loads. `isLateWanted` includes dynamic imports. */
@@ -65,10 +66,9 @@ test('one file imports the AWS SDK, and only on demand', (t) => {
     [true],
   );
   t.deepEqual(importersOf('s3-objects'), []);
-  t.deepEqual(
-    own.filter((path) => /node_modules\/@(aws-sdk|smithy)/.test(readFileSync(path, 'utf8'))),
-    [],
-  );
+  // The licences name every package that has code in a bundle.
+  t.regex(readFileSync(join(s3Directory, 'LICENSES.txt'), 'utf8'), /^@aws-sdk\//m);
+  t.notRegex(readFileSync(join(directory, 'LICENSES.txt'), 'utf8'), /^@(aws-sdk|smithy)\//m);
 });
 
 test('no file of an earlier bundle remains', (t) => {

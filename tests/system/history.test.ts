@@ -68,6 +68,28 @@ t.test('kvctl shows versions, reads one, and purges', async (t) => {
   t.match(await cluster.kvctl(['-b', 'notes', 'history', 'colour']), { code: 3, stderr: /no such key/ });
 });
 
+t.test('bucket info counts the keys and bytes of every kind of bucket, without deleted keys', async (t) => {
+  const kinds = {
+    plain: [],
+    older: ['--history', '3'],
+    log: ['--ordered'],
+    merged: ['--mode', 'leaderless', '-W', '3'],
+  };
+  const bytes = 'small'.length + 10 + 'large'.length + 100_000;
+  for (const [name, settings] of Object.entries(kinds)) {
+    await kvctl('bucket', 'create', name, ...settings);
+    await client.put(name, 'small', Buffer.alloc(10));
+    await client.put(name, 'large', Buffer.alloc(100_000), { ttlMs: 3_600_000 });
+    await client.put(name, 'gone', Buffer.alloc(5000));
+    await client.delete(name, 'gone');
+    const { size } = JSON.parse(await kvctl('bucket', 'info', name, '-o', 'json', '-t', '60s'));
+    t.has(size, { keys: 2, isComplete: true }, name);
+    const overhead = size.bytes - bytes;
+    t.ok(name === 'plain' ? overhead === 0 : overhead >= 0 && overhead < 200, `${name} has ${size.bytes} bytes`);
+  }
+  t.match(await kvctl('bucket', 'info', 'plain', '-t', '60s'), /^keys +2\nsize +100\.0 kB$/m);
+});
+
 t.test('the NATS API serves history in all its forms', async (t) => {
   const bus = await connectNats({ servers: [cluster.nats.url], name: 'asker' }, ['client']);
   const ask = async (subject: string, body = '', headers: Record<string, string> = {}) => {

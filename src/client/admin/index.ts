@@ -1,4 +1,5 @@
 export { BackupReporter } from './backup-reporter.js';
+export { type BucketSize, measureBucket } from './bucket-size.js';
 export { fetchBucket, fetchBuckets, runBucketCommand, type ShownBucket, shownBucket } from './buckets.js';
 export {
   fetchMap,

@@ -22,7 +22,7 @@ import type { Presence } from './presence.js';
 import type { RoutingTable } from './routing-table.js';
 import { mergedScan, toScanItem } from './scan.js';
 import { boundsIn, oneOfSamePlace, type ScanBounds, scanBounds, scanLimit } from './scan-bounds.js';
-import { onPassed, timeLeft } from './scan-hooks.js';
+import { onPassed, timeLeft, withSizes } from './scan-hooks.js';
 import { ScanProgress } from './scan-progress.js';
 import type { RingRange, ScanItem, ScanOptions } from './types.js';
 
@@ -144,6 +144,7 @@ export class BucketScans {
         reverse: options.reverse ?? false,
         withOver: options.withOver ?? false,
         withMemberExpiries: isMerging && options.withExpiry === true,
+        withSizes: options[withSizes] === true,
         pageItems: Math.min(limit, pageItems),
         pageBytes,
         progress: new ScanProgress(clock, { timeoutMs, stallTimeoutMs, leftMs: options[timeLeft] }),

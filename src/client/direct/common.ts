@@ -36,5 +36,5 @@ export {
 } from './retry-policy.js';
 export { toScanItem } from './scan.js';
 export { boundsAfter, oneOfSamePlace, type ScanBounds, scanBounds, scanLimit } from './scan-bounds.js';
-export { onPassed, outOfTime, timeLeft } from './scan-hooks.js';
+export { onPassed, outOfTime, timeLeft, withSizes } from './scan-hooks.js';
 export type { TraceSource } from './trace-source.js';

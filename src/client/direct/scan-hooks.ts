@@ -6,8 +6,11 @@ import { RingraftError } from '../../base/index.js';
 
 export const timeLeft = Symbol('time left');
 export const onPassed = Symbol('on passed');
+export const withSizes = Symbol('with sizes');
 
 export type ScanHooks = {
+  /** Makes the items of a keys-only scan carry `valueBytes`, except those from a node of release 0.2. */
+  readonly [withSizes]?: boolean;
   /**
    * Returns the milliseconds until the caller's deadline. At 0 or less, no further page is requested. The timeouts
    * apply to each page, so without this hook a scan continues as long as pages arrive.

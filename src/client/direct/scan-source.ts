@@ -51,6 +51,7 @@ export type ScanContext = {
   readonly reverse: boolean;
   readonly withOver: boolean;
   readonly withMemberExpiries?: boolean;
+  readonly withSizes?: boolean;
   /** The maximum number of items in one page. */
   readonly pageItems: number;
   readonly pageBytes: number;
@@ -336,6 +337,7 @@ class PageAttempt {
       shardCount: this.context.routes.shards.length,
       withOver,
       ...(this.context.withMemberExpiries === true && { withMemberExpiries: true }),
+      ...(this.context.withSizes === true && { withSizes: true }),
       timeoutMs: requestMs < firstPageTimeoutMs ? Math.ceil(requestMs) : 0,
       ...(query === undefined ? {} : { query }),
     };

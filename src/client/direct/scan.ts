@@ -56,9 +56,10 @@ export async function* mergedScan<T>(
 
 /** Copies the public fields, because a decoded pair also has internal ones. */
 export function toScanItem(pair: ScanPair): ScanItem {
-  const { value, revision, expiresAtMs, beside, lease, memberExpiries } = pair;
+  const { value, revision, expiresAtMs, beside, lease, memberExpiries, valueBytes } = pair;
   const key = userKeyOf(pair.key);
   const item = expiresAtMs === 0 ? { key, value, revision } : { key, value, revision, expiresAtMs };
+  if (valueBytes != null) return { ...item, valueBytes };
   if (lease != null) {
     const { name, revision: granted } = decodeLease(lease);
     return { ...item, lease: { name: userKeyOf(name), revision: granted } };

@@ -209,6 +209,8 @@ export type ScanItem = {
    * report them, with `withExpiry`.
    */
   readonly memberExpiries?: MemberExpiries;
+  /** The stored size of the value. Only the scans that measure a bucket report it. */
+  readonly valueBytes?: number;
   /** The lease that the key is attached to, with the revision of its grant. Only the direct client's scans report it. */
   readonly lease?: { readonly name: Buffer; readonly revision: number };
 };

@@ -281,6 +281,7 @@ export type ScanRequest = {
   /** Includes keys that have expired but are still stored. */
   withOver: boolean;
   withMemberExpiries?: boolean;
+  withSizes?: boolean;
   /** How long the sender waits for the page. 0 or absent: not given. */
   timeoutMs?: number;
   query?: IndexQuery | null;
@@ -309,6 +310,8 @@ export type ScanPair = {
   memberExpiries?: string | null;
   /** In a count, the number of keys counted up to this position. */
   count?: number;
+  /** The stored size of the value, with its older versions, if the request asks for it. */
+  valueBytes?: number | null;
 };
 
 export type ScanPage = {

@@ -69,6 +69,7 @@ export function scanReplicas(
       lt: request.lt.length === 0 ? undefined : request.lt,
       reverse: request.reverse,
       keysOnly: request.keysOnly,
+      withSizes: request.withSizes === true,
       needsValue: (revision) => visibleUntilIn(revision) === undefined,
       limit: Math.min(request.limit || maxPageKeys, maxPageKeys),
       maxBytes: request.maxBytes > 0 ? Math.min(request.maxBytes, maxBytes) : maxBytes,
@@ -78,19 +79,19 @@ export function scanReplicas(
       budget,
     },
     (error, found) => {
-      const pairs = found.pairs.flatMap(({ key, value, revision }): ScanPair[] => {
+      const pairs = found.pairs.flatMap(({ key, value, revision, valueBytes = null }): ScanPair[] => {
         const untilMs = visibleUntilIn(revision);
         if (request.keysOnly && untilMs !== undefined) {
           if (untilMs !== 0 && untilMs <= nowMs) return [];
           // Members and fields expire individually, so their key reports no expiry.
           const hasParts = merging.kind === 'set' || merging.kind === 'map';
-          return [{ key, value: emptyBytes, revision: 0, expiresAtMs: hasParts ? 0 : untilMs }];
+          return [{ key, value: emptyBytes, revision: 0, expiresAtMs: hasParts ? 0 : untilMs, valueBytes }];
         }
         const object = decodeObject(value);
         const view = shown(object, merging.kind, '', nowMs, request.keysOnly);
         if (!view.found) return [];
         const { expiresAtMs, values } = view;
-        if (request.keysOnly) return [{ key, value: emptyBytes, revision: 0, expiresAtMs }];
+        if (request.keysOnly) return [{ key, value: emptyBytes, revision: 0, expiresAtMs, valueBytes }];
         const pair = { key, value: view.value, revision: 0, expiresAtMs };
         const expiries = request.withMemberExpiries === true ? memberExpiries(object, merging.kind, nowMs) : undefined;
         if (expiries !== undefined) return [{ ...pair, memberExpiries: JSON.stringify(expiries) }];

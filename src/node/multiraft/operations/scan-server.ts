@@ -289,6 +289,7 @@ export class ScanServer {
     const page = {
       reverse: request.reverse,
       keysOnly: request.keysOnly,
+      withSizes: request.withSizes === true,
       limit: Math.min(request.limit || maxPageKeys, maxPageKeys),
       maxBytes: request.maxBytes > 0 ? Math.min(request.maxBytes, maxBytes) : maxBytes,
       accept: isAsked,

@@ -115,6 +115,10 @@ export const isLive = (stored: Pick<StoredValue, 'expiresAtMs'>, nowMs: number):
 export const contentBytesOf = (stored: StoredValue): number =>
   stored instanceof ValueOutline ? stored.contentBytes : valueIn(stored).length + versionsIn(stored).length;
 
+/** Like `contentBytesOf`, to within a few bytes, for a value of which only the stored size and the expiry are known. */
+export const contentBytesWithin = (storedBytes: number, expiresAtMs: number): number =>
+  Math.max(0, storedBytes - encodedValueBytes(expiresAtMs, emptyBytes, true));
+
 export const storedBytesOf = (stored: Partial<StoredValue>): number | undefined =>
   stored instanceof ValueOutline ? stored.storedBytes : stored.encoded?.length;
 

@@ -19,7 +19,7 @@ import type { Engine } from '../../engine/index.js';
 import { type IndexEntry, minHeadedBytes, type ValueHead } from '../records/index-entries.js';
 import { dataKey } from '../records/keys.js';
 import { checkKey } from '../records/pair-check.js';
-import { isLive, type StoredValue, valueIn } from '../records/stored-values.js';
+import { contentBytesWithin, isLive, type StoredValue, valueIn } from '../records/stored-values.js';
 import { maxUnsizedValues } from './head-reads.js';
 import { maxSliceKeys, type PageBudget } from './page-budget.js';
 import type { Reader } from './reader.js';
@@ -32,6 +32,8 @@ export type PageQuery = {
   readonly keysOnly: boolean;
   /** With `keysOnly`, tells whether a key with this revision is returned with its value anyway. */
   readonly needsValue?: (revision: number) => boolean;
+  /** Whether the pairs have `valueBytes`. */
+  readonly withSizes?: boolean;
   readonly limit: number;
   readonly maxBytes: number;
   readonly nowMs: number;
@@ -93,6 +95,7 @@ const maxSliceBytes = 256 * 1024;
 const maxCachedBytes = 16 * 1024;
 /** The size that each pair is assumed to add to a page, besides its key and value. */
 export const pairOverheadBytes = 32;
+const sizeFieldBytes = 7;
 
 /** The placeholder for an unreadable value: empty, with revision 0. */
 const unreadValue: StoredValue = { revision: 0, expiresAtMs: 0, encoded: Buffer.alloc(7) };
@@ -285,22 +288,29 @@ class Page {
 
   private addValue(item: Item, value: StoredValue | undefined): boolean {
     if (value === undefined || !isLive(value, this.query.nowMs) || !this.names.holds(item.name, value)) return true;
-    return this.add(item, value, this.givesValue(value) ? valueIn(value) : emptyBytes);
+    return this.add(item, value, this.givesValue(value) ? valueIn(value) : emptyBytes, value.encoded.length);
   }
 
   private addHead(item: Item): boolean {
     const head = item.entry as ValueHead | null;
-    return head === null || !isLive(head, this.query.nowMs) || this.add(item, head, emptyBytes);
+    return head === null || !isLive(head, this.query.nowMs) || this.add(item, head, emptyBytes, head.bytes);
   }
 
   /** Returns false if the page is full, in which case there may be more. */
-  private add(item: Item, { revision, expiresAtMs }: Omit<ValueHead, 'bytes'>, value: Buffer): boolean {
-    const { limit, maxBytes } = this.query;
+  private add(
+    item: Item,
+    { revision, expiresAtMs }: Omit<ValueHead, 'bytes'>,
+    value: Buffer,
+    storedBytes: number,
+  ): boolean {
+    const { limit, maxBytes, withSizes } = this.query;
     const lease = this.leaseOf(item, revision);
-    const bytes = item.name.length + value.length + (lease?.length ?? 0) + pairOverheadBytes;
+    const bytes =
+      item.name.length + value.length + (lease?.length ?? 0) + pairOverheadBytes + (withSizes ? sizeFieldBytes : 0);
     const isFull = this.pairs.length >= limit || this.bytes + bytes > maxBytes;
     if (isFull && this.pairs.length > 0) return false;
-    const pair = { key: item.name, value, revision, expiresAtMs };
+    const pair: ScanPair = { key: item.name, value, revision, expiresAtMs };
+    if (withSizes) pair.valueBytes = contentBytesWithin(storedBytes, expiresAtMs);
     this.pairs.push(lease === undefined ? pair : { ...pair, lease });
     this.bytes += bytes;
     return true;

@@ -1,7 +1,7 @@
 /** Prints the details of one bucket. */
 
 import { formatBytes, formatCount } from '../../../base/text/index.js';
-import { fetchBucket, shownBucket } from '../../../client/admin/index.js';
+import { type BucketSize, fetchBucket, shownBucket } from '../../../client/admin/index.js';
 import type { MapBucket } from '../../../protocol/wire/index.js';
 import type { BucketReplicas, IndexProgress, UsedOfBucket } from '../../health/index.js';
 import { exitCodes, json, write } from '../../terminal/index.js';
@@ -9,17 +9,21 @@ import type { Context } from '../frame/context.js';
 import { bucketLines } from './bucket-settings.js';
 import { bucketReplicasLines } from './replica-differences.js';
 
-/**
- * `replicas` (the result of the consistency check), `indexes` (build progress) and `used` (quota usage) are shown only
- * if the caller has fetched them.
- */
+/** What is known of a bucket besides its settings. Each part is shown only if the caller has fetched it. */
+export type BucketDetails = {
+  readonly size?: BucketSize;
+  /** The result of the consistency check. */
+  readonly replicas?: BucketReplicas;
+  readonly indexes?: readonly IndexProgress[];
+  /** The usage of the quota. */
+  readonly used?: UsedOfBucket | undefined;
+};
+
 export async function show(
   context: Context,
   bucket: MapBucket,
   epoch: number,
-  replicas?: BucketReplicas,
-  indexes?: readonly IndexProgress[],
-  used?: UsedOfBucket,
+  { size, replicas, indexes, used }: BucketDetails = {},
 ): Promise<void> {
   const { io, args, cluster } = context;
   const kind = bucket.merging === undefined ? 'led' : 'leaderless';
@@ -27,6 +31,7 @@ export async function show(
   const indexLines = indexes?.map(indexLine) ?? (bucket.indexes ?? []).map(({ name, on }) => `${name} over ${on}`);
   const rows = [
     ...bucketLines(bucket),
+    ...(size === undefined ? [] : sizeLines(size)),
     ...(used === undefined ? [] : [['used', usedLine(used)] as const]),
     ...indexLines.map((line, at) => [at === 0 ? 'indexes' : '', line] as const),
     ...more.map((line, at) => [at === 0 ? 'replicas' : '', line] as const),
@@ -37,10 +42,21 @@ export async function show(
     cluster,
     epoch,
     bucket: indexes === undefined || indexes.length === 0 ? shown : { ...shown, indexes },
+    ...(size === undefined ? {} : { size }),
     ...(used === undefined ? {} : { used }),
     ...(replicas === undefined ? {} : { replicas }),
   };
   await write(io.out, args.output === 'json' ? json(data) : lines.join(''));
+}
+
+function sizeLines({ keys, bytes, isComplete, problem }: BucketSize): readonly (readonly [string, string])[] {
+  if (problem !== undefined && keys === 0) return [['keys', `unknown: ${problem}`]];
+  const bound = isComplete ? '' : 'at least ';
+  const reason = isComplete ? '' : ` (${problem ?? 'a longer --timeout counts all'})`;
+  return [
+    ['keys', `${bound}${formatCount(keys)}${reason}`],
+    ['size', bytes === null ? 'unknown until all nodes are upgraded' : `${bound}${formatBytes(bytes)}`],
+  ];
 }
 
 function usedLine({ bytes, keys, part, fullest }: UsedOfBucket): string {

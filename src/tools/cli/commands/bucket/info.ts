@@ -1,34 +1,21 @@
-/** kvctl bucket info: shows a bucket's settings, the build progress of its indexes, and whether its replicas match. */
+/** kvctl bucket info: shows a bucket's settings and size, the build progress of its indexes, and whether its replicas match. */
 import { RingraftError } from '../../../../base/index.js';
+import { measureBucket } from '../../../../client/admin/index.js';
 import { type ClusterMap, liveBucket, type MapBucket } from '../../../../protocol/wire/index.js';
-import {
-  type BucketReplicas,
-  bucketUsageOf,
-  fetchComparisons,
-  type IndexProgress,
-  indexProgress,
-  replicasOfBucket,
-  survey,
-  type UsedOfBucket,
-} from '../../../health/index.js';
+import { bucketUsageOf, fetchComparisons, indexProgress, replicasOfBucket, survey } from '../../../health/index.js';
 import { exitCodes } from '../../../terminal/index.js';
 import { type Command, text } from '../../frame/command.js';
 import type { Context } from '../../frame/context.js';
 import { nameArgument } from '../../parts/bucket-settings.js';
-import { show } from '../../parts/buckets.js';
+import { type BucketDetails, show } from '../../parts/buckets.js';
 import { readableMap } from '../../parts/without-majority.js';
 
-type Found = {
-  readonly replicas: BucketReplicas;
-  readonly indexes: readonly IndexProgress[];
-  readonly used: UsedOfBucket | undefined;
-};
-
-async function lookAt(context: Context, map: ClusterMap, bucket: MapBucket): Promise<Found> {
-  const { timeoutMs } = context;
+async function lookAt(context: Context, map: ClusterMap, bucket: MapBucket): Promise<BucketDetails> {
+  const { timeoutMs, clock } = context;
   const client = await context.connect();
   const isBounded = bucket.maxBytes !== undefined;
-  const [{ led, leaderless }, nodes] = await Promise.all([
+  const [size, { led, leaderless }, nodes] = await Promise.all([
+    measureBucket(client, bucket.name, { clock, timeoutMs }),
     fetchComparisons(client, map, timeoutMs),
     isBounded || bucket.indexes !== undefined
       ? survey(
@@ -39,6 +26,7 @@ async function lookAt(context: Context, map: ClusterMap, bucket: MapBucket): Pro
       : [],
   ]);
   return {
+    size,
     replicas: replicasOfBucket(bucket, map, bucket.merging === undefined ? led : leaderless),
     indexes: indexProgress(bucket, map, nodes),
     used: isBounded ? bucketUsageOf(bucket.id, nodes) : undefined,
@@ -47,8 +35,9 @@ async function lookAt(context: Context, map: ClusterMap, bucket: MapBucket): Pro
 
 export const info: Command = {
   command: 'info <name>',
-  describe: 'Show the details of a bucket: settings, indexes, and whether its replicas match',
-  builder: (parser) => nameArgument(parser).example('$0 bucket info sessions', 'show its id, TTL and limits'),
+  describe: 'Show the details of a bucket: settings, number of keys, size, indexes, and whether its replicas match',
+  builder: (parser) =>
+    nameArgument(parser).example('$0 bucket info sessions', 'show its settings, number of keys and size'),
   async run(context, args) {
     const client = await context.connect();
     const name = text(args, 'name');
@@ -57,8 +46,7 @@ export const info: Command = {
     if (bucket === undefined) {
       throw new RingraftError('NOT_FOUND', `cluster ${context.cluster} has no bucket ${JSON.stringify(name)}`);
     }
-    const { replicas, indexes, used } = await lookAt(context, map, bucket);
-    await show(context, bucket, map.epoch, replicas, indexes, used);
+    await show(context, bucket, map.epoch, await lookAt(context, map, bucket));
     return exitCodes.ok;
   },
 };

@@ -8,6 +8,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import test from '#ava';
+import { parseSize } from '../../src/base/text/index.js';
 import { daemonUsage, parseDaemonFlags } from '../../src/node/daemon/index.js';
 import { joinConfig, loadConfig } from '../../src/protocol/config/index.js';
 import { loadCommands } from '../../src/tools/cli/catalogue.js';
@@ -35,6 +36,18 @@ const settingOf = (name: string): string => new RegExp(`^${name}=(.*)$`, 'm').ex
 
 /** Splits a command line into arguments, as systemd or a shell does. */
 const flagsOf = (line: string): string[] => line.trim().split(/\s+/).slice(1);
+
+/** The manifests without comments, on one line. */
+const fields = manifests.replace(/^ *#.*\n/gm, '').replace(/\s+/g, ' ');
+const mebibyte = 2 ** 20;
+const limitBytes = parseSize(/ limits: memory: (\S+)/.exec(fields)?.[1] ?? '');
+
+/** Runs the container's script, and returns the arguments with which it starts kvd. */
+function flagsOfPod(pod: string): string[] {
+  const script = /args:\n +- \|\n((?: {14}.*\n)+)/.exec(manifests)?.[1] ?? '';
+  const env = { KVD_NODE: pod, MEMORY_LIMIT_MIB: String(limitBytes / mebibyte) };
+  return flagsOf(spawnSync('/bin/sh', ['-c', script.replaceAll('exec ', 'echo ')], { env, encoding: 'utf8' }).stdout);
+}
 
 for (const [where, variables] of [
   ['the unit', variablesOf(unit, /^Environment=/)],
@@ -78,10 +91,9 @@ test('the manifests have a valid configuration, whose nodes are the first pods, 
     nodes.map(({ id }): string => id),
     [0, 1, 2].map((at) => `${name}-${at}`),
   );
-  const [, founds = '', joins = ''] = /\) exec (kvd.*?) ;; \*\) exec (kvd.*?) ;; esac/.exec(manifests) ?? [];
-  const ask = (line: string) => parseDaemonFlags(flagsOf(line), { KVD_NODE: `${name}-3`, KVD_CONFIG: path });
-  t.like(ask(founds), { join: undefined });
-  t.like(ask(joins), { join: { cluster } });
+  const ask = (pod: string) => parseDaemonFlags(flagsOfPod(pod), { KVD_NODE: pod, KVD_CONFIG: path });
+  for (const at of [0, 1, 2]) t.like(ask(`${name}-${at}`), { join: undefined });
+  for (const at of [3, 10]) t.like(ask(`${name}-${at}`), { join: { cluster } });
   for (const { nats, jetstreamLeafServers } of [loadConfig(path), joinConfig(path, newcomer)]) {
     t.deepEqual(
       jetstreamLeafServers,
@@ -90,6 +102,29 @@ test('the manifests have a valid configuration, whose nodes are the first pods, 
     );
   }
   for (const mounted of ['/etc/ringraft', dataDirectory]) t.true(manifests.includes(`mountPath: ${mounted}\n`));
+});
+
+test("--memory follows the container's limit, and leaves the margin that the manual asks for", (t) => {
+  t.regex(fields, /name: MEMORY_LIMIT_MIB valueFrom: resourceFieldRef: resource: limits\.memory divisor: 1Mi /);
+  t.is(parseSize(/ requests: cpu: \S+ memory: (\S+)/.exec(fields)?.[1] ?? ''), limitBytes);
+  for (const pod of ['kvd-0', 'kvd-3']) {
+    const flags = parseDaemonFlags(flagsOfPod(pod), { KVD_NODE: pod, KVD_CONFIG: configPath });
+    t.like(flags, { memory: `${Math.floor(limitBytes / 1.5 / mebibyte)}MiB` });
+  }
+});
+
+test('Kubernetes replaces no pod by itself, evicts one at a time, and gives each a machine', (t) => {
+  const selector = 'matchLabels: app.kubernetes.io/name: kvd ';
+  const required = 'podAntiAffinity: requiredDuringSchedulingIgnoredDuringExecution:';
+  for (const wanted of [
+    'podManagementPolicy: Parallel updateStrategy: type: OnDelete ',
+    `spec: maxUnavailable: 1 selector: ${selector}`,
+    `${required} - topologyKey: kubernetes.io/hostname labelSelector: ${selector}`,
+  ]) {
+    t.true(fields.includes(wanted), wanted);
+  }
+  t.false(fields.includes('DoNotSchedule'), 'a strict spread counts tainted machines too');
+  t.is(spawnSync('/bin/sh', ['-n', join('scripts', 'deploy', 'kubernetes', 'rollout.sh')]).status, 0);
 });
 
 test('the readiness probe runs an existing command', async (t) => {

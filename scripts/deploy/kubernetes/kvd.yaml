@@ -34,8 +34,14 @@ spec:
   # This service does not exist: nodes open no port, and clients reach them over NATS.
   serviceName: kvd
   replicas: 3
-  # Start all pods at once, because bootstrap needs all founding nodes. Rollouts still go pod by pod.
+  # Start all pods at once, because no node is ready without a majority.
   podManagementPolicy: Parallel
+  # rollout.sh replaces the pods. With Parallel, Kubernetes' RollingUpdate deletes a pod even while another is down, and it
+  # ignores the disruption budget.
+  updateStrategy:
+    type: OnDelete
+    # This removes the defaults from a StatefulSet that had RollingUpdate.
+    rollingUpdate: null
   selector:
     matchLabels:
       app.kubernetes.io/name: kvd
@@ -56,14 +62,16 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
-      # Spread the pods, so that a failed machine stops one node, and a failed zone as few as possible.
+      # Each pod needs a machine of its own, so that a failed machine stops one node.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/name: kvd
+      # A failed zone should stop as few nodes as possible.
       topologySpreadConstraints:
-        - topologyKey: kubernetes.io/hostname
-          maxSkew: 1
-          whenUnsatisfiable: DoNotSchedule
-          labelSelector:
-            matchLabels:
-              app.kubernetes.io/name: kvd
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
@@ -73,14 +81,26 @@ spec:
       containers:
         - name: kvd
           image: ringraft
-          # Pods other than the three in the configuration join the cluster.
+          # Pods other than the three in the configuration join the cluster. --memory is two thirds of the container's limit: the
+          # rest is for peaks under overload, and for the readiness probe.
           command: [sh, -c]
-          args: ['case "$KVD_NODE" in kvd-[012]) exec kvd ;; *) exec kvd --join --cluster demo ;; esac']
+          args:
+            - |
+              memory="$((MEMORY_LIMIT_MIB * 2 / 3))MiB"
+              case "$KVD_NODE" in
+                kvd-[012]) exec kvd --memory "$memory" ;;
+                *) exec kvd --memory "$memory" --join --cluster demo ;;
+              esac
           env:
             - name: KVD_NODE
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            - name: MEMORY_LIMIT_MIB
+              valueFrom:
+                resourceFieldRef:
+                  resource: limits.memory
+                  divisor: 1Mi
           # Ready means that the node responds, votes, and has caught up in all its shards. There is no liveness probe: a node that waits
           # for NATS or for disk space recovers without a restart, and a node that cannot continue exits.
           readinessProbe:
@@ -91,7 +111,10 @@ spec:
           resources:
             requests:
               cpu: 500m
-              memory: 512Mi
+              # Equal to the limit: a machine that is short of memory first evicts the pods that use more than they request.
+              memory: 1Gi
+            limits:
+              memory: 1Gi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

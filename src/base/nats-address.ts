@@ -45,3 +45,10 @@ export function parseNatsAddress(text: string): NatsAddress {
     ...(at < 0 ? {} : accessIn(rest.slice(0, at))),
   };
 }
+
+/** Why Ringraft cannot connect to this address, or undefined if it can. The text has no credentials. */
+export function whyNotNatsAddress(text: string): string | undefined {
+  const { shown } = parseNatsAddress(text);
+  if (!/^wss?:\/\//i.test(shown)) return undefined;
+  return `${shown}: WebSocket addresses (ws://, wss://) are not supported; use the server's TCP port, with nats:// or tls://`;
+}

@@ -132,6 +132,8 @@ t.test('a mirror whose promotion was interrupted fails until the promotion is fi
 t.test('a bucket follows neither itself, nor its own mirror, nor as a third site', async (t) => {
   link.leadTo(oslo.nats.url);
   t.match(await oslo.kvctl(['mirror', 'create', 'loop', '--from', link.url]), { code: 4, stderr: /mirror itself/ });
+  const overWebSocket = await oslo.kvctl(['mirror', 'create', 'web', '--from', link.url.replace('nats:', 'ws:')]);
+  t.match(overWebSocket, { code: 2, stderr: /WebSocket addresses/ });
   t.equal(await codeOf(bucketOf(target, 'loop')), 'NOT_FOUND');
   t.equal((await create(oslo, 'ring', paris)).code, 0);
   t.equal((await create(rome, 'ring', oslo)).code, 0);

@@ -343,6 +343,8 @@ export type Ran = {
 export type RunOptions = {
   /** The content of a JetStream bucket. */
   readonly jetStream?: readonly JetStreamEntry[];
+  /** Called with the connection settings with which it is read. */
+  readonly onJetStream?: (request: object) => void;
   /** The changes that a watch receives before it waits for Ctrl-C. */
   readonly changes?: AsyncIterable<ChangePage>;
   readonly client?: FakeClient;
@@ -414,7 +416,8 @@ export async function kvctl(argv: readonly string[], options: RunOptions = {}): 
       return client;
     },
     openJetStream: () => Promise.reject(new Error('the fake has no JetStream stream')),
-    readJetStream: async function* () {
+    readJetStream: async function* (request) {
+      options.onJetStream?.(request);
       yield* options.jetStream ?? [];
     },
     readChanges: async function* (_request, watched, since, { signal }) {

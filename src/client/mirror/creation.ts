@@ -2,7 +2,15 @@
  * Creates a mirror. It first refuses a source that cannot be followed, if a node can reach that source. `MirrorKeeper`
  * checks again later.
  */
-import { afterEffect, isRingraftError, levelFor, parseNatsAddress, RingraftError, supports } from '../../base/index.js';
+import {
+  afterEffect,
+  isRingraftError,
+  levelFor,
+  parseNatsAddress,
+  RingraftError,
+  supports,
+  whyNotNatsAddress,
+} from '../../base/index.js';
 import {
   type BucketAddress,
   type ClusterMap,
@@ -46,6 +54,12 @@ function checkNoSecret(from: string): void {
   if (!hasSecret) return;
   const instead = 'name the cluster under "remotes" in the configuration of the nodes, and give that name';
   throw new RingraftError('BAD_REQUEST', `--from has a password, which everybody could read: ${instead}`);
+}
+
+/** The nodes would otherwise retry such an address for ever. */
+function checkSupported(from: string): void {
+  const reason = from.split(',').map(whyNotNatsAddress).find(Boolean);
+  if (reason !== undefined) throw new RingraftError('BAD_REQUEST', `--from ${reason}`);
 }
 
 async function createNotesBucket({ client, timeoutMs }: MirrorCommandParts): Promise<void> {
@@ -172,6 +186,7 @@ export async function createMirror(
   const { client, timeoutMs } = parts;
   const { name, mirror, merge } = wish;
   checkNoSecret(mirror.from);
+  checkSupported(mirror.from);
   const { buckets } = await fetchBuckets(client, timeoutMs);
   const known = buckets.find((bucket) => bucket.name === name);
   const source = await checkSource(parts, wish, known);

@@ -1,6 +1,6 @@
 /** Loads the configuration. In rising precedence, the sources are defaults, file, environment and flags. */
 import { dirname, resolve } from 'node:path';
-import { messageOf, type NodeId, RingraftError, readTextFile } from '../../base/index.js';
+import { messageOf, type NodeId, RingraftError, readTextFile, whyNotNatsAddress } from '../../base/index.js';
 import { jsonErrorPosition } from './json-position.js';
 import { type Problem, problemsOf } from './problems.js';
 import { readQuantities } from './quantities.js';
@@ -153,6 +153,18 @@ function withAbsolutePaths(nats: ConfigShape['nats'], directory: string): Config
   return { ...absolute(nats), ...(nats.tls === undefined ? {} : { tls: absolute(nats.tls) }) };
 }
 
+/** This check is not in the schema, whose messages quote the value: an address may contain a password. */
+function addressProblems({ nats, remotes, jetstreamLeafServers = [] }: ConfigShape): readonly Problem[] {
+  const lists = [
+    { path: 'nats.servers', servers: nats.servers },
+    { path: 'jetstreamLeafServers', servers: jetstreamLeafServers },
+    ...Object.entries(remotes).map(([name, { servers }]) => ({ path: `remotes.${name}.servers`, servers })),
+  ];
+  return lists.flatMap(({ path, servers }) =>
+    servers.map(whyNotNatsAddress).flatMap((message, at) => (message ? [{ path: `${path}[${at}]`, message }] : [])),
+  );
+}
+
 function build(
   source: string,
   directory: string,
@@ -164,6 +176,8 @@ function build(
   readQuantities(input);
   const parsed = configSchema.safeParse(input);
   if (!parsed.success) throw failure(source, problemsOf(parsed.error, input, configJsonSchema()));
+  const problems = addressProblems(parsed.data);
+  if (problems.length > 0) throw failure(source, problems);
   const dataDirectory = resolve(directory, parsed.data.dataDirectory);
   const nats = withAbsolutePaths(parsed.data.nats, directory);
   return freeze({ ...parsed.data, nats, dataDirectory }) as unknown as ClusterConfig;

@@ -44,6 +44,7 @@ const nats = z
         caFile: z.string().optional(),
         certFile: z.string().optional(),
         keyFile: z.string().optional(),
+        handshakeFirst: z.boolean().optional().describe('Begin with TLS, for servers with handshake_first'),
       })
       .optional(),
   })

@@ -12,6 +12,7 @@ export type CredentialFiles = {
         readonly caFile?: string | undefined;
         readonly certFile?: string | undefined;
         readonly keyFile?: string | undefined;
+        readonly handshakeFirst?: boolean | undefined;
       }
     | undefined;
 };

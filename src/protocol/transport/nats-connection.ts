@@ -83,6 +83,7 @@ export class NatsConnection implements ServerEvents {
   /** Resolves when the connection has ended, with the cause unless either side simply closed it. */
   readonly closed: Promise<Error | undefined>;
   private onClosed: (cause: Error | undefined) => void = () => {};
+  private onConnected: () => void = () => {};
   private onGreeting: () => void = () => {};
   private socket: Socket;
   private reader = new NatsReader(this);
@@ -113,6 +114,7 @@ export class NatsConnection implements ServerEvents {
     const onread = { buffer: () => reader.memory, callback };
     this.socket = createConnection({ host: address, port, noDelay: true, onread }, () => {
       this.hasConnected = true;
+      this.onConnected();
     });
     this.writer = this.attach(this.socket);
   }
@@ -126,8 +128,19 @@ export class NatsConnection implements ServerEvents {
     return new NatsWriter(socket, this.isLeaf ? leafVerbs : undefined);
   }
 
+  /** Resolves with whether the peer accepted the TCP connection, before anything is read from it. */
+  async connected(): Promise<boolean> {
+    if (this.hasConnected) return true;
+    await new Promise<void>((resolve) => {
+      this.onConnected = resolve;
+      void this.closed.then(() => resolve());
+    });
+    return this.hasConnected;
+  }
+
   /** Resolves with undefined if the connection ends before the server's greeting. */
   async greeting(): Promise<ServerInfo | undefined> {
+    if (this.info !== undefined) return this.info;
     await new Promise<void>((resolve) => {
       this.onGreeting = resolve;
       void this.closed.then(() => resolve());

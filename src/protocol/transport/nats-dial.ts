@@ -23,6 +23,8 @@ export type Refusal = {
    * The server closed the connection and its error text was lost, because a write to a closed socket ends reading too.
    */
   readonly isMute?: true;
+  /** The server may expect the other order of greeting and TLS handshake. */
+  readonly isOutOfOrder?: true;
 };
 
 export type Attempt = NatsConnection | Refusal;
@@ -44,6 +46,18 @@ class DialTimeout extends Error {}
 
 const nobodyAnswers = 'no NATS server answers at PLACES';
 const unreachable = (what: string, cause?: unknown): Refusal => ({ code: 'UNREACHABLE', what, cause });
+
+/** A server with `handshake_first` waits for the client's handshake, and hangs up after its TLS timeout. */
+const ungreeted = (does: string, cause: unknown): Refusal => ({
+  ...unreachable(
+    `${nobodyAnswers}: something takes connections there, and ${does} (a server with handshake_first needs nats.tls.handshakeFirst)`,
+    cause,
+  ),
+  isOutOfOrder: true,
+});
+
+/** OpenSSL reports these when it reads plain text as a TLS record. */
+const plainTextCodes: readonly unknown[] = ['ERR_SSL_WRONG_VERSION_NUMBER', 'ERR_SSL_PACKET_LENGTH_TOO_LONG'];
 
 function readSecret(path: string): Buffer {
   try {
@@ -98,6 +112,13 @@ async function refusalOf(connection: NatsConnection): Promise<Refusal> {
   }
   if (!hasConnected) return unreachable(nobodyAnswers, cause);
   if (cause instanceof NotNatsError) return unreachable(`${nobodyAnswers}: another kind of server does`, cause);
+  if (info === undefined && !isEncrypted)
+    return ungreeted(cause instanceof DialTimeout ? 'says nothing' : 'hangs up', cause);
+  if (info === undefined && plainTextCodes.includes((cause as NodeJS.ErrnoException | undefined)?.code)) {
+    const what =
+      'cannot begin with TLS at PLACES: nats.tls.handshakeFirst is set, but the server has no handshake_first';
+    return { ...unreachable(what, cause), isOutOfOrder: true };
+  }
   if (cause instanceof DialTimeout) {
     return unreachable(`${nobodyAnswers}: something takes connections there, and says nothing`, cause);
   }
@@ -123,22 +144,40 @@ const leafFields = (name: string, isEncrypted: boolean) => ({
   verbose: false,
 });
 
+/** Returns undefined once the connection is encrypted and the server is verified. */
+async function encrypt(
+  connection: NatsConnection,
+  server: PooledServer,
+  options: NatsOptions,
+): Promise<Refusal | undefined> {
+  try {
+    return (await connection.startTls(tlsOptionsOf(options, server))) ? undefined : refusalOf(connection);
+  } catch (cause) {
+    return unreachable(`cannot trust NATS at PLACES: ${messageOf(cause)}`, cause);
+  }
+}
+
 /** Returns undefined once the server has accepted the login. */
 async function handshake(
   connection: NatsConnection,
   server: PooledServer,
   options: NatsOptions,
-  { lane, login }: { readonly lane: Lane; readonly login: Login },
+  { lane, login, isTlsFirst }: { readonly lane: Lane; readonly login: Login; readonly isTlsFirst: boolean },
 ): Promise<Refusal | undefined> {
+  if (isTlsFirst) {
+    const refusal = await ((await connection.connected())
+      ? encrypt(connection, server, options)
+      : refusalOf(connection));
+    if (refusal !== undefined) return refusal;
+  }
   const info = await connection.greeting();
   if (info === undefined) return refusalOf(connection);
-  if (info.tls_required === true || info.tls_available === true) {
-    try {
-      if (!(await connection.startTls(tlsOptionsOf(options, server)))) return refusalOf(connection);
-    } catch (cause) {
-      return unreachable(`cannot trust NATS at PLACES: ${messageOf(cause)}`, cause);
-    }
-  } else if (options.tls !== undefined || server.wantsTls) return unreachable('NATS at PLACES offers no TLS');
+  if (!isTlsFirst) {
+    if (info.tls_required === true || info.tls_available === true) {
+      const refusal = await encrypt(connection, server, options);
+      if (refusal !== undefined) return refusal;
+    } else if (options.tls !== undefined || server.wantsTls) return unreachable('NATS at PLACES offers no TLS');
+  }
   let credentials: object;
   try {
     credentials = login(info.nonce);
@@ -193,6 +232,22 @@ async function addressesOf(host: string, settings: DialSettings): Promise<readon
 
 /** Throws CONFIG if a file with a secret cannot be read. Any other failure is returned as a `Refusal`. */
 export async function dialNats(server: PooledServer, options: NatsOptions, settings: DialSettings): Promise<Attempt> {
+  const isTlsFirst = options.tls?.handshakeFirst === true;
+  const attempt = await dialAddresses(server, options, settings, isTlsFirst);
+  if (isConnection(attempt) || !attempt.isOutOfOrder || !settings.isLeaf) return attempt;
+  if (options.tls === undefined && !server.wantsTls) return attempt;
+  // A leafnode port has its own `handshake_first`, which may differ from that of the client port.
+  const other = await dialAddresses(server, options, settings, !isTlsFirst);
+  return !isConnection(other) && other.isOutOfOrder ? attempt : other;
+}
+
+/** Tries each address of the server's name until one accepts. */
+async function dialAddresses(
+  server: PooledServer,
+  options: NatsOptions,
+  settings: DialSettings,
+  isTlsFirst: boolean,
+): Promise<Attempt> {
   const { lane, signal } = settings;
   const login = await loginOf(options, server);
   // A refusal by a server says more than the silence at the name's other addresses.
@@ -204,7 +259,7 @@ export async function dialNats(server: PooledServer, options: NatsOptions, setti
       const connection = new NatsConnection(address, server.port, settings.isLeaf);
       const refusal = await withinTimeout(settings, (end) => {
         end.addEventListener('abort', () => connection.destroy(new DialTimeout('the connection attempt timed out')));
-        return handshake(connection, server, options, { lane, login });
+        return handshake(connection, server, options, { lane, login, isTlsFirst });
       });
       if (refusal === undefined) return connection;
       connection.destroy();
@@ -214,7 +269,11 @@ export async function dialNats(server: PooledServer, options: NatsOptions, setti
   } catch (cause) {
     // The name is unknown, or the port is out of range.
     if (!(cause instanceof Error && 'code' in cause)) throw cause;
-    unanswered = unreachable(nobodyAnswers, cause);
+    const isLookup = 'syscall' in cause && cause.syscall === 'getaddrinfo';
+    unanswered = unreachable(
+      isLookup ? `${nobodyAnswers}: the name does not resolve (${cause.code})` : nobodyAnswers,
+      cause,
+    );
   }
   return answered === undefined ? unanswered : withExpired(answered, server, options, signal);
 }

@@ -247,7 +247,10 @@ export class NatsLane {
       if (refusals === undefined || this.isClosed) break;
       const error = isRingraftError(refusals) ? refusals : joined(refusals);
       const isRefused = /refused|cannot|expired/.test(error.message);
-      if (isRefused && error.message !== told && this.connection === undefined) {
+      // The server may have been restarted with `handshake_first`.
+      const isOutOfOrder =
+        this.usesTls && !isRingraftError(refusals) && [...refusals.values()].some((one) => one.isOutOfOrder);
+      if ((isRefused || isOutOfOrder) && error.message !== told && this.connection === undefined) {
         told = error.message;
         this.report(error.code, error.message);
       }

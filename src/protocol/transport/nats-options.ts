@@ -19,7 +19,13 @@ const { text, secret, milliseconds, object, unused, path } = optionKinds;
 const isListOfText = (value: unknown): boolean =>
   Array.isArray(value) && value.every((each) => typeof each === 'string');
 
-const tlsFiles = { caFile: text, certFile: text, keyFile: text };
+const tlsFiles = {
+  caFile: text,
+  certFile: text,
+  keyFile: text,
+  /** Begins with the TLS handshake, before the server's greeting, as a server with `handshake_first` requires. */
+  handshakeFirst: optionKinds.flag,
+};
 
 export const natsLogin = {
   user: orNull(secret),

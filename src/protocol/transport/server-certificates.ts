@@ -13,7 +13,7 @@ import { type CredentialFiles, maxChainLength } from './credential-files.js';
 
 const maxGreetingLength = 1024 * 1024;
 
-/** A NATS server sends its INFO line in plain text, before the handshake. */
+/** Without `handshake_first`, a NATS server sends its INFO line in plain text, before the handshake. */
 function greetingOf(socket: Socket): Promise<string> {
   return new Promise((resolve, reject) => {
     let greeting = '';
@@ -41,7 +41,7 @@ function chainOf(leaf: DetailedPeerCertificate): readonly X509Certificate[] {
  */
 export async function fetchServerChain(
   { host, port, certificateName }: TlsServer,
-  { tls: { certFile, keyFile } = {} }: CredentialFiles,
+  { tls: { certFile, keyFile, handshakeFirst } = {} }: CredentialFiles,
   signal: AbortSignal,
 ): Promise<readonly X509Certificate[] | undefined> {
   if (signal.aborted) return undefined;
@@ -49,11 +49,13 @@ export async function fetchServerChain(
   const abandon = (): void => void socket.destroy();
   signal.addEventListener('abort', abandon);
   try {
-    // Throws for a port that is out of range.
-    socket.connect({ host, port });
-    if (!/"tls_(?:required|available)":\s*true/.test(await greetingOf(socket))) return [];
     // A server that verifies clients logs an error for each handshake without a certificate.
     const identity = certFile && keyFile ? { cert: await readFile(certFile), key: await readFile(keyFile) } : {};
+    signal.throwIfAborted();
+    // Throws for a port that is out of range.
+    socket.connect({ host, port });
+    if (handshakeFirst) await once(socket, 'connect', { signal });
+    else if (!/"tls_(?:required|available)":\s*true/.test(await greetingOf(socket))) return [];
     const name = isIP(certificateName) === 0 ? { servername: certificateName } : {};
     const secure = connect({ socket, ...identity, ...name, rejectUnauthorized: false }).on('error', () => {});
     await once(secure, 'secureConnect', { signal });

@@ -10,6 +10,8 @@ export async function connectJetStream(servers: readonly string[], timeoutMs: nu
   const nats = await connect({
     servers: [...servers],
     timeout: timeoutMs,
+    // Otherwise the package asks DNS itself, and ignores /etc/hosts.
+    resolve: false,
     maxReconnectAttempts: -1,
     reconnectTimeWait: reconnectWaitMs,
   });

@@ -434,7 +434,8 @@ export const importCommand: Command = {
       .option('from-server', {
         type: 'string',
         requiresArg: true,
-        describe: 'NATS URL for --from-nats-kv [default: the servers of the cluster]',
+        describe:
+          'NATS URL for --from-nats-kv, or a name under "remotes" in --config [default: the servers of the cluster]',
       })
       .example(
         '$0 import -b cities cities.ndjson',

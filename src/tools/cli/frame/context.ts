@@ -288,10 +288,20 @@ export class Context {
     return this.dependencies.readChanges(request, watched, since, { signal, onFailing });
   }
 
-  /** Reads a JetStream key-value bucket from `server`, or by default from the cluster's NATS servers. */
+  /** The NATS settings that `--config` has under this name in `remotes`. */
+  private remote(wanted: string | undefined): ClusterConfig['nats'] | undefined {
+    const remotes = this.args.config === undefined ? undefined : loadConfig(this.configPath).remotes;
+    return Object.entries(remotes ?? {}).find(([name]) => name === wanted)?.[1];
+  }
+
+  /**
+   * Reads a JetStream key-value bucket. `server` is a name under `remotes` or a list of servers, and by default the
+   * cluster's NATS.
+   */
   jetStream(bucket: string, server: string | undefined): AsyncIterable<JetStreamEntry> {
+    const nats = this.remote(server);
     const { config, servers } =
-      server === undefined ? this.target() : { config: undefined, servers: server.split(',') };
+      server === undefined ? this.target() : { config: nats && { nats }, servers: nats?.servers ?? server.split(',') };
     return this.dependencies.readJetStream({ config, servers, timeoutMs: this.timeoutMs }, bucket);
   }
 
@@ -305,8 +315,7 @@ export class Context {
     credentialsFile: string | undefined,
   ): Promise<JetStreamStream> {
     const { config, servers: own } = this.target();
-    const remotes = this.args.config === undefined ? undefined : loadConfig(this.configPath).remotes;
-    const remote = Object.entries(remotes ?? {}).find(([name]) => name === from)?.[1];
+    const remote = this.remote(from);
     if (from !== undefined && remote === undefined && !from.includes(':'))
       throw new RingraftError('BAD_REQUEST', '--from is neither a NATS URL nor a name under "remotes" in --config');
     const servers = [...(from === undefined ? own : (remote?.servers ?? from.split(',')))];

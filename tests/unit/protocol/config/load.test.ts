@@ -140,3 +140,12 @@ test('files of the connection are relative to the configuration, wherever the pr
     t.throws(() => loadConfig(path, { overrides: [`nats.inboxPrefix=${wrong}`] }), { code: 'CONFIG' }, wrong);
   }
 });
+
+test('a WebSocket address is refused wherever servers are named, without its password', (t) => {
+  const list = '["wss://me:secret@nats.example"]';
+  for (const setting of ['nats.servers', 'remotes.other.servers', 'jetstreamLeafServers']) {
+    const error = t.throws(() => loadConfig(path, { overrides: ['jetstreamDomain=d', `${setting}=${list}`] }));
+    t.true(error?.message.includes(`${setting}[0]: wss://nats.example: WebSocket addresses`), error?.message);
+    t.notRegex(error?.message ?? '', /secret/);
+  }
+});

@@ -1,0 +1,170 @@
+/**
+ * Goal: connections follow the system's resolver, reach a server that begins with TLS, and refuse WebSocket addresses.
+ * Method: real servers. The resolver is replaced by a table. A nats-server before 2.10.4 has no `handshake_first`, so
+ * it gets a TLS proxy in front of it, which behaves the same way.
+ */
+import { execFileSync } from 'node:child_process';
+import dns from 'node:dns/promises';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
+import { type AddressInfo, connect } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { createServer } from 'node:tls';
+import test from '#ava';
+import { systemClock } from '../../src/base/index.js';
+import {
+  CredentialCheck,
+  connectNats,
+  LeafLink,
+  type NatsOptions,
+  tlsServersOf,
+} from '../../src/protocol/transport/index.js';
+import { dialNats, isConnection } from '../../src/protocol/transport/nats-dial.js';
+import { ServerPool } from '../../src/protocol/transport/server-pool.js';
+import { certifyServer, createAuthority } from '../../src/tools/security/certificates.js';
+import { findNatsBinary, freePort, startNatsServer } from '../support/nats-server.js';
+import { until } from '../support/until.js';
+
+const directory = mkdtempSync(join(tmpdir(), 'ringraft-networks-'));
+
+function file(name: string, text: string): string {
+  writeFileSync(join(directory, name), text);
+  return join(directory, name);
+}
+
+const authority = await createAuthority('test', Date.now());
+const { certificatePem: cert, keyPem: key } = await certifyServer(authority, ['localhost', 'nats.test'], Date.now());
+const caFile = file('ca.pem', authority.certificatePem);
+const files = `cert_file: "${file('server.pem', cert)}", key_file: "${file('server.key', key)}"`;
+const usualTls = `tls { ${files}, timeout: 60 }`;
+const patient = { name: 'test', connectTimeoutMs: 60_000 };
+/** The timeout of an attempt at a server that stays silent. */
+const silenceMs = 3000;
+
+const version = /v(\d+)\.(\d+)\.(\d+)/.exec(execFileSync(findNatsBinary(), ['-v'], { encoding: 'utf8' })) ?? [];
+const hasHandshakeFirst = version.slice(1).join('.').localeCompare('2.10.4', 'en', { numeric: true }) >= 0;
+
+test.after.always(() => rmSync(directory, { recursive: true }));
+
+type Ending = { teardown(work: () => unknown): void };
+
+async function startServer(t: Ending, config: string): Promise<number> {
+  const server = await startNatsServer(config);
+  t.teardown(() => server.stop());
+  return server.port;
+}
+
+async function startTlsProxy(t: Ending, port: number, timeoutSeconds = 60): Promise<number> {
+  const proxy = createServer({ cert, key, handshakeTimeout: timeoutSeconds * 1000 }, (client) => {
+    const server = connect(port, '127.0.0.1');
+    client.on('error', () => {}).on('close', () => server.destroy());
+    server.on('error', () => {}).on('close', () => client.destroy());
+    client.pipe(server).pipe(client);
+  });
+  proxy.on('tlsClientError', (_, socket) => socket.destroy());
+  await once(proxy.listen(0, '127.0.0.1'), 'listening');
+  t.teardown(() => void proxy.close());
+  return (proxy.address() as AddressInfo).port;
+}
+
+async function startTlsFirst(t: Ending, timeoutSeconds = 60): Promise<number> {
+  if (hasHandshakeFirst) return startServer(t, `tls { ${files}, timeout: ${timeoutSeconds}, handshake_first: true }`);
+  return startTlsProxy(t, await startServer(t, ''), timeoutSeconds);
+}
+
+/** Makes one attempt, and returns "connected" or the reason for its failure. */
+async function outcomeAt(url: string, tls: NatsOptions['tls'], timeoutMs = 60_000): Promise<string> {
+  const settings = { lane: 'client', timeoutMs, signal: new AbortController().signal } as const;
+  const attempt = await dialNats(new ServerPool([url]).next(), { name: 'test', servers: [url], tls }, settings);
+  if (!isConnection(attempt)) return attempt.what;
+  attempt.destroy();
+  return 'connected';
+}
+
+test('handshakeFirst reaches a server that begins with TLS, and still verifies it', async (t) => {
+  const port = await startTlsFirst(t);
+  const login = { servers: [`tls://localhost:${port}`], tls: { caFile, handshakeFirst: true } };
+  const bus = await connectNats({ ...login, ...patient }, ['client']);
+  t.teardown(() => bus.close());
+  const heard: string[] = [];
+  bus.subscribe('client', 'a', ({ payload }) => heard.push(payload.toString()));
+  bus.publish('client', 'a', Buffer.from('here'));
+  await bus.flush('client');
+  t.deepEqual(heard, ['here']);
+
+  const clock = { ...systemClock, after: (_: number, action: () => void) => systemClock.after(60_000, action) };
+  const { expiries } = await new CredentialCheck(login, clock).run(tlsServersOf(login));
+  t.deepEqual(expiries.map(({ kind }) => kind).sort(), ['ca', 'server']);
+
+  t.regex(await outcomeAt(`tls://127.0.0.1:${port}`, login.tls), /^cannot trust NATS at .*altnames/);
+  t.regex(await outcomeAt(`tls://localhost:${port}`, { handshakeFirst: true }), /^cannot trust NATS at /);
+});
+
+test('without handshakeFirst the error names it, whether the server waits or hangs up', async (t) => {
+  const hint = /a server with handshake_first needs nats\.tls\.handshakeFirst/;
+  const [waiting, impatient] = await Promise.all([startTlsFirst(t), startTlsFirst(t, 0.1)]);
+  t.regex(await outcomeAt(`tls://localhost:${impatient}`, { caFile }), hint);
+  t.regex(await outcomeAt(`tls://localhost:${waiting}`, { caFile }, silenceMs), hint);
+});
+
+test('handshakeFirst with a server that greets in plain text names the setting', async (t) => {
+  const refusal = await outcomeAt(`tls://localhost:${await startServer(t, usualTls)}`, {
+    caFile,
+    handshakeFirst: true,
+  });
+  t.regex(refusal, /nats\.tls\.handshakeFirst is set, but the server has no handshake_first/);
+});
+
+for (const isPortFirst of [true, false]) {
+  test(`a leafnode port that begins with ${isPortFirst ? 'TLS' : 'its greeting'} is reached with either setting`, async (t) => {
+    const leafPort = await freePort();
+    const isProxied = isPortFirst && !hasHandshakeFirst;
+    const tls = isProxied ? '' : `tls { ${files}, timeout: 60 ${isPortFirst ? ', handshake_first: true' : ''} }`;
+    const port = await startServer(t, `leafnodes { listen: "127.0.0.1:${leafPort}"\n${tls} }`);
+    const servers = [`tls://localhost:${isProxied ? await startTlsProxy(t, leafPort) : leafPort}`];
+    const bus = await connectNats({ ...patient, servers: [`nats://127.0.0.1:${port}`] }, ['client']);
+    t.teardown(() => bus.close());
+    for (const handshakeFirst of [true, false]) {
+      const link = new LeafLink(
+        { name: 'test', connectTimeoutMs: silenceMs, servers, tls: { caFile, handshakeFirst } },
+        bus,
+        () => {},
+      );
+      await until('the link is usable', () => link.problem === undefined).finally(() => link.close());
+    }
+    t.pass();
+  });
+}
+
+test.serial("each address that the system's resolver gives is tried, and the name is verified", async (t) => {
+  const port = await startServer(t, usualTls);
+  // The server listens on 127.0.0.1 only.
+  const addresses = ['127.0.0.2', '127.0.0.1', '127.0.0.3'].map((address) => ({ address, family: 4 }));
+  const { lookup } = dns;
+  const replace = (next: unknown): void => {
+    Object.assign(dns, { lookup: next });
+    syncBuiltinESMExports();
+  };
+  t.teardown(() => replace(lookup));
+  replace(async (name: string, options: { all: true }) => {
+    if (name === 'unknown.test') throw Object.assign(new Error(name), { code: 'ENOTFOUND', syscall: 'getaddrinfo' });
+    return name.endsWith('.test') ? addresses : lookup(name, options);
+  });
+  // Their order is random.
+  for (let round = 0; round < 8; round++) t.is(await outcomeAt(`tls://nats.test:${port}`, { caFile }), 'connected');
+  t.regex(await outcomeAt(`tls://other.test:${port}`, { caFile }), /^cannot trust NATS at .*altnames/);
+  t.regex(await outcomeAt(`tls://unknown.test:${port}`, { caFile }), /the name does not resolve \(ENOTFOUND\)$/);
+});
+
+test('a WebSocket address is refused by name, without its password', async (t) => {
+  const port = await startServer(t, '');
+  for (const scheme of ['ws', 'wss', 'WSS']) {
+    const servers = [`nats://127.0.0.1:${port}`, `${scheme}://me:secret@127.0.0.1:${port}`];
+    await t.throwsAsync(connectNats({ ...patient, servers }, ['client']), {
+      code: 'CONFIG',
+      message: new RegExp(`^${scheme}://127.0.0.1:${port}: WebSocket addresses .* are not supported`),
+    });
+  }
+});

@@ -42,7 +42,7 @@ const roots = {
  */
 const options = {
   OperationBatch: { latin1: ['clientId'], omissible: ['notAfterMs', 'mapBranches'] },
-  Operation: { sparse: ['lease', 'trace'] },
+  Operation: { sparse: ['lease', 'trace', 'keepsTtl'] },
   ResultBatch: { omissible: ['wallMs'] },
   CommandBatch: {
     sparse: ['failoverNumber'],
@@ -50,11 +50,11 @@ const options = {
     properties: ['timeStampMs', 'featureLevel', 'sessions', 'commands'],
   },
   SessionReference: { latin1: ['clientId'] },
-  Command: { sparse: ['lease', 'fullBuckets'] },
+  Command: { sparse: ['lease', 'fullBuckets', 'keepsTtl'] },
   TransactionStep: { omissible: true, shared: true },
   TransactionAnswer: { omissible: true, shared: true },
   TransactionComparison: { omissible: ['isNeeded'] },
-  TransactionOperation: { omissible: ['isUnique', 'checkedIndexes'] },
+  TransactionOperation: { omissible: ['isUnique', 'checkedIndexes'], sparse: ['keepsTtl'] },
   Envelope: { shared: true, ignored: ['checksum'], converted: ['messages'] },
   RaftMessage: { shared: true, isReused: true },
   LogEntry: { uncopied: ['data'], properties: ['term', 'index', 'type', 'data'] },

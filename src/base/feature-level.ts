@@ -122,6 +122,8 @@ export const featureLevels = {
   orderedBuckets: 15,
   /** A value may have more than 900,000 bytes, and leaderless replicas send an oversized message in parts. */
   largeValues: 15,
+  /** A write can keep the expiry time of its key. */
+  keptTtls: 15,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

@@ -11,6 +11,7 @@ export {
   order,
   viewIfManaged,
 } from './manager-requests.js';
+export { checkSameSettings, createBucketIfMissing } from './missing-buckets.js';
 export {
   createUniqueIndex,
   type EqualValues,

@@ -55,6 +55,7 @@ export function requestOf(
   if (options.context !== undefined) request.context = options.context;
   if (options.writeQuorum !== undefined) request.writeQuorum = options.writeQuorum;
   if (operation.ttlMs > 0) request.ttlMs = operation.ttlMs;
+  if (options.keepTtl === true) request.keepTtl = true;
   if (options.requestId !== undefined) request.requestId = options.requestId;
   if (options.purge === true) request.purge = true;
   if (options.lease !== undefined) request.lease = bytesOfKey(options.lease);
@@ -125,6 +126,7 @@ export function headersOf({ operation, options }: KeyRequest, isRead: boolean, t
     return headers;
   }
   if (operation.ttlMs > 0) set('ttlMs', operation.ttlMs);
+  if (options.keepTtl === true) set('keepTtl', true);
   set('requestId', options.requestId);
   if (options.purge === true) set('purge', true);
   if (options.lease !== undefined) {

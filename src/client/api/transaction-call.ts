@@ -40,6 +40,7 @@ function requestOf(work: TransactionWork): PublicKeyRequest {
   if (work.op === 'put' || work.op === 'append') request.value = toBytes(work.value, 'value');
   if (work.op === 'incr') request.by = work.by ?? 1;
   if ('ttlMs' in work && work.ttlMs !== undefined) request.ttlMs = work.ttlMs;
+  if ('keepTtl' in work && work.keepTtl === true) request.keepTtl = true;
   if (work.ifAbsent === true) request.ifAbsent = true;
   if (work.ifRevision !== undefined) request.expectedRevision = work.ifRevision;
   if (work.ifValue !== undefined) request.expectedValue = toBytes(work.ifValue, 'value');
@@ -122,10 +123,20 @@ export class TransactionCall implements ApiCall<TransactionResult> {
   read(message: BusMessage): TransactionResult {
     const { subject } = this;
     const { bucket } = this.place;
-    const { error, succeeded, results, receipt } = decodeAnswer('KvTransactionAnswer', message, subject, true);
+    const { error, succeeded, results, receipt, receiptRevision } = decodeAnswer(
+      'KvTransactionAnswer',
+      message,
+      subject,
+      true,
+    );
     if (error) throw errorOf(error, bucket);
     if (this.asked.receipt !== undefined && succeeded != null) {
-      return { succeeded, results: [], ...(receipt != null && { receipt: asBuffer(receipt) }) };
+      return {
+        succeeded,
+        results: [],
+        ...(receipt != null && { receipt: asBuffer(receipt) }),
+        ...(receiptRevision != null && { receiptRevision }),
+      };
     }
     const done = (succeeded ? this.asked.do : this.asked.else) ?? [];
     if (succeeded == null || (results?.length ?? 0) !== done.length) {

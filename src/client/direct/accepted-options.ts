@@ -26,6 +26,7 @@ import {
   conditions,
   connecting,
   finding,
+  keeping,
   leaderless,
   leaderlessWrites,
   leases,
@@ -112,12 +113,19 @@ export const readOptions = takenReads();
 const versionOptions = takenReads(versions);
 export const writeOptions = takenWrites();
 
-const putOptions: TakenOptions = {
-  ...takenWrites(leases),
-  leaderless: takenWrites(
-    kindsOfAll(Object.keys(leases), refused('is not for a leaderless bucket: leases need a leader')),
-  ).leaderless,
+const notKeptLeaderless: Kinds = {
+  keepTtl: refused('is not for a leaderless bucket: its replicas may disagree on the expiry time'),
 };
+
+const putOptions: TakenOptions = {
+  ...takenWrites({ ...leases, ...keeping }),
+  leaderless: takenWrites({
+    ...kindsOfAll(Object.keys(leases), refused('is not for a leaderless bucket: leases need a leader')),
+    ...notKeptLeaderless,
+  }).leaderless,
+};
+
+const modifyOptions: TakenOptions = { ...takenWrites(keeping), leaderless: takenWrites(notKeptLeaderless).leaderless };
 
 /** A lease has no value, so most options do not apply to it. */
 const takenByLeases = (more: Kinds): TakenOptions => {
@@ -158,6 +166,7 @@ export function optionsOf(description: OperationDescription): TakenOptions {
   const { access, hasNoTimeToLive, readsVersions, mayPurge, mayHang, isOfLease, kind, tells } = description;
   if (isOfLease === true) return kind === OperationKind.GrantLease ? grantOptions : leaseOptions;
   if (mayHang === true) return putOptions;
+  if (description.mayKeepTtl === true) return modifyOptions;
   if (access === 'read') return readsVersions === true ? versionOptions : readOptions;
   if (mayPurge === true) return deleteOptions;
   if (tells !== 'oldValue') return hasNoTimeToLive === true ? takenWrites(ttlOfDeletion) : writeOptions;

@@ -35,6 +35,6 @@ export {
   waitingSweepIntervalMs,
 } from './retry-policy.js';
 export { toScanItem } from './scan.js';
-export { boundsAfter, oneOfSamePlace, type ScanBounds, scanBounds, scanLimit } from './scan-bounds.js';
+export { boundsAfter, oneOfSamePlace, resumedAfter, type ScanBounds, scanBounds, scanLimit } from './scan-bounds.js';
 export { onPassed, outOfTime, timeLeft, withSizes } from './scan-hooks.js';
 export type { TraceSource } from './trace-source.js';

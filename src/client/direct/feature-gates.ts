@@ -1,7 +1,7 @@
 /**
  * Feature gates of the direct client for a rolling upgrade. While the feature level is too low for history, no bucket
- * keeps versions, so a purge becomes a delete and a history read is refused. Leases and edits are also refused below
- * their levels.
+ * keeps versions, so a purge becomes a delete and a history read is refused. Leases, edits and `keepTtl` are also
+ * refused below their levels.
  */
 import { type Clock, type Feature, levelFor, pause, RingraftError, supports } from '../../base/index.js';
 import { type ClusterMap, levelOf, type Operation, OperationKind } from '../../protocol/wire/index.js';
@@ -32,6 +32,7 @@ const isAboutLeases = (kind: OperationKind, options: GivenOptions): boolean =>
 /** The feature that the operation needs, if any. The options are not validated yet. */
 function neededFeature(kind: OperationKind, options: GivenOptions): Feature | undefined {
   if (kind === OperationKind.Edit) return 'edits';
+  if (options?.keepTtl === true) return 'keptTtls';
   if (isAboutLeases(kind, options)) return 'leases';
   return isAboutVersions(kind, options) ? 'history' : undefined;
 }
@@ -104,6 +105,7 @@ export function prepareForLevel(operation: Operation, map: ClusterMap): void {
   if (operation.kind === OperationKind.Edit && !supports(level, 'edits')) {
     throw lacksLevel('to change several members or fields in one write', 'edits', level);
   }
+  if (operation.keepsTtl === true && !supports(level, 'keptTtls')) throw lacksLevel('for keepTtl', 'keptTtls', level);
   if (supports(level, 'leases')) return;
   if (operation.kind >= OperationKind.GrantLease || operation.lease !== undefined)
     throw lacksLevel('for leases', 'leases', level);

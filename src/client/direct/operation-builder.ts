@@ -90,6 +90,7 @@ export function writeOperation(
     merging: emptyBytes,
   };
   setCondition(operation, options);
+  if (options.keepTtl === true) operation.keepsTtl = true;
   if (options.lease !== undefined || options.leaseRevision !== undefined) operation.lease = leaseIn(options);
   if (options.requestId !== undefined) Object.assign(operation, identityOf(options.requestId));
   return operation;

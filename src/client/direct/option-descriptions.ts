@@ -78,6 +78,14 @@ export const writing = {
   ...timed,
 };
 
+export const keeping = {
+  /**
+   * For `put`, `incr` and `append`: an existing key keeps its expiry time, or its lack of one. `ttlMs` and the bucket's
+   * TTL then apply only to a new key. Needs feature level 15.
+   */
+  keepTtl: orNull(flag),
+};
+
 export const oldValues = {
   /**
    * For a write that returns the old value: if the old value is larger, the write fails with TOO_LARGE and changes

@@ -45,6 +45,14 @@ export function boundsAfter(bounds: ScanBounds, key: Buffer, reverse: boolean): 
   return { gte: keyAfter(key), lt: bounds.lt };
 }
 
+/** Narrows the range of a scan to the keys that follow `after` in its direction. */
+export function resumedAfter<Options extends ScanOptions>(options: Options, after: Buffer): Options {
+  const { gte, lt, reverse } = options;
+  if (reverse === true) return lt !== undefined && after.compare(lt) >= 0 ? options : { ...options, lt: after };
+  const next = keyAfter(after);
+  return gte !== undefined && next.compare(gte) <= 0 ? options : { ...options, gte: next };
+}
+
 /** The maximum number of items. Throws BAD_REQUEST for an invalid limit. */
 export function scanLimit({ limit }: ScanOptions): number {
   if (limit === undefined) return Number.POSITIVE_INFINITY;

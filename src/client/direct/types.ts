@@ -7,6 +7,7 @@ import type {
   calling,
   connecting,
   finding,
+  keeping,
   leaderless,
   leaderlessWrites,
   leases,
@@ -37,7 +38,13 @@ export type ReadOptions = ExactOptionsOf<typeof leaderless & typeof reading & ty
  * when the write is applied, identically on every replica.
  */
 export type WriteOptions = ExactOptionsOf<
-  typeof leaderless & typeof leaderlessWrites & typeof writing & typeof oldValues & typeof purging & typeof leases
+  typeof leaderless &
+    typeof leaderlessWrites &
+    typeof writing &
+    typeof oldValues &
+    typeof purging &
+    typeof leases &
+    typeof keeping
 >;
 
 /** The metadata in every result from a leaderless bucket. */

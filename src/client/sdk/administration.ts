@@ -11,7 +11,15 @@ import {
   refuseOptions,
   systemClock,
 } from '../../base/index.js';
-import { createUniqueIndex, fetchBuckets, runBucketCommand, type ShownBucket, shownBucket } from '../admin/index.js';
+import type { RequestedBucketSettings } from '../../protocol/wire/index.js';
+import {
+  createBucketIfMissing,
+  createUniqueIndex,
+  fetchBuckets,
+  runBucketCommand,
+  type ShownBucket,
+  shownBucket,
+} from '../admin/index.js';
 import type { RingraftClient } from '../direct/index.js';
 import { unlessAborted } from './aborting.js';
 import { duration, millisecondsOf } from './options.js';
@@ -99,12 +107,25 @@ const indexOptions = {
 
 export type IndexOptions = OptionsOf<typeof indexOptions>;
 
+const creating = {
+  /**
+   * Resolves with the existing bucket, if there is one and it has the given settings. Settings that are left out are not
+   * compared. If one differs, the call rejects with CONFLICT and changes nothing.
+   */
+  ifMissing: flag,
+};
+
+export type CreateBucketOptions = BucketSettings & OptionsOf<typeof creating>;
+
+/** A modified `BucketInfo` can be passed back as settings, so its `name`, `ttlMs` and `mirror` are accepted too. */
+export const acceptedSettings = {
+  ...bucketSettings,
+  ...{ name: { ...text, isUnused: true }, ttlMs: { ...number, isUnused: true }, mirror: unused },
+};
+
 export const knownAdministration = {
-  /** A modified `BucketInfo` can be passed back as settings, so its `name`, `ttlMs` and `mirror` are accepted too. */
-  settings: knownOptions(
-    { ...bucketSettings, name: { ...text, isUnused: true }, ttlMs: { ...number, isUnused: true }, mirror: unused },
-    'setting',
-  ),
+  settings: knownOptions(acceptedSettings, 'setting'),
+  create: knownOptions({ ...acceptedSettings, ...creating }, 'setting'),
   index: knownOptions(indexOptions),
 };
 
@@ -147,10 +168,13 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
     return buckets.map(shownBucket).map(infoOf);
   }
 
-  /** Creates a bucket. Rejects with CONFLICT if one of that name exists. */
-  async createBucket(name: string, settings: BucketSettings = {}, ...surplus: []): Promise<BucketInfo> {
+  /** Creates a bucket. Rejects with CONFLICT if one of that name exists, unless `ifMissing` is set. */
+  async createBucket(name: string, options: CreateBucketOptions = {}, ...surplus: []): Promise<BucketInfo> {
     refuseOptions('createBucket', surplus);
-    return this.order('createBucket', name, settings);
+    const { ifMissing, ...settings } = checkedOptions(options, knownAdministration.create);
+    if (ifMissing !== true) return this.order('createBucket', name, settings);
+    const { bucket } = await createBucketIfMissing(this.client, name, requested(name, settings), this.timeoutMs);
+    return infoOf(shownBucket(bucket));
   }
 
   /** Changes the given settings and keeps the rest. */
@@ -168,7 +192,8 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
   /**
    * Creates a secondary index for `find`. `on` selects what is indexed: `$.email` is a field of JSON values, and
    * `key:2` is the second part of the key, split at `/` or `.`. The index is built in the background, and until then
-   * `find` rejects with BUSY.
+   * `find` rejects with BUSY. It succeeds if the index exists with the same `on`, so every instance of a program may call
+   * it. With another `on` it rejects with CONFLICT.
    */
   async createIndex(bucket: string, name: string, on: string, options: IndexOptions = {}): Promise<void> {
     const { client, timeoutMs } = this;
@@ -192,20 +217,27 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
   private async order(
     op: 'createBucket' | 'configureBucket',
     name: string,
-    given: BucketSettings & Partial<Pick<BucketInfo, 'name' | 'ttlMs'>>,
+    given: BucketSettings,
   ): Promise<BucketInfo> {
-    const { ttl, name: named = name, ...settings } = checkedOptions(given, knownAdministration.settings);
-    if (named !== name) {
-      const message = `the setting name is ${JSON.stringify(named)}, and the bucket is ${JSON.stringify(name)}: leave it out`;
-      throw new RingraftError('BAD_REQUEST', message, { fields: { setting: 'name' } });
-    }
-    const ttlMs = ttl === undefined ? {} : { ttlMs: millisecondsOf(ttl) };
-    const { bucket } = await runBucketCommand(this.client, { op, name, ...settings, ...ttlMs }, this.timeoutMs);
+    const { bucket } = await runBucketCommand(this.client, { op, name, ...requested(name, given) }, this.timeoutMs);
     return infoOf(shownBucket(bucket));
   }
 }
 
-const infoOf = ({ id: _id, ringTag: _tag, createdAtMs: _at, ...info }: ShownBucket): BucketInfo => info;
+/** Converts the SDK's settings into those of an admin command. Throws BAD_REQUEST. */
+export function requested(
+  name: string,
+  given: BucketSettings & Partial<Pick<BucketInfo, 'name' | 'ttlMs'>>,
+): RequestedBucketSettings {
+  const { ttl, name: named = name, ...settings } = checkedOptions(given, knownAdministration.settings);
+  if (named !== name) {
+    const message = `the setting name is ${JSON.stringify(named)}, and the bucket is ${JSON.stringify(name)}: leave it out`;
+    throw new RingraftError('BAD_REQUEST', message, { fields: { setting: 'name' } });
+  }
+  return ttl === undefined ? settings : { ...settings, ttlMs: millisecondsOf(ttl) };
+}
+
+export const infoOf = ({ id: _id, ringTag: _tag, createdAtMs: _at, ...info }: ShownBucket): BucketInfo => info;
 
 export const noAdministrator = (): RingraftError =>
   new RingraftError(

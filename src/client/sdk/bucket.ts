@@ -39,6 +39,7 @@ import {
   type LeaseOptions,
   type ListOptions,
   type LockOptions,
+  listOptionsOf,
   type MergeOptions,
   type ModifyOptions,
   millisecondsOf,
@@ -56,6 +57,7 @@ import {
 import { Replica, type ReplicaOptions } from './replica.js';
 import { type Coding, Transaction } from './transaction.js';
 import { type UpdateParts, update } from './update.js';
+import { UpdateOnce } from './update-once.js';
 import { Watch, watchedOf } from './watch.js';
 
 export type BucketParts<Read, Write, Key> = {
@@ -149,7 +151,7 @@ export class Bucket<Read, Write = Read, Key = string> {
     return this.read(options, (asked) => this.parts.keys.exists(this.name, this.keyBytes(key), asked));
   }
 
-  /** Writes a value. Like any write of a whole value, it does not keep the key's earlier TTL: see the option `ttl`. */
+  /** Writes a value. It does not keep the key's earlier TTL, unless `keepTtl` is set. */
   async put(key: Key, value: Write, options?: PutOptions<Write>): Promise<PutResult> {
     return this.write(options, known.store, (asked) => this.storeValue(key, value, asked));
   }
@@ -170,7 +172,7 @@ export class Bucket<Read, Write = Read, Key = string> {
   /**
    * Read-modify-write with optimistic concurrency: reads the value, calls `change`, and writes the result if the key is
    * unchanged. On a conflict it retries until the timeout, so `change` may run several times. As with `put`, the
-   * earlier TTL is not kept.
+   * earlier TTL is kept only with `keepTtl`.
    *
    * In a leaderless bucket, the write replaces the values that were read, and concurrent writes become siblings instead
    * of conflicts. `siblings` is all values that were read; in any other bucket there is exactly one.
@@ -185,6 +187,7 @@ export class Bucket<Read, Write = Read, Key = string> {
       lookUp: (read) => this.read(read, (asked) => this.parts.keys.lookUp(this.name, this.keyBytes(key), asked)),
       decode: (item) => this.entryOf(key, item),
       put: (value, write) => this.put(key, value, write),
+      once: (requestId) => new UpdateOnce(this.parts.keys, this.coding, key, requestId),
     };
     return update(parts, key, change, options);
   }
@@ -343,7 +346,7 @@ export class Bucket<Read, Write = Read, Key = string> {
    * moment.
    */
   async *scan(options: EntryListOptions<Key> = {}): AsyncGenerator<ListedEntry<Read, Key>> {
-    const asked = scanOptionsOf(options, known.scan, this.parts.keyCodec.encode);
+    const asked = listOptionsOf(options, known.scan, this.parts.keyCodec.encode);
     for await (const { siblings, lease: _, memberExpiries: _expiries, ...item } of listUnlessAborted(
       this.parts.keys.scan(this.name, asked),
       options.signal,
@@ -354,7 +357,7 @@ export class Bucket<Read, Write = Read, Key = string> {
 
   /** Like `scan`, but yields only the keys. */
   async *keys(options: ListOptions<Key> = {}): AsyncGenerator<Key> {
-    const asked = { ...scanOptionsOf(options, known.keys, this.parts.keyCodec.encode), keysOnly: true };
+    const asked = { ...listOptionsOf(options, known.keys, this.parts.keyCodec.encode), keysOnly: true };
     for await (const { key } of listUnlessAborted(this.parts.keys.scan(this.name, asked), options.signal)) {
       yield this.codecs.key(key);
     }
@@ -376,6 +379,12 @@ export class Bucket<Read, Write = Read, Key = string> {
     for await (const { place: _, siblings: _siblings, ...item } of listUnlessAborted(items, options.signal)) {
       yield { ...item, ...this.codecs.entry(item) };
     }
+  }
+
+  /** The first entry that `find` would yield; undefined if there is none. */
+  async findOne(where: Where, options: FoundRangeOptions<Key> = {}): Promise<ListedEntry<Read, Key> | undefined> {
+    for await (const entry of this.find(where, { ...checkedOptions(options, known.findRange), limit: 1 })) return entry;
+    return undefined;
   }
 
   /** Counts the entries that `find` would yield. */

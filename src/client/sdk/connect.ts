@@ -20,6 +20,7 @@ import { connectRequests, findCluster, type RequestsOptions, Watcher } from '../
 import { connectClient, defaultTimeoutMs, type KeyClient, type RingraftClient } from '../direct/index.js';
 import { duration, millisecondsOf } from './options.js';
 import { Store } from './store.js';
+import { serversOfUrls, splitUrls } from './urls.js';
 
 const { text, positiveCount, path } = optionKinds;
 
@@ -70,8 +71,14 @@ type Target = {
  * Connects to a cluster. Rejects with UNREACHABLE if no server or no node responds within `timeout`, with DENIED if
  * NATS gives this user no access, and with CONFIG for an invalid configuration.
  */
-export async function connect(options: StoreOptions = {}): Promise<Store> {
-  const target = await targetOf(checkedOptions(options, connectOptions));
+export function connect(options?: StoreOptions): Promise<Store>;
+/**
+ * Connects to the NATS servers at `url`: `nats://host:4222`, `tls://user:password@host` or `nats://token@host`. Several
+ * are a list, or are separated by commas. No error contains a password or token.
+ */
+export function connect(url: string | URL | readonly (string | URL)[], options?: StoreOptions): Promise<Store>;
+export async function connect(first: unknown = {}, second?: StoreOptions): Promise<Store> {
+  const target = await targetOf(optionsIn(first, second));
   const bus = await connectNats(target.nats, ['client']);
   try {
     return await storeAt(bus, target);
@@ -79,6 +86,21 @@ export async function connect(options: StoreOptions = {}): Promise<Store> {
     await bus.close();
     throw error;
   }
+}
+
+function optionsIn(first: unknown, second: StoreOptions | undefined): StoreOptions {
+  const hasUrl = typeof first === 'string' || first instanceof URL || Array.isArray(first);
+  if (!hasUrl) {
+    // `connect(process.env.URL, options)` with an unset variable must not drop the options.
+    if (second !== undefined)
+      throw new RingraftError('BAD_REQUEST', 'connect takes a URL before its options, and got none');
+    return checkedOptions(first as StoreOptions, connectOptions);
+  }
+  const options = checkedOptions(second ?? {}, connectOptions);
+  if (options.servers === undefined) return { ...options, servers: serversOfUrls(first) };
+  throw new RingraftError('BAD_REQUEST', 'a URL and the option servers exclude each other', {
+    fields: { option: 'servers' },
+  });
 }
 
 async function targetOf(options: StoreOptions): Promise<Target> {
@@ -95,7 +117,7 @@ async function targetOf(options: StoreOptions): Promise<Target> {
   const login = Object.fromEntries(Object.entries(given).filter(([, value]) => value != null));
   const config = configPath === undefined ? undefined : await readConfig(configPath);
   const urls = servers ?? config?.nats.servers ?? process.env.NATS_URL;
-  const list = (typeof urls === 'string' ? urls.split(',') : (urls ?? [])).map((one) => one.trim());
+  const list = (typeof urls === 'string' ? splitUrls(urls) : (urls ?? [])).map((one) => one.trim());
   const named = list.filter((one) => one !== '');
   if (named.length === 0) {
     throw new RingraftError(

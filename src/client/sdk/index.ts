@@ -1,8 +1,15 @@
 export type { ResetReason } from '../api/index.js';
-export type { BucketInfo, BucketSettings, IndexInfo, StoreAdministration } from './administration.js';
+export type {
+  BucketInfo,
+  BucketSettings,
+  CreateBucketOptions,
+  IndexInfo,
+  StoreAdministration,
+} from './administration.js';
 export type { Bucket } from './bucket.js';
 export { bytes, type Codec, json, text } from './codecs.js';
 export { connect, type StoreOptions } from './connect.js';
+export type { EnsureBucketOptions } from './ensure-bucket.js';
 export type { Changed, Entry, History, ListedEntry, Members, Version } from './entries.js';
 export { PartlyFailedError } from './multi-key-writes.js';
 export type {

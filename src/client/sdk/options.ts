@@ -21,6 +21,7 @@ import {
   type FindOptions,
   type Key,
   type ReadOptions,
+  resumedAfter,
   type ScanOptions,
   timeLeft,
   toBytes,
@@ -103,6 +104,14 @@ export const expiring = {
   ttl: duration,
 };
 
+export const keeping = {
+  /**
+   * An existing key keeps its expiry time, or its lack of one. `ttl` and the bucket's TTL then apply only if the write
+   * creates the key. Not for leaderless buckets.
+   */
+  keepTtl: flag,
+};
+
 const attaching = {
   /**
    * A lease from `bucket.lease`. The key is deleted when the lease ends. If it has already ended, the write fails with
@@ -120,6 +129,12 @@ const updating = {
   ...calling,
   ...leaderless,
   ...expiring,
+  ...keeping,
+  /**
+   * Makes the update idempotent: one call with this id changes the key, and a repeated call returns that call's result.
+   * Not for leaderless buckets.
+   */
+  requestId: text,
   /** The value to start from if the key does not exist. Without it, a missing key fails with NOT_FOUND. */
   initial: bucketValue,
 };
@@ -139,7 +154,13 @@ const ranging = {
   lt: bucketKey,
 };
 
-const listing = { ...ranging, reverse: flag, limit: number };
+const listing = {
+  ...ranging,
+  reverse: flag,
+  limit: number,
+  /** Continues after this key, the last one of the previous page. With `reverse`, it continues before it. */
+  after: bucketKey,
+};
 
 const scanning = {
   ...listing,
@@ -178,7 +199,7 @@ const locking = {
 const creating = { ...changing, ...expiring, ...attaching };
 const merging = { ...changing, ...expiring };
 const removing = { ...changing, ...conditions };
-const modifying = { ...removing, ...expiring };
+const modifying = { ...removing, ...expiring, ...keeping };
 const storing = { ...modifying, ...attaching };
 const deleting = { ...removing, ...purging };
 
@@ -309,7 +330,7 @@ function translated({ timeout, maxStaleness, ttl, lease, signal: _, ...same }: G
 }
 
 export function scanOptionsOf<Bound>(
-  options: EntryListOptions<Bound> & FoundListOptions<Bound>,
+  options: Omit<EntryListOptions<Bound>, 'after'> & Omit<FoundListOptions<Bound>, 'after'>,
   kinds: KnownOptions,
   encode: (key: Bound) => Key,
 ): ScanOptions & FindOptions {
@@ -324,4 +345,15 @@ export function scanOptionsOf<Bound>(
     ...(signal === undefined ? {} : { [timeLeft]: () => (signal.aborted ? 0 : Number.POSITIVE_INFINITY) }),
     ...(timeout === undefined ? {} : { timeoutMs: millisecondsOf(timeout) }),
   };
+}
+
+/** Like `scanOptionsOf` for `scan` and `keys`, whose `after` is a key that narrows the range. */
+export function listOptionsOf<Bound>(
+  options: EntryListOptions<Bound>,
+  kinds: KnownOptions,
+  encode: (key: Bound) => Key,
+): ScanOptions {
+  const { after, ...others } = checkedOptions(options, kinds);
+  const asked = scanOptionsOf(others, kinds, encode);
+  return after === undefined ? asked : resumedAfter(asked, toBytes(encode(after), 'key of after'));
 }

@@ -10,9 +10,10 @@ import {
 } from '../../base/index.js';
 import type { Watcher } from '../api/index.js';
 import type { KeyClient, RingraftClient } from '../direct/index.js';
-import { noAdministrator, StoreAdministration } from './administration.js';
+import { type BucketInfo, noAdministrator, StoreAdministration } from './administration.js';
 import { Bucket } from './bucket.js';
 import { bytes, type Codec, text } from './codecs.js';
+import { type EnsureBucketOptions, ensureBucket } from './ensure-bucket.js';
 import { transact } from './transact.js';
 import type { Transacting } from './transacting.js';
 import type { TransactionCallOptions } from './transaction-options.js';
@@ -88,6 +89,16 @@ export class Store {
   transact<T>(work: (transaction: Transacting) => Promise<T>, options: TransactionCallOptions = {}): Promise<T> {
     const { keys, timeoutMs } = this.parts;
     return transact({ clock: systemClock, random: systemRandom, keys, timeoutMs }, work, options);
+  }
+
+  /**
+   * Makes sure that a bucket exists with these settings and indexes. Every instance of a program may call it at its
+   * start. An administrator's login creates what is missing; with an application's, something missing is DENIED. Nothing
+   * is ever changed or removed: a setting or index that differs is a CONFLICT.
+   */
+  ensureBucket(name: string, options: EnsureBucketOptions = {}): Promise<BucketInfo> {
+    const { client, watcher } = this.parts;
+    return ensureBucket({ admin: client && this.admin, watcher }, name, options);
   }
 
   /**

@@ -84,8 +84,14 @@ export class Footprint {
       this.conflict ??= new ConflictError(`${message}; nothing was changed`, 0);
     }
     const { ifAbsent, ifRevision, ifValue } = earlier;
-    this.written.set(name, { ...write, ifAbsent, ifRevision, ifValue });
+    this.written.set(name, { ...write, ...ttlAfter(earlier, write), ifAbsent, ifRevision, ifValue });
   }
+}
+
+/** With `keepTtl`, a write keeps the TTL of the function's earlier put. After a delete, the key is new. */
+function ttlAfter(earlier: Write, { keepTtl }: Write): Pick<WriteFields, 'ttlMs' | 'keepTtl'> {
+  if (keepTtl !== true) return {};
+  return earlier.op === 'put' ? { ttlMs: earlier.ttlMs, keepTtl: earlier.keepTtl } : { keepTtl: undefined };
 }
 
 function holdsAfter(earlier: Write, { ifAbsent, ifRevision, ifValue }: Write): boolean {

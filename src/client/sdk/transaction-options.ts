@@ -10,7 +10,7 @@ import {
   refused,
 } from '../../base/index.js';
 import { checkOneCondition, comparisonSigns } from '../direct/index.js';
-import { calling, conditions, expiring, millisecondsOf } from './options.js';
+import { calling, conditions, expiring, keeping, millisecondsOf } from './options.js';
 
 const { number, text, bucketValue } = optionKinds;
 
@@ -29,7 +29,7 @@ const requirement = {
   is: oneOf(comparisonSigns),
 };
 
-const writing = { ...conditions, ...expiring };
+const writing = { ...conditions, ...expiring, ...keeping };
 
 export type TransactionCallOptions = OptionsOf<typeof running>;
 
@@ -70,7 +70,8 @@ export const knownInTransactions = {
 
 /** The fields of an operation in a client's request. */
 export type WriteFields = {
-  readonly ttlMs?: number;
+  readonly ttlMs?: number | undefined;
+  readonly keepTtl?: true | undefined;
   readonly ifAbsent?: true | undefined;
   readonly ifRevision?: number | undefined;
   readonly ifValue?: Buffer | undefined;
@@ -84,9 +85,10 @@ export function writeFieldsOf<Value>(
 ): WriteFields {
   const given = checkedOptions(options, known);
   checkOneCondition(given);
-  const { ttl, ifAbsent, ifRevision, ifValue } = given;
+  const { ttl, keepTtl, ifAbsent, ifRevision, ifValue } = given;
   return {
     ...(ttl !== undefined && { ttlMs: millisecondsOf(ttl) }),
+    ...(keepTtl === true && { keepTtl }),
     ...(ifAbsent === true && { ifAbsent }),
     ...(ifRevision !== undefined && { ifRevision }),
     ...(ifValue !== undefined && { ifValue: encode(ifValue as Value) }),

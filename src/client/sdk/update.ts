@@ -13,6 +13,7 @@ import {
 import type { GetResult, LookUpResult, PutResult } from '../direct/index.js';
 import type { Changed, Entry } from './entries.js';
 import { type GetOptions, known, millisecondsOf, type PutOptions, type UpdateOptions } from './options.js';
+import type { UpdateOnce } from './update-once.js';
 
 /** The bucket's operations on the key that is updated. */
 export type UpdateParts<Read, Write, Key> = {
@@ -20,6 +21,7 @@ export type UpdateParts<Read, Write, Key> = {
   readonly lookUp: (options: GetOptions) => Promise<LookUpResult>;
   readonly decode: (item: GetResult) => Entry<Read, Key>;
   readonly put: (value: Write, options: PutOptions<Write>) => Promise<PutResult>;
+  readonly once: (requestId: string) => UpdateOnce<Read, Write, Key>;
 };
 
 const conflictBackoff = new Backoff(5, 200);
@@ -31,34 +33,61 @@ export async function update<Read, Write, Key>(
   options: UpdateOptions<Read>,
 ): Promise<Changed<Write, Key>> {
   checkArgument('the change of update', change, optionKinds.action);
-  const { initial, timeout, ...others } = checkedOptions(options, known.update);
+  const { initial, timeout, requestId, ...others } = checkedOptions(options, known.update);
   const deadlineMs = systemClock.nowMs() + (timeout === undefined ? parts.timeoutMs : millisecondsOf(timeout));
   const leftMs = (): number => Math.max(1, deadlineMs - systemClock.nowMs());
-  for (let retries = 0; ; retries++) {
-    const { signal, field, strict } = options;
-    const read = { timeout: leftMs(), signal, field, strict, available: false };
-    let found = await parts.lookUp(read);
-    // Repeat a possibly stale read as linearizable. A leaderless bucket has no such level, and only the causal context
-    // in its response identifies it.
-    if (found.context === undefined && found.maybeStale) {
-      found = await parts.lookUp({ ...read, consistency: 'linearizable' });
-    }
-    const { item, context } = found;
+  const { signal, field, strict } = options;
+  const once = requestId === undefined ? undefined : parts.once(requestId);
+
+  const attempt = async ({ item, context }: LookUpResult, write: Writer<Write, Key>): Promise<Changed<Write, Key>> => {
     const before = item === undefined ? undefined : parts.decode(item);
     const old = before === undefined ? initialOf(key, initial) : before.value;
     const value = await change(old, before?.siblings ?? [old]);
     const condition = before === undefined ? { ifAbsent: true } : { ifRevision: before.revision };
+    return write(value, { ...others, timeout: leftMs(), ...(context === undefined ? condition : { context }) });
+  };
+
+  for (let retries = 0; ; retries++) {
+    const found = await latest(parts, { timeout: leftMs(), signal, field, strict, available: false });
+    if (once !== undefined && found.context !== undefined) throw notLeaderless();
+    // Only a conflict of the write is retried, not one that `change` throws.
+    let isWriting = false;
     try {
-      const seen = context === undefined ? condition : { context };
-      const written = await parts.put(value, { ...others, timeout: leftMs(), ...seen });
-      return { key, value, ...written };
+      return await attempt(found, async (value, write) => {
+        isWriting = true;
+        return once === undefined ? { key, value, ...(await parts.put(value, write)) } : once.write(value, write);
+      });
     } catch (error) {
-      const isRefused = isRingraftError(error, 'CONFLICT') && error.happened === 'no';
+      // The attempt may have failed only because an earlier call with this id has already changed the key.
+      const mayBeRepeated = !isWriting || (isRingraftError(error) && error.happened === 'no' && !error.mayRetry);
+      const earlier = mayBeRepeated ? await once?.earlier({ timeout: leftMs(), signal }) : undefined;
+      if (earlier !== undefined) return earlier;
+      const isRefused = isWriting && isRingraftError(error, 'CONFLICT') && error.happened === 'no';
       if (!isRefused || systemClock.nowMs() + conflictBackoff.delayMs(retries) >= deadlineMs) throw error;
     }
     await pause(systemClock, conflictBackoff.fullJitterMs(systemRandom, retries));
   }
 }
+
+type Writer<Write, Key> = (value: Write, options: PutOptions<Write>) => Promise<Changed<Write, Key>>;
+
+/**
+ * Repeats a possibly stale read as linearizable. A leaderless bucket has no such level, and only the causal context in
+ * its response identifies it.
+ */
+async function latest({ lookUp }: Pick<UpdateParts<never, never, never>, 'lookUp'>, read: GetOptions) {
+  const found = await lookUp(read);
+  return found.context === undefined && found.maybeStale ? lookUp({ ...read, consistency: 'linearizable' }) : found;
+}
+
+const notLeaderless = (): RingraftError =>
+  new RingraftError(
+    'BAD_REQUEST',
+    'requestId is not for a leaderless bucket: it does not record the outcomes of writes',
+    {
+      fields: { option: 'requestId' },
+    },
+  );
 
 function initialOf<Read>(key: unknown, initial: Read | undefined): Read {
   if (initial !== undefined) return initial;

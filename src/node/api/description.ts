@@ -1,6 +1,6 @@
 /**
- * The `describe` option of a watch: returns the settings of a bucket and the source that it mirrors, if any. A mirror
- * needs these, and has only the permissions of a watcher.
+ * The `describe` option of a watch: returns the settings of a bucket and the source that it mirrors, if any. Mirrors
+ * and `store.ensureBucket` need these, and have only the permissions of a watcher.
  */
 import type { RingraftClient } from '../../client/direct/index.js';
 import {
@@ -41,13 +41,14 @@ export async function describeBucket(client: Client, name: string, nowMs: number
   const found = liveBucket(map.buckets, name);
   if (found === undefined) return head;
   const bucket = wholeBucket(found);
-  if (bucket.mirror === undefined) return { ...head, rules: rulesOfBucket(bucket) };
+  const { mirror: _, ...own } = bucket;
+  if (bucket.mirror === undefined) return { ...head, bucket: own, rules: rulesOfBucket(bucket) };
   const hasNotes = liveBucket(map.buckets, mirrorsBucket) !== undefined;
   const read = async (key: string) => jsonOfNote(hasNotes ? await client.get(mirrorsBucket, key) : undefined);
   const [linkNote, rulesNote] = await Promise.all([read(linkKeyOf(bucket)), read(rulesKeyOf(bucket))]);
   const link = decodeLink(linkNote);
   const follows = { from: bucket.mirror.from, ...(link && { link }) };
-  return { ...head, rules: rulesOf(bucket, decodeNotedRules(rulesNote).source), follows };
+  return { ...head, bucket: own, rules: rulesOf(bucket, decodeNotedRules(rulesNote).source), follows };
 }
 
 export const descriptionWork = (bucket: string, form: Form): Work => ({

@@ -51,12 +51,13 @@ function conditionalWrite(description: OperationDescription, fields: Fields): Wr
   const { condition, hasNoTimeToLive, mayPurge } = description;
   if (condition === 'absent') return { ...writeOptions(fields), ifAbsent: true };
   const purge = mayPurge === true ? fields.boolean('purge') : undefined;
+  const keepTtl = description.mayKeepTtl === true ? fields.boolean('keepTtl') : undefined;
   const asked = conditions(fields);
   if (condition === 'needed' && !isConditional(asked)) {
     const names = ['expectedRevision', 'ifAbsent', 'expectedValue'].map((name) => fields.nameOf(name));
     throw badRequest(`cas needs a condition: one of ${names.join(', ')} (revision 0: the key must be absent)`);
   }
-  const options = { ...asked, ...defined<WriteOptions>({ purge }), ...writeOptions(fields) };
+  const options = { ...asked, ...defined<WriteOptions>({ purge, keepTtl }), ...writeOptions(fields) };
   if (hasNoTimeToLive === true && options.ttlMs !== undefined) {
     const what = description.isOfLease === true ? 'a lease that there is' : 'a deletion';
     throw badRequest(`${fields.nameOf('ttlMs')} means nothing to ${what}`);

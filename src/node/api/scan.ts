@@ -1,6 +1,6 @@
 /** The `scan` and `count` endpoints. A scan returns one page per request. */
-import { isRingraftError, keyAfter, RingraftError } from '../../base/index.js';
-import { onPassed, type ScanItem, type ScanOptions, timeLeft } from '../../client/direct/index.js';
+import { isRingraftError, RingraftError } from '../../base/index.js';
+import { onPassed, resumedAfter, type ScanItem, type ScanOptions, timeLeft } from '../../client/direct/index.js';
 import { encodePublicAnswer, fitsHeader } from '../../protocol/wire/index.js';
 import type { Serving, Work } from './endpoint.js';
 import { badRequest, type Fields, quoted } from './fields.js';
@@ -38,20 +38,12 @@ export function scanLimitOf(fields: Fields): number {
 
 /** `after` resumes after a key of an earlier page, in the direction of the scan. */
 function scanOptions(fields: Fields): ScanOptions & { readonly limit: number } {
-  const { gte, lt, ...bounds } = boundsOf(fields);
+  const bounds = boundsOf(fields);
   const after = fields.bytes('after');
   const reverse = fields.boolean('reverse');
   const keysOnly = fields.boolean('keysOnly');
-  const limit = scanLimitOf(fields);
-  let low = gte;
-  let high = lt;
-  if (after !== undefined && reverse === true) {
-    if (high === undefined || Buffer.compare(after, high) < 0) high = after;
-  } else if (after !== undefined) {
-    const next = keyAfter(after);
-    if (low === undefined || Buffer.compare(next, low) > 0) low = next;
-  }
-  return { ...bounds, ...defined<ScanOptions>({ gte: low, lt: high, reverse, keysOnly }), limit };
+  const options = { ...bounds, ...defined<ScanOptions>({ reverse, keysOnly }), limit: scanLimitOf(fields) };
+  return after === undefined ? options : resumedAfter(options, after);
 }
 
 export function prepareScan(fields: Fields, bucket: string, form: Form): Work {

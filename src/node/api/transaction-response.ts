@@ -56,11 +56,11 @@ function withValuesThatFit(results: readonly AnswerFields[], maxPayloadBytes: nu
 
 /** Throws TOO_LARGE only for a transaction that wrote nothing. */
 export function transactionAnswer(form: Form, done: TransactionResult, maxPayloadBytes: number): Answer {
-  const { succeeded, results, receipt } = done;
+  const { succeeded, results, receipt, receiptRevision } = done;
   const headers = headersOf(form);
   // This always fits, because the receipt came in a request that was larger than this response.
   if (receipt !== undefined)
-    return { payload: encodePublicAnswer('KvTransactionAnswer', { succeeded, receipt }), headers };
+    return { payload: encodePublicAnswer('KvTransactionAnswer', { succeeded, receipt, receiptRevision }), headers };
   const fits = (payload: Buffer): boolean => payload.length + headerBytes(headers) <= maxPayloadBytes;
   const fields = results.map(shown);
   const whole = encode(form, succeeded, fields);

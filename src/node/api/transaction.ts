@@ -66,6 +66,7 @@ function workOf(fields: Fields, allowed: Allowed): TransactionWork {
     ...(takesValue ? { value: requiredBytes(fields, 'value') } : {}),
     ...(op === 'incr' ? { by: fields.integer('by', Number.MIN_SAFE_INTEGER) ?? 1 } : {}),
     ...(op === 'get' || op === 'delete' ? {} : defined({ ttlMs: fields.integer('ttlMs', 1) })),
+    ...(takesValue || op === 'incr' ? defined({ keepTtl: fields.boolean('keepTtl') }) : {}),
     ...(op === 'get' ? {} : conditions(fields)),
   };
   fields.finish();

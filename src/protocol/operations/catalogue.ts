@@ -56,6 +56,8 @@ export type OperationDescription = {
   readonly condition?: 'needed' | 'absent';
   /** The write takes no TTL, because it stores nothing that could expire. */
   readonly hasNoTimeToLive?: true;
+  /** The write can keep the expiry time of an existing key. */
+  readonly mayKeepTtl?: true;
   /** The read accepts a revision. */
   readonly readsVersions?: true;
   /** The write can attach the key to a lease. */
@@ -122,6 +124,7 @@ export const operations = {
     takes: 'value',
     taken: 'the value',
     mayHang: true,
+    mayKeepTtl: true,
     tells: 'revision',
     merges: ['siblings', 'newest'],
   },
@@ -145,6 +148,7 @@ export const operations = {
     takes: 'value',
     taken: 'the new value',
     condition: 'needed',
+    mayKeepTtl: true,
     mayHang: true,
     tells: 'revision',
     merges: ['siblings', 'newest'],
@@ -176,6 +180,7 @@ export const operations = {
     access: 'write',
     takes: 'amount',
     taken: 'the amount as decimal text; empty: 1',
+    mayKeepTtl: true,
     tells: 'number',
     answerBody: 'number',
     merges: ['counter'],
@@ -187,6 +192,7 @@ export const operations = {
     access: 'write',
     takes: 'value',
     taken: 'the bytes to append',
+    mayKeepTtl: true,
     tells: 'length',
     merges: [],
   },

@@ -49,6 +49,7 @@ function requestOf(description: OperationDescription): string {
   if (takes !== undefined && takes !== 'amount') fields.push(`\`${takes}\``);
   if (mayHang === true) fields.push('`lease`', '`leaseRevision`');
   if (takes === 'amount') fields.push('`by` (default 1)');
+  if (description.mayKeepTtl === true) fields.push('`keepTtl`');
   if (isOfLease === true) return `${[...fields, ...leaseFields(description)].join(', ')}`;
   if (access === 'read') return `${fields.join(', ')}; *read options*`;
   if (condition === 'needed') fields.push('*one of the conditions*');

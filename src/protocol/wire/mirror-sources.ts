@@ -4,7 +4,7 @@
  */
 
 import { type BucketSettings, bucketSettingList, hasSettingType, usesSetting } from './bucket-settings.js';
-import type { MapBucket } from './buckets.js';
+import { type MapBucket, wholeBucket } from './buckets.js';
 import { type PolicyName, policyOf } from './quotas.js';
 import { type Fields, isObject } from './request-checks.js';
 import { isKeptUnique } from './unique.js';
@@ -43,6 +43,8 @@ export type SourceDescription = {
   readonly nowMs: number;
   /** Absent: there is no such bucket. */
   readonly rules?: BucketRules;
+  /** The bucket's own settings and indexes, without `mirror`. */
+  readonly bucket?: MapBucket;
   /** Absent: the bucket is not a mirror. `link` is absent until the bucket has reached its own source. */
   readonly follows?: { readonly from: string; readonly link?: SourceLink };
 };
@@ -128,6 +130,7 @@ export function decodeDescription(found: unknown): SourceDescription | undefined
     ...(typeof cluster === 'string' && { cluster }),
     nowMs,
     ...(rules && { rules }),
+    ...(isObject(found.bucket) && { bucket: wholeBucket(found.bucket as MapBucket) }),
     ...(isObject(follows) && { follows: { from: String(follows.from), ...(link && { link }) } }),
   };
 }

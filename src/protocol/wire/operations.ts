@@ -137,6 +137,8 @@ export type Command = {
   lease?: Buffer;
   /** The buckets to which the command may not add bytes (`encodeFullBuckets`). Absent: none. */
   fullBuckets?: Buffer;
+  /** An existing key keeps its expiry time, and `expiresAtMs` applies only to a new key. Absent instead of false. */
+  keepsTtl?: boolean;
 };
 
 /** `clientId` is the client's 8 random bytes as a latin1 string, which can serve as a `Map` key. */
@@ -181,6 +183,8 @@ export type Operation = {
   lease?: Buffer;
   /** The caller's trace context (`encodeTrace`). Absent: the call is not traced. */
   trace?: Buffer;
+  /** As in `Command`. */
+  keepsTtl?: boolean;
 };
 
 export type OperationBatch = {

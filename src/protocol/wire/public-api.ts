@@ -12,6 +12,7 @@ export const contentTypeHeader = 'Content-Type';
 export const requestHeaders = {
   expectedRevision: 'Kv-Expected-Revision',
   ttlMs: 'Kv-Ttl',
+  keepTtl: 'Kv-Keep-Ttl',
   requestId: 'Kv-Request-Id',
   by: 'Kv-By',
   consistency: 'Kv-Consistency',

@@ -67,6 +67,8 @@ export type TransactionOperation = KeyName & {
    * 0.2.
    */
   readonly checkedIndexes?: Buffer;
+  /** As in `Command`. */
+  readonly keepsTtl?: boolean;
 };
 
 /** The result of one operation of a transaction. */

@@ -53,14 +53,15 @@ export const comparisonFields = {
  */
 const conditions = { ifAbsent: orNull(flag), ifRevision: revision, ifValue: textOrBytes };
 const written = { ...keyFields, ...conditions, ttlMs: wholeNumber('a whole number of milliseconds from 1', 1) };
+const modified = { ...written, keepTtl: orNull(flag) };
 
 /** The fields of each operation besides `op`. */
 export const operationFields = {
   get: keyFields,
-  put: { ...written, value: textOrBytes },
+  put: { ...modified, value: textOrBytes },
   delete: { ...keyFields, ...conditions },
-  incr: { ...written, by: orNull(amount) },
-  append: { ...written, value: textOrBytes },
+  incr: { ...modified, by: orNull(amount) },
+  append: { ...modified, value: textOrBytes },
   touch: written,
 };
 

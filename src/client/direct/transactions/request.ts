@@ -97,6 +97,8 @@ function bytesOf(work: TransactionWork): Buffer {
   return work.op === 'incr' ? Buffer.from(String(work.by ?? 1)) : emptyBytes;
 }
 
+export const keepsTtl = (work: TransactionWork): boolean => 'keepTtl' in work && work.keepTtl === true;
+
 function operationOf(work: TransactionWork, place: number, bucketOf: BucketOf): TransactionOperation {
   const { bucketId, key } = keyNameOf(bucketOf(work.bucket), work.key);
   return {
@@ -108,6 +110,7 @@ function operationOf(work: TransactionWork, place: number, bucketOf: BucketOf): 
     place,
     maxValueBytes: 0,
     maxVersions: 0,
+    ...(keepsTtl(work) && { keepsTtl: true }),
   };
 }
 

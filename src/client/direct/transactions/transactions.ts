@@ -32,6 +32,7 @@ import {
   type BucketOf,
   conditionsOf,
   errorOfOutcome,
+  keepsTtl,
   knownTransaction,
   outcomeOf,
   receiptPlace,
@@ -71,6 +72,9 @@ export class Transactions {
     const timeoutMs = given.timeoutMs ?? this.parts.timeoutMs;
     checkTransaction(request, requestId);
     if (!this.supports('transactions')) await this.untilKnown('for transactions', 'transactions', timeoutMs);
+    if (!this.supports('keptTtls') && (request.do?.some(keepsTtl) || request.else?.some(keepsTtl))) {
+      await this.untilKnown('for keepTtl', 'keptTtls', timeoutMs);
+    }
     const found = await this.findBuckets(bucket, request);
     const attempt = async (buckets: FoundBuckets): Promise<TransactionResult> => {
       for (const one of buckets.values()) this.parts.buckets.checkHistory(one);
@@ -202,7 +206,10 @@ function resultOf(answer: TransactionAnswer, request: TransactionRequest, bucket
   const byPlace = new Map(outcomes.map((outcome) => [outcome.place, outcome]));
   const receipt = byPlace.get(receiptPlace)?.value;
   if ((receipt === undefined) !== (request.receipt === undefined)) throw ofAnother();
-  if (receipt !== undefined) return { succeeded, results: [], receipt };
+  if (receipt !== undefined) {
+    const receiptRevision = byPlace.get(0)?.revision ?? 0;
+    return { succeeded, results: [], receipt, ...(receiptRevision > 0 && { receiptRevision }) };
+  }
   const results = asked.map((work, place) => {
     const outcome = byPlace.get(place);
     if (outcome === undefined) throw ofAnother();

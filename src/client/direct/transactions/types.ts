@@ -81,4 +81,6 @@ export type TransactionResult = {
   readonly results: readonly TransactionOutcome[];
   /** The receipt's value, if this or an earlier attempt with a receipt succeeded. */
   readonly receipt?: Buffer;
+  /** The revision in the outcome of that attempt's first operation, if its key is in the shard of the receipt's key. */
+  readonly receiptRevision?: number;
 };

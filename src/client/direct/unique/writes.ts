@@ -211,7 +211,8 @@ function transactionOf(operation: Operation): RefusableTransaction {
   const write: TransactionOperation = { kind, bucketId, key, value, ttlMs, place: 0, maxValueBytes: 0, maxVersions: 0 };
   const comparisons = conditionOf(operation);
   const read = { ...write, kind: OperationKind.Get, value: emptyBytes, ttlMs: 0, place: readPlace };
-  return { comparisons, thenDo: [write], elseDo: comparisons.length === 0 ? [] : [read], home: { bucketId, key } };
+  const thenDo = [operation.keepsTtl === true ? { ...write, keepsTtl: true } : write];
+  return { comparisons, thenDo, elseDo: comparisons.length === 0 ? [] : [read], home: { bucketId, key } };
 }
 
 /** Converts the transaction's response into the result or error of the plain write. */

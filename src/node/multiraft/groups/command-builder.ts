@@ -140,6 +140,7 @@ export class CommandBuilder {
       versionsTtlMs: 0,
     };
     if (lease !== undefined) command.lease = lease;
+    if (operation.keepsTtl === true) command.keepsTtl = true;
     if (fullBuckets !== undefined) command.fullBuckets = fullBuckets;
     const oldBytes = this.oldBytesOf?.(command) ?? 0;
     let current = this.building[this.building.length - 1];

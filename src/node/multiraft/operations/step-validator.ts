@@ -42,7 +42,7 @@ import type { HostLimits } from '../groups/options.js';
 import type { LocalMap } from '../map/local-map.js';
 import { faultOfCopy, faultOfKey } from './ordered-checks.js';
 import { errorResult } from './results.js';
-import { faultOfSize, followsWords, givesTime } from './validator.js';
+import { faultOfSize, followsWords, givesTime, keptTtlWords } from './validator.js';
 import { appendLimitOf, faultOfRestoredSize, type ValueLimitParts } from './value-limit.js';
 
 const identityBytes = 8;
@@ -57,11 +57,12 @@ const tells = (kind: StepKind): boolean => kind !== StepKind.Finish && kind !== 
 const hasWork = (kind: StepKind): boolean =>
   kind === StepKind.Transact || kind === StepKind.Prepare || kind === StepKind.Decide;
 
-function faultOfOperation({ kind, value, ttlMs }: TransactionOperation): string | undefined {
+function faultOfOperation({ kind, value, ttlMs, keepsTtl }: TransactionOperation): string | undefined {
   if (isWriteInTransaction(kind) === undefined && !isCopying({ kind }))
     return `a transaction has no operation of kind ${kind}`;
   if (kind === OperationKind.Increment && Number.isNaN(numberIn(value)))
     return 'an amount is a whole number within 2^53';
+  if (keepsTtl === true && !givesTime(kind)) return keptTtlWords;
   return ttlMs <= maxTtlMs ? undefined : 'a time to live is at most ten years';
 }
 

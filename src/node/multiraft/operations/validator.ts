@@ -46,6 +46,8 @@ export const isWrite = ({ kind }: Operation): boolean => commandKindOf(kind) !==
 export const givesTime = (kind: OperationKind): boolean =>
   kind === OperationKind.Put || kind === OperationKind.Increment || kind === OperationKind.Append;
 
+export const keptTtlWords = 'only a put, an increment or an append can keep a TTL';
+
 export const isOfTransaction = ({ kind }: Operation): boolean =>
   kind === OperationKind.Transaction || kind === OperationKind.Decision;
 
@@ -78,6 +80,7 @@ function faultOfForm(operation: Operation): string | undefined {
     return 'a write that tells the old value has a client id of its own: its answer is remembered under that';
   }
   if (!(operation.ttlMs <= maxTtlMs)) return 'a time to live is at most ten years';
+  if (operation.keepsTtl === true && !givesTime(kind)) return keptTtlWords;
   if (needsLeases(operation)) return faultOfLease(operation);
   return level > ConsistencyLevel.One ? `unknown consistency level: ${level}` : undefined;
 }
@@ -197,6 +200,9 @@ export class Validator {
     }
     if (operation.kind === OperationKind.Edit && !supports(maps.featureLevel, 'edits')) {
       return `this node has not heard yet that every node takes edits (feature level ${levelFor('edits')})`;
+    }
+    if (operation.keepsTtl === true && !supports(maps.featureLevel, 'keptTtls')) {
+      return `this node has not heard yet that every node keeps TTLs (feature level ${levelFor('keptTtls')})`;
     }
     if (isOfTransaction(operation) && !supports(maps.featureLevel, 'transactions')) {
       return `this node has not heard yet that every node knows transactions (feature level ${levelFor('transactions')})`;

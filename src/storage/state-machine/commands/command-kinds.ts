@@ -62,12 +62,21 @@ export function effectOf(kind: CommandKind): Effect {
 const isOfLease = (kind: CommandKind): boolean => kind === CommandKind.GrantLease || kind === CommandKind.EndLease;
 
 /** Whether the outcome of a command depends on the key's old value. */
-export const needsOldValue = ({ kind, key, condition, maxOldValueBytes, maxVersions, fullBuckets }: Command): boolean =>
+export const needsOldValue = ({
+  kind,
+  key,
+  condition,
+  maxOldValueBytes,
+  maxVersions,
+  fullBuckets,
+  keepsTtl,
+}: Command): boolean =>
   (kind !== CommandKind.Put && kind !== CommandKind.Restore && !isOfLease(kind)) ||
   condition !== ConditionKind.None ||
   maxOldValueBytes > 0 ||
   maxVersions > 1 ||
   fullBuckets !== undefined ||
+  keepsTtl === true ||
   (isOrderedKey(key) && !isOfLease(kind));
 
 /** Whether a command reads the bytes of the old value, in a bucket without indexes. Others need its revision, expiry time and size. */

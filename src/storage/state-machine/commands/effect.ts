@@ -24,7 +24,15 @@ export type ChangeTaker = Pick<KeyWriter, 'put' | 'remove' | 'expire'>;
 /** The fields that a single write and an operation of a transaction have in common. */
 export type KeyWrite = Pick<
   Command,
-  'bucketId' | 'key' | 'value' | 'expiresAtMs' | 'maxValueBytes' | 'maxVersions' | 'versionsTtlMs'
+  | 'bucketId'
+  | 'key'
+  | 'value'
+  | 'expiresAtMs'
+  | 'maxValueBytes'
+  | 'maxVersions'
+  | 'versionsTtlMs'
+  | 'keepsTtl'
+  | 'lease'
 >;
 
 /** The effect of a `KeyWrite`. */
@@ -50,10 +58,21 @@ export const refused = (code: number, current: StoredValue | undefined): Outcome
 });
 
 /**
+ * Whether the write leaves the key's expiry time as it is. A key that only its lease would have removed has no TTL to
+ * keep once the write detaches it. It counts as new, so that it does not outlive its bucket's TTL.
+ */
+function keepsExpiry(shard: ShardState, write: KeyWrite, current: StoredValue | undefined): current is StoredValue {
+  if (write.keepsTtl !== true || current === undefined) return false;
+  if (current.expiresAtMs > 0 || write.lease !== undefined) return true;
+  return shard.leases.holding(write.bucketId, write.key) === undefined;
+}
+
+/** The expiry time after a put. */
+export const expiryAfterPut = (shard: ShardState, write: KeyWrite, current: StoredValue | undefined): number =>
+  keepsExpiry(shard, write, current) ? current.expiresAtMs : shard.expiryOf(write.expiresAtMs);
+
+/**
  * The expiry time after a partial update such as an append: the old value's TTL continues unless the command sets one.
  */
-export const expiryAfter = (
-  shard: ShardState,
-  { expiresAtMs }: Pick<Command, 'expiresAtMs'>,
-  current: StoredValue | undefined,
-): number => shard.expiryOf(expiresAtMs) || (current?.expiresAtMs ?? 0);
+export const expiryAfter = (shard: ShardState, write: KeyWrite, current: StoredValue | undefined): number =>
+  expiryAfterPut(shard, write, current) || (current?.expiresAtMs ?? 0);

@@ -86,8 +86,7 @@ export class KeyWriter {
   }
 
   /** A put that attaches the key to a lease. */
-  putLeased(shard: ShardState, command: Command, lease: Lease, before?: StoredValue): number {
-    const expiresAtMs = shard.expiryOf(command.expiresAtMs);
+  putLeased(shard: ShardState, command: Command, lease: Lease, expiresAtMs: number, before?: StoredValue): number {
     const revision = isOrderedKey(command.key)
       ? this.ordered.put(shard, command, expiresAtMs, command.value, before, true)
       : this.put(shard, command, expiresAtMs, command.value, before);

@@ -103,8 +103,19 @@ export function needsLookUps(shard: ShardState, prepared: readonly PreparedEntry
 /** Whether an operation of a transaction needs the key's old value. A put needs it only where a single put would. */
 export const dependsOnOld = (
   shard: NeedsOldValue,
-  { kind, bucketId, key, maxVersions }: Pick<TransactionOperation, 'kind' | 'bucketId' | 'key' | 'maxVersions'>,
-): boolean => kind !== OperationKind.Put || maxVersions > 1 || isOrderedKey(key) || shard.needsBefore(bucketId);
+  {
+    kind,
+    bucketId,
+    key,
+    maxVersions,
+    keepsTtl,
+  }: Pick<TransactionOperation, 'kind' | 'bucketId' | 'key' | 'maxVersions' | 'keepsTtl'>,
+): boolean =>
+  kind !== OperationKind.Put ||
+  maxVersions > 1 ||
+  keepsTtl === true ||
+  isOrderedKey(key) ||
+  shard.needsBefore(bucketId);
 
 /** Whether the planned change of a locked key needs its old value. */
 export const planDependsOnOld = (shard: NeedsOldValue, { bucketId, key }: KeyName, plan: KeyPlan | null): boolean =>

@@ -4,20 +4,20 @@ import { maxAttachedKeys } from '../leases/lease-table.js';
 import type { StoredValue } from '../records/stored-values.js';
 import type { Outcome } from '../sessions/outcome.js';
 import type { ShardState } from '../shards/shard-state.js';
-import type { Effect, KeyEffect } from './effect.js';
+import { type Effect, expiryAfterPut, type KeyEffect } from './effect.js';
 import type { KeyWriter } from './key-writer.js';
 
 const leaseOver = codeNumber('LEASE_OVER');
 const tooLarge = codeNumber('TOO_LARGE');
 
-export const put: Effect = (writer, shard, command, before) =>
+export const put: Effect = (writer, shard, command, before, current) =>
   command.lease === undefined
-    ? plainPut(writer, shard, command, before)
-    : putLeased(writer, shard, command, command.lease, before);
+    ? plainPut(writer, shard, command, before, current)
+    : putLeased(writer, shard, command, command.lease, before, current);
 
 /** A put without a lease. */
-export const plainPut: KeyEffect = (writer, shard, command, before) => {
-  const revision = writer.put(shard, command, shard.expiryOf(command.expiresAtMs), command.value, before);
+export const plainPut: KeyEffect = (writer, shard, command, before, current) => {
+  const revision = writer.put(shard, command, expiryAfterPut(shard, command, current), command.value, before);
   return { code: 0, revision, found: true };
 };
 
@@ -28,10 +28,12 @@ function putLeased(
   command: Command,
   reference: Buffer,
   before?: StoredValue,
+  current?: StoredValue,
 ): Outcome {
   const { name, revision: wanted } = decodeLease(reference);
   const lease = shard.leases.find(command.bucketId, name, wanted);
   if (lease === undefined) return { code: leaseOver, revision: 0, found: false };
   if (shard.leases.keyCount >= maxAttachedKeys) return { code: tooLarge, revision: 0, found: false };
-  return { code: 0, revision: writer.putLeased(shard, command, lease, before), found: true };
+  const expiresAtMs = expiryAfterPut(shard, command, current);
+  return { code: 0, revision: writer.putLeased(shard, command, lease, expiresAtMs, before), found: true };
 }

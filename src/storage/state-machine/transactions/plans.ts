@@ -81,9 +81,9 @@ const readOutcome = (place: number, current: StoredValue | undefined): Operation
 
 /** Converts an operation to the fields of the equivalent single write. */
 function writeOf(shard: ShardState, operation: TransactionOperation): KeyWrite {
-  const { bucketId, key, value, ttlMs, maxVersions, maxValueBytes } = operation;
+  const { bucketId, key, value, ttlMs, maxVersions, maxValueBytes, keepsTtl = false } = operation;
   const expiresAtMs = ttlMs > 0 ? shard.timeMs - shard.aheadMs + ttlMs : 0;
-  return { bucketId, key, value, expiresAtMs, maxVersions, maxValueBytes, versionsTtlMs: 0 };
+  return { bucketId, key, value, expiresAtMs, maxVersions, maxValueBytes, versionsTtlMs: 0, keepsTtl };
 }
 
 /** The expiry time of a value in log time, or infinity if it has none. */

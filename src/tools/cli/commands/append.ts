@@ -1,7 +1,7 @@
 /** kvctl append: appends to a value without reading it first. */
 import { exitCodes, json, write } from '../../terminal/index.js';
 import { type Command, text } from '../frame/command.js';
-import { keyFields, withRequestId, writeOptions } from '../parts/key-options.js';
+import { keepTtlOption, keyFields, withRequestId, writeOptions } from '../parts/key-options.js';
 import { valueFor } from '../parts/key-writes.js';
 
 export const append: Command = {
@@ -17,6 +17,7 @@ export const append: Command = {
         requiresArg: true,
         describe: 'Expire the key after this duration (10s, 5m, 1h)',
       })
+      .option('keep-ttl', keepTtlOption)
       .example('$0 append log "one more line"', 'append to the value of log'),
   async run(context, args) {
     const key = context.key(text(args, 'key'));

@@ -2,7 +2,7 @@
 import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { exitCodes } from '../../terminal/index.js';
 import { type Command, flag, optionalText, text } from '../frame/command.js';
-import { withRequestId, writeOptions } from '../parts/key-options.js';
+import { keepTtlOption, withRequestId, writeOptions } from '../parts/key-options.js';
 import { reportWritten } from '../parts/key-writes.js';
 
 export const cas: Command = {
@@ -23,6 +23,7 @@ export const cas: Command = {
         requiresArg: true,
         describe: 'Expire the key after this duration (10s, 5m, 1h)',
       })
+      .option('keep-ttl', keepTtlOption)
       .conflicts('revision', 'absent')
       .example('$0 cas state idle busy', 'change idle to busy; exit code 4 if the value is not idle')
       .example('$0 cas state busy --revision 7', 'write only if the revision is 7')

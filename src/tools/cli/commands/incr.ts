@@ -3,7 +3,7 @@ import { isRingraftError, RingraftError } from '../../../base/index.js';
 import { exitCodes, json, write } from '../../terminal/index.js';
 import { type Command, optionalText, text } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
-import { keyFields, withRequestId, writeOptions } from '../parts/key-options.js';
+import { keepTtlOption, keyFields, withRequestId, writeOptions } from '../parts/key-options.js';
 import { typedMerging, warnIfMissed, withMergingWrites, writtenFields } from '../parts/merging-options.js';
 import { shownValue } from '../parts/shown.js';
 
@@ -44,6 +44,7 @@ export const incr: Command = {
         requiresArg: true,
         describe: 'Expire the key after this duration (10s, 5m, 1h)',
       })
+      .option('keep-ttl', keepTtlOption)
       .example('$0 incr visits', 'increment by 1')
       .example('$0 incr stock -- -5', 'decrement by 5')
       .example('$0 incr visits --request-id order-17', 'idempotent: a retry does not count twice'),

@@ -3,7 +3,7 @@ import { RingraftError } from '../../../base/index.js';
 import { exitCodes } from '../../terminal/index.js';
 import { type Arguments, type Command, text, texts } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
-import { withRequestId, writeOptions } from '../parts/key-options.js';
+import { keepTtlOption, withRequestId, writeOptions } from '../parts/key-options.js';
 import { reportWritten, valueFor } from '../parts/key-writes.js';
 import { typedMerging, withMergingWrites, writtenFields } from '../parts/merging-options.js';
 import { redisSetOptions } from '../parts/redis-set.js';
@@ -52,6 +52,7 @@ export const put: Command = {
         requiresArg: true,
         describe: 'Expire the key after this duration (10s, 5m, 1h)',
       })
+      .option('keep-ttl', keepTtlOption)
       .option('lease', {
         type: 'string',
         requiresArg: true,
@@ -59,7 +60,7 @@ export const put: Command = {
       })
       .example('$0 put greeting hello', 'set one key')
       .example('$0 put a 1 b 2 c 3', 'set several keys in one request (not atomic)')
-      .example('$0 set session abc EX 60 NX', 'as in Redis; only `set` accepts EX, PX, EXAT, PXAT and NX')
+      .example('$0 set session abc EX 60 NX', 'as in Redis; only `set` accepts EX, PX, EXAT, PXAT, KEEPTTL and NX')
       .example('$0 put n -- -5', 'a value that starts with a dash')
       .example('tar c . | $0 put backup', 'read the value from standard input')
       .example('$0 put cart pears --context="$seen"', 'leaderless: replace only the siblings that were read'),

@@ -42,6 +42,11 @@ export const withRequestId = (parser: Argv): Argv =>
     describe: 'Idempotency key: the write is applied once, even if it is retried',
   });
 
+export const keepTtlOption = {
+  type: 'boolean',
+  describe: "An existing key keeps its expiry time; --ttl and the bucket's TTL apply only to a new key",
+} as const;
+
 export function readOptions(context: Context, args: Arguments): ReadOptions {
   const { consistency } = context.args;
   const readQuorum = optionalText(args, 'readQuorum');
@@ -66,6 +71,7 @@ export function writeOptions(context: Context, args: Arguments): WriteOptions {
   return {
     timeoutMs: context.timeoutMs,
     ...(ttl === undefined ? {} : { ttlMs: parseDuration(ttl) }),
+    ...(flag(args, 'keepTtl') ? { keepTtl: true } : {}),
     ...(revision === undefined ? {} : { ifRevision: parseCount(revision, '--revision') }),
     ...(flag(args, 'absent') ? { ifAbsent: true } : {}),
     ...(requestId === undefined ? {} : { requestId }),

@@ -19,7 +19,6 @@ const readThenSwap = '`kvctl get KEY -o json`, then `kvctl cas KEY VALUE --revis
 const alternatives: ReadonlyMap<string, string> = new Map([
   ['XX', readThenSwap],
   ['GET', `${readThenSwap}, or a get and a put in one \`kvctl txn\``],
-  ['KEEPTTL', '`kvctl ttl KEY`, then `kvctl put KEY VALUE --ttl DURATION`'],
   ['IFEQ', '`kvctl cas KEY OLD NEW`'],
   ...['IFNE', 'IFDEQ', 'IFDNE'].map((name) => [name, readThenSwap] as const),
 ]);
@@ -32,7 +31,7 @@ const refusal = (reason: string): RingraftError =>
 
 function isOption(word: string | undefined): boolean {
   const name = word?.toUpperCase() ?? '';
-  return name === 'NX' || expiries.has(name) || alternatives.has(name);
+  return name === 'NX' || name === 'KEEPTTL' || expiries.has(name) || alternatives.has(name);
 }
 
 /** Given the words after the first value, returns the index of the first Redis option in a key position, or -1. */
@@ -67,6 +66,8 @@ export function redisSetOptions(context: Context, words: readonly string[]): Wri
     const expiry = expiries.get(name);
     if (name === 'NX') {
       options = { ...options, ifAbsent: true };
+    } else if (name === 'KEEPTTL') {
+      options = { ...options, keepTtl: true };
     } else if (expiry === undefined) {
       const instead = alternatives.get(name);
       throw refusal(
@@ -79,6 +80,9 @@ export function redisSetOptions(context: Context, words: readonly string[]): Wri
     } else {
       options = { ...options, ttlMs: ttlMsOf(name, expiry, rest.shift(), context.clock.wallMs()) };
     }
+  }
+  if (options.keepTtl === true && options.ttlMs !== undefined) {
+    throw refusal('KEEPTTL excludes an expiry, as in Redis; --keep-ttl with --ttl gives a TTL only to a new key');
   }
   return options;
 }

@@ -107,9 +107,9 @@ const flagsWithValue = ['--ttl', '--revision'];
 const flagsOf: Readonly<Record<TransactionWork['op'], readonly string[]>> = {
   get: [],
   delete: conditionFlags,
-  put: ['--ttl', ...conditionFlags],
-  incr: ['--ttl', ...conditionFlags],
-  append: ['--ttl', ...conditionFlags],
+  put: ['--ttl', '--keep-ttl', ...conditionFlags],
+  incr: ['--ttl', '--keep-ttl', ...conditionFlags],
+  append: ['--ttl', '--keep-ttl', ...conditionFlags],
   touch: ['--ttl', '--forever', ...conditionFlags],
 };
 
@@ -140,6 +140,7 @@ function optionsIn(flags: ReadonlyMap<string, string>, name: string, op: Transac
   const [ttl, revision] = [flags.get('--ttl'), flags.get('--revision')];
   return {
     ...(ttl !== undefined && { ttlMs: parseDuration(ttl) }),
+    ...(flags.has('--keep-ttl') && { keepTtl: true }),
     ...(revision !== undefined && { ifRevision: revisionIn(revision) }),
     ...(flags.has('--absent') && { ifAbsent: true }),
   };

@@ -1,7 +1,7 @@
 /** kvctl bucket create: creates a bucket, which is a separate key space. */
-import { runBucketCommand, shownBucket } from '../../../../client/admin/index.js';
+import { createBucketIfMissing, runBucketCommand, shownBucket } from '../../../../client/admin/index.js';
 import { exitCodes, json, write } from '../../../terminal/index.js';
-import { type Command, text } from '../../frame/command.js';
+import { type Command, flag, text } from '../../frame/command.js';
 import { nameArgument, settingOptions, settingsGiven, typedSettings } from '../../parts/bucket-settings.js';
 
 const singleServerWords =
@@ -13,6 +13,10 @@ export const create: Command = {
   describe: 'Create a bucket; it is usable immediately',
   builder: (parser) =>
     settingOptions(nameArgument(parser))
+      .option('if-missing', {
+        type: 'boolean',
+        describe: 'Succeed if the bucket exists and has the given settings; other settings are not compared',
+      })
       .example('$0 bucket create sessions --ttl 1h', 'keys expire after an hour by default')
       .example(
         '$0 bucket create users --max-value 64KiB --cache-share 0.2',
@@ -29,9 +33,14 @@ export const create: Command = {
     const settings = settingsGiven(args);
     const { io, timeoutMs } = context;
     const client = await context.connect();
-    const { bucket, epoch } = await runBucketCommand(client, { op: 'createBucket', name, ...settings }, timeoutMs);
-    const data = { cluster: context.cluster, epoch, bucket: shownBucket(bucket) };
-    const line = `bucket ${name} has id ${bucket.id} (epoch ${epoch})\n`;
+    const ensured = flag(args, 'ifMissing')
+      ? await createBucketIfMissing(client, name, settings, timeoutMs)
+      : undefined;
+    const { bucket, epoch } =
+      ensured ?? (await runBucketCommand(client, { op: 'createBucket', name, ...settings }, timeoutMs));
+    const created = ensured && { created: ensured.isCreated };
+    const data = { cluster: context.cluster, epoch, bucket: shownBucket(bucket), ...created };
+    const line = `bucket ${name} ${ensured?.isCreated === false ? 'exists already and ' : ''}has id ${bucket.id} (epoch ${epoch})\n`;
     const isText = context.args.output !== 'json';
     await write(io.out, isText ? line : json(data));
     if (bucket.mode === 'leaderless' && client.hasSingleServer && isText) io.err.write(singleServerWords);

@@ -1,0 +1,98 @@
+/**
+ * The writes of an `update` with a request id. A plain put would record its first conflict under the id, so each attempt
+ * is a transaction with a receipt: a failed comparison records nothing, and at most one attempt of all calls commits.
+ */
+import { createHash } from 'node:crypto';
+import { afterEffect, ConflictError, emptyBytes, RingraftError } from '../../base/index.js';
+import type { KeyClient, TransactionRequest, TransactionResult } from '../direct/index.js';
+import { unlessAborted } from './aborting.js';
+import type { Changed } from './entries.js';
+import { type CallOptions, millisecondsOf, type PutOptions } from './options.js';
+import type { Coding } from './transaction.js';
+
+/** A larger value is represented by its hash, because it would not fit into one message with its copy. */
+export const maxReceiptValueBytes = 16 * 1024;
+
+/** The first byte of a receipt says what follows. Neither begins a receipt of `store.transact`. */
+const valueTag = 1;
+const hashTag = 2;
+
+const receiptOf = (value: Buffer): Buffer =>
+  value.length <= maxReceiptValueBytes
+    ? Buffer.concat([Buffer.of(valueTag), value])
+    : Buffer.concat([Buffer.of(hashTag), createHash('sha256').update(value).digest()]);
+
+export class UpdateOnce<Read, Write, Key> {
+  private readonly stored: Buffer;
+
+  constructor(
+    private readonly client: Pick<KeyClient, 'get' | 'exists' | 'transact'>,
+    private readonly coding: Coding<Read, Write, Key>,
+    private readonly key: Key,
+    private readonly requestId: string,
+  ) {
+    this.stored = coding.keyBytes(key);
+  }
+
+  /** Returns the result of the attempt that committed, which may be an earlier one. Rejects with CONFLICT as a put does. */
+  async write(value: Write, options: PutOptions<Write>): Promise<Changed<Write, Key>> {
+    const { ttl, keepTtl, ifRevision = 0, signal } = options;
+    const key = this.stored;
+    const bytes = this.coding.valueBytes(value);
+    const own = receiptOf(bytes);
+    const ttlMs = ttl === undefined ? undefined : millisecondsOf(ttl);
+    const request = {
+      if: [{ key, revision: ifRevision }],
+      do: [{ op: 'put', key, value: bytes, ttlMs, keepTtl }],
+      receipt: { key, value: own },
+    } as const;
+    const result = await unlessAborted(signal, 'unknown', () => this.send(request, options));
+    const { receipt, receiptRevision: revision } = result;
+    if (receipt === undefined) throw await this.conflict(options);
+    if (revision !== undefined && receipt.equals(own)) return { key: this.key, value, revision };
+    return this.resultIn(receipt, revision, options);
+  }
+
+  /** The result of an earlier call with this id, if one has committed. The comparison always fails, so nothing is written. */
+  async earlier(options: CallOptions): Promise<Changed<Write, Key> | undefined> {
+    const key = this.stored;
+    const request = { if: [{ key, is: '<', revision: 0 }], receipt: { key, value: emptyBytes } } as const;
+    const { receipt, receiptRevision } = await unlessAborted(options.signal, 'no', () => this.send(request, options));
+    return receipt === undefined ? undefined : this.resultIn(receipt, receiptRevision, options);
+  }
+
+  private send(request: TransactionRequest, options: CallOptions): Promise<TransactionResult> {
+    return this.client.transact(this.coding.name, request, { requestId: this.requestId, ...timeoutOf(options) });
+  }
+
+  /** A failed comparison does not report the key's revision, which a `ConflictError` must have. */
+  private async conflict(options: CallOptions): Promise<ConflictError> {
+    const found = await this.client.exists(this.coding.name, this.stored, timeoutOf(options));
+    return new ConflictError('the key was changed after it was read; nothing was changed', found?.revision ?? 0);
+  }
+
+  private async resultIn(receipt: Buffer, revision: number | undefined, options: CallOptions) {
+    const [tag] = receipt;
+    if (revision === undefined || (tag !== valueTag && tag !== hashTag)) {
+      const fields = { option: 'requestId' };
+      throw new RingraftError('BAD_REQUEST', 'the request id was that of a transaction', { fields });
+    }
+    try {
+      const bytes = tag === valueTag ? receipt.subarray(1) : await this.valueAt(revision, options);
+      // The value that the earlier call wrote is known only as the codec reads it.
+      return { key: this.key, value: this.coding.value(this.key, bytes) as unknown as Write, revision };
+    } catch (error) {
+      throw afterEffect(error, `an earlier call with this request id has written revision ${revision}`, { revision });
+    }
+  }
+
+  /** Rejects with NOT_FOUND if the key was written again and the bucket does not retain this version. */
+  private async valueAt(revision: number, options: CallOptions): Promise<Buffer> {
+    const read = { revision, consistency: 'linearizable', available: false, ...timeoutOf(options) } as const;
+    const found = await this.client.get(this.coding.name, this.stored, read);
+    if (found === undefined) throw new RingraftError('NOT_FOUND', 'its value is no longer stored');
+    return found.value;
+  }
+}
+
+const timeoutOf = ({ timeout }: CallOptions) => (timeout === undefined ? {} : { timeoutMs: millisecondsOf(timeout) });

@@ -1,0 +1,45 @@
+/** The URLs that `connect` takes. They may contain a password, so no message quotes them. */
+import { RingraftError } from '../../base/index.js';
+
+const scheme = /^\s*[a-z]+:\/\//i;
+const hostAndPort = /^(?:\[[^\]]*\]|[^\s:/?#@]+)(?::\d+)?\/?$/;
+
+const placeIn = (url: string): string =>
+  url
+    .slice(url.lastIndexOf('@') + 1)
+    .replace(scheme, '')
+    .trim();
+
+/**
+ * Splits a list at its commas, except at one inside a password: `nats://user:pass` is no address, and an error about it
+ * would show the beginning of the password.
+ */
+export function splitUrls(list: string): string[] {
+  const urls: string[] = [];
+  const pieces = list.split(',');
+  while (pieces.length > 0) {
+    const [first = ''] = pieces;
+    const isCut = /^[^:]*:[^:]*$/.test(first.replace(scheme, '')) && !/@|\//.test(first.replace(scheme, ''));
+    const end = isCut && !hostAndPort.test(placeIn(first)) ? pieces.findIndex((piece) => piece.includes('@')) : 0;
+    urls.push(pieces.splice(0, Math.max(0, end) + 1).join(','));
+  }
+  return urls;
+}
+
+/** Throws BAD_REQUEST for a URL with more than a login, a host and a port, which would otherwise be ignored. */
+export function serversOfUrls(given: string | URL | readonly unknown[]): string[] {
+  const urls = typeof given === 'string' ? splitUrls(given) : [given].flat();
+  return urls.map((url, at) => {
+    const which = urls.length === 1 ? 'the URL' : `URL ${at + 1}`;
+    if (typeof url !== 'string' && !(url instanceof URL)) {
+      throw new RingraftError('BAD_REQUEST', `${which} is text or a URL, not ${typeof url}`);
+    }
+    const text = String(url);
+    if (text.trim() === '' || hostAndPort.test(placeIn(text))) return text;
+    const form = 'nats://[user:password@]host[:port], without a path or query';
+    throw new RingraftError(
+      'BAD_REQUEST',
+      `${which} does not have the form ${form}; options go into the second argument`,
+    );
+  });
+}

@@ -84,8 +84,15 @@ export async function connect(first: unknown = {}, second?: StoreOptions): Promi
     return await storeAt(bus, target);
   } catch (error) {
     await bus.close();
-    throw error;
+    throw target.nats.inboxPrefix === undefined ? withInboxHint(error) : error;
   }
+}
+
+/** The users of `kvctl init --secure` may subscribe only under their own inbox prefix. */
+function withInboxHint(error: unknown): unknown {
+  if (!isRingraftError(error, 'DENIED') || !String(error.fields.subject).startsWith('_INBOX.')) return error;
+  const message = `${error.message}; give the option inboxPrefix, which is nats.inboxPrefix in the user's configuration`;
+  return new RingraftError('DENIED', message, { fields: error.fields, cause: error });
 }
 
 function optionsIn(first: unknown, second: StoreOptions | undefined): StoreOptions {
@@ -116,6 +123,9 @@ async function targetOf(options: StoreOptions): Promise<Target> {
   // An option that is undefined must not hide what the configuration says.
   const login = Object.fromEntries(Object.entries(given).filter(([, value]) => value != null));
   const config = configPath === undefined ? undefined : await readConfig(configPath);
+  // A secret that is given as a value replaces the configuration's login files.
+  const hasSecret = given.credentials !== undefined || given.nkeySeed !== undefined;
+  const files = hasSecret ? { credentialsFile: undefined, nkeySeedFile: undefined } : {};
   const urls = servers ?? config?.nats.servers ?? process.env.NATS_URL;
   const list = (typeof urls === 'string' ? splitUrls(urls) : (urls ?? [])).map((one) => one.trim());
   const named = list.filter((one) => one !== '');
@@ -127,7 +137,7 @@ async function targetOf(options: StoreOptions): Promise<Target> {
   }
   const timeoutMs = millisecondsOf(timeout);
   return {
-    nats: { name: 'ringraft', ...config?.nats, ...login, servers: named, connectTimeoutMs: timeoutMs },
+    nats: { name: 'ringraft', ...config?.nats, ...files, ...login, servers: named, connectTimeoutMs: timeoutMs },
     cluster: cluster ?? config?.cluster,
     prefix: config?.subjectPrefix,
     timeoutMs,

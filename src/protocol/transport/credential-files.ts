@@ -4,11 +4,15 @@ import { readFile } from 'node:fs/promises';
 import { rootCertificates } from 'node:tls';
 import { messageOf } from '../../base/index.js';
 import type { CredentialKind, Expiry, UnreadableCredential } from '../wire/index.js';
+import { type Secret, textOfSecret } from './secret-values.js';
 
 export type CredentialFiles = {
   readonly credentialsFile?: string | undefined;
+  readonly credentials?: Secret | undefined;
   readonly tls?:
     | {
+        readonly ca?: Secret | undefined;
+        readonly cert?: Secret | undefined;
         readonly caFile?: string | undefined;
         readonly certFile?: string | undefined;
         readonly keyFile?: string | undefined;
@@ -117,22 +121,31 @@ export class CredentialReader {
 
   /** Never rejects. */
   async read(): Promise<ReadFiles> {
-    const { credentialsFile, tls } = this.files;
-    const { caFile, certFile } = tls ?? {};
+    const { credentials, tls: { ca, cert, ...tls } = {} } = this.files;
+    // A secret that is given as a value is named by its option.
+    const caFile = ca === undefined ? tls.caFile : 'tls.ca';
+    const certFile = cert === undefined ? tls.certFile : 'tls.cert';
+    const credentialsFile = credentials === undefined ? this.files.credentialsFile : 'credentials';
     const unreadable: UnreadableCredential[] = [];
-    const parse = async <T>(source: string | undefined, parser: (text: string, source: string) => T) => {
+    const parse = async <T>(
+      value: Secret | undefined,
+      source: string | undefined,
+      parser: (text: string, source: string) => T,
+    ) => {
       if (source === undefined) return undefined;
       try {
-        return parser(await readFile(source, 'utf8'), source);
+        return parser(textOfSecret(value ?? (await readFile(source))), source);
       } catch (error) {
         unreadable.push({ source, reason: messageOf(error) });
         return undefined;
       }
     };
-    const own = await parse(caFile, (text, source) => this.trustedIn(text, source));
+    const own = await parse(ca, caFile, (text, source) => this.trustedIn(text, source));
     const trusted = () => (caFile === undefined ? trustedByNode() : (own ?? new TrustedCertificates(caFile, [])));
-    const client = await parse(certFile, (text, source) => trusted().datesOf('client', source, certificatesIn(text)));
-    const login = await parse(credentialsFile, loginDates);
+    const client = await parse(cert, certFile, (text, source) =>
+      trusted().datesOf('client', source, certificatesIn(text)),
+    );
+    const login = await parse(credentials, credentialsFile, loginDates);
     return { dates: [...(client ?? []), ...(login ?? [])], unreadable, trusted };
   }
 

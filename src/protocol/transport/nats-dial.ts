@@ -9,6 +9,7 @@ import type { Lane } from './bus.js';
 import { CredentialCheck } from './credential-check.js';
 import { isLoginRefusal, NatsConnection, NotNatsError, type ServerInfo } from './nats-connection.js';
 import type { NatsOptions } from './nats-options.js';
+import { type Secret, seedLine, textOfSecret } from './secret-values.js';
 import { type PooledServer, shuffled } from './server-pool.js';
 
 /**
@@ -70,20 +71,25 @@ function readSecret(path: string): Buffer {
 /**
  * Returns the first line that is a seed. The file may also have comments from the `nk` tool, and a trailing newline.
  */
-function readSeed(path: string): Buffer {
-  const seed = /^S[A-Z2-7]+$/m.exec(readSecret(path).toString())?.[0];
+function seedIn(text: Secret, path: string | undefined): Buffer {
+  const seed = seedLine.exec(textOfSecret(text))?.[0];
   if (seed === undefined) throw new RingraftError('CONFIG', `${path} holds no seed of an nkey user`);
   return Buffer.from(seed);
 }
 
+/** A secret that is given as a value or as a path. */
+const secretOf = (value: Secret | undefined, path: string | undefined): Buffer | undefined =>
+  value === undefined ? (path === undefined ? undefined : readSecret(path)) : Buffer.from(value);
+
 /** Credentials in the options take precedence over those in the server address. */
 async function loginOf(options: NatsOptions, server: PooledServer): Promise<Login> {
-  const { credentialsFile, nkeySeedFile } = options;
-  const given = [options.user, options.token, credentialsFile, nkeySeedFile];
+  const { credentials, credentialsFile, nkeySeed, nkeySeedFile } = options;
+  const given = [options.user, options.token, credentials, credentialsFile, nkeySeed, nkeySeedFile];
   const { user, password, token } = given.some((each) => each !== undefined && each !== null) ? options : server;
   const plain = { ...(token && { auth_token: token }), ...(user && { user, pass: password ?? undefined }) };
-  const file = credentialsFile === undefined ? undefined : readSecret(credentialsFile);
-  const seed = nkeySeedFile === undefined ? undefined : readSeed(nkeySeedFile);
+  const file = secretOf(credentials, credentialsFile);
+  const seedText = secretOf(nkeySeed, nkeySeedFile);
+  const seed = seedText && seedIn(seedText, nkeySeedFile);
   if (file === undefined && seed === undefined) return () => plain;
   const { signWithCredentials, signWithSeed } = await import('./nats-signing.js');
   return (nonce) => ({ ...(seed ? signWithSeed(seed, nonce) : signWithCredentials(file as Buffer, nonce)), ...plain });
@@ -91,11 +97,11 @@ async function loginOf(options: NatsOptions, server: PooledServer): Promise<Logi
 
 /** The files are read for each attempt, because they may have been renewed. */
 function tlsOptionsOf({ tls }: NatsOptions, { certificateName: name }: PooledServer): ConnectionOptions {
-  const { caFile, certFile, keyFile } = tls ?? {};
+  const { ca, caFile, cert, certFile, key, keyFile } = tls ?? {};
   return {
-    ...(caFile && { ca: readSecret(caFile) }),
-    ...(certFile && { cert: readSecret(certFile) }),
-    ...(keyFile && { key: readSecret(keyFile) }),
+    ...((ca || caFile) && { ca: secretOf(ca, caFile) }),
+    ...((cert || certFile) && { cert: secretOf(cert, certFile) }),
+    ...((key || keyFile) && { key: secretOf(key, keyFile) }),
     // Without an explicit name, Node.js would verify the certificate against "localhost".
     ...(isIP(name) === 0 ? { servername: name } : { host: name }),
   };

@@ -13,6 +13,7 @@ import {
   RingraftError,
   wrongOption,
 } from '../../base/index.js';
+import { secretValue, wrongSecret } from './secret-values.js';
 
 const { text, secret, milliseconds, object, unused, path } = optionKinds;
 
@@ -27,6 +28,16 @@ const tlsFiles = {
   handshakeFirst: optionKinds.flag,
 };
 
+const tlsSettings = {
+  ...tlsFiles,
+  /** The trusted certificates as PEM, instead of `caFile`. */
+  ca: secretValue,
+  /** The client's certificate as PEM, instead of `certFile`. */
+  cert: secretValue,
+  /** The client's private key as PEM, instead of `keyFile`. */
+  key: secretValue,
+};
+
 export const natsLogin = {
   user: orNull(secret),
   password: orNull(secret),
@@ -35,13 +46,20 @@ export const natsLogin = {
   credentialsFile: path,
   /** Path of a file with the seed of an nkey user. */
   nkeySeedFile: path,
+  /** The contents of a NATS credentials file, instead of `credentialsFile`. */
+  credentials: secretValue,
+  /** The seed of an nkey user, instead of `nkeySeedFile`. */
+  nkeySeed: secretValue,
   /**
    * The first tokens of every inbox subject, so that permissions can hide one user's responses from another. Default:
    * `_INBOX`.
    */
   inboxPrefix: text,
-  // TLS files, or `true` to use the root certificates of Node.js.
-  tls: optionKind<OptionsOf<typeof tlsFiles>>('an object', (value) => value === true || object.accepts(value)),
+  // TLS certificates and keys, or `true` to use the root certificates of Node.js.
+  tls: {
+    ...optionKind<OptionsOf<typeof tlsSettings>>('an object', (value) => value === true || object.accepts(value)),
+    isSecret: true,
+  },
 };
 
 const firstConnection = {
@@ -67,7 +85,7 @@ const kinds = {
 export const natsOptionNames: readonly string[] = Object.keys(kinds);
 
 const natsOptions = knownOptions(kinds);
-const tlsOptions = knownOptions(tlsFiles);
+const tlsOptions = knownOptions(tlsSettings);
 
 /** The same object may also hold the options of the Ringraft client. */
 const sharedOptions = knownOptions({
@@ -88,6 +106,6 @@ export function wrongNatsOption(options: NatsOptions): RingraftError | undefined
   if (options.inboxPrefix?.split('.').some((token) => token === '*' || token === '>' || /\s/.test(token))) {
     return new RingraftError('BAD_REQUEST', 'the option inboxPrefix must have no wildcard and no white space');
   }
-  if (!object.accepts(options.tls)) return undefined;
-  return wrongOption(options.tls, tlsOptions);
+  if (!object.accepts(options.tls)) return wrongSecret(options);
+  return wrongOption(options.tls, tlsOptions) ?? wrongSecret(options) ?? wrongSecret(options.tls ?? {}, 'tls.');
 }

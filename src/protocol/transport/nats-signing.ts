@@ -6,5 +6,6 @@ import { credsAuthenticator, nkeyAuthenticator } from 'nats';
 
 /** Return the fields for `CONNECT`. They throw if the seed or the credentials file is malformed. */
 export const signWithSeed = (seed: Buffer, nonce: string | undefined): object => nkeyAuthenticator(seed)(nonce) ?? {};
+// The parser needs a newline after the last line, which a value from the environment often lacks.
 export const signWithCredentials = (file: Buffer, nonce: string | undefined): object =>
-  credsAuthenticator(file)(nonce) ?? {};
+  credsAuthenticator(Buffer.concat([file, Buffer.from('\n')]))(nonce) ?? {};

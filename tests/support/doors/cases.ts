@@ -50,6 +50,7 @@ const foreignOptions: readonly Option[] = [
   'ifRevision',
   'ifValue',
   'ttlMs',
+  'keepTtl',
   'purge',
   'lease',
   'revision',

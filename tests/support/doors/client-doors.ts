@@ -39,7 +39,7 @@ const common: Names = {
   ...sameNames(...conditions, 'ttlMs', 'requestId', 'purge', 'lease', 'leaseRevision', 'maxOldValueBytes', 'revision'),
   ...sameNames('consistency', 'readQuorum', 'maxStalenessMs', 'available', 'timeoutMs'),
   ...sameNames('field', 'strict', 'context', 'writeQuorum', 'prefix', 'gte', 'lt', 'reverse', 'limit', 'keysOnly'),
-  ...sameNames('withExpiry', 'withOver', 'everyPlace', 'stallTimeoutMs', 'onLevel', 'onMore'),
+  ...sameNames('withExpiry', 'withOver', 'everyPlace', 'stallTimeoutMs', 'onLevel', 'onMore', 'keepTtl'),
   afterToken: 'after',
 };
 
@@ -56,6 +56,7 @@ const nullIsAbsent: readonly Option[] = [
   'available',
   'ifAbsent',
   'purge',
+  'keepTtl',
   'timeoutMs',
   'stallTimeoutMs',
   'reverse',

@@ -47,6 +47,7 @@ const bucketsFor: Partial<Record<Option, readonly string[]>> = {
   leaseRevision: ['plain', 'ordered'],
   purge: ['versions', 'orderedVersions'],
   revision: ['versions', 'orderedVersions'],
+  keepTtl: ['limited', 'plain', 'ordered', 'users'],
 };
 
 export const missingBucket = 'nowhere';
@@ -101,6 +102,7 @@ const companions: Partial<Record<Option, Options>> = {
   maxStalenessMs: { consistency: 'one' },
   leaseRevision: { lease: '{t}.lease' },
   markerTtlMs: { ordered: true },
+  keepTtl: { ttlMs: 5 * hourMs },
   evict: { maxBytes: 2 ** 26 },
   cacheEvict: { cacheShare: 0.125 },
 };

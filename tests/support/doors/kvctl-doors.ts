@@ -60,6 +60,8 @@ const flags: Names = {
   ifAbsent: 'absent',
   ifRevision: 'revision',
   ttlMs: 'ttl',
+  keepTtl: 'keep-ttl',
+  ifMissing: 'if-missing',
   requestId: 'request-id',
   timeoutMs: 'timeout',
   readQuorum: 'read-quorum',

@@ -50,10 +50,16 @@ export function administer(state: State, call: Call): Outcome {
     return { buckets: [...state.buckets.values()].sort((one, other) => compare(one.name, other.name)).map(shown) };
   }
   if (op === 'createBucket') {
-    refuseIf(state.buckets.has(name), 'CONFLICT');
+    const { ifMissing, ...settings } = options;
+    if (state.buckets.has(name)) {
+      const actual = shown(state.bucket(name));
+      const isSame = Object.entries(settings).every(([setting, value]) => (actual[setting] ?? false) === value);
+      refuseIf(ifMissing !== true || !isSame, 'CONFLICT');
+      return actual;
+    }
     const maps = { entries: new Map(), cells: new Map(), leases: new Map(), indexes: new Map() };
     state.buckets.set(name, { name, settings: {}, ...maps });
-    return configure(state.bucket(name), options);
+    return configure(state.bucket(name), settings);
   }
   const bucket = state.bucket(name);
   if (op === 'changeBucket') {

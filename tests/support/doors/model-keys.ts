@@ -72,8 +72,12 @@ export const isTooLong = ({ settings }: Bucket, value: string): boolean =>
 /** The effect of a write whose condition holds. `op` is without the prefix of a transaction. */
 export function effect(state: State, bucket: Bucket, op: string, { key, value, options }: Call): Outcome {
   const old = current(bucket, key);
-  const newTtlMs = options.ttlMs ?? (bucket.settings.ttlMs || undefined);
-  const keptTtlMs = newTtlMs ?? (old === undefined ? undefined : bucket.entries.get(key)?.ttlMs);
+  const { ttlMs: oldTtlMs, lease: oldLease } = (old && bucket.entries.get(key)) ?? {};
+  // A key that leaves its lease has only a TTL of its own to keep.
+  const hasLifetime = oldTtlMs !== undefined || oldLease === undefined || options.lease !== undefined;
+  const isKept = options.keepTtl === true && old !== undefined && hasLifetime;
+  const newTtlMs = isKept ? oldTtlMs : (options.ttlMs ?? (bucket.settings.ttlMs || undefined));
+  const keptTtlMs = newTtlMs ?? oldTtlMs;
   const store = (stored: string, ttlMs: number | undefined): number => {
     refuseIf(isTooLong(bucket, stored), 'TOO_LARGE');
     return addVersion(state, bucket, key, 'put', stored, { ttlMs, lease: options.lease });

@@ -51,6 +51,7 @@ const leaderlessOps: readonly Op[] = ['add', 'remove', 'contains', 'members', 'e
 function onKey(state: State, call: Call): Transition {
   const { op, bucket: name, options } = call;
   const isRead = readOps.includes(op);
+  refuseIf(isLeaderless(state.bucket(name)) && options.keepTtl !== undefined);
   if (isLeaderless(state.bucket(name)))
     return atomically(state, (next) => merged(next, next.bucket(name), call, isRead));
   const { field, strict, context, writeQuorum } = options;
@@ -94,8 +95,22 @@ function deletePrefix(state: State, call: Call): Transition {
   return { state: after, outcome: { found: keys.length, removed: removed.length } };
 }
 
+/** Only an update that succeeds uses up its request id. */
+function updateOnce(before: State, call: Call): Transition {
+  if (call.options.requestId === undefined) return update(before, call);
+  refuseIf(isLeaderless(before.bucket(call.bucket)));
+  const name = `${call.options.requestId} ${call.key}`;
+  const first = before.remembered.get(name);
+  if (first !== undefined) return { state: before, outcome: first };
+  const { state, outcome } = update(before, without(call, 'requestId'));
+  if (outcome.error !== undefined) return { state, outcome };
+  const after = state.copy();
+  after.remembered = new Map(before.remembered).set(name, outcome);
+  return { state: after, outcome };
+}
+
 function update(state: State, { bucket: name, key, value: suffix, options }: Call): Transition {
-  const { initial, ttlMs, ...shared } = options;
+  const { initial, ttlMs, keepTtl, ...shared } = options;
   const bucket = state.bucket(name);
   const { merge } = bucket.settings;
   skipIf(isLeaderless(bucket) && merge !== 'newest' && (merge !== 'map' || (options.field ?? 'newest') !== 'newest'));
@@ -103,7 +118,8 @@ function update(state: State, { bucket: name, key, value: suffix, options }: Cal
   if (found.error !== undefined) return { state, outcome: found };
   refuseIf(found.found === false && initial === undefined, 'NOT_FOUND');
   const value = `${found.value ?? initial}${suffix}`;
-  const written = step(state, callOf('put', name, key, value, ttlMs === undefined ? shared : { ...shared, ttlMs }));
+  const lifetime = { ...(ttlMs !== undefined && { ttlMs }), ...(keepTtl !== undefined && { keepTtl }) };
+  const written = step(state, callOf('put', name, key, value, { ...shared, ...lifetime }));
   return written.outcome.error === undefined ? { ...written, outcome: { ...written.outcome, value } } : written;
 }
 
@@ -121,7 +137,7 @@ function dispatch(state: State, call: Call): Transition {
     checkTransaction(state, call);
     return once(state, call, (next) => (op === 'txn' ? compareThenDo(next, state, call) : runFunction(next, call)));
   }
-  if (op === 'update') return update(state, call);
+  if (op === 'update') return updateOnce(state, call);
   if (op === 'deletePrefix') return deletePrefix(state, call);
   const single = singleOps[op];
   return single === undefined ? onKey(state, call) : onManyKeys(state, call, single, keys);

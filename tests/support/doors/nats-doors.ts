@@ -82,6 +82,7 @@ function checkedHeaders({ headers: got }: Msg, fields: Fields): Fields {
 const headerNames: Names = {
   ifRevision: 'Kv-Expected-Revision',
   ttlMs: 'Kv-Ttl',
+  keepTtl: 'Kv-Keep-Ttl',
   requestId: 'Kv-Request-Id',
   purge: 'Kv-Purge',
   lease: 'Kv-Lease',
@@ -207,6 +208,7 @@ function ignores(op: Op): readonly Option[] {
 }
 
 const fieldNames: Names = {
+  ...sameNames('keepTtl'),
   ...sameNames('ifAbsent', 'ttlMs', 'requestId', 'purge', 'lease', 'leaseRevision', 'by', ...readOptions, 'timeoutMs'),
   ...sameNames('field', 'strict', 'context', 'writeQuorum', 'prefix', 'gte', 'lt', 'reverse', 'limit', 'keysOnly'),
   ifRevision: 'expectedRevision',

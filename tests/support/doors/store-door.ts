@@ -48,6 +48,8 @@ const common: Names = {
   ...sameNames('signal', 'initial', 'field', 'strict', 'context', 'writeQuorum', 'prefix', 'gte', 'lt', 'reverse'),
   ...sameNames('limit', 'withExpiry', 'onMore', 'mode', 'defaultLevel', 'maxValueBytes', 'cacheShare', 'cacheEvict'),
   ...sameNames('maxBytes', 'evict', 'history', 'ordered', 'markerTtlMs', 'announce', 'merge', 'unique'),
+  ...sameNames('keepTtl', 'ifMissing'),
+  afterKey: 'after',
   ttlMs: 'ttl',
   timeoutMs: 'timeout',
   maxStalenessMs: 'maxStaleness',

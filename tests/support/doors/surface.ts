@@ -44,8 +44,8 @@ function classes({ direct, admin }: Opened['doors']): Comparison[] {
   const client = [...renamed(verbs(wholeOps(direct)), { txn: 'transact' }), ...words('lookUp run batch')];
   /** Folder, class, the members that the model covers, and the remaining members. */
   const rows: readonly (readonly [string, string, readonly string[], string])[] = [
-    ['client/sdk', 'Store', words('bucket transact admin'), 'cluster close asyncDispose'],
-    ['client/sdk', 'Bucket', bucket, 'name coding watch replica lease lock semaphore elect leaderOf'],
+    ['client/sdk', 'Store', words('bucket transact admin'), 'cluster ensureBucket close asyncDispose'],
+    ['client/sdk', 'Bucket', bucket, 'name coding findOne watch replica lease lock semaphore elect leaderOf'],
     ['client/sdk', 'StoreAdministration', adminOps, ofNodes],
     ['client/sdk', 'Transaction', [...verbs(partsOf('txn')), 'otherwise', 'run'], ''],
     ['client/sdk', 'Transacting', verbs(partsOf('transact')), 'bucket isEmpty request'],

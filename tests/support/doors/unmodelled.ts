@@ -19,7 +19,7 @@ export const watchFields = [
 ];
 export const watchHeaders = ['Kv-Exact', 'Kv-Since', 'Kv-Timeout', 'Kv-Fresh', 'Kv-Beat'];
 
-const login = 'user password token credentialsFile nkeySeedFile inboxPrefix tls';
+const login = 'user password token credentialsFile nkeySeedFile credentials nkeySeed inboxPrefix tls';
 const holding = 'ttl wait signal';
 const kvBucket =
   'timeout codec bindOnly streamName history ttl maxValueSize replicas description metadata storage compression allow_direct markerTTL ' +
@@ -31,6 +31,11 @@ export const optionsOutsideModel = {
   connectNats: `servers name connectTimeoutMs ${login}`,
   connectClient: 'cluster timeoutMs maxInFlight traceparent clock random ownsBus door node',
   'store.bucket': 'codec keys',
+  'store.ensureBucket':
+    'mode defaultLevel ttl maxValueBytes cacheShare cacheEvict maxBytes evict history ordered markerTtlMs announce ' +
+    'description metadata merge writeQuorum readQuorum strict indexes',
+  'an index of store.ensureBucket': 'name on unique',
+  'bucket.findOne': 'timeout signal prefix available consistency reverse',
   'bucket.watch': 'prefix key since afterRevision signal onDecodeError',
   'bucket.replica': 'prefix onChange onDecodeError',
   'replica.fresh': 'timeout signal',
@@ -99,6 +104,10 @@ async function callsOf({
     // Options are checked before the bus is used.
     connectClient: (options: object) => connectClient({ close() {} } as never, { cluster: 'main', ...options }),
     'store.bucket': (options) => application.bucket('default', options),
+    'store.ensureBucket': (options) => application.ensureBucket('default', options),
+    'an index of store.ensureBucket': (options: object) =>
+      application.ensureBucket('default', { indexes: [{ name: 'age', on: '$.age', ...options }] }),
+    'bucket.findOne': (options) => bucket.findOne({ age: 1 }, options),
     'bucket.watch': (options) => bucket.watch(options),
     'bucket.replica': (options) => bucket.replica(options),
     'replica.fresh': (options) => replica.fresh(options),

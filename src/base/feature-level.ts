@@ -62,6 +62,8 @@ export const featureLevels = {
   valueFiles: 14,
   /** A transaction can limit the size that the values it reads have in JSON. */
   jsonLimits: 15,
+  /** A subject can name the buckets of a transaction, and they are stored with the outcome of its request id. */
+  scopedTransactions: 15,
   /** The history of the cluster map keeps the ids of admin commands. */
   orderIds: 15,
   /** A full bucket with history accepts a write that does not increase the size of the key with its versions. */

@@ -234,7 +234,7 @@ story('a commit names only the buckets of its own keys', async (t, { s, bucket, 
   await doorOf(s, noting as KeyClient).transact(async (tx) => {
     tx.put(bucket, 'rate', await tx.get(missing, 'rate').catch(() => 1));
   });
-  // An application sends a request with keys of another bucket to `kv.txn`, which a secured cluster denies.
+  // A bucket in the subject of a commit needs a permission.
   t.deepEqual(named, [name]);
   t.deepEqual(await values('rate'), [1]);
 });

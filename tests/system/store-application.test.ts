@@ -15,7 +15,7 @@ t.setTimeout(hangGuardMs);
 
 type User = { readonly name: string; readonly visits: number };
 
-const apps = ['--app', 'shop:users', '--app', 'web:carts.web.>'];
+const apps = ['--app', 'shop:users', '--app', 'web:carts.web.>', '--app', 'till:stock,sales,carts.till.>'];
 const cluster = await SecureCluster.start(apps, ['--nodes', '1', '--shards', '4']);
 t.teardown(() => cluster.stop());
 const configOf = (user: string): string => cluster.configOf(user);
@@ -55,8 +55,48 @@ t.test('an application with a bucket can do everything with its keys, and nothin
     transaction.delete(users, 'users.1');
     transaction.delete(store.bucket('carts'), 'users.1');
   });
-  await t.rejects(overBuckets, { code: 'DENIED', happened: 'no', message: /kv\.txn;.* stays within one bucket/ });
+  await t.rejects(overBuckets, {
+    code: 'DENIED',
+    happened: 'no',
+    message: /rights to each of carts, users.* --refresh/,
+  });
   await store.close();
+});
+
+t.test('an application runs a transaction over its buckets and key prefixes, and over no others', async (t) => {
+  const store = await connect({ config: configOf('app-till'), timeout: '60s' });
+  t.teardown(() => store.close());
+  const open = (name: string) => store.bucket(name, { codec: json<number>() });
+  const [stock, sales, carts] = [open('stock'), open('sales'), open('carts')];
+  await stock.put('lamp', 2);
+  const sell = (cart: string | undefined, requestId?: string) =>
+    store.transact(
+      async (tx) => {
+        const left = (await tx.get(stock, 'lamp')) ?? 0;
+        if (left === 0) throw new Error('sold out');
+        tx.put(stock, 'lamp', left - 1);
+        tx.put(sales, `lamp.${left}`, 1);
+        if (cart !== undefined) tx.put(carts, cart, 0);
+        return left - 1;
+      },
+      { requestId },
+    );
+  t.equal(await sell(undefined), 1);
+  for (const cart of ['web.1', 'till', 'tiller.1']) await t.rejects(sell(cart), { code: 'DENIED', happened: 'no' });
+  t.equal(await sell('till.7.cart', 'last'), 0);
+  t.equal(await sell('till.7.cart', 'last'), 0, 'a repeated call gets the result, although it ends at its first key');
+  t.same([await sales.count(), await carts.count({ prefix: 'till.' })], [2, 1]);
+
+  const ask = async (user: string, subject: string, body: object) =>
+    (await (await cluster.connectAs(user)).request(subject, JSON.stringify(body), { timeout: 60_000 })).json();
+  const reading = (...buckets: string[]) => ({
+    if: [{ bucket: 'stock', key: 'lamp', revision: 0 }],
+    else: buckets.map((bucket) => ({ op: 'get', bucket, key: 'lamp.1' })),
+  });
+  t.match(await ask('app-till', 'kv.txn.+.sales.stock', reading('sales')), { results: [{ value: '1' }] });
+  t.match(await ask('app-till', 'kv.txn.+.sales.stock', reading('users')), { error: { code: 'DENIED' } });
+  await t.rejects(ask('app-till', 'kv.txn.+.carts.stock', reading('carts')), { code: 'PERMISSIONS_VIOLATION' });
+  await t.rejects(ask('app-shop', 'kv.txn.+.stock.users', reading('users')), { code: 'PERMISSIONS_VIOLATION' });
 });
 
 t.test('an application with a key prefix reaches only those keys', async (t) => {

@@ -45,7 +45,7 @@ async function refreshRights(t: Test, release: Release): Promise<void> {
   const run = (kvctl: string, ...args: string[]): Promise<RunResult> =>
     runProgram(kvctl, ['init', '--secure', keys, ...args], { cwd: root, env: { NO_COLOR: '1' } });
   const port = await freePort();
-  const apps = ['--app', 'shop:orders', '--app', 'web:carts.web.>'];
+  const apps = ['--app', 'shop:orders,stock', '--app', 'web:carts.web.>'];
   const hasDomain = release.version !== '0.1';
   if (hasDomain) apps.push('--jetstream-domain', 'store');
   t.equal((await run(released.kvctl, ...apps, '--port', String(port))).code, 0);
@@ -90,6 +90,11 @@ async function refreshRights(t: Test, release: Release): Promise<void> {
   t.equal(await verdict(web, 'kv.watch.carts.web.1'), watchBefore, 'watches came with release 0.2');
 
   const shop = await client('app-shop');
+  const ofBoth = 'kv.txn.+.orders.stock';
+  const withForeign = ['kv.txn.+.orders.payroll', 'kv.txn.+.carts.orders.+.web.*.>', `${ofBoth}.users`];
+  for (const subject of [ofBoth, ...withForeign]) {
+    for (const user of [shop, web]) t.equal(await verdict(user, subject), 'PERMISSIONS_VIOLATION', subject);
+  }
   const foreignWrite = '$JS.store.API.$KV.payroll.KV_orders.1';
   if (hasDomain) t.equal(await verdict(shop, foreignWrite), 'permitted', 'the wildcard of release 0.2');
 
@@ -114,7 +119,13 @@ async function refreshRights(t: Test, release: Release): Promise<void> {
   t.equal(await verdict(web, 'kv.watch.carts.web.1'), 'permitted', 'also on the connection there was');
   t.equal(await verdict(web, 'kv.watch.carts.office.1'), 'PERMISSIONS_VIOLATION');
   t.equal(await verdict(shop, foreignWrite), 'PERMISSIONS_VIOLATION');
-  for (const subject of ['kv.batch.orders', 'kv.put.orders.1', ...(hasDomain ? ['$JS.store.API.$KV.orders.1'] : [])]) {
+  for (const subject of withForeign) t.equal(await verdict(shop, subject), 'PERMISSIONS_VIOLATION', subject);
+  for (const subject of [
+    ofBoth,
+    'kv.batch.orders',
+    'kv.put.orders.1',
+    ...(hasDomain ? ['$JS.store.API.$KV.orders.1'] : []),
+  ]) {
     t.equal(await verdict(shop, subject), 'permitted', subject);
   }
   t.equal(web.info?.max_payload, 300 << 10);
@@ -126,7 +137,7 @@ async function refreshRights(t: Test, release: Release): Promise<void> {
 
   const lines = new Set(readFileSync(path, 'utf8').split('\n'));
   t.ok(
-    written.split('\n').every((line) => lines.has(line) || /\*\.(KV_)?orders/.test(line)),
+    written.split('\n').every((line) => lines.has(line) || /\*\.(KV_)?(orders|stock)/.test(line)),
     'no line is gone but the wildcards',
   );
   t.strictSame(rest(), restBefore, 'and no other file has changed');

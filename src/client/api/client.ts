@@ -2,7 +2,14 @@
  * The NATS API client: all key operations, using only the public subjects. It needs no cluster map, because any node
  * can serve a request and knows the buckets and their defaults.
  */
-import { type BucketId, checkedOptions, messageOf, RingraftError, wrongOption } from '../../base/index.js';
+import {
+  type BucketId,
+  checkedOptions,
+  isRingraftError,
+  messageOf,
+  RingraftError,
+  wrongOption,
+} from '../../base/index.js';
 import type { Where } from '../../protocol/indexes/index.js';
 import type { Bus } from '../../protocol/transport/index.js';
 import {
@@ -168,9 +175,18 @@ export class RequestsClient extends ManyMethods implements KeyClient {
     checkedOptions(options, transactionOptions);
     const { exchange, timeoutMs } = this.parts;
     const apiCall = new TransactionCall(this.placeOf(bucket), request, options);
-    return exchange.ask(apiCall, options.timeoutMs ?? timeoutMs).catch((error: unknown) => {
-      throw apiCall.explained(error);
-    });
+    try {
+      return await exchange.ask(apiCall, options.timeoutMs ?? timeoutMs);
+    } catch (error) {
+      const recall = apiCall.recallAfter(error);
+      if (recall === undefined) throw apiCall.explained(error);
+      return exchange.ask(recall, options.timeoutMs ?? timeoutMs).catch((second: unknown) => {
+        // A stored refusal is the outcome. After any other failure the first attempt may still have been committed.
+        throw isRingraftError(second) && (second.mayRetry || ['DENIED', 'CLOSED'].includes(second.code))
+          ? error
+          : second;
+      });
+    }
   }
 
   async count(bucket: string, options: Omit<ScanOptions, 'keysOnly'> = {}): Promise<number> {

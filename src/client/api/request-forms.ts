@@ -31,6 +31,11 @@ export class RequestForms {
     remember(this.refusedSubjects, subject);
   }
 
+  /** For a subject that is not about one bucket. */
+  noteRefusedSubject(subject: string): void {
+    remember(this.refusedSubjects, subject);
+  }
+
   /** Called after a reconnect, since permissions may have changed. */
   forget(): void {
     this.refusedSubjects.clear();

@@ -58,7 +58,10 @@ const isErrorCode = (code: unknown): code is ErrorCode => errorCodes.includes(co
 /** The public errors have no field for the unique index that refused a write, but their messages name it. */
 const namesIndex = /another key has the same (\S+) \(|, and unique index (\S+) holds at most \d+ of one key; /;
 
-export function errorOf({ code, message, happened, revision, context }: PublicError, bucket: string): RingraftError {
+export function errorOf(
+  { code, message, happened, revision, context, scope }: PublicError,
+  bucket: string,
+): RingraftError {
   const said = message || `the node answered ${code}`;
   if (code === 'CONFLICT' && context == null && happened !== 'unknown') return new ConflictError(said, revision ?? 0);
   const option = code === 'BAD_REQUEST' ? optionRefusedIn(said) : undefined;
@@ -67,6 +70,7 @@ export function errorOf({ code, message, happened, revision, context }: PublicEr
     ...(named !== null && { index: named[1] ?? named[2] }),
     ...(option !== undefined && { option }),
     ...(code === 'NOT_FOUND' && { bucket }),
+    ...(code === 'DENIED' && scope != null && { scope }),
     ...(code === 'CONFLICT' && context != null && { context }),
   };
   return new RingraftError(isErrorCode(code) ? code : 'BAD_REQUEST', said, {

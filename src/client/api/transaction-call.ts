@@ -1,13 +1,21 @@
 /**
  * The request for a transaction. Its subject limits the keys that it may use: those of one bucket, those with the
- * prefix after the bucket, or any keys if the subject has no bucket.
+ * prefix after the bucket, those of several buckets (`ScopeChoice`), or any keys if the subject has no bucket.
  */
 import { randomUUID } from 'node:crypto';
-import { asBuffer, isRingraftError, RingraftError } from '../../base/index.js';
+import { asBuffer, emptyBytes, isRingraftError } from '../../base/index.js';
 import type { BusMessage } from '../../protocol/transport/index.js';
-import { encodePublicRequest, type PublicKeyAnswer, type PublicKeyRequest } from '../../protocol/wire/index.js';
+import {
+  encodePublicRequest,
+  type PublicKeyAnswer,
+  type PublicKeyRequest,
+  parseScope,
+  scopeOfKeys,
+  type TransactionScope,
+} from '../../protocol/wire/index.js';
 import {
   checkTransaction,
+  namedKeys,
   type TransactionOptions,
   type TransactionOutcome,
   type TransactionRequest,
@@ -17,10 +25,12 @@ import {
   transactionWords,
 } from '../direct/index.js';
 import type { ApiCall, Outgoing } from './api-call.js';
+import { checkBucketName } from './bucket-name.js';
 import { type Place, protobufHeaders } from './key-call.js';
 import { FormChoice } from './request-forms.js';
 import { decodeAnswer, errorOf, senseless } from './responses.js';
 import { tokensOf } from './scan-call.js';
+import { ScopeChoice } from './scope-choice.js';
 
 const bytes = (key: TransactionWork['key']): Buffer => toBytes(key, 'key');
 
@@ -31,11 +41,11 @@ const names = new Map([...transactionWords].map(([name, op]) => [op, name]));
  */
 const success = 'then';
 
-function requestOf(work: TransactionWork): PublicKeyRequest {
+function requestOf(work: TransactionWork, bucket: string | null): PublicKeyRequest {
   const request: PublicKeyRequest = {
     op: names.get(work.op) ?? work.op,
     key: bytes(work.key),
-    bucket: work.bucket ?? null,
+    bucket: work.bucket ?? bucket,
   };
   if (work.op === 'put' || work.op === 'append') request.value = toBytes(work.value, 'value');
   if (work.op === 'incr') request.by = work.by ?? 1;
@@ -46,14 +56,6 @@ function requestOf(work: TransactionWork): PublicKeyRequest {
   if (work.ifValue !== undefined) request.expectedValue = toBytes(work.ifValue, 'value');
   return request;
 }
-
-/** Everything in the request that names a key. */
-const partsOf = ({ if: comparisons = [], do: first = [], else: second = [], receipt }: TransactionRequest) => [
-  ...comparisons,
-  ...first,
-  ...second,
-  ...(receipt === undefined ? [] : [receipt]),
-];
 
 function commonPrefix(keys: readonly Buffer[]): Buffer {
   const [first = Buffer.alloc(0), ...others] = keys;
@@ -74,47 +76,60 @@ export class TransactionCall implements ApiCall<TransactionResult> {
   readonly weight: number;
   readonly timeoutFactor = 2;
   private readonly subject: string;
-  /** undefined for a transaction over several buckets, which has only one subject. */
-  private readonly form: FormChoice | undefined;
+  private readonly keys: ReturnType<typeof namedKeys>;
+  private readonly form: FormChoice | ScopeChoice;
 
+  /** `scope` replaces the narrowest scope that contains the request's keys. */
   constructor(
     private readonly place: Place,
     private readonly asked: TransactionRequest,
     options: TransactionOptions,
+    scope?: TransactionScope,
   ) {
-    const { prefix, bucket, forms } = place;
+    const { prefix, forms } = place;
     checkTransaction(asked, options.requestId);
-    const all = partsOf(asked);
-    const isOfOne = all.every((part) => part.bucket === undefined || part.bucket === bucket);
+    this.keys = namedKeys(asked, place.bucket);
+    const buckets = new Set(this.keys.map(({ bucket }) => bucket));
+    for (const bucket of buckets) checkBucketName(bucket);
+    const [bucket = place.bucket] = buckets;
+    const isOfOne = buckets.size < 2 && scope === undefined;
     this.requestId = options.requestId ?? randomUUID();
-    this.weight = 1 + Math.ceil(all.length / 4);
+    this.weight = 1 + Math.ceil(this.keys.length / 4);
     this.subject = isOfOne ? `${prefix}.txn.${bucket}` : `${prefix}.txn`;
-    this.form = isOfOne ? new FormChoice(forms, bucket, this.subject) : undefined;
+    this.form = isOfOne
+      ? new FormChoice(forms, bucket, this.subject)
+      : new ScopeChoice(forms, this.subject, scope ?? scopeOfKeys(this.keys));
+  }
+
+  private get nextSubject(): string {
+    const { form, subject, keys } = this;
+    if (form instanceof ScopeChoice) return form.subject;
+    return form.isInSubject ? `${subject}.${tokensOf(commonPrefix(keys.map(({ key }) => key)))}>` : subject;
   }
 
   message(timeoutMs: number): Outgoing {
     const { if: comparisons = [], do: first = [], else: second = [], receipt } = this.asked;
+    const usual = this.form instanceof ScopeChoice ? this.place.bucket : null;
     const fields = {
       if: comparisons.map(({ bucket, key, is, revision, value, number }) => ({
-        bucket: bucket ?? null,
+        bucket: bucket ?? usual,
         key: bytes(key),
         is: is ?? null,
         revision: revision ?? null,
         value: value === undefined ? null : toBytes(value, 'value'),
         number: number ?? null,
       })),
-      [success]: first.map(requestOf),
-      else: second.map(requestOf),
+      [success]: first.map((work) => requestOf(work, usual)),
+      else: second.map((work) => requestOf(work, usual)),
       receipt:
         receipt === undefined
           ? null
-          : { bucket: receipt.bucket ?? null, key: bytes(receipt.key), value: toBytes(receipt.value, 'value') },
+          : { bucket: receipt.bucket ?? usual, key: bytes(receipt.key), value: toBytes(receipt.value, 'value') },
       requestId: this.requestId,
       timeoutMs,
     };
-    const tokens = tokensOf(commonPrefix(partsOf(this.asked).map(({ key }) => bytes(key))));
     return {
-      subject: this.form?.isInSubject ? `${this.subject}.${tokens}>` : this.subject,
+      subject: this.nextSubject,
       payload: encodePublicRequest('KvTransactionRequest', fields),
       headers: protobufHeaders,
     };
@@ -123,6 +138,7 @@ export class TransactionCall implements ApiCall<TransactionResult> {
   read(message: BusMessage): TransactionResult {
     const { subject } = this;
     const { bucket } = this.place;
+    if (this.form instanceof ScopeChoice) this.form.notePermitted();
     const { error, succeeded, results, receipt, receiptRevision } = decodeAnswer(
       'KvTransactionAnswer',
       message,
@@ -146,14 +162,25 @@ export class TransactionCall implements ApiCall<TransactionResult> {
   }
 
   tryOtherForm(): boolean {
-    return this.form?.tryOther(true) ?? false;
+    return this.form.tryOther(true);
   }
 
-  /** Adds a hint about what this user may do instead to a DENIED error. */
+  /** Adds advice to the denial of a transaction over several buckets. */
   explained(error: unknown): unknown {
-    if (this.form !== undefined || !isRingraftError(error, 'DENIED')) return error;
-    const message = `${error.message}; an application's transaction stays within one bucket, and several need an administrator`;
-    return new RingraftError('DENIED', message, { happened: error.happened, fields: error.fields, cause: error });
+    return this.form instanceof ScopeChoice ? this.form.explained(error) : error;
+  }
+
+  /**
+   * If the error says that another attempt with this receipt, over other keys, has used the request id: a request for
+   * that attempt's outcome. Its comparison always fails, so it commits nothing itself.
+   */
+  recallAfter(error: unknown): TransactionCall | undefined {
+    const { receipt } = this.asked;
+    const scope = isRingraftError(error, 'DENIED') ? error.fields.scope : undefined;
+    if (receipt === undefined || typeof scope !== 'string') return undefined;
+    const home = { bucket: receipt.bucket ?? this.place.bucket, key: receipt.key };
+    const request = { if: [{ ...home, is: '<', revision: 0 } as const], receipt: { ...home, value: emptyBytes } };
+    return new TransactionCall(this.place, request, { requestId: this.requestId }, parseScope(scope));
   }
 }
 

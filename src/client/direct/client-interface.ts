@@ -18,6 +18,7 @@ import type {
   RecoveryRequest,
   RestoredKey,
   TakenKey,
+  TransactionScope,
 } from '../../protocol/wire/index.js';
 import type { KeyMethods } from './key-methods.js';
 import type { TransactionOptions, TransactionRequest, TransactionResult } from './transactions/types.js';
@@ -57,13 +58,15 @@ export type RingraftClient = Pick<KeyMethods, keyof KeyMethods> & {
   batch(bucket: string, operations: readonly BatchOperation[]): Promise<Settled<BatchResult>[]>;
   /**
    * Runs a transaction atomically, across any shards. Keys are in `bucket` unless the request names another bucket.
-   * `maxJsonBytes` is for the NATS API: the transaction is refused if the values it reads are larger in JSON.
+   * `maxJsonBytes` is for the NATS API: the transaction is refused if the values it reads are larger in JSON. So is
+   * `allowed`: the stored outcome of a transaction over several buckets is returned only if it is within that scope.
    */
   transact(
     bucket: string,
     request: TransactionRequest,
     options?: TransactionOptions,
     maxJsonBytes?: number,
+    allowed?: TransactionScope,
   ): Promise<TransactionResult>;
   /** Reads several keys as of one moment, and returns them in request order. */
   getTogether(

@@ -16,6 +16,7 @@ import {
   type Operation,
   OperationKind,
   type OperationResult,
+  type TransactionScope,
 } from '../../protocol/wire/index.js';
 import { checkedTimeoutMs, noOptions, wrongBatchOperation } from './accepted-options.js';
 import { AdministeredClient } from './administered-client.js';
@@ -431,9 +432,10 @@ export class Client extends AdministeredClient implements RingraftClient {
     request: TransactionRequest,
     options: TransactionOptions = noOptions,
     maxJsonBytes = 0,
+    allowed?: TransactionScope,
   ): Promise<TransactionResult> {
     this.ending.checkOpen();
-    return this.transactions.run(bucket, request, options, maxJsonBytes);
+    return this.transactions.run(bucket, request, options, maxJsonBytes, allowed);
   }
 
   count(bucket: string, options: Omit<ScanOptions, 'keysOnly'> = {}): Promise<number> {

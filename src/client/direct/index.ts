@@ -11,5 +11,6 @@ export {
   type Trim,
 } from './ordered-calls.js';
 export * from './transactions/fields.js';
+export { namedKeys } from './transactions/request.js';
 export * from './transactions/types.js';
 export * from './types.js';

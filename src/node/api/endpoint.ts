@@ -65,7 +65,7 @@ export type Endpoint = {
   readonly isForOne?: true;
   /**
    * The subject limits the keys that the body may name: `kv.<name>` allows all, `kv.<name>.<bucket>` those of one
-   * bucket, and a key prefix may follow.
+   * bucket, and a key prefix may follow. `kv.<name>.+.<buckets>` allows several buckets.
    */
   readonly limitsKeys?: true;
   /** A JSON body with a duplicate field is refused, because a second list would silently replace the first. */

@@ -88,7 +88,7 @@ export const endpoints: readonly Endpoint[] = [
     refusesRepeatedFields: true,
     limitsKeys: true,
     mayBeEmpty: false,
-    prepare: (fields, bucket, form, prefix) => prepareTransaction(fields, { bucket, prefix }, form),
+    prepare: prepareTransaction,
   },
   { name: 'scan', ...ranges, readsRange: true, prepare: prepareScan },
   { name: 'count', ...ranges, readsRange: true, prepare: prepareCount },

@@ -4,7 +4,7 @@
  */
 import { emptyBytes, repeatedField } from '../../base/index.js';
 import { type BusMessage, maxHeaderBytes } from '../../protocol/transport/index.js';
-import { contentTypeHeader } from '../../protocol/wire/index.js';
+import { contentTypeHeader, scopeMark } from '../../protocol/wire/index.js';
 import type { Endpoint } from './endpoint.js';
 import { badRequest, type Fields, quoted } from './fields.js';
 import { JsonBody } from './json-body.js';
@@ -31,9 +31,14 @@ export function formOf(endpoint: Endpoint, { key }: Target, message: BusMessage)
   return contentTypeOf(message) === 'application/protobuf' ? 'protobuf' : 'json';
 }
 
-/** The prefix that the subject requires of all keys in the body. Throws BAD_REQUEST. */
-export const prefixOf = (endpoint: Endpoint, { key }: Target, { subject }: BusMessage): Buffer =>
-  key === undefined || endpoint.limitsKeys !== true ? emptyBytes : prefixInSubject(key, subject);
+/**
+ * The prefix that the subject requires of all keys in the body, or the unparsed rest of a subject that names several
+ * buckets. Throws BAD_REQUEST.
+ */
+export function prefixOf(endpoint: Endpoint, { bucket, key }: Target, { subject }: BusMessage): Buffer {
+  if (key === undefined || endpoint.limitsKeys !== true) return emptyBytes;
+  return bucket === scopeMark ? Buffer.from(key) : prefixInSubject(key, subject);
+}
 
 /** Throws BAD_REQUEST. */
 export function fieldsOf(endpoint: Endpoint, target: Target, form: Form, message: BusMessage): Fields {

@@ -195,11 +195,13 @@ export function errorFields({ code, message, happened, fields }: RingraftError):
   readonly code: string;
   readonly message: string;
   readonly happened: string;
+  readonly scope?: string;
 } & Pick<AnswerFields, 'revision' | 'consistency' | 'stale' | 'stalenessMs'> &
   MergedFields {
-  const { revision, context } = fields;
+  const { revision, context, scope } = fields;
   const served = code === 'NOT_FOUND' ? (fields.served as AnswerFields | undefined) : undefined;
   const shown = { code, message: shortened(message), happened, ...served };
+  if (code === 'DENIED' && typeof scope === 'string') return { ...shown, scope };
   if (code !== 'CONFLICT') return shown;
   if (typeof context === 'string') return { ...shown, context };
   return typeof revision === 'number' ? { ...shown, revision } : shown;
@@ -211,7 +213,7 @@ export const errorText = ({ code, message }: RingraftError): string => oneLine(`
 /** In every form the headers carry the error. The body is JSON unless the request used protobuf. */
 export function errorAnswer(form: Form, error: RingraftError): Answer & { readonly text: string } {
   const shown = errorFields(error);
-  const { code: _, message: __, happened: ___, ...facts } = shown;
+  const { code: _, message: __, happened: ___, scope: ____, ...facts } = shown;
   const text = errorText(error);
   const payload =
     form === 'protobuf'

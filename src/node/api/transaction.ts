@@ -2,7 +2,8 @@
  * The `txn` endpoint: comparisons, then the operations of one of two branches, in one request.
  *
  * Invariant: the subject limits the keys that a request may name, because NATS permissions check only subjects. It
- * allows the keys of one bucket, those with a prefix, or all keys if it names no bucket.
+ * allows the keys of one bucket, those with a prefix, those of several buckets (transaction-scope.ts), or all keys if it
+ * names no bucket.
  */
 import { RingraftError } from '../../base/index.js';
 import {
@@ -12,32 +13,53 @@ import {
   type TransactionWork,
   transactionWords,
 } from '../../client/direct/index.js';
+import {
+  checkScopeSize,
+  parseScope,
+  prefixOfTokens,
+  scopeMark,
+  type TransactionScope,
+} from '../../protocol/wire/index.js';
 import type { Work } from './endpoint.js';
 import { badRequest, type Fields, quoted, requiredBytes } from './fields.js';
 import { conditions, defined, timeoutOf } from './options.js';
 import type { Form } from './response.js';
 import { maxJsonBytesOf, transactionAnswer } from './transaction-response.js';
 
-/** The bucket and key prefix in the subject. Each is empty if the subject has none. */
-export type Allowed = { readonly bucket: string; readonly prefix: Buffer };
+/** The key prefix that the subject allows in each bucket. It is empty if the subject allows all buckets. */
+type Allowed = ReadonlyMap<string, Buffer>;
 
 const stepsPerRequest = 4;
 
 /** Reads the key and bucket of one step. Throws DENIED if the subject does not allow them. */
-function keyOf(fields: Fields, { bucket, prefix }: Allowed): { readonly bucket: string; readonly key: Buffer } {
+function keyOf(fields: Fields, allowed: Allowed): { readonly bucket: string; readonly key: Buffer } {
   const key = requiredBytes(fields, 'key');
-  const named = fields.string('bucket');
-  if (bucket === '') {
-    if (named === undefined) throw badRequest(`${fields.nameOf('bucket')} is missing: the subject names none`);
-    return { bucket: named, key };
+  const bucket = fields.string('bucket') ?? (allowed.size === 1 ? allowed.keys().next().value : undefined);
+  if (bucket === undefined) {
+    throw badRequest(
+      `${fields.nameOf('bucket')} is missing: the subject names ${allowed.size === 0 ? 'none' : 'several'}`,
+    );
   }
-  if (named !== undefined && named !== bucket) {
-    throw new RingraftError('DENIED', `the subject allows keys of bucket ${bucket} alone, not of ${quoted(named)}`);
+  if (allowed.size === 0) return { bucket, key };
+  const prefix = allowed.get(bucket);
+  if (prefix === undefined) {
+    const buckets = `${allowed.size === 1 ? 'bucket' : 'buckets'} ${[...allowed.keys()].join(', ')}`;
+    throw new RingraftError('DENIED', `the subject allows keys of ${buckets} alone, not of ${quoted(bucket)}`);
   }
   if (!key.subarray(0, prefix.length).equals(prefix)) {
     throw new RingraftError('DENIED', `the subject allows keys that begin with ${quoted(prefix.toString())} alone`);
   }
   return { bucket, key };
+}
+
+/** `bucket` and `prefix` are from the subject, and empty if it has none. Throws BAD_REQUEST or TOO_LARGE. */
+function limitsOf(bucket: string, prefix: Buffer): { readonly allowed: Allowed; readonly scope?: TransactionScope } {
+  if (bucket === '') return { allowed: new Map() };
+  // A stored scope has several buckets, so one bucket never contains it, whatever the prefix is.
+  if (bucket !== scopeMark) return { allowed: new Map([[bucket, prefix]]), scope: [] };
+  const scope = parseScope(`${scopeMark}.${prefix}`);
+  checkScopeSize(scope);
+  return { allowed: new Map(scope.map((part) => [part.bucket, prefixOfTokens(part.tokens)])), scope };
 }
 
 function comparisonOf(fields: Fields, allowed: Allowed): TransactionComparison {
@@ -88,7 +110,8 @@ function receiptOf(fields: Fields, allowed: Allowed): TransactionReceipt | undef
 const listOf = <T>(fields: Fields, name: string, allowed: Allowed, read: (part: Fields, allowed: Allowed) => T): T[] =>
   (fields.list(name) ?? []).map((open) => read(open(), allowed));
 
-export function prepareTransaction(fields: Fields, allowed: Allowed, form: Form): Work {
+export function prepareTransaction(fields: Fields, bucket: string, form: Form, prefix: Buffer): Work {
+  const { allowed, scope } = limitsOf(bucket, prefix);
   const request: TransactionRequest = {
     if: listOf(fields, 'if', allowed, comparisonOf),
     do: listOf(fields, 'then', allowed, workOf),
@@ -102,7 +125,7 @@ export function prepareTransaction(fields: Fields, allowed: Allowed, form: Form)
     weight: 1 + Math.ceil(steps / stepsPerRequest),
     run: async ({ client, maxPayloadBytes }) => {
       const maxJsonBytes = maxJsonBytesOf(request, form, maxPayloadBytes);
-      const done = await client.transact(allowed.bucket, request, options, maxJsonBytes);
+      const done = await client.transact(bucket, request, options, maxJsonBytes, scope);
       return transactionAnswer(form, done, maxPayloadBytes);
     },
   };

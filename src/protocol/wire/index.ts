@@ -44,6 +44,7 @@ export * from './splits.js';
 export * from './subjects.js';
 export * from './traces.js';
 export * from './traffic.js';
+export * from './transaction-scope.js';
 export * from './transactions.js';
 export * from './unique.js';
 export * from './value-sizes.js';

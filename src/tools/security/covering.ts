@@ -11,3 +11,15 @@ export function isCovered(subject: string, by: string): boolean {
   }
   return tokens.length === patterns.length;
 }
+
+/** Whether some subject matches both permissions. */
+export function isOverlapping(one: string, other: string): boolean {
+  const [tokens, others] = [one.split('.'), other.split('.')];
+  for (const [at, token] of tokens.entries()) {
+    const theirs = others[at];
+    if (theirs === undefined) return false;
+    if (token === '>' || theirs === '>') return true;
+    if (token !== '*' && theirs !== '*' && token !== theirs) return false;
+  }
+  return tokens.length === others.length;
+}

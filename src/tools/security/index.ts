@@ -7,5 +7,7 @@ export {
   type Secured,
 } from './directory.js';
 export { type Application, grantText, parseApplications, parseName } from './grants.js';
-export { applicationUser, type UserName } from './permissions.js';
+export { applicationUser, isScopeSubject, type UserName } from './permissions.js';
 export { type Refreshed, type RefreshedUser, refreshSecureDirectory } from './refresh.js';
+export type { SecurityState } from './state.js';
+export { maxBucketsPerTransaction } from './transaction-grants.js';

@@ -11,7 +11,9 @@
  */
 import { type JetStreamSubjects, jetStreamSubjects } from '../../protocol/config/index.js';
 import { operationNames } from '../../protocol/operations/index.js';
+import { scopeMark, scopeText, type TransactionScope } from '../../protocol/wire/index.js';
 import type { Application, Grant } from './grants.js';
+import { transactionScopes } from './transaction-grants.js';
 
 export type UserName = 'node' | 'admin' | `app-${string}`;
 
@@ -100,6 +102,13 @@ function grantSubjects({ bucket, keyTokens }: Grant, subjectPrefix: string): rea
   );
 }
 
+const scopeSubject = (scope: TransactionScope, subjectPrefix: string): string =>
+  `${subjectPrefix}.txn.${scopeText(scope)}`;
+
+/** Whether a permission is for transactions over several buckets. */
+export const isScopeSubject = (subject: string, subjectPrefix: string): boolean =>
+  subject.startsWith(`${subjectPrefix}.txn.${scopeMark}.`);
+
 /**
  * The JetStream API subjects for a grant, relative to the domain's prefix. A bucket is a stream. A grant that is
  * limited to keys omits the requests that can name a key only in their body.
@@ -145,6 +154,7 @@ const discovery = ['PING', 'INFO'].flatMap((verb) => withAllBelow(`$SRV.${verb}`
 export const applicationPermissions = ({ name, grants }: Application, roots: SubjectRoots): Permissions => ({
   publish: [
     ...new Set(grants.flatMap((grant) => grantSubjects(grant, roots.subjectPrefix))),
+    ...transactionScopes(grants).map((scope) => scopeSubject(scope, roots.subjectPrefix)),
     ...discovery,
     ...new Set(grants.flatMap((grant) => domainSubjects(roots, grantInDomain(grant)))),
   ],

@@ -4,10 +4,13 @@
  * Invariants:
  * 1. Only the lists of the cluster's own users change: missing subjects are added, and the wildcards of earlier
  *    versions are removed. Subjects that the operator added are kept, as is every other character of the file.
- * 2. The file is replaced atomically, and keeps its mode and owner.
+ * 2. A bucket whose transactions the operator has denied to a user does not become writable through a subject that
+ *    names several buckets.
+ * 3. The file is replaced atomically, and keeps its mode and owner.
  */
 import { append, assert, messageOf, RingraftError } from '../../base/index.js';
-import { isCovered } from './covering.js';
+import { parseScope } from '../../protocol/wire/index.js';
+import { isCovered, isOverlapping } from './covering.js';
 import { fileNames, jetStreamSubjectsIn, permissionsOf, seedFileOf } from './directory.js';
 import { SecureFiles } from './files.js';
 import {
@@ -15,6 +18,7 @@ import {
   bucketOfDomainWildcard,
   inboxPrefixOf,
   isRetired,
+  isScopeSubject,
   type Permissions,
   type UserName,
 } from './permissions.js';
@@ -146,12 +150,41 @@ function unsafeSubjectsIn(config: ConfigMap): readonly string[] {
 
 const missingIn = (list: ConfigValue, wanted: readonly string[]): readonly string[] => {
   const there = textsIn(list);
-  return wanted.filter((subject) => !there.some((pattern) => isCovered(subject, pattern)));
+  const exact = new Set(there);
+  return wanted.filter((subject) => !exact.has(subject) && !there.some((pattern) => isCovered(subject, pattern)));
 };
+
+const hasVariable = (value: ConfigValue): boolean =>
+  value.type === 'list' ? value.items.some(hasVariable) : value.type === 'map' || value.isVariable;
+
+/** The subjects of transactions over several buckets with which the user could get around its deny list. */
+function evasiveSubjects(user: ConfigMap | undefined, subjects: readonly string[], prefix: string): readonly string[] {
+  const permissions = user && entryOf(user, ...names.permissions);
+  const publish = permissions?.type === 'map' ? entryOf(permissions, ...names.publish) : undefined;
+  const deny = publish?.type === 'map' ? entryOf(publish, 'deny') : undefined;
+  if (deny === undefined) return [];
+  const root = `${prefix}.txn.`;
+  const denied = textsIn(deny);
+  const isDenied = (bucket: string): boolean =>
+    hasVariable(deny) ||
+    denied.some((one) => isOverlapping(one, root + bucket) || isOverlapping(one, `${root}${bucket}.>`));
+  return subjects.filter(
+    (subject) =>
+      isScopeSubject(subject, prefix) && parseScope(subject.slice(root.length)).some(({ bucket }) => isDenied(bucket)),
+  );
+}
 
 type Found = { readonly user: Omit<RefreshedUser, 'removed'>; readonly insertions: readonly Edit[] };
 
-function refreshUser(source: string, entry: ConfigMap | undefined, name: UserName, wanted: Permissions): Found {
+function refreshUser(
+  source: string,
+  entry: ConfigMap | undefined,
+  name: UserName,
+  granted: Permissions,
+  prefix: string,
+): Found {
+  const evasive = new Set(evasiveSubjects(entry, granted.publish, prefix));
+  const wanted = { ...granted, publish: granted.publish.filter((subject) => !evasive.has(subject)) };
   const added: Record<Direction, readonly string[]> = { publish: [], subscribe: [] };
   const insertions: Edit[] = [];
   let problem = entry === undefined ? `${fileNames.server} has no user with the key of ${seedFileOf(name)}` : undefined;
@@ -167,6 +200,7 @@ function refreshUser(source: string, entry: ConfigMap | undefined, name: UserNam
     added[direction] = missing;
     append(insertions, insertionInto(source, list, missing));
   }
+  if (evasive.size > 0) problem ??= 'transactions over several buckets are left out where its deny list may apply';
   return { user: { name, added, problem }, insertions };
 }
 
@@ -183,7 +217,7 @@ export function refreshSecureDirectory(directory: string): Refreshed {
   const refresh = (text: string): readonly Found[] => {
     const config = readServerConfig(text, path);
     return permissionsOf(state, subjects).map(({ name, permissions }) =>
-      refreshUser(text, userIn(config, name, files), name, permissions),
+      refreshUser(text, userIn(config, name, files), name, permissions, state.subjectPrefix),
     );
   };
   // The wildcards are removed first. Otherwise they would cover their replacements, which would then not be added.

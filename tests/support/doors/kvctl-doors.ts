@@ -56,6 +56,7 @@ export const commandOf = (op: Op): string[] => (commands[op] ?? op).split(' ');
 const flags: Names = {
   ...sameNames('purge', 'lease', 'revision', 'consistency', 'available', 'field', 'strict', 'context', 'prefix'),
   ...sameNames('reverse', 'limit', 'mode', 'evict', 'history', 'ordered', 'announce', 'merge', 'unique'),
+  inBucket: 'bucket',
   markerTtlMs: 'marker-ttl',
   ifAbsent: 'absent',
   ifRevision: 'revision',
@@ -91,7 +92,8 @@ const operators: Names = {
 
 function names(op: Op): Names {
   if (op === 'find.where') return operators;
-  if (op === 'txn.when') return { is: '(is)', hasRevision: '(revision)', hasValue: '(value)', hasNumber: '(number)' };
+  if (op === 'txn.when')
+    return { inBucket: 'bucket', is: '(is)', hasRevision: '(revision)', hasValue: '(value)', hasNumber: '(number)' };
   if (op === 'grant') return { ...flags, ttlMs: '(ttl)' };
   return { ...flags, by: '(by)', ...(op === 'cas' ? { ifValue: '(value)' } : {}) };
 }
@@ -190,9 +192,9 @@ function lineOf(part: Call, isHex: boolean): string {
   const [words, fields] = wordsOf(part, isHex);
   const verb = part.op.slice('txn.'.length);
   if (verb === 'when') {
-    const { '(is)': is = '=', ...compared } = fields;
+    const { '(is)': is = '=', bucket: _, ...compared } = fields;
     const [name = '', operand] = Object.entries(compared)[0] ?? [];
-    return `${name.slice(1, -1)}(${part.key}) ${is} ${name === '(value)' ? JSON.stringify(operand) : operand}`;
+    return `${name.slice(1, -1)}(${part.key}) ${is} ${name === '(value)' ? JSON.stringify(operand) : operand} ${words.join(' ')}`;
   }
   const value = verb === 'put' || verb === 'append' ? [JSON.stringify(isHex ? hexOf(part.value) : part.value)] : [];
   return [verb, part.key, ...value, ...('(by)' in fields ? [String(fields['(by)'])] : []), ...words].join(' ');

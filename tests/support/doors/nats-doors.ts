@@ -300,7 +300,12 @@ async function alone(exchange: Exchange, logins: Logins, call: Call): Promise<Ou
   }
   const named = parts.map((part) => ({ ...part, options: { inBucket: bucket, ...part.options } }));
   const fields = { timeoutMs: hangTimeoutMs, ...fieldsOf({ ...call, parts: named }) };
-  return resultOf(op, await exchange(logins.administrator, 'kv.txn', op, fields));
+  const buckets = [...new Set(named.map(({ options }) => String(options.inBucket)))].sort();
+  const isNamed = buckets.length > 1 && named.every(({ mistake }) => mistake === undefined);
+  const [login, subject] = isNamed
+    ? [logins.application, `kv.txn.+.${buckets.join('.')}`]
+    : [logins.administrator, 'kv.txn'];
+  return resultOf(op, await exchange(login, subject, op, fields));
 }
 
 /** The last operation of each batch is invalid, which must not affect the rest. */

@@ -236,7 +236,7 @@ export function storeDoor(role: 'administrator' | 'application', store: Store, r
     name: `${role}'s store`,
     ops: isAdministrator ? [...dataOps, ...adminOps] : dataOps,
     // NATS lets only administrators name several buckets in one transaction.
-    names: (op) => (isAdministrator ? names(op) : { ...names(op), inBucket: undefined as never }),
+    names,
     lacks: { count: ['limit'] },
     // The model has no labels. tests/system/jetstream-default.test.ts checks them.
     ownNames: (op) => (op.endsWith('Bucket') ? ['description', 'metadata'] : []),

@@ -92,6 +92,16 @@ export const requestCases: LimitCases = {
       p.t.equal((await p.keys()).length, count);
     },
   },
+  'buckets in the subject of a transaction': {
+    async run(p) {
+      const others = times(p.stated(10), (at) => `other${at}`);
+      const own = p.subject('txn').split('.').at(-1) as string;
+      const subjectOf = (buckets: readonly string[]): string => `kv.txn.+.${[own, ...buckets].sort().join('.')}`;
+      const transaction = { if: [{ bucket: own, key: 'a', revision: 0 }], timeoutMs: hangTimeoutMs };
+      await p.done(subjectOf(others.slice(1)), transaction);
+      await p.refused('TOO_LARGE', /at most 10 buckets, not 11/, [subjectOf(others), transaction]);
+    },
+  },
   'values that a transaction reads': {
     async run(p) {
       const transaction = { if: [{ key: 'a', revision: 0 }], else: [...(await largeValues(p)), ...puts(1)] };

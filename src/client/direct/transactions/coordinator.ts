@@ -34,6 +34,7 @@ import { contentionBackoff } from '../retry-policy.js';
 import type { RoutingTable } from '../routing-table.js';
 import { GateReleases } from './gate-releases.js';
 import { type RefusableTransaction, recordedRefusal, unlessRefused } from './recorded-refusals.js';
+import { checkRecordedScope, withScope } from './recorded-scope.js';
 import {
   answerIn,
   type Identity,
@@ -112,6 +113,7 @@ export class Coordinator {
       if (request === undefined || !isRingraftError(error, 'TOO_LARGE')) throw error;
       answer = await this.recordRefusal(transaction.home, request, error, Math.max(1, deadlineMs - clock.nowMs()));
     }
+    checkRecordedScope(answer, transaction);
     return unlessRefused(answer);
   }
 
@@ -176,12 +178,13 @@ export class Coordinator {
 
   /** Runs one two-phase commit. Returns undefined if the attempt was aborted and may be retried. */
   private async attempt(
-    { home, maxJsonBytes = 0, thenRefusals = [], elseRefusals = [], receipt }: RefusableTransaction,
+    transaction: RefusableTransaction,
     own: ShardPart,
     others: readonly ShardPart[],
     request: Identity | undefined,
     timeoutMs: number,
   ): Promise<TransactionAnswer | undefined> {
+    const { home, maxJsonBytes = 0, thenRefusals = [], elseRefusals = [], receipt } = transaction;
     const { clock, submit } = this.parts;
     const attempt = Buffer.from(this.parts.newIdentity(), 'latin1');
     const keys = others.flatMap(keysIn);
@@ -202,8 +205,8 @@ export class Coordinator {
         requestSequence: request?.sequence ?? 0,
         notAfterMs: prepared.notAfterMs,
         othersHold: prepared.hold,
-        othersThen: [...told.thenOutcomes, ...thenRefusals, ...(receipt === undefined ? [] : [receipt])],
-        othersElse: [...told.elseOutcomes, ...elseRefusals],
+        othersThen: withScope([...told.thenOutcomes, ...thenRefusals, ...(receipt ? [receipt] : [])], transaction),
+        othersElse: withScope([...told.elseOutcomes, ...elseRefusals], transaction),
         keys,
         maxJsonBytes,
       };
@@ -311,13 +314,13 @@ export class Coordinator {
 
 /**
  * Whether a single-shard transaction must run as a Decide step instead of a Transact step. A Transact step carries no
- * refusals and no receipt, and its outcome is always recorded under the request id, even if it is only that a required
+ * refusals, receipt or scope, and its outcome is always recorded under the request id, even if it is only that a required
  * (`isNeeded`) comparison is outdated.
  */
 function needsDecision(transaction: RefusableTransaction, request: Identity | undefined): boolean {
   const { comparisons, thenRefusals = [], elseRefusals = [] } = transaction;
   if (thenRefusals.length + elseRefusals.length > 0 || transaction.receipt !== undefined) return true;
-  return request !== undefined && comparisons.some(({ isNeeded }) => isNeeded);
+  return request !== undefined && (transaction.scope !== undefined || comparisons.some(({ isNeeded }) => isNeeded));
 }
 
 const outdated: TransactionAnswer = {

@@ -11,13 +11,15 @@ import {
   type TransactionAnswer,
   TransactionStatus,
 } from '../../../protocol/wire/index.js';
+import type { Scoped } from './recorded-scope.js';
 import type { KnownTransaction } from './request.js';
 
 /** A branch that has a refusal is impossible: if the comparisons choose it, nothing is changed. */
-export type RefusableTransaction = KnownTransaction & {
-  readonly thenRefusals?: readonly OperationOutcome[];
-  readonly elseRefusals?: readonly OperationOutcome[];
-};
+export type RefusableTransaction = KnownTransaction &
+  Scoped & {
+    readonly thenRefusals?: readonly OperationOutcome[];
+    readonly elseRefusals?: readonly OperationOutcome[];
+  };
 
 /** `place` is the position of the refused operation in its branch. */
 export const recordedRefusal = (place: number, { code, message, fields }: RingraftError): OperationOutcome => ({

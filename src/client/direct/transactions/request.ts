@@ -73,6 +73,16 @@ export type WriteCondition = Comparison & { readonly branch: 'then' | 'else'; re
 /** Resolves a bucket name. undefined stands for the bucket of the transaction. */
 export type BucketOf = (name: string | undefined) => MapBucket;
 
+/** Every key that the request names, with its bucket. `bucket` is the bucket of the transaction. */
+export const namedKeys = (
+  { if: comparisons = [], do: first = [], else: second = [], receipt }: TransactionRequest,
+  bucket: string,
+): readonly { readonly bucket: string; readonly key: Buffer }[] =>
+  [...comparisons, ...first, ...second, ...(receipt === undefined ? [] : [receipt])].map((part) => ({
+    bucket: part.bucket ?? bucket,
+    key: toBytes(part.key, 'key'),
+  }));
+
 const keyNameOf = (bucket: MapBucket, key: Key): KeyName => ({
   bucketId: bucket.id,
   key: storedKeyIn(bucket, keyBytes(key)),

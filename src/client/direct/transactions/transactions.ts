@@ -14,7 +14,10 @@ import {
   levelOf,
   type MapBucket,
   type OperationOutcome,
+  scopeOfKeys,
+  scopeText,
   type TransactionAnswer,
+  type TransactionScope,
   TransactionStatus,
 } from '../../../protocol/wire/index.js';
 import { transactionOptions } from '../accepted-options.js';
@@ -28,12 +31,14 @@ import type { BoundSteps } from './bound-steps.js';
 import { assuming, type FailedCondition, failedConditions } from './conditions.js';
 import { checkTransaction } from './fields.js';
 import type { RefusableTransaction } from './recorded-refusals.js';
+import type { Scoped } from './recorded-scope.js';
 import {
   type BucketOf,
   conditionsOf,
   errorOfOutcome,
   keepsTtl,
   knownTransaction,
+  namedKeys,
   outcomeOf,
   receiptPlace,
   type WriteCondition,
@@ -56,7 +61,12 @@ export type TransactionsParts = {
 };
 
 type FoundBuckets = ReadonlyMap<string, MapBucket>;
-type Attempt = { readonly requestId: string | undefined; readonly timeoutMs: number; readonly maxJsonBytes: number };
+type Attempt = {
+  readonly requestId: string | undefined;
+  readonly timeoutMs: number;
+  readonly maxJsonBytes: number;
+  readonly scoped: Scoped;
+};
 
 export class Transactions {
   constructor(private readonly parts: TransactionsParts) {}
@@ -66,6 +76,7 @@ export class Transactions {
     request: TransactionRequest,
     options: TransactionOptions,
     maxJsonBytes: number,
+    allowed: TransactionScope | undefined,
   ): Promise<TransactionResult> {
     const given = checkedOptions(options, transactionOptions);
     const { requestId } = given;
@@ -75,11 +86,23 @@ export class Transactions {
     if (!this.supports('keptTtls') && (request.do?.some(keepsTtl) || request.else?.some(keepsTtl))) {
       await this.untilKnown('for keepTtl', 'keptTtls', timeoutMs);
     }
+    if (allowed !== undefined && allowed.length > 1 && !this.supports('scopedTransactions')) {
+      await this.untilKnown("for an application's transaction over several buckets", 'scopedTransactions', timeoutMs);
+    }
     const found = await this.findBuckets(bucket, request);
+    const hasScope = found.size > 1 && requestId !== undefined && this.supports('scopedTransactions');
+    const scoped = {
+      ...(hasScope && { scope: scopeText(scopeOfKeys(namedKeys(request, bucket))) }),
+      ...(allowed && { allowed }),
+    };
     const attempt = async (buckets: FoundBuckets): Promise<TransactionResult> => {
       for (const one of buckets.values()) this.parts.buckets.checkHistory(one);
       const bucketOf: BucketOf = (name = bucket) => buckets.get(name) as MapBucket;
-      return resultOf(await this.runIn(bucketOf, request, { requestId, timeoutMs, maxJsonBytes }), request, bucket);
+      return resultOf(
+        await this.runIn(bucketOf, request, { requestId, timeoutMs, maxJsonBytes, scoped }),
+        request,
+        bucket,
+      );
     };
     try {
       return await attempt(found);
@@ -98,7 +121,7 @@ export class Transactions {
   private async runIn(
     bucketOf: BucketOf,
     request: TransactionRequest,
-    { requestId, timeoutMs, maxJsonBytes }: Attempt,
+    { requestId, timeoutMs, maxJsonBytes, scoped }: Attempt,
   ): Promise<TransactionAnswer> {
     const steps = this.parts.steps();
     const conditions = conditionsOf(request, bucketOf);
@@ -107,7 +130,7 @@ export class Transactions {
       await this.untilKnown('for conditions and receipts in transactions', 'uniqueIndexes', timeoutMs);
     }
     const limit = this.supports('jsonLimits') ? { maxJsonBytes } : {};
-    const transaction = { ...knownTransaction(request, bucketOf), ...limit };
+    const transaction = { ...knownTransaction(request, bucketOf), ...limit, ...scoped };
     const identity = requestId === undefined ? undefined : identityOf(requestId);
     return conditions.length === 0
       ? this.decide(steps, transaction, identity, timeoutMs)

@@ -26,6 +26,7 @@ import { inKebabCase } from '../frame/yargs.js';
 import { defaultPort, firstConfig, knownConfig, leafPortOf, parseHost, portOf } from '../parts/first-config.js';
 import { reportRefreshed } from '../parts/refreshed-rights.js';
 import { type ReloadInstructions, reloadInstructions } from '../parts/reload-instructions.js';
+import { noteTransactionLimits } from '../parts/transaction-limits.js';
 
 const changes = ['addApp', 'removeApp', 'rotateKey', 'renewCertificate'] as const;
 
@@ -149,6 +150,7 @@ function rightsOf({ name, publish }: Secured['users'][number], { state }: Secure
 
 async function report(context: Context, secured: Secured, { hint, next, notes }: ReloadInstructions): Promise<void> {
   const { directory, files, users, needsRestart } = secured;
+  noteTransactionLimits(context.io, secured.state);
   if (context.args.output === 'json') {
     await write(context.io.out, json({ directory, files, users, next, needsRestart }));
     return;

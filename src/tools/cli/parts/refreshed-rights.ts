@@ -1,14 +1,26 @@
 /** The output of `kvctl init --refresh`: the permissions that each user gained and lost. */
 import { join } from 'node:path';
-import { shellWord } from '../../../base/text/index.js';
-import { fileNames, type Refreshed, type RefreshedUser } from '../../security/index.js';
+import { counted, shellWord } from '../../../base/text/index.js';
+import { fileNames, isScopeSubject, type Refreshed, type RefreshedUser } from '../../security/index.js';
 import { json, write } from '../../terminal/index.js';
 import type { Context } from '../frame/context.js';
 import { reloadInstructions } from './reload-instructions.js';
+import { noteTransactionLimits } from './transaction-limits.js';
 
-const linesOf = ({ name, added: { publish, subscribe }, removed }: RefreshedUser): readonly string[] => [
+/** The subjects of transactions over several buckets are only counted, because there may be thousands. */
+function inWords(subjects: readonly string[], prefix: string): string {
+  const listed = subjects.filter((subject) => !isScopeSubject(subject, prefix));
+  const scopes = subjects.length - listed.length;
+  const rest = scopes === 0 ? [] : [`${counted(scopes, 'subject')} of transactions over several buckets`];
+  return [listed.join(' '), ...rest].filter((words) => words !== '').join(', and ');
+}
+
+const linesOf = (
+  { name, added: { publish, subscribe }, removed }: RefreshedUser,
+  prefix: string,
+): readonly string[] => [
   ...(removed.publish.length === 0 ? [] : [`  ${name} no longer has the wildcards: ${removed.publish.join(' ')}`]),
-  ...(publish.length === 0 ? [] : [`  ${name} may also publish: ${publish.join(' ')}`]),
+  ...(publish.length === 0 ? [] : [`  ${name} may also publish: ${inWords(publish, prefix)}`]),
   ...(subscribe.length === 0 ? [] : [`  ${name} may also subscribe to: ${subscribe.join(' ')}`]),
 ];
 
@@ -19,6 +31,7 @@ export async function reportRefreshed({ io, args }: Context, refreshed: Refreshe
   for (const { name, problem } of users) {
     if (problem !== undefined) io.err.write(`note: ${name} may lack rights: ${problem}\n`);
   }
+  noteTransactionLimits(io, state);
   for (const subject of unsafeSubjects) {
     io.err.write(
       `warning: ${fileNames.server} still has ${subject}, which allows writes to every bucket: replace it by hand\n`,
@@ -30,7 +43,13 @@ export async function reportRefreshed({ io, args }: Context, refreshed: Refreshe
   }
   const path = shellWord(join(directory, fileNames.server));
   const lines = hasChanged
-    ? [`wrote ${path}:`, ...users.flatMap(linesOf), hint, ...next.map((command) => `  ${command}`), ...notes]
+    ? [
+        `wrote ${path}:`,
+        ...users.flatMap((user) => linesOf(user, state.subjectPrefix)),
+        hint,
+        ...next.map((command) => `  ${command}`),
+        ...notes,
+      ]
     : [`nothing to change in ${path}: it has all the rights that this version gives`];
   await write(io.out, `${lines.join('\n')}\n`);
 }

@@ -83,8 +83,11 @@ function operandIn(text: string): string {
   throw wrong('words follow the compared value; quote a value that has blanks, and give each comparison its own line');
 }
 
+const bucketAtEnd = /^(.*\S)\s+--bucket(?:=|\s+)([\w-]+)$/s;
+
 export function comparisonIn(line: string, read: TextReader): TransactionComparison {
-  const [, name = '', key = '', sign = '', given = ''] = comparison.exec(line) ?? [];
+  const [, name = '', key = '', sign = '', rest = ''] = comparison.exec(line) ?? [];
+  const [, given = rest, bucket] = bucketAtEnd.exec(rest) ?? [];
   const part = ofEtcd.get(name) ?? name;
   if (!['revision', 'value', 'number', ...absence].includes(part)) {
     throw wrong('a comparison begins with revision(KEY), value(KEY) or number(KEY), and an empty line ends them');
@@ -93,7 +96,7 @@ export function comparisonIn(line: string, read: TextReader): TransactionCompari
   if (/^(?!["'])[^(]*\).*\(/.test(key)) throw wrong('a comparison has one key; quote a key that has parentheses');
   const is = signs.get(sign);
   if (is === undefined) throw wrong(`${sign} is none of ${comparisonSigns.join(' ')}; quote a value that begins so`);
-  const compared = { key: keyIn(key, read), is };
+  const compared = { key: keyIn(key, read), is, ...(bucket !== undefined && { bucket }) };
   const text = operandIn(given);
   if (part === 'revision') return { ...compared, revision: revisionIn(text) };
   if (part === 'value') return { ...compared, value: read.value(text) };
@@ -103,7 +106,7 @@ export function comparisonIn(line: string, read: TextReader): TransactionCompari
 }
 
 const conditionFlags = ['--absent', '--revision'];
-const flagsWithValue = ['--ttl', '--revision'];
+const flagsWithValue = ['--ttl', '--revision', '--bucket'];
 const flagsOf: Readonly<Record<TransactionWork['op'], readonly string[]>> = {
   get: [],
   delete: conditionFlags,
@@ -130,15 +133,16 @@ function takeFlags(words: string[]): ReadonlyMap<string, string> {
 }
 
 function optionsIn(flags: ReadonlyMap<string, string>, name: string, op: TransactionWork['op']): object {
-  const unknown = [...flags.keys()].find((flag) => !flagsOf[op].includes(flag));
+  const unknown = [...flags.keys()].find((flag) => flag !== '--bucket' && !flagsOf[op].includes(flag));
   if (unknown !== undefined) {
     throw wrong(op === 'get' ? `get has no flag ${unknown}` : unknownName(`flag of ${name}`, unknown, flagsOf[op]));
   }
   for (const pair of [conditionFlags, ['--ttl', '--forever']]) {
     if (pair.every((flag) => flags.has(flag))) throw wrong(`${pair.join(' and ')} exclude each other`);
   }
-  const [ttl, revision] = [flags.get('--ttl'), flags.get('--revision')];
+  const [ttl, revision, bucket] = [flags.get('--ttl'), flags.get('--revision'), flags.get('--bucket')];
   return {
+    ...(bucket !== undefined && { bucket }),
     ...(ttl !== undefined && { ttlMs: parseDuration(ttl) }),
     ...(flags.has('--keep-ttl') && { keepTtl: true }),
     ...(revision !== undefined && { ifRevision: revisionIn(revision) }),

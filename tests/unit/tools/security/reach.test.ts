@@ -26,6 +26,7 @@ import { type Grant, parseGrant } from '../../../../src/tools/security/grants.js
 import {
   adminPermissions,
   applicationPermissions,
+  isScopeSubject,
   nodePermissions,
 } from '../../../../src/tools/security/permissions.js';
 import { fc } from '../../../support/fast-check.js';
@@ -145,6 +146,7 @@ const requestsFor = (bucket: string, key: string): readonly Request[] => [
   // biome-ignore-start lint/suspicious/noThenProperty: the field of a transaction
   { body: { then: [{ op: 'put', key, value: 'v' }] } },
   { body: { then: [{ op: 'put', bucket, key, value: 'v' }] } },
+  { body: { if: [{ bucket, key, revision: 0 }] } },
   // biome-ignore-end lint/suspicious/noThenProperty: the field of a transaction
   { body: { last_by_subj: `$KV.${bucket}.${key}` } },
   { headers: { 'Kv-Gte': key } },
@@ -162,6 +164,14 @@ const subjectsOf = (permission: string, tail: readonly string[]): readonly strin
     .split('.')
     .map((token) => ({ '*': [...verbTokens, ...bucketNames], '>': [tail.join('.')] })[token] ?? [token])
     .reduce((heads, tokens) => heads.flatMap((head) => tokens.map((token) => `${head}.${token}`)));
+
+/** The wildcards of a subject with several buckets stand for tokens of keys, and may be sent as they are. */
+const scopeSubjectsOf = (permission: string, tail: readonly string[]): readonly string[] =>
+  ['*', '+', '>', ...tail].flatMap((token) =>
+    ['>', tail.join('.'), [...tail, '>'].join('.')].map((end) =>
+      permission.replace(/>$/, () => end).replaceAll('*', () => token),
+    ),
+  );
 
 /** The keys of a lock have a brace before its name. */
 const isUnder = (key: string, prefix: string): boolean => key.startsWith(prefix) || key.startsWith(`{${prefix}`);
@@ -202,9 +212,10 @@ test('what an application may publish reaches only its grants, and a permission 
       const { send } = startDoors(roots);
       const requests = requestsFor(other, tail.join('.'));
       for (const permission of applicationPermissions({ name: 'x', grants }, roots).publish) {
-        const sent = subjectsOf(permission, tail).flatMap((subject) =>
-          requests.map((request) => ({ subject, request })),
-        );
+        const sent = (isScopeSubject(permission, roots.subjectPrefix) ? scopeSubjectsOf : subjectsOf)(
+          permission,
+          tail,
+        ).flatMap((subject) => requests.map((request) => ({ subject, request })));
         for (const { subject, request } of sent) {
           const accesses = await send(subject, request);
           for (const { method } of accesses) reached.add(method);
@@ -221,6 +232,7 @@ test('what an application may publish reaches only its grants, and a permission 
   const examples: [Roots, Grant[], string[], string][] = [
     [roots, [parseGrant('orders')], ['KV_orders', '1'], 'kv'],
     [roots, [parseGrant('orders.web.>')], ['webshop', '>'], 'orders'],
+    [roots, ['orders.web.>', 'kv'].map(parseGrant), ['webshop', 'web'], 'orders'],
   ];
   await fc.assert(property, { numRuns: 16, examples, includeErrorInReport: true });
   const methods = 'batch bucketNamed count delete find findCount findRank get put run scan transact watch';

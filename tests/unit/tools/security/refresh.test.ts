@@ -29,11 +29,11 @@ import { readServerConfig } from '../../../../src/tools/security/server-config-r
 const nowMs = Date.parse('2030-01-01');
 const watchOfWeb = 'kv.watch.carts.web.>';
 
-async function place(t: ExecutionContext) {
+async function place(t: ExecutionContext, grants = ['shop:orders', 'web:carts.web.>']) {
   const root = mkdtempSync(join(tmpdir(), 'ringraft-refresh-'));
   t.teardown(() => rmSync(root, { recursive: true }));
   const directory = join(root, 'keys');
-  const applications = parseApplications(['shop:orders', 'web:carts.web.>']);
+  const applications = parseApplications(grants);
   const state = { cluster: 'main', subjectPrefix: 'kv', hosts: [], port: 4222, applications };
   await createSecureDirectory(directory, state, { cluster: 'main' }, { nowMs, force: false });
   const path = join(directory, 'nats-server.conf');
@@ -275,4 +275,14 @@ test('a wildcard that reaches every bucket is reported where it cannot be replac
     '$JS.d.API.*.*.KV_orders',
     '$JS.d.API.*.*.KV_stock.>',
   ]);
+});
+
+test('a bucket that a deny list makes read-only does not become writable together with another', async (t) => {
+  const { directory, change } = await place(t, ['shop:orders', 'prices', 'stock']);
+  change(/\n *"kv\.txn\.\+[^"]*"/g, '');
+  const deny = 'deny: ["kv.put.prices.>", "kv.txn.prices", "kv.txn.prices.>"]';
+  change(/publish: (\[\s*"kv\.get\.orders"[^\]]*\])/, `publish: { allow: $1, ${deny} }`);
+  const refreshed = refreshSecureDirectory(directory);
+  t.deepEqual(addedTo(refreshed), { 'app-shop': ['kv.txn.+.orders.stock'] });
+  t.regex(refreshed.users.at(-1)?.problem ?? '', /left out where its deny list may apply/);
 });

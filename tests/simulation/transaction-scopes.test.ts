@@ -89,7 +89,7 @@ test(
         requestId: key,
       });
       const first = await ask('kv.txn.+.default.pay', reading('pay'));
-      t.like(first, { results: [{}, { value: 'secret' }] });
+      t.like(first, { results: [{ key: '{a}' }, { value: 'secret' }] });
       const error = { code: 'DENIED', happened: 'unknown', scope: '+.default.pay.+.*.hr.>' };
       t.like(await ask('kv.txn.default', reading('default')), { error });
       t.like(await ask('kv.txn.+.default.other', reading('other')), { error });

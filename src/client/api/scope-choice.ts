@@ -15,7 +15,6 @@ import type { RequestForms } from './request-forms.js';
 
 export class ScopeChoice {
   private readonly ofBuckets: string;
-  private readonly ofPrefixes: string;
   /** The current subject comes first. They are ordered when the request is first sent, as in `FormChoice`. */
   private untried: string[] | undefined;
 
@@ -26,12 +25,12 @@ export class ScopeChoice {
     private readonly scope: TransactionScope,
   ) {
     this.ofBuckets = `${root}.${scopeText(scope.map(({ bucket }) => ({ bucket, tokens: [] })))}`;
-    this.ofPrefixes = `${root}.${scopeText(scope)}`;
   }
 
   private get subjects(): string[] {
-    const { forms, root, scope, ofBuckets, ofPrefixes } = this;
+    const { forms, root, scope, ofBuckets } = this;
     if (this.untried !== undefined) return this.untried;
+    const ofPrefixes = `${root}.${scopeText(scope)}`;
     const isLimited = forms.isRefused(ofBuckets) || scope.some(({ bucket }) => forms.isLimited(bucket));
     const named = scope.length > maxScopeBuckets ? [] : isLimited ? [ofPrefixes, ofBuckets] : [ofBuckets, ofPrefixes];
     this.untried = [...new Set(forms.isRefused(root) ? [...named, root] : [root, ...named])];

@@ -68,6 +68,8 @@ type Attempt = {
   readonly scoped: Scoped;
 };
 
+const scopeWaitMs = 500;
+
 export class Transactions {
   constructor(private readonly parts: TransactionsParts) {}
 
@@ -87,7 +89,9 @@ export class Transactions {
       await this.untilKnown('for keepTtl', 'keptTtls', timeoutMs);
     }
     if (allowed !== undefined && allowed.length > 1 && !this.supports('scopedTransactions')) {
-      await this.untilKnown("for an application's transaction over several buckets", 'scopedTransactions', timeoutMs);
+      // After a long wait the application would have resent its request, and could not tell that nothing has happened.
+      const what = "for an application's transaction over several buckets";
+      await this.untilKnown(what, 'scopedTransactions', Math.min(timeoutMs, scopeWaitMs));
     }
     const found = await this.findBuckets(bucket, request);
     const hasScope = found.size > 1 && requestId !== undefined && this.supports('scopedTransactions');

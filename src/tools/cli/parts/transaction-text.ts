@@ -107,7 +107,7 @@ function operationsIn(lines: readonly Line[], read: TextReader): readonly Transa
   return lines.map((line) => {
     const work = onLine(line, (text) => operationIn(text, read));
     if (work.op === 'get') return work;
-    const key = mapKey(work.key as Buffer);
+    const key = `${work.bucket ?? ''} ${mapKey(work.key as Buffer)}`;
     const before = writtenOn.get(key);
     if (before !== undefined) throw wrongLine(line, `a transaction writes a key once, and line ${before} writes it`);
     writtenOn.set(key, line.number);

@@ -31,6 +31,20 @@ test('a text without comparisons begins with its operations, or with an empty li
   t.deepEqual(parse('\ndel a\n'), done);
 });
 
+test('a line that ends with --bucket is about a key of that bucket', (t) => {
+  t.deepEqual(parse('number(a) > 0 --bucket stock\nvalue(a) = "x --bucket y"\n\ndel a --bucket=stock\ndel a'), {
+    if: [
+      { key: key('a'), is: '>', number: 0, bucket: 'stock' },
+      { key: key('a'), is: '=', value: key('x --bucket y') },
+    ],
+    do: [
+      { op: 'delete', key: key('a'), bucket: 'stock' },
+      { op: 'delete', key: key('a') },
+    ],
+    else: [],
+  });
+});
+
 test('etcdctl files are accepted: mod is the revision, and create = 0 means that the key is absent', (t) => {
   t.deepEqual(parse('mod("key1") > "0"\ncreate("key2") = "0"\n\nput key1 "over"\n').if, [
     { key: key('key1'), is: '>', revision: 0 },

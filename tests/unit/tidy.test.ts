@@ -25,10 +25,7 @@ test('the check finds violations of the rules', (t) => {
   t.regex(breach('src/raft/a.ts', "import { x } from '../storage/wal/index.js';\n"), /src\/raft may import only base/);
   t.regex(breach('src/raft/a.ts', "import type { X } from '../storage/wal/index.js';\n"), /imports src\/storage\/wal/);
   t.regex(breach('src/node/multiraft/a.ts', "import { x } from '../../storage/wal/log.js';\n"), /past its index/);
-  t.regex(
-    breach('src/node/multiraft/a.ts', "import { connect } from 'nats';\n"),
-    /only src\/protocol\/transport\/nats-signing.ts and src\/harness\/ may/,
-  );
+  t.regex(breach('src/node/multiraft/a.ts', "import { connect } from 'nats';\n"), /only src\/harness\/ may/);
   t.regex(breach('src/node/multiraft/CamelCase.ts', ''), /kebab-case/);
   t.regex(breach('src/node/multiraft/a.ts', '\n'.repeat(501)), /more than 500 lines/);
   t.regex(breach('src/tools/cli/a.ts', "import { x } from '../../node/api/index.js';\n"), /imports area node/);
@@ -127,6 +124,6 @@ test('the check accepts what the rules allow', (t) => {
   t.is(breach('src/node/main.ts', "import { connectNats } from '../protocol/transport/index.js';\n"), '');
   t.is(breach('src/protocol/transport/index.ts', "export { connectNats } from './nats-bus.js';\n"), '');
   t.is(breach('src/node/multiraft/a.ts', "import { type Bus, lanes } from '../../protocol/transport/index.js';\n"), '');
-  t.is(breach('src/protocol/transport/nats-signing.ts', "import { connect } from 'nats';\n"), '');
+  t.is(breach('src/harness/chaos/a.ts', "import { connect } from 'nats';\n"), '');
   t.is(breach('tests/unit/host/a.test.ts', "import { openEngine } from '../../../src/storage/engine/index.js';\n"), '');
 });

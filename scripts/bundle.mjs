@@ -1,6 +1,6 @@
 #!/usr/bin/env node
-// Bundles the compiled code for installation: dist/bin has kvctl, kvd, the fault server and their shared chunks,
-// dist/lib the library, dist/console the pages of the web console, and dist/s3 the AWS SDK.
+// Bundles the compiled code for installation: dist/bin has kvctl, kvd, the fault server, the supervisor of test clusters
+// and their shared chunks, dist/lib the library, dist/console the pages of the web console, and dist/s3 the AWS SDK.
 //
 // Each bundle is a few files instead of about 300, mostly from libraries. Resolving and linking that many takes half
 // the time of a kvctl command, and a third of a second at every node start. Our own code loses only its white space,
@@ -169,14 +169,20 @@ const programs = await bundle(
     kvctl: 'dist/src/tools/cli/main.js',
     kvd: 'dist/src/node/main.js',
     'fault-server': 'dist/src/tools/faults/main.js',
+    'test-supervisor': 'dist/src/tools/test-supervisor/main.js',
   },
   ['classic-level', 'pino', 'pino-pretty', 'snappy'],
 );
 for (const name of ['kvctl', 'kvd']) chmodSync(join(programs, `${name}.js`), 0o755);
 await compactChunk(programs, 'certificates');
 await compactChunk(programs, 'level-rocksdb');
-await compactChunk(programs, 'nats-signing');
-const library = await bundle('lib', { index: 'dist/src/index.js', kv: 'dist/src/client/nats-kv/index.js' }, ['nats']);
+// The library has no banner: a program may bundle it as CommonJS, where `import.meta` is empty.
+const library = await bundle(
+  'lib',
+  { index: 'dist/src/index.js', kv: 'dist/src/client/nats-kv/index.js', testing: 'dist/src/tools/testing/index.js' },
+  [],
+  { banner: {} },
+);
 await compactChunk(library, 'config');
 // The SDK's ES modules, unlike its CommonJS files, allow unused operations to be tree-shaken. Only its browser code
 // imports bowser. The bundle has none of our names, so it is minified.

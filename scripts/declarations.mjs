@@ -62,4 +62,11 @@ for (const [name, path] of Object.entries(entries)) {
   // The compiler looks for Node's types only where it is told to.
   writeFileSync(join(target, `${name}.d.ts`), `/// <reference types="node" />\n${text}`);
 }
+
+// `ringraft/testing` must use the library's own `Store`: a copy of a class with private members would be another type.
+const testing = readFileSync(join(emitted, 'src', 'tools', 'testing', 'test-cluster.d.ts'), 'utf8');
+if (/from '(?!\.\.\/\.\.\/client\/sdk\/index\.js')/.test(testing)) {
+  throw new Error('the types of ringraft/testing may mention only public types of the SDK');
+}
+writeFileSync(join(target, 'testing.d.ts'), testing.replaceAll('../../client/sdk/index.js', './index.js'));
 rmSync(emitted, { recursive: true });

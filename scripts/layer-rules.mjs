@@ -183,6 +183,20 @@ export const allowed = {
     'tools/health',
     'tools/security',
   ],
+  'tools/test-supervisor': [
+    'base',
+    'client/admin',
+    'client/direct',
+    'client/sdk',
+    'protocol/config',
+    'protocol/ring',
+    'protocol/transport',
+    'protocol/wire',
+    'tools/faults',
+    'tools/local-cluster',
+    'tools/security',
+  ],
+  'tools/testing': ['base', 'client/sdk', 'tools/test-supervisor'],
   'tools/console': [
     'base',
     'base/text',
@@ -320,6 +334,7 @@ export const roots = {
   'src/node/serve.ts': nodeModules,
   'src/index.ts': ['base', 'client/direct', 'client/locks', 'client/sdk', 'protocol/transport'],
   'src/tools/faults/main.ts': allowed['tools/faults'],
+  'src/tools/test-supervisor/main.ts': allowed['tools/test-supervisor'],
   'src/harness/benchmarks/bare/member.ts': ['base', 'storage/engine', 'protocol/transport'],
   'src/harness/benchmarks/ringraft/other-build.ts': ['base', 'storage/engine'],
   'src/harness/chaos/main.ts': allowed['harness/chaos'],
@@ -331,12 +346,12 @@ export const roots = {
  */
 export const builders = { connectNats: 'protocol/transport', openEngine: 'storage/engine', nodeDisk: 'storage/wal' };
 export const builderUsers =
-  /^src\/(index|node\/main|tools\/faults\/main|client\/(connection|sdk)\/connect|harness\/benchmarks\/(main|load-process|bare\/member))\.ts$/;
+  /^src\/(index|node\/main|tools\/(faults|test-supervisor)\/main|client\/(connection|sdk)\/connect|harness\/benchmarks\/(main|load-process|bare\/member))\.ts$/;
 
 /** Package -> the only files or folders that may import it. */
 export const oneDoor = {
   // The harness needs a JetStream client as programs have it.
-  nats: ['src/protocol/transport/nats-signing.ts', 'src/harness/'],
+  nats: 'src/harness/',
   'level-rocksdb': 'src/storage/engine/',
   'classic-level': 'src/storage/engine/classic-engine.ts',
   snappy: 'src/storage/value-files/compression.ts',

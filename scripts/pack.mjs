@@ -50,7 +50,10 @@ function layOutClient() {
     },
     dependencies: { nats: dependencies.nats },
   };
-  return layOut(description, 'scripts/client-readme.md', { '.': 'dist/lib' });
+  const directory = layOut(description, 'scripts/client-readme.md', { '.': 'dist/lib' });
+  // A test cluster needs kvd, which only the full package has.
+  for (const name of ['testing.js', 'testing.d.ts']) rmSync(join(directory, name));
+  return directory;
 }
 
 /** Runs `npm pack`, and prints the name and size of the tarball. */

@@ -365,7 +365,7 @@ function startApis(serving: Serving, watches: Watches) {
   });
   const { jetstreamDomain: domain, jetstreamDefault: isDefault, jetstreamManagesBuckets: managesBuckets } = config;
   const { responder } = service;
-  host.counting.push(service.ranges, responder.refusals);
+  host.counting.push(service.ranges, responder.refusals, responder);
   const jetStream = servesJetStream(config)
     ? startJetStream(bus, client, {
         domain,

@@ -72,7 +72,7 @@ test('one file imports the AWS SDK, and only on demand', (t) => {
 });
 
 test('no file of an earlier bundle remains', (t) => {
-  const programs = ['kvctl.js', 'kvd.js', 'fault-server.js'];
+  const programs = ['kvctl.js', 'kvd.js', 'fault-server.js', 'test-supervisor.js'];
   const wanted = new Set([
     ...programs.flatMap((name) => [...loadedBy(name, true).files]),
     join(directory, 'LICENSES.txt'),

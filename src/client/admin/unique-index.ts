@@ -12,6 +12,8 @@ export type UniqueIndexCommand = { readonly name: string; readonly index: string
 
 export type UniqueIndexOptions = Waiter & {
   readonly timeoutMs: number;
+  /** The interval at which the nodes are polled. */
+  readonly everyMs?: number;
   /** Called with the progress from 0 to 1, and the name of the phase. */
   readonly onProgress?: (part: number, doing: string) => void;
 };
@@ -121,13 +123,14 @@ async function makeUnique(
   client: RingraftClient,
   order: UniqueIndexCommand,
   id: number,
-  { timeoutMs, onProgress = () => {}, ...waiter }: UniqueIndexOptions,
+  { timeoutMs, everyMs, onProgress = () => {}, ...waiter }: UniqueIndexOptions,
 ): Promise<AcceptedCommand | undefined> {
   const { name, index } = order;
   const until = (doing: string, partOf: (held: IndexState) => number): Promise<boolean> =>
     waitUntil(waiter, {
       unmet: () => `${doing} goes on`,
       timeoutMs: undefined,
+      ...(everyMs !== undefined && { everyMs }),
       look: async () => {
         const held = await fetchIndexStates(client, await fetchMap(client, timeoutMs), id, timeoutMs);
         const part = held === undefined || held.length === 0 ? 0 : lowest(held.map(partOf), 1);

@@ -56,6 +56,11 @@ export class Admission {
 
   constructor(private readonly limits: AdmissionLimits) {}
 
+  /** The weight of the requests in flight. */
+  get load(): number {
+    return this.requests;
+  }
+
   /** Admits the request or throws BUSY. A request of any size is admitted if no other is in flight. */
   enter(bytes: number): Ticket {
     const ticket = this.tryEnter(bytes);

@@ -40,6 +40,10 @@ export class Responder {
     this.ownSubjects = [`${prefix}.`, `${announcementRoot(prefix)}.`, '_kv.', '$'];
   }
 
+  get counters(): Readonly<Record<string, number>> {
+    return { apiInflightRequests: this.admission.load };
+  }
+
   /**
    * Rejects the cluster's own subjects as reply subjects. A client that may not publish there must not make a node do
    * so.

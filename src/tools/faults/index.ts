@@ -5,6 +5,7 @@ export type { FaultProcesses, FaultTarget, ProcessCondition } from './fault-targ
 export { healAll, type Injection, type InjectOptions, injectFault, nodesOf, removeFault } from './injection.js';
 export { Ledger, type LedgerEntry } from './ledger.js';
 export { linkEffectsOf } from './link-plans.js';
+export { LinkProxy } from './link-proxy.js';
 export { addressOf, commandPrefix, prepareNetns, setUpNetns, tearDownNetns } from './netns.js';
 export type { NetnsHost, NetnsPlan } from './netns-plan.js';
 export * from './plan.js';
@@ -16,6 +17,8 @@ export type {
   ProxiedNode,
   ProxyServerConfig,
 } from './server-config.js';
+export { ShapedLink } from './shaped-link.js';
+export { unshaped } from './shaping.js';
 export { SmallDisk } from './small-disk.js';
 export { describeFault, type FaultKind, type FaultSpec, faultKinds } from './specs.js';
 export * from './types.js';

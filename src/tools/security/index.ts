@@ -6,7 +6,7 @@ export {
   type SecureChange,
   type Secured,
 } from './directory.js';
-export { type Application, grantText, parseApplications, parseName } from './grants.js';
+export { type Application, grantText, parseApplications, parseGrant, parseName } from './grants.js';
 export { applicationUser, isScopeSubject, type UserName } from './permissions.js';
 export { type Refreshed, type RefreshedUser, refreshSecureDirectory } from './refresh.js';
 export type { SecurityState } from './state.js';

@@ -1,0 +1,72 @@
+/**
+ * The processes of a test cluster. They stay in the supervisor's process group, so that the test process can end them all if the
+ * supervisor itself is killed.
+ */
+import { type ChildProcess, spawn } from 'node:child_process';
+import { closeSync, openSync } from 'node:fs';
+import { join } from 'node:path';
+import { RingraftError } from '../../base/index.js';
+import { allocatorSettings, logTail } from '../local-cluster/index.js';
+
+type Child = { readonly process: ChildProcess; readonly ended: Promise<void> };
+
+/** The variables that configure a node belong to the application's own cluster, not to this one. */
+const environment = (): NodeJS.ProcessEnv => ({
+  ...allocatorSettings,
+  ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(NATS_URL$|KVD_)/.test(name))),
+});
+
+export class Children {
+  private readonly running = new Map<string, Child>();
+  private readonly spawnErrors = new Map<string, string>();
+  private isClosed = false;
+
+  constructor(private readonly directory: string) {}
+
+  logOf(name: string): string {
+    return join(this.directory, `${name}.log`);
+  }
+
+  start(name: string, command: string, args: readonly string[]): void {
+    if (this.isClosed) throw new RingraftError('CLOSED', 'the test cluster is stopped');
+    const log = openSync(this.logOf(name), 'a');
+    const child = spawn(command, args, { stdio: ['ignore', log, log], env: environment(), windowsHide: true });
+    closeSync(log);
+    child.on('error', ({ message }) => this.spawnErrors.set(name, message));
+    const ended = new Promise<void>((resolve) => {
+      child.once('close', () => {
+        this.running.delete(name);
+        resolve();
+      });
+    });
+    this.running.set(name, { process: child, ended });
+  }
+
+  isRunning(name: string): boolean {
+    return this.running.has(name);
+  }
+
+  /** Throws UNREACHABLE, with the end of its log, if the process has ended. */
+  checkRunning(name: string): void {
+    if (this.isRunning(name)) return;
+    const spawnError = this.spawnErrors.get(name);
+    const what =
+      spawnError === undefined
+        ? `stopped. The end of its log:\n${logTail(this.logOf(name))}`
+        : `could not be started: ${spawnError}`;
+    throw new RingraftError('UNREACHABLE', `${name} of the test cluster ${what}`);
+  }
+
+  /** Resolves once the process has ended. */
+  async kill(name: string): Promise<void> {
+    const child = this.running.get(name);
+    child?.process.kill('SIGKILL');
+    await child?.ended;
+  }
+
+  /** Kills all processes, and starts no more. */
+  async close(): Promise<void> {
+    this.isClosed = true;
+    await Promise.all([...this.running.keys()].map((name) => this.kill(name)));
+  }
+}

@@ -1,0 +1,8 @@
+export type {
+  ClusterPlan,
+  PlannedBucket,
+  ShardChoice,
+  SupervisorCalls,
+  SupervisorRequest,
+  SupervisorResponse,
+} from './messages.js';

@@ -1,0 +1,109 @@
+/** Asks the nodes of a test cluster who leads, and whether they are ready for the next test. */
+import { type NodeId, newestFeatureLevel, RingraftError, storedKeyIn, systemClock } from '../../base/index.js';
+import { fetchMap } from '../../client/admin/index.js';
+import type { RingraftClient } from '../../client/direct/index.js';
+import { ringHash } from '../../protocol/ring/index.js';
+import type { Bus } from '../../protocol/transport/index.js';
+import {
+  type AdminRequest,
+  adminSubject,
+  type ClusterMap,
+  levelOf,
+  liveBucket,
+  type NodeStatus,
+} from '../../protocol/wire/index.js';
+import { clusterName } from './broker.js';
+import type { ShardChoice } from './messages.js';
+
+const requestTimeoutMs = 1000;
+
+function shardIn(map: ClusterMap, choice: ShardChoice | undefined): ClusterMap['shards'][number] {
+  if (choice === undefined) return map.shards[0] as ClusterMap['shards'][number];
+  if ('shard' in choice) {
+    const shard = [map.system, ...map.shards].find(({ id }) => id === choice.shard);
+    if (shard !== undefined) return shard;
+    const ids = map.shards.map(({ id }) => id).join(', ');
+    throw new RingraftError('BAD_REQUEST', `the test cluster has no shard ${choice.shard}; it has ${ids}`);
+  }
+  const bucket = liveBucket(map.buckets, choice.bucket);
+  if (bucket === undefined) {
+    throw new RingraftError('NOT_FOUND', `the test cluster has no bucket ${JSON.stringify(choice.bucket)}`);
+  }
+  if (bucket.mode === 'leaderless') {
+    throw new RingraftError('BAD_REQUEST', `bucket ${bucket.name} is leaderless: its keys have no leader`);
+  }
+  const position = ringHash(storedKeyIn(bucket, Buffer.from(choice.key)));
+  return map.shards.find(({ arcEnd }) => position < arcEnd) as ClusterMap['shards'][number];
+}
+
+/** The node that leads the shard, if all the replicas among these nodes agree. */
+function agreedLeader(statuses: readonly NodeStatus[], id: number): NodeId | undefined {
+  const replicas = statuses.flatMap(({ nodeId, shards }) =>
+    shards.filter(({ shardId }) => shardId === id).map((replica) => ({ ...replica, nodeId })),
+  );
+  const leader = replicas.find(({ role }) => role === 'leader')?.nodeId;
+  return replicas.every(({ leaderNode }) => leaderNode === leader) ? leader : undefined;
+}
+
+export class Inspector {
+  constructor(
+    private readonly bus: Bus,
+    private readonly client: RingraftClient,
+  ) {}
+
+  statuses(nodes: readonly string[]): Promise<readonly NodeStatus[]> {
+    return Promise.all(nodes.map((id) => this.client.nodeStatus(id, requestTimeoutMs)));
+  }
+
+  /** Undefined during an election. Throws BAD_REQUEST if the `reachable` nodes are too few to elect a leader. */
+  async leaderOf(choice: ShardChoice | undefined, reachable: readonly string[]): Promise<NodeId | undefined> {
+    const maps = await Promise.all(reachable.map((id) => this.mapAt(id)));
+    const [map] = maps.sort((a, b) => b.epoch - a.epoch);
+    const shard = map && shardIn(map, choice);
+    const voters = shard?.replicas.filter(({ nodeId }) => reachable.includes(nodeId)).length ?? 0;
+    if (shard === undefined || 2 * voters <= shard.replicas.length) {
+      throw new RingraftError('BAD_REQUEST', 'the shard can have no leader: most of its nodes are killed or cut off');
+    }
+    return agreedLeader(await this.statuses(reachable), shard.id);
+  }
+
+  /** Whether every node has the manager's map, knows the leader of each of its shards, and has built all indexes. */
+  async isReady(nodes: readonly string[]): Promise<boolean> {
+    const map = await fetchMap(this.client, requestTimeoutMs);
+    if (levelOf(map) < newestFeatureLevel) return false;
+    const [statuses, maps] = await Promise.all([this.statuses(nodes), Promise.all(nodes.map((id) => this.mapAt(id)))]);
+    const indexes = map.buckets.flatMap((bucket) => bucket.indexes ?? []);
+    const hasIndexes = ({ indexes: built = [] }: NodeStatus): boolean =>
+      indexes.every((index) => built.some(({ id, part }) => id === index.id && part === 1));
+    return (
+      maps.every(({ epoch }) => epoch >= map.epoch) &&
+      statuses.every(hasIndexes) &&
+      [map.system, ...map.shards].every(({ id }) => agreedLeader(statuses, id) !== undefined)
+    );
+  }
+
+  /** Whether the node has no request of the NATS API in progress, scans and watches aside. */
+  async isIdle(node: string): Promise<boolean> {
+    return (await this.client.nodeStatus(node, requestTimeoutMs)).counters.apiInflightRequests === 0;
+  }
+
+  /** The node's own copy of the cluster map. */
+  private mapAt(node: string): Promise<ClusterMap> {
+    const request: AdminRequest = { op: 'map' };
+    const replyTo = this.bus.newInbox();
+    return new Promise((resolve, reject) => {
+      const settle = (map: ClusterMap | undefined): void => {
+        timer.cancel();
+        subscription.unsubscribe();
+        if (map === undefined) reject(new RingraftError('UNREACHABLE', `node ${node} does not respond`));
+        else resolve(map);
+      };
+      const timer = systemClock.after(requestTimeoutMs, () => settle(undefined));
+      const subscription = this.bus.subscribe('client', replyTo, ({ payload, noResponders }) =>
+        settle(noResponders ? undefined : (JSON.parse(payload.toString()) as { readonly map?: ClusterMap }).map),
+      );
+      const subject = adminSubject(clusterName, node as NodeId);
+      this.bus.publish('client', subject, Buffer.from(JSON.stringify(request)), { replyTo });
+    });
+  }
+}

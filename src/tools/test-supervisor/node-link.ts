@@ -1,0 +1,42 @@
+/** The link between a node and NATS. Nodes have no other connection, so cutting it partitions the node from all nodes and clients. */
+import { systemClock, systemRandom } from '../../base/index.js';
+import { LinkProxy, ShapedLink, unshaped } from '../faults/index.js';
+import { loopback } from './broker.js';
+
+export class NodeLink {
+  private constructor(
+    private readonly proxy: LinkProxy,
+    private readonly directions: readonly ShapedLink[],
+  ) {}
+
+  static async open(brokerPort: number): Promise<NodeLink> {
+    const [forward, backward] = [new ShapedLink(systemRandom), new ShapedLink(systemRandom)];
+    const options = { listenHost: loopback, listenPort: 0, target: { host: loopback, port: brokerPort } };
+    return new NodeLink(await LinkProxy.listen(options, { forward, backward }, systemClock), [forward, backward]);
+  }
+
+  get port(): number {
+    return this.proxy.port;
+  }
+
+  get isCut(): boolean {
+    return this.directions.some(({ shape }) => shape.cut);
+  }
+
+  /** Withholds all bytes without closing a connection, so that neither side is told. */
+  cut(): void {
+    this.shape(true);
+  }
+
+  /** Drops what was withheld, because a write that arrived now could land in the next test. The node reconnects. */
+  mend(): void {
+    if (!this.isCut) return;
+    this.proxy.reset();
+    this.shape(false);
+  }
+
+  private shape(cut: boolean): void {
+    for (const direction of this.directions) direction.setShape({ ...unshaped, cut });
+    this.proxy.reshape();
+  }
+}

@@ -1,0 +1,150 @@
+/** A running test cluster: its nodes, its faults and its reset. */
+import { RingraftError, systemClock } from '../../base/index.js';
+import { connectClient, defaultTimeoutMs, type RingraftClient } from '../../client/direct/index.js';
+import { connect, type StoreAdministration } from '../../client/sdk/index.js';
+import { loadConfig } from '../../protocol/config/index.js';
+import type { Bus, NatsOptions } from '../../protocol/transport/index.js';
+import { kvdPath } from '../local-cluster/index.js';
+import { type Broker, brokerName, clusterName, startBroker } from './broker.js';
+import { replaceBuckets } from './buckets.js';
+import type { Children } from './children.js';
+import { Inspector } from './inspector.js';
+import type { ClusterPlan, ShardChoice, SupervisorCalls } from './messages.js';
+import { NodeLink } from './node-link.js';
+import { timeoutMs, until } from './until.js';
+
+type Processes = {
+  readonly plan: ClusterPlan;
+  readonly children: Children;
+  readonly broker: Broker;
+  readonly links: ReadonlyMap<string, NodeLink>;
+};
+
+type Clients = { readonly client: RingraftClient; readonly admin: StoreAdministration; readonly inspector: Inspector };
+
+function linkOf({ links, plan }: Processes, node: string): NodeLink {
+  const link = links.get(node);
+  if (link !== undefined) return link;
+  const message = `the test cluster has no node ${JSON.stringify(node)}; it has ${plan.nodes.join(', ')}`;
+  throw new RingraftError('BAD_REQUEST', message);
+}
+
+function startNode(processes: Processes, node: string): void {
+  const { children, broker } = processes;
+  const url = broker.urlAt(linkOf(processes, node).port);
+  const flags = ['--config', broker.nodeConfig, '--node', node, '--nats', url, '--log-format', 'json'];
+  children.start(node, process.execPath, [kvdPath(), ...flags]);
+}
+
+function checkRunning({ children }: Processes, nodes: readonly string[]): void {
+  for (const name of [brokerName, ...nodes]) children.checkRunning(name);
+}
+
+export class SupervisedCluster implements Omit<SupervisorCalls, 'start'> {
+  private constructor(
+    private readonly processes: Processes,
+    private readonly clients: Clients,
+  ) {}
+
+  /** Resolves once the cluster serves its buckets. */
+  static async start(
+    plan: ClusterPlan,
+    children: Children,
+    connectBus: (options: NatsOptions) => Promise<Bus>,
+  ): Promise<SupervisedCluster> {
+    const broker = await startBroker(plan, children);
+    const links = new Map<string, NodeLink>();
+    for (const node of plan.nodes) links.set(node, await NodeLink.open(broker.port));
+    const processes = { plan, children, broker, links };
+    for (const node of plan.nodes) startNode(processes, node);
+
+    const { nats } = loadConfig(broker.adminConfig);
+    const bus = await connectBus({ ...nats, name: 'test supervisor', connectTimeoutMs: timeoutMs });
+    const check = (): void => checkRunning(processes, plan.nodes);
+    const client = await until('a node', () => connectClient(bus, { cluster: clusterName }), check);
+    const { admin } = await connect({ config: broker.adminConfig, timeout: timeoutMs });
+    const cluster = new SupervisedCluster(processes, { client, admin, inspector: new Inspector(bus, client) });
+    await cluster.untilReady();
+    await cluster.reset();
+    return cluster;
+  }
+
+  get broker(): Broker {
+    return this.processes.broker;
+  }
+
+  leaderOf(choice: ShardChoice | undefined): Promise<string> {
+    return until('a leader', () => this.clients.inspector.leaderOf(choice, this.reachable));
+  }
+
+  async killLeader(choice: ShardChoice | undefined): Promise<string> {
+    const leader = await this.leaderOf(choice);
+    await this.kill(leader);
+    return leader;
+  }
+
+  async kill(node: string): Promise<void> {
+    linkOf(this.processes, node);
+    await this.processes.children.kill(node);
+  }
+
+  async restart(node: string): Promise<void> {
+    const { processes } = this;
+    await this.kill(node);
+    startNode(processes, node);
+    if (this.isWhole) await this.untilReady();
+    else if (!linkOf(processes, node).isCut) {
+      const check = (): void => checkRunning(processes, [node]);
+      await until(`node ${node}`, () => this.clients.inspector.statuses([node]), check);
+    }
+  }
+
+  async partition(nodes: readonly string[]): Promise<void> {
+    for (const link of nodes.map((node) => linkOf(this.processes, node))) link.cut();
+  }
+
+  async heal(): Promise<void> {
+    const { processes } = this;
+    if (this.isWhole) return;
+    for (const [node, link] of processes.links) {
+      link.mend();
+      if (!processes.children.isRunning(node)) startNode(processes, node);
+    }
+    await this.untilReady();
+  }
+
+  async reset(): Promise<void> {
+    const { client, admin } = this.clients;
+    await this.heal();
+    await this.drain();
+    await replaceBuckets(client, admin, this.processes.plan.buckets);
+    await this.untilReady();
+  }
+
+  private get reachable(): readonly string[] {
+    const { links, children } = this.processes;
+    return [...links].filter(([node, { isCut }]) => !isCut && children.isRunning(node)).map(([node]) => node);
+  }
+
+  private get isWhole(): boolean {
+    return this.reachable.length === this.processes.links.size;
+  }
+
+  /**
+   * Waits for the requests that nodes are still working on. A client repeats a slow write, and may have its response while the other copy
+   * waits at a node, which would then write it into the new bucket. Under constant load a node is never idle, so the wait ends when the
+   * requests from before the reset have timed out.
+   */
+  private async drain(): Promise<void> {
+    const deadlineMs = systemClock.nowMs() + defaultTimeoutMs;
+    const isDrained = async (node: string): Promise<true | undefined> =>
+      (await this.clients.inspector.isIdle(node)) || systemClock.nowMs() > deadlineMs || undefined;
+    await Promise.all(this.processes.plan.nodes.map((node) => until(`node ${node}`, () => isDrained(node))));
+  }
+
+  private async untilReady(): Promise<void> {
+    const { nodes } = this.processes.plan;
+    const look = async (): Promise<true | undefined> => (await this.clients.inspector.isReady(nodes)) || undefined;
+    await until('all nodes to be ready', look, () => checkRunning(this.processes, nodes));
+  }
+}

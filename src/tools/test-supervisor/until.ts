@@ -1,0 +1,31 @@
+import { pause, RingraftError, systemClock } from '../../base/index.js';
+import { isPassing } from '../../client/admin/index.js';
+
+/** The limit of every wait and admin command. It is generous, because tests often run on overloaded machines. */
+export const timeoutMs = 60_000;
+
+const maxPauseMs = 25;
+
+/**
+ * Polls until `look` returns something other than undefined. The pauses grow with the time waited, so that a short wait ends promptly.
+ * `check` runs before each poll, and ends the wait if it throws.
+ */
+export async function until<T>(what: string, look: () => Promise<T | undefined>, check = () => {}): Promise<T> {
+  const startedMs = systemClock.nowMs();
+  for (let reason = ''; ; ) {
+    check();
+    try {
+      const found = await look();
+      if (found !== undefined) return found;
+    } catch (error) {
+      if (!isPassing(error)) throw error;
+      reason = `: ${error.message}`;
+    }
+    const waitedMs = systemClock.nowMs() - startedMs;
+    if (waitedMs > timeoutMs) {
+      const message = `the test cluster waited ${timeoutMs / 1000} s for ${what}${reason}`;
+      throw new RingraftError('TIMEOUT', message, { happened: 'unknown' });
+    }
+    await pause(systemClock, Math.min(maxPauseMs, 1 + waitedMs / 10));
+  }
+}

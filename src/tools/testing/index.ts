@@ -1,0 +1,2 @@
+/** The public API of `ringraft/testing`. */
+export * from './test-cluster.js';

@@ -1,0 +1,86 @@
+/** Checks the arguments of `ringraft/testing`, and fills in the defaults. The supervisor checks names, settings and grants. */
+import { randomBytes } from 'node:crypto';
+import { tmpdir } from 'node:os';
+import { resolve } from 'node:path';
+import {
+  checkArgument,
+  checkedOptions,
+  isRecord,
+  knownOptions,
+  type OptionKind,
+  type OptionsOf,
+  optionKind,
+  optionKinds,
+  RingraftError,
+} from '../../base/index.js';
+import type { ClusterPlan, PlannedBucket, ShardChoice } from '../test-supervisor/index.js';
+
+const { flag, text, textOrBytes, number } = optionKinds;
+
+const defaultNodes = 3;
+const defaultShards = 4;
+
+const countUpTo = (max: number): OptionKind<number> =>
+  optionKind(
+    `a whole number from 1 to ${max}`,
+    (value) => Number.isInteger(value) && Number(value) >= 1 && Number(value) <= max,
+  );
+
+const byName = (what: string): OptionKind<Readonly<Record<string, unknown>>> =>
+  optionKind(`an object with ${what} under their names`, isRecord);
+
+const texts = optionKind<readonly string[]>(
+  'a list of texts',
+  (value) => Array.isArray(value) && value.every(text.accepts),
+);
+
+const clusterOptions = {
+  nodes: countUpTo(9),
+  shards: countUpTo(256),
+  buckets: byName('the settings of buckets'),
+  secure: optionKind<boolean | object>('true, false or an object', (value) => flag.accepts(value) || isRecord(value)),
+};
+const secureOptions = { applications: byName('the grants of applications') };
+const indexOptions = { on: text, unique: flag };
+const choiceOptions = { bucket: text, key: textOrBytes, shard: number };
+
+const checked = <Description extends Readonly<Record<string, OptionKind>>>(given: unknown, description: Description) =>
+  checkedOptions(given as OptionsOf<Description>, knownOptions(description));
+
+function bucketOf([name, given]: readonly [string, unknown]): PlannedBucket {
+  checkArgument(`bucket ${name}`, given, optionKind('an object with its settings', isRecord));
+  const { indexes = {}, ...settings } = given as { readonly indexes?: object };
+  checkArgument(`indexes of bucket ${name}`, indexes, byName('indexes'));
+  const planned = Object.entries(indexes).map(([index, each]) => {
+    const { on, unique = false } = checked(typeof each === 'string' ? { on: each } : each, indexOptions);
+    checkArgument(`on of index ${index}`, on, text);
+    return { name: index, on: on as string, unique };
+  });
+  return { name, settings, indexes: planned };
+}
+
+function applicationsOf(secure: boolean | object): ClusterPlan['applications'] {
+  if (secure === false) return undefined;
+  const { applications = {} } = checked(secure === true ? {} : secure, secureOptions);
+  for (const [name, grants] of Object.entries(applications)) checkArgument(`application ${name}`, grants, texts);
+  return applications as ClusterPlan['applications'];
+}
+
+export function planOf(options: object): ClusterPlan {
+  const { nodes = defaultNodes, shards = defaultShards, buckets, secure = false } = checked(options, clusterOptions);
+  return {
+    directory: resolve(tmpdir(), `ringraft-test-${randomBytes(8).toString('hex')}`),
+    nodes: Array.from({ length: nodes }, (_, at) => `n${at + 1}`),
+    shards,
+    buckets: Object.entries({ default: {}, ...buckets }).map(bucketOf),
+    applications: applicationsOf(secure),
+  };
+}
+
+export function choiceOf(given: object | undefined): ShardChoice | undefined {
+  if (given === undefined) return undefined;
+  const { bucket, key, shard } = checked(given, choiceOptions);
+  if (shard === undefined && key !== undefined) return { bucket: bucket ?? 'default', key };
+  if (shard !== undefined && key === undefined && bucket === undefined) return { shard };
+  throw new RingraftError('BAD_REQUEST', 'name a leader by { bucket, key } or by { shard }');
+}

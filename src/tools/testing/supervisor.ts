@@ -1,0 +1,101 @@
+/** The test process's end of the channel to its cluster's supervisor. It uses no timers, so a test may fake them. */
+import { type ChildProcess, spawn } from 'node:child_process';
+import { rmSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import type { Socket } from 'node:net';
+import { RingraftError } from '../../base/index.js';
+import type { SupervisorCalls, SupervisorRequest, SupervisorResponse } from '../test-supervisor/index.js';
+
+type PendingCall = { resolve(result: unknown): void; reject(error: Error): void };
+
+const maxOutputLength = 2000;
+
+export class Supervisor {
+  private readonly child: ChildProcess;
+  private readonly ended: Promise<void>;
+  private readonly pending: PendingCall[] = [];
+  /** The end of what the supervisor has printed, which it does only when it crashes. */
+  private output = '';
+  /** Why no more calls are served. */
+  private refusal: string | undefined;
+
+  constructor(private readonly directory: string) {
+    const program = createRequire(import.meta.url).resolve('ringraft/dist/bin/test-supervisor.js');
+    this.child = spawn(process.execPath, [program], {
+      detached: true,
+      windowsHide: true,
+      stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
+      serialization: 'advanced',
+    });
+    const stderr = this.child.stderr as Socket;
+    stderr.unref().on('data', (text: Buffer) => {
+      this.output = `${this.output}${text}`.slice(-maxOutputLength);
+    });
+    this.child.on('message', (response: SupervisorResponse) => this.settle(response));
+    this.ended = new Promise((resolve) => {
+      const onEnd = (cause: unknown): void => {
+        if (cause !== 0) this.cleanUp();
+        this.refuse(`the supervisor of the test cluster has ended (${cause}) ${this.output}`.trim());
+        resolve();
+      };
+      this.child.on('error', onEnd).once('exit', (code, signal) => onEnd(code ?? signal));
+    });
+  }
+
+  call<Name extends keyof SupervisorCalls>(
+    name: Name,
+    ...args: Parameters<SupervisorCalls[Name]>
+  ): ReturnType<SupervisorCalls[Name]> {
+    return new Promise((resolve, reject) => {
+      this.checkOpen();
+      // If the channel is broken, the end of the process rejects the call.
+      this.child.send({ name, args } satisfies SupervisorRequest, () => {});
+      this.pending.push({ resolve, reject });
+      this.child.ref();
+    }) as ReturnType<SupervisorCalls[Name]>;
+  }
+
+  checkOpen(): void {
+    if (this.refusal !== undefined) throw new RingraftError('CLOSED', this.refusal);
+  }
+
+  /** Resolves once the cluster's processes and its directory are gone. */
+  stop(): Promise<void> {
+    this.refuse('the test cluster is stopped');
+    this.child.ref();
+    if (this.child.connected) this.child.disconnect();
+    return this.ended;
+  }
+
+  private settle(response: SupervisorResponse): void {
+    const call = this.pending.shift();
+    if (call === undefined) return;
+    if (this.pending.length === 0) {
+      // A cluster that a test forgot to stop must not keep the test process alive.
+      this.child.unref();
+      this.child.channel?.unref();
+    }
+    if ('result' in response) call.resolve(response.result);
+    else {
+      const { code, message, happened = 'no' } = response.error;
+      call.reject(code === undefined ? new Error(message) : new RingraftError(code, message, { happened }));
+    }
+  }
+
+  private refuse(reason: string): void {
+    this.refusal ??= reason;
+    for (const call of this.pending.splice(0))
+      call.reject(new RingraftError('CLOSED', reason, { happened: 'unknown' }));
+  }
+
+  /** Does the work of a supervisor that was killed. Its children are in its process group. */
+  private cleanUp(): void {
+    const { pid } = this.child;
+    try {
+      if (pid !== undefined) process.kill(-pid, 'SIGKILL');
+    } catch {
+      // The group has no processes left.
+    }
+    rmSync(this.directory, { recursive: true, force: true, maxRetries: 5 });
+  }
+}

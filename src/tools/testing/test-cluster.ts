@@ -1,0 +1,126 @@
+/** `startTestCluster`: a real, throw-away cluster for the tests of an application. */
+import { checkArgument, optionKinds, ownOptions, RingraftError } from '../../base/index.js';
+import { type BucketSettings, connect, type Store, type StoreOptions } from '../../client/sdk/index.js';
+import { choiceOf, planOf } from './plan.js';
+import { Supervisor } from './supervisor.js';
+
+/** What an index is over, such as `$.email` or `key:2`. */
+export type TestIndex = string | { readonly on: string; readonly unique?: boolean };
+
+/** The settings of `createBucket`, and the bucket's indexes by name. */
+export type TestBucket = BucketSettings & { readonly indexes?: Readonly<Record<string, TestIndex>> };
+
+export type TestSecurity = {
+  /** The grants of each application, as for `kvctl init --app`: a bucket such as `orders`, or some of its keys, such as `carts.web.>`. */
+  readonly applications?: Readonly<Record<string, readonly string[]>>;
+};
+
+export type TestClusterOptions = {
+  /** 1 to 9. From 3 on, every shard has three replicas. Default: 3. */
+  readonly nodes?: number;
+  /** 1 to 256. Default: 4. */
+  readonly shards?: number;
+  /** The buckets by name, beside `default`. A reset creates them again. */
+  readonly buckets?: Readonly<Record<string, TestBucket>>;
+  /** Whether NATS requires TLS and a login, with the permissions that `kvctl init --secure` generates. */
+  readonly secure?: boolean | TestSecurity;
+};
+
+/** The options with which `connect` reaches a test cluster. `config` is a path that `kvctl --config` takes too. */
+export type TestLogin = { readonly servers: string; readonly config: string };
+
+export type TestConnectOptions = Omit<StoreOptions, 'servers' | 'config'> & {
+  /** The application whose login is used. Default: the administrator's login. */
+  readonly application?: string;
+};
+
+/** A shard, by its id or by one of its keys. The default bucket is `default`. */
+export type TestShard = { readonly bucket?: string; readonly key: string | Uint8Array } | { readonly shard: number };
+
+export type TestCluster = {
+  /** The URL of the cluster's NATS server. */
+  readonly url: string;
+  /** The ids of the nodes: `n1`, `n2` and so on. */
+  readonly nodes: readonly string[];
+  /** The temporary directory, which has a log for each process. */
+  readonly directory: string;
+  /** Connects a client, which stays connected across resets and is closed by `stop`. */
+  connect(options?: TestConnectOptions): Promise<Store>;
+  /** The login of an application or, without a name, of the administrator, for code that connects by itself. */
+  login(application?: string): TestLogin;
+  /** Heals all faults, and replaces all buckets by empty ones with the settings and indexes of the options. */
+  reset(): Promise<void>;
+  /** The node that leads the shard, by default the first one. Waits for an election. */
+  leaderOf(shard?: TestShard): Promise<string>;
+  /** Kills the node that leads the shard, by default the first one, and returns its id. */
+  killLeader(shard?: TestShard): Promise<string>;
+  /** Kills a node with SIGKILL. Its data stays. */
+  kill(node: string): Promise<void>;
+  /** Starts a node again, after killing it if it runs. Resolves once it responds, unless it is cut off. */
+  restart(node: string): Promise<void>;
+  /** Cuts each of these nodes off from all other nodes and all clients. Its connections stay open and deliver nothing. */
+  partition(...nodes: [string, ...string[]]): Promise<void>;
+  /** Ends all partitions and restarts killed nodes. Resolves once all nodes know the leaders of their shards. */
+  heal(): Promise<void>;
+  /** Closes the clients of `connect`, ends all processes and removes the directory. */
+  stop(): Promise<void>;
+  [Symbol.asyncDispose](): Promise<void>;
+};
+
+function checkedNode(node: string | undefined): string {
+  checkArgument('a node', node, optionKinds.text);
+  return node as string;
+}
+
+/**
+ * Starts nats-server and the nodes, and resolves once the buckets can be used. They all end when this process does, even by SIGKILL.
+ * Rejects with UNREACHABLE if nats-server is not installed.
+ */
+export async function startTestCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
+  const plan = planOf(options);
+  const supervisor = new Supervisor(plan.directory);
+  const { url, adminConfig, applicationConfigs } = await supervisor.call('start', plan).catch(async (error) => {
+    await supervisor.stop();
+    throw error;
+  });
+  const clients: Promise<Store>[] = [];
+
+  function login(application?: string): TestLogin {
+    supervisor.checkOpen();
+    if (application === undefined) return { servers: url, config: adminConfig };
+    const config = Object.hasOwn(applicationConfigs, application) ? applicationConfigs[application] : undefined;
+    if (config !== undefined) return { servers: url, config };
+    const message = `the test cluster has no application ${JSON.stringify(application)}: name it in secure.applications`;
+    throw new RingraftError('BAD_REQUEST', message);
+  }
+
+  async function stop(): Promise<void> {
+    await Promise.allSettled(clients.splice(0).map(async (client) => (await client).close()));
+    await supervisor.stop();
+  }
+
+  return {
+    url,
+    nodes: plan.nodes,
+    directory: plan.directory,
+    async connect(given = {}) {
+      checkArgument('the options of connect', given, optionKinds.object);
+      const { application, ...others } = ownOptions(given);
+      const fixed = ['servers', 'config'].find((name) => name in others);
+      if (fixed !== undefined) throw new RingraftError('BAD_REQUEST', `a test cluster sets the option ${fixed} itself`);
+      const client = connect({ ...others, ...login(application) });
+      clients.push(client);
+      return client;
+    },
+    login,
+    reset: () => supervisor.call('reset'),
+    leaderOf: async (shard) => supervisor.call('leaderOf', choiceOf(shard)),
+    killLeader: async (shard) => supervisor.call('killLeader', choiceOf(shard)),
+    kill: async (node) => supervisor.call('kill', checkedNode(node)),
+    restart: async (node) => supervisor.call('restart', checkedNode(node)),
+    partition: async (first, ...others) => supervisor.call('partition', [first, ...others].map(checkedNode)),
+    heal: () => supervisor.call('heal'),
+    stop,
+    [Symbol.asyncDispose]: stop,
+  };
+}

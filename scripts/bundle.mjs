@@ -53,6 +53,20 @@ const s3Sdk = {
   },
 };
 
+/** OpenTelemetry's ES modules, unlike its CommonJS files, allow its metrics, logs and constants to be tree-shaken. */
+const openTelemetry = {
+  name: 'opentelemetry',
+  setup({ onResolve }) {
+    onResolve({ filter: /^@opentelemetry\// }, ({ path, importer, kind }) => {
+      if (kind !== 'import-statement') return undefined;
+      const resolved = createRequire(importer).resolve(path);
+      return { path: resolved.replace(/(.*[\\/]build[\\/])src/, '$1esm'), sideEffects: false };
+    });
+    // The unused host detector is tree-shaken, but each of its dynamic imports would still become a chunk.
+    onResolve({ filter: /^\.\/getMachineId-/ }, ({ path }) => ({ path, external: true }));
+  },
+};
+
 /** npm installs a separate copy of the same tslib for a dozen packages. A bundle gets one copy per version. */
 const oneTslib = {
   name: 'one-tslib',
@@ -113,7 +127,7 @@ async function bundle(name, entryPoints, external, options = {}) {
     format: 'esm',
     target: 'node20',
     external,
-    plugins: [s3Sdk, oneTslib, declarations, rocksdb, sharedSettings],
+    plugins: [s3Sdk, openTelemetry, oneTslib, declarations, rocksdb, sharedSettings],
     logLevel: 'error',
     metafile: true,
     ...compact,
@@ -174,6 +188,7 @@ const programs = await bundle(
   ['classic-level', 'pino', 'pino-pretty', 'snappy'],
 );
 for (const name of ['kvctl', 'kvd']) chmodSync(join(programs, `${name}.js`), 0o755);
+await compactChunk(programs, 'opentelemetry');
 await compactChunk(programs, 'certificates');
 await compactChunk(programs, 'level-rocksdb');
 // The library has no banner: a program may bundle it as CommonJS, where `import.meta` is empty.

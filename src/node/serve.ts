@@ -31,8 +31,9 @@ import {
   type Running,
   retryUntilAvailable,
   Sibling,
-  SpanExporter,
   spaceOf,
+  startTracing,
+  type Tracing,
 } from './daemon/index.js';
 import type { NodeSurroundings } from './faults/index.js';
 import { startJetStream } from './jetstream-api/index.js';
@@ -89,7 +90,7 @@ type StartState = Awaited<ReturnType<typeof beginningOf>>;
 type Serving = Connected & {
   readonly host: Host;
   readonly client: Awaited<ReturnType<typeof connectClient>>;
-  readonly tracer: SpanExporter | undefined;
+  readonly tracer: Tracing | undefined;
 };
 
 /** Starts the parts in order. If `stopping` is aborted on the way, the result stops those that were started. */
@@ -120,7 +121,7 @@ export async function serve(setting: Setting, opened: Opened, stopping: AbortSig
   const beginning = await enterCluster(connected, opened, storage, origin);
   if (beginning === undefined) return { stop: close };
 
-  const tracer = SpanExporter.askedFor({ clock, logger, env: process.env, nodeId, cluster: config.cluster, version });
+  const tracer = await startTracing({ clock, logger, nodeId, cluster: config.cluster, version });
   const node = await startNode({ ...connected, tracer }, opened, storage, origin, beginning);
   const { host } = node;
   const client = await connectOwnClient(connected, host);
@@ -146,7 +147,7 @@ export async function serve(setting: Setting, opened: Opened, stopping: AbortSig
       await node.stop();
       await client.close();
       await close();
-      await tracer?.send();
+      await tracer?.stop();
     },
   };
 }

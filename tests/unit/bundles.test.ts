@@ -71,6 +71,14 @@ test('one file imports the AWS SDK, and only on demand', (t) => {
   t.notRegex(readFileSync(join(directory, 'LICENSES.txt'), 'utf8'), /^@(aws-sdk|smithy)\//m);
 });
 
+test('kvd loads the OpenTelemetry SDK only on demand', (t) => {
+  const hasSdk = (isLateWanted: boolean): boolean =>
+    [...loadedBy('kvd.js', isLateWanted).files].some((path) =>
+      readFileSync(path, 'utf8').includes('OTEL_TRACES_SAMPLER'),
+    );
+  t.deepEqual([hasSdk(false), hasSdk(true)], [false, true]);
+});
+
 test('no file of an earlier bundle remains', (t) => {
   const programs = ['kvctl.js', 'kvd.js', 'fault-server.js', 'test-supervisor.js'];
   const wanted = new Set([

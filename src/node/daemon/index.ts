@@ -21,7 +21,7 @@ export * from './restart-loop.js';
 export { retryUntilAvailable } from './retry.js';
 export { Sibling } from './sibling.js';
 export * from './signals.js';
-export { SpanExporter } from './span-exporter.js';
 export * from './start-space.js';
 export * from './state-directory.js';
+export { startTracing, type Tracing } from './tracing.js';
 export { withValueFiles } from './value-files.js';

@@ -1,0 +1,95 @@
+/**
+ * Exports spans with OpenTelemetry's SDK and OTLP exporters. No other file imports them, and this one is loaded on
+ * demand. An unreachable collector costs only the spans: their queue is bounded, and no request waits for it.
+ */
+import { DiagLogLevel, diag, ROOT_CONTEXT, SpanKind, SpanStatusCode, TraceFlags, trace } from '@opentelemetry/api';
+import { ExportResultCode } from '@opentelemetry/core';
+import { OTLPTraceExporter as JsonExporter } from '@opentelemetry/exporter-trace-otlp-http';
+import { OTLPTraceExporter as ProtobufExporter } from '@opentelemetry/exporter-trace-otlp-proto';
+import { detectResources, envDetector, resourceFromAttributes } from '@opentelemetry/resources';
+import { BasicTracerProvider, BatchSpanProcessor, type SpanExporter } from '@opentelemetry/sdk-trace-base';
+import type { Logger } from '../../base/index.js';
+import type { Span } from '../api/index.js';
+
+/** The SDK may repeat a warning with each batch, and a collector chooses the text of some. */
+const maxWarnings = 32;
+
+export type ExportSettings = {
+  /** It may contain a password. */
+  readonly url: string;
+  readonly protocol: 'http/json' | 'http/protobuf';
+  readonly batches: NonNullable<ConstructorParameters<typeof BatchSpanProcessor>[1]>;
+};
+
+export type ExportParts = {
+  readonly logger: Logger;
+  readonly nodeId: string;
+  readonly cluster: string;
+  readonly version: string;
+};
+
+/** Logs each of the SDK's warnings once. Those that differ only in numbers count as one. */
+function logWarnings(logger: Logger): void {
+  const logged = new Set<string>();
+  const warn = (...parts: readonly unknown[]): void => {
+    const message = parts.filter((part) => typeof part === 'string').join(' ');
+    const kind = message.replace(/\d+/g, '');
+    if (logged.has(kind) || logged.size >= maxWarnings) return;
+    logged.add(kind);
+    logger.warn({}, `OpenTelemetry: ${message}`);
+  };
+  // The SDK discards a malformed OTEL_RESOURCE_ATTRIBUTES with a mere debug message.
+  const debug = (message: string): void => {
+    if (message.startsWith('EnvDetector failed')) warn(message);
+  };
+  const ignore = (): void => {};
+  diag.setLogger(
+    { error: warn, warn, info: ignore, debug, verbose: ignore },
+    { logLevel: DiagLogLevel.DEBUG, suppressOverrideMessage: true },
+  );
+}
+
+/** Logs only the first of consecutive failures, because a collector may be down for a long time. */
+function exporterOf({ url, protocol }: ExportSettings, logger: Logger): SpanExporter {
+  const exporter = protocol === 'http/json' ? new JsonExporter({ url }) : new ProtobufExporter({ url });
+  const { origin, pathname } = new URL(url);
+  let hasFailed = false;
+  return {
+    export: (spans, done) =>
+      exporter.export(spans, ({ code, error }) => {
+        const isFailure = code !== ExportResultCode.SUCCESS;
+        if (isFailure && !hasFailed) {
+          // The error of a name whose addresses all fail has only a code.
+          const reason = error?.message || (error as NodeJS.ErrnoException | undefined)?.code;
+          logger.warn({ to: origin + pathname, error: reason }, 'could not export trace spans: they are dropped');
+        }
+        hasFailed = isFailure;
+        // The processor does nothing with a failure but log it.
+        done({ code: ExportResultCode.SUCCESS });
+      }),
+    shutdown: () => exporter.shutdown(),
+  };
+}
+
+export function exportSpans(settings: ExportSettings, { logger, nodeId, cluster, version }: ExportParts) {
+  logWarnings(logger);
+  const defaults = resourceFromAttributes({
+    'service.name': 'ringraft',
+    'service.version': version,
+    'service.instance.id': `${cluster}/${nodeId}`,
+  });
+  const provider = new BasicTracerProvider({
+    resource: defaults.merge(detectResources({ detectors: [envDetector] })),
+    spanProcessors: [new BatchSpanProcessor(exporterOf(settings, logger), { ...settings.batches })],
+  });
+  const tracer = provider.getTracer('ringraft', version);
+  const note = ({ parent, name, bucket, beganAtMs, tookMs, error }: Span): void => {
+    const caller = trace.setSpanContext(ROOT_CONTEXT, { ...parent, traceFlags: TraceFlags.SAMPLED, isRemote: true });
+    const attributes = { 'db.system.name': 'ringraft', 'db.operation.name': name, 'db.namespace': bucket };
+    const options = { kind: SpanKind.SERVER, startTime: beganAtMs, attributes };
+    const span = tracer.startSpan(`${name} ${bucket}`.trim(), options, caller);
+    if (error !== undefined) span.setStatus({ code: SpanStatusCode.ERROR, message: error });
+    span.end(beganAtMs + tookMs);
+  };
+  return { note, shutDown: (): Promise<void> => provider.shutdown() };
+}

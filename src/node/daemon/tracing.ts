@@ -1,0 +1,106 @@
+/**
+ * Decides from the standard `OTEL_*` variables whether and where a node exports spans, and loads OpenTelemetry only if
+ * it does. As the specification requires, an empty variable counts as unset, and an invalid one is ignored with a
+ * warning. The SDK reads the variables that are not named here.
+ */
+import { type Clock, type Logger, messageOf } from '../../base/index.js';
+import type { Tracer } from '../api/index.js';
+import type { ExportParts, ExportSettings } from './opentelemetry.js';
+
+type Environment = Readonly<Record<string, string | undefined>>;
+
+/** The first is the default. */
+const protocols = ['http/json', 'http/protobuf'] as const;
+const defaultEndpoint = 'http://localhost:4318';
+/** A stopping node waits no longer for an unreachable collector, whatever the exporter's timeout is. */
+const maxFlushMs = 3000;
+
+export type Tracing = Tracer & {
+  /** Sends the buffered spans. Never rejects. */
+  stop(): Promise<void>;
+};
+
+class Variables {
+  constructor(
+    private readonly env: Environment,
+    private readonly logger: Logger,
+  ) {}
+
+  text(name: string): string | undefined {
+    return this.env[name]?.trim() || undefined;
+  }
+
+  /** The variable for traces takes precedence over the one for all signals. */
+  exporterName(suffix: string): string {
+    const own = `OTEL_EXPORTER_OTLP_TRACES_${suffix}`;
+    return this.text(own) === undefined ? `OTEL_EXPORTER_OTLP_${suffix}` : own;
+  }
+
+  /** Returns the supported words of a comma-separated list. */
+  words<Word extends string>(name: string, supported: readonly Word[]): readonly Word[] {
+    const given = this.text(name)?.split(',') ?? [];
+    return given.flatMap((text) => {
+      const word = supported.find((one) => one === text.trim().toLowerCase());
+      if (word === undefined) this.ignore(name, text, supported.join(' or '));
+      return word ?? [];
+    });
+  }
+
+  count(name: string, fallback: number): number {
+    const text = this.text(name);
+    if (text === undefined) return fallback;
+    if (/^[1-9]\d{0,8}$/.test(text)) return Number(text);
+    this.ignore(name, text, 'a whole number from 1 to 999999999');
+    return fallback;
+  }
+
+  private ignore(name: string, text: string, wanted: string): void {
+    this.logger.warn({}, `${name}=${text} is not supported, and is ignored: use ${wanted}`);
+  }
+}
+
+/** Returns undefined if tracing is off. */
+export function traceSettingsOf(env: Environment, logger: Logger): ExportSettings | undefined {
+  const variables = new Variables(env, logger);
+  if (variables.words('OTEL_SDK_DISABLED', ['true', 'false']).includes('true')) return undefined;
+  const exporters = variables.words('OTEL_TRACES_EXPORTER', ['otlp', 'none']);
+  const name = variables.exporterName('ENDPOINT');
+  const endpoint = variables.text(name) ?? (exporters.includes('otlp') ? defaultEndpoint : undefined);
+  if (endpoint === undefined || exporters.includes('none')) return undefined;
+  const url = name.includes('_TRACES_') ? endpoint : `${endpoint.replace(/\/$/, '')}/v1/traces`;
+  // The SDK would log the text with its password, and send the spans to its default address.
+  if (!/^https?:\/\//i.test(url) || !URL.canParse(url)) {
+    logger.warn({}, `${name} is not an http:// or https:// URL: no spans are exported`);
+    return undefined;
+  }
+  return {
+    url,
+    protocol: variables.words(variables.exporterName('PROTOCOL'), protocols)[0] ?? protocols[0],
+    batches: {
+      scheduledDelayMillis: variables.count('OTEL_BSP_SCHEDULE_DELAY', 2000),
+      exportTimeoutMillis: variables.count('OTEL_BSP_EXPORT_TIMEOUT', 30_000),
+      maxQueueSize: variables.count('OTEL_BSP_MAX_QUEUE_SIZE', 4096),
+      maxExportBatchSize: variables.count('OTEL_BSP_MAX_EXPORT_BATCH_SIZE', 512),
+    },
+  };
+}
+
+/** Returns undefined if tracing is off. It takes no environment, because the SDK always reads that of the process. */
+export async function startTracing(parts: ExportParts & { readonly clock: Clock }): Promise<Tracing | undefined> {
+  const { clock, logger } = parts;
+  const settings = traceSettingsOf(process.env, logger);
+  if (settings === undefined) return undefined;
+  const { exportSpans } = await import('./opentelemetry.js');
+  const { note, shutDown } = exportSpans(settings, parts);
+  const stop = (): Promise<void> =>
+    new Promise((resolve) => {
+      const timer = clock.after(maxFlushMs, resolve);
+      void shutDown()
+        .catch((error: unknown) => logger.warn({ error: messageOf(error) }, 'could not export the last trace spans'))
+        .then(() => {
+          timer.cancel();
+          resolve();
+        });
+    });
+  return { note, stop };
+}

@@ -1,6 +1,7 @@
 export { BackupReporter } from './backup-reporter.js';
 export { type BucketSize, measureBucket } from './bucket-size.js';
 export { fetchBucket, fetchBuckets, runBucketCommand, type ShownBucket, shownBucket } from './buckets.js';
+export { fetchLeases } from './leases.js';
 export {
   fetchMap,
   fetchMapHistory,
@@ -12,6 +13,9 @@ export {
   viewIfManaged,
 } from './manager-requests.js';
 export { checkSameSettings, createBucketIfMissing } from './missing-buckets.js';
+export { askTraffic, bucketNameIn } from './node-traffic.js';
+export { parseSetting } from './setting-text.js';
+export { mainStepsOf, slowestOf } from './slow-operations.js';
 export {
   createUniqueIndex,
   type EqualValues,

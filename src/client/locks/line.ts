@@ -61,7 +61,7 @@ type Contender = {
   readonly isHolding: boolean;
 };
 
-function contenderAtPlace({ places }: Line, item: ScanItem): Contender {
+export function contenderAtPlace({ places }: Line, item: ScanItem): Contender {
   const { revision } = item;
   const key = item.key.toString();
   const ticket = /^\{"holding":(\d{1,16})\}$/.exec(item.value.toString('latin1'))?.[1];

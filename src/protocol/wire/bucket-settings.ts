@@ -131,6 +131,10 @@ export type BucketSetting = {
   readonly isBasic?: true;
   /** Only leaderless buckets have the setting. The cluster map keeps it in `merging`. */
   readonly isLeaderless?: true;
+  /** Leaderless buckets refuse the setting. */
+  readonly needsLeaders?: true;
+  /** The setting cannot change once the bucket exists. */
+  readonly isFixed?: true;
   /** The setting is dropped unless this other setting is in use. */
   readonly needs?: BucketSettingName;
   /** The feature that the cluster must support before a bucket uses the setting. */
@@ -170,6 +174,7 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
     words: bucketLevels,
     default: 'linearizable',
     isBasic: true,
+    needsLeaders: true,
     about: 'Consistency level of reads that specify none; not for leaderless buckets',
     flag: 'level',
     help: 'Default consistency level of reads',
@@ -224,6 +229,7 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
     kind: 'size',
     expected: 'bytes, or 0 for no bound',
     feature: 'caches',
+    needsLeaders: true,
     about: 'Quota for the total size of keys, values and versions; 0 means none; not for leaderless buckets',
     flag: 'max-bytes',
     help: 'Quota for the total size of keys and values, such as 1GiB; 0 for no quota',
@@ -234,6 +240,7 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
     kind: 'policy',
     words: policyWords,
     needs: 'maxBytes',
+    needsLeaders: true,
     about: 'Eviction policy above maxBytes; if unset, writes that add data are refused',
     flag: 'evict',
     help: `Eviction policy at the quota: ${policyWords.join(', ')}. No value means auto, which is ${defaultEvictionPolicy}; none rejects writes`,
@@ -246,6 +253,7 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
     expected: `versions, 1 to ${maxVersions}`,
     default: 1,
     feature: 'history',
+    needsLeaders: true,
     about: 'Number of versions kept for each key, including the newest; not for leaderless buckets',
     flag: 'history',
     help: `Number of versions to keep per key, including the current one: 1 to ${maxVersions} [default: 1]`,
@@ -254,6 +262,8 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
   ordered: {
     kind: 'boolean',
     feature: 'orderedBuckets',
+    needsLeaders: true,
+    isFixed: true,
     about: 'Whether all keys are in one shard and share one sequence of revisions; cannot be changed later',
     flag: 'ordered',
     help: 'Keep all keys in one shard, with one sequence of revisions, as JetStream does; cannot be changed later',
@@ -265,6 +275,7 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
     expected: `milliseconds, at most ${maxTtlMs}`,
     needs: 'ordered',
     feature: 'orderedBuckets',
+    needsLeaders: true,
     about:
       'How long an ordered bucket keeps the marker of an expired key; 0 means its TTL, from one minute to one hour',
     flag: 'marker-ttl',
@@ -274,6 +285,7 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
     kind: 'switch',
     default: false,
     feature: 'announcements',
+    needsLeaders: true,
     about: 'Whether each change is published on <subjectPrefix>-changed.<bucket>.<key>; not for leaderless buckets',
     flag: 'announce',
     help: 'Publish each change on NATS; off disables it',
@@ -299,6 +311,7 @@ const table: { readonly [Name in BucketSettingName]: Omit<BucketSetting, 'name'>
     kind: 'choice',
     words: mergeKinds,
     isLeaderless: true,
+    isFixed: true,
     about: 'How a leaderless bucket merges concurrent writes',
     flag: 'merge',
     help: 'Leaderless: how concurrent writes are resolved [default: siblings]',

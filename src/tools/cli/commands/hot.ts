@@ -1,11 +1,11 @@
 /** kvctl hot: shows the hot keys and hot shards. */
 
 import { formatCount } from '../../../base/text/index.js';
+import { askTraffic, bucketNameIn } from '../../../client/admin/index.js';
 import { colorsFor, exitCodes, inOneLine, json, table, write } from '../../terminal/index.js';
 import type { Command } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { adviceOn, type Rates, trafficOf } from '../parts/hot-keys.js';
-import { askTraffic, bucketNameIn } from '../parts/node-traffic.js';
 
 const maxKeys = 10;
 const maxShards = 5;

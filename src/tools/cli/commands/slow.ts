@@ -1,69 +1,31 @@
 /** kvctl slow: the slow log. Shows the slowest operations of the last hour, with the time spent in each step. */
 
 import { formatTime, parseCount } from '../../../base/text/index.js';
+import { askTraffic, bucketNameIn, mainStepsOf, slowestOf } from '../../../client/admin/index.js';
 import { nameOfKind } from '../../../protocol/operations/index.js';
-import {
-  isReadKind,
-  type OperationKind,
-  type OperationStep,
-  operationSteps,
-  type SlowOperation,
-} from '../../../protocol/wire/index.js';
+import type { SlowOperation } from '../../../protocol/wire/index.js';
 import { colorsFor, exitCodes, inOneLine, json, table, write } from '../../terminal/index.js';
 import { type Command, text } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
-import { askTraffic, bucketNameIn } from '../parts/node-traffic.js';
-
-type NodeSlowOperation = SlowOperation & { readonly node: string };
 
 const milliseconds = (ms: number): string => `${ms < 10 ? ms.toFixed(1) : Math.round(ms)} ms`;
 
-const stepWords: Readonly<Record<OperationStep, string>> = {
-  lockedMs: 'behind a transaction',
-  queuedMs: 'before the log',
-  loggedMs: 'to write the log',
-  majorityMs: 'for the majority',
-  appliedMs: 'to apply it',
-  leaderMs: 'to ask who leads',
-  stateMs: 'for the state',
-  valueMs: 'to read the value',
-  answerMs: 'to answer',
-};
-
-/** Steps that take no more than this fraction of the total time are omitted. */
-const minShare = 0.05;
-
-/** Formats the time spent in each step, in execution order. */
-function stepsOf({ kind, tookMs, waitedMs, steps }: SlowOperation): string {
-  if (steps !== undefined) {
-    return operationSteps
-      .filter((step) => (steps[step] ?? 0) > tookMs * minShare)
-      .map((step) => `${milliseconds(steps[step] ?? 0)} ${stepWords[step]}`)
-      .join(', ');
-  }
-  // A node of an older release reports only two steps.
-  if (waitedMs === undefined) return '';
-  const [before, behind] = isReadKind(kind as OperationKind)
-    ? ['until it was sure to show the newest', 'to find the value']
-    : ['until it was in the log', 'until a majority had it and it was done'];
-  return `${milliseconds(waitedMs)} ${before}, ${milliseconds(tookMs - waitedMs)} ${behind}`;
-}
+const stepsOf = (operation: SlowOperation): string =>
+  mainStepsOf(operation)
+    .map(({ ms, text }) => `${milliseconds(ms)} ${text}`)
+    .join(', ');
 
 async function run(context: Context): Promise<number> {
   const { io, args, timeoutMs } = context;
   const limit = parseCount(text(args, 'limit'), '--limit');
   context.warnOfBucketOption();
   const { map, nodes, silent } = await askTraffic(await context.connect(), timeoutMs);
-  const slowest = nodes
-    .flatMap(({ node, slow }): readonly NodeSlowOperation[] => slow.map((one) => ({ ...one, node })))
-    .sort((a, b) => b.tookMs - a.tookMs)
-    .slice(0, limit)
-    .map(({ key, ...one }) => ({
-      ...one,
-      key: context.keyText(Buffer.from(key, 'base64')),
-      operation: nameOfKind(one.kind),
-      bucket: bucketNameIn(map, one.bucketId),
-    }));
+  const slowest = slowestOf(nodes, limit).map(({ key, ...one }) => ({
+    ...one,
+    key: context.keyText(Buffer.from(key, 'base64')),
+    operation: nameOfKind(one.kind),
+    bucket: bucketNameIn(map, one.bucketId),
+  }));
   if (args.output === 'json') {
     await write(io.out, json({ slow: slowest.map(({ kind: _kind, bucketId: _id, ...shown }) => shown), silent }));
     return exitCodes.ok;

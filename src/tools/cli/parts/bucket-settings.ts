@@ -1,7 +1,7 @@
 /** Bucket settings: their command-line options, parsing and display. */
-import { formatDuration, RingraftError } from '../../../base/index.js';
-import { formatSize, parseCount, parseDuration, parseSize, parseSwitch } from '../../../base/text/index.js';
-import { type ShownBucket, shownBucket } from '../../../client/admin/index.js';
+import { formatDuration } from '../../../base/index.js';
+import { formatSize } from '../../../base/text/index.js';
+import { parseSetting, type ShownBucket, shownBucket } from '../../../client/admin/index.js';
 import {
   type BucketSetting,
   bucketSettingList,
@@ -35,36 +35,13 @@ export function settingOptions(parser: Argv): Argv {
 export const typedSettings = bucketSettingList.filter(({ isBasic }) => !isBasic).map(({ flag }) => flag);
 
 /** Parses the option of one setting. Given without a value, a switch means `on` and a policy means `auto`. */
-function valueGiven(args: Arguments, { kind, words = [], flag }: BucketSetting): unknown {
+function valueGiven(args: Arguments, setting: BucketSetting): unknown {
+  const { kind, flag } = setting;
   const text = optionalText(args, flag);
   if (text === undefined) return undefined;
-  switch (kind) {
-    case 'choice':
-    case 'text':
-      return text;
-    case 'labels':
-      try {
-        return JSON.parse(text);
-      } catch {
-        throw new RingraftError('BAD_REQUEST', `--${flag} is a JSON object, such as {"owner":"shop"}, not ${text}`);
-      }
-    case 'boolean':
-      return optionalFlag(args, flag);
-    case 'switch':
-      return parseSwitch(text || 'on', `--${flag}`);
-    case 'duration':
-      return parseDuration(text, 0);
-    case 'size':
-      return parseSize(text);
-    case 'count':
-      return parseCount(text, `--${flag}`, 1);
-    case 'fraction':
-      if (/^\d*\.?\d+$/.test(text) && Number(text) <= 1) return Number(text);
-      throw new RingraftError('BAD_REQUEST', `--${flag} is a number from 0 to 1, not ${text}`);
-    case 'policy':
-      if (words.includes(text || 'auto')) return text || 'auto';
-      throw new RingraftError('BAD_REQUEST', `--${flag} is one of ${words.join(', ')}, not ${text}`);
-  }
+  if (kind === 'boolean') return optionalFlag(args, flag);
+  const implied = kind === 'switch' ? 'on' : kind === 'policy' ? 'auto' : '';
+  return parseSetting(setting, text || implied, `--${flag}`);
 }
 
 /** Returns only the settings that were given, so that all others stay unchanged. */

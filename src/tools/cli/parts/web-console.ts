@@ -1,9 +1,9 @@
 /** Starts the web console with kvctl's messages for findings and hot keys. */
+import { askTraffic, bucketNameIn } from '../../../client/admin/index.js';
 import type { RingraftClient } from '../../../client/direct/index.js';
 import { type BusyKeys, type ConsoleParts, startConsole } from '../../console/index.js';
 import { findingText } from './findings.js';
 import { adviceOn, trafficOf } from './hot-keys.js';
-import { askTraffic, bucketNameIn } from './node-traffic.js';
 
 /**
  * The timeout for traffic statistics. It is short so that an unresponsive node does not stall the console's polling.

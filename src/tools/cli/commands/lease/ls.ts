@@ -1,6 +1,7 @@
 /** kvctl lease ls: lists the leases of a bucket. */
 
 import { formatAge } from '../../../../base/text/index.js';
+import { fetchLeases } from '../../../../client/admin/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import type { Command } from '../../frame/command.js';
 import { keyFields } from '../../parts/key-options.js';
@@ -20,18 +21,7 @@ export const ls: Command = {
   async run(context) {
     const { io, timeoutMs, args } = context;
     const client = await context.connect();
-    const { id } = await client.bucketNamed(args.bucket);
-    const { map } = await client.map(timeoutMs);
-    const nodes = [
-      ...new Set(map.shards.flatMap(({ replicas, leaving }) => [...replicas.map(({ nodeId }) => nodeId), ...leaving])),
-    ];
-    const answers = await Promise.allSettled(nodes.map((node) => client.leases(node, id, timeoutMs)));
-    const heard = answers.flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value] : []));
-    const leases = heard
-      .flatMap((answer) => answer.leases)
-      .map(({ name, ...facts }) => ({ name: Buffer.from(name, 'base64'), ...facts }))
-      .sort((one, other) => Buffer.compare(one.name, other.name));
-    const silent = nodes.filter((_, at) => answers[at]?.status === 'rejected');
+    const { leases, silent, isCut } = await fetchLeases(client, args.bucket, timeoutMs);
     if (args.output === 'json') {
       const shown = leases.map(({ name, ...facts }) => ({ ...keyFields(name), ...facts }));
       await write(io.out, json({ bucket: args.bucket, leases: shown, silent }));
@@ -43,7 +33,7 @@ export const ls: Command = {
       await write(io.out, table(columns, rows, colorsFor(io.out, io.env)));
     }
     if (silent.length > 0) io.err.write(`kvctl: no answer from ${silent.join(', ')}: leases may be missing\n`);
-    if (heard.some(({ more }) => more)) io.err.write('kvctl: there are more leases than can be listed\n');
+    if (isCut) io.err.write('kvctl: there are more leases than can be listed\n');
     return exitCodes.ok;
   },
 };

@@ -1,24 +1,16 @@
 /** kvctl mirror status: shows the replication lag of each mirror. */
 
 import { formatAge, formatCount } from '../../../../base/text/index.js';
+import { askMirrors, behindMs, otherBehindMs, type ShownMirror, stateOf } from '../../../../client/mirror/index.js';
 import { colorsFor, exitCodes, json, table, write } from '../../../terminal/index.js';
 import type { Command } from '../../frame/command.js';
-import { askMirrors, type ShownMirror, stateOf } from '../../parts/mirrors.js';
 
 const columns = [
   ...[{ name: 'BUCKET' }, { name: 'FOLLOWS' }, { name: 'STATE' }, { name: 'BEHIND', right: true }],
   ...[{ name: 'CHANGES', right: true }, { name: 'NODE' }],
 ];
 
-/** The replication lag, or undefined if the mirror has never caught up with its source. */
-const behindMs = ({ status }: ShownMirror, nowMs: number): number | undefined =>
-  status === undefined || status.wholeMs === 0 ? undefined : Math.max(0, nowMs - status.wholeMs);
-
 const isShared = ({ bucket }: ShownMirror): boolean => bucket.merging !== undefined;
-
-/** The replication lag of the other site: the time since it last had all the data of this site. */
-const otherBehindMs = ({ other }: ShownMirror, nowMs: number): number | undefined =>
-  other && Math.max(0, nowMs - other.wholeMs);
 
 function otherCell(mirror: ShownMirror, nowMs: number): string {
   const behind = otherBehindMs(mirror, nowMs);

@@ -1,0 +1,57 @@
+/** Merges the nodes' slow logs, and describes where an operation's time went. Pure. */
+import {
+  isReadKind,
+  type OperationKind,
+  type OperationStep,
+  operationSteps,
+  type SlowOperation,
+} from '../../protocol/wire/index.js';
+import type { ClusterTraffic } from './node-traffic.js';
+
+const stepWords: Readonly<Record<OperationStep, string>> = {
+  lockedMs: 'behind a transaction',
+  queuedMs: 'before the log',
+  loggedMs: 'to write the log',
+  majorityMs: 'for the majority',
+  appliedMs: 'to apply it',
+  leaderMs: 'to ask who leads',
+  stateMs: 'for the state',
+  valueMs: 'to read the value',
+  answerMs: 'to answer',
+};
+
+/** Steps that take no more than this fraction of the total time are omitted. */
+const minShare = 0.05;
+
+/** The steps that took a noticeable part of the time, in execution order. */
+export function mainStepsOf({
+  kind,
+  tookMs,
+  waitedMs,
+  steps,
+}: SlowOperation): readonly { readonly ms: number; readonly text: string }[] {
+  if (steps !== undefined) {
+    return operationSteps
+      .map((step) => ({ ms: steps[step] ?? 0, text: stepWords[step] }))
+      .filter(({ ms }) => ms > tookMs * minShare);
+  }
+  // A node of an older release reports only two steps.
+  if (waitedMs === undefined) return [];
+  const [before, behind] = isReadKind(kind as OperationKind)
+    ? (['until it was sure to show the newest', 'to find the value'] as const)
+    : (['until it was in the log', 'until a majority had it and it was done'] as const);
+  return [
+    { ms: waitedMs, text: before },
+    { ms: tookMs - waitedMs, text: behind },
+  ];
+}
+
+/** The `limit` slowest operations of all nodes, slowest first. */
+export const slowestOf = (
+  nodes: ClusterTraffic['nodes'],
+  limit: number,
+): readonly (SlowOperation & { readonly node: string })[] =>
+  nodes
+    .flatMap(({ node, slow }) => slow.map((one) => ({ ...one, node })))
+    .sort((one, other) => other.tookMs - one.tookMs)
+    .slice(0, limit);

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
 import type { PollResult } from '../../src/tools/console/messages/cluster.js';
-import type { KeyChanges, KeyPage } from '../../src/tools/console/messages/keys.js';
+import type { KeyChanges, KeyPage, TreePage } from '../../src/tools/console/messages/keys.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { startKvctlServer } from '../support/kvctl-server.js';
 import { readyCluster } from '../support/ready-cluster.js';
@@ -89,6 +89,47 @@ t.test('the console writes, lists and watches keys', async (t) => {
     return told.changes.length > 0;
   });
   t.match(changes, [{ row: { name: 'new/key', preview: 'live' } }]);
+});
+
+const read = async (path: string): Promise<unknown> => (await fetch(`${ui.url}${path}`)).json();
+
+t.test('the console browses, searches, counts and configures every kind of bucket', async (t) => {
+  for (const [bucket, settings] of Object.entries({
+    sharded: {},
+    ordered: { ordered: true },
+    merging: { mode: 'leaderless', writeQuorum: 3 },
+  } as const)) {
+    await client.manage({ op: 'createBucket', name: bucket, ...settings });
+    const users = Array.from({ length: 300 }, (_, at) => [`user/${at}`, `{"age":${at}}`] as const);
+    await client.putMany(bucket, [...users, ['z:1', 'x'], ['z:2', 'x']]);
+    const entries = [
+      { label: 'user/', hasMore: true },
+      { label: 'z:', keys: 2 },
+    ];
+    // A slow request ends after its first scan.
+    const first = (await read(`tree?bucket=${bucket}`)) as TreePage;
+    const rest =
+      first.next === null ? [] : ((await read(`tree?bucket=${bucket}&from=${first.next}`)) as TreePage).entries;
+    t.has([...first.entries, ...rest], entries, bucket);
+    const found = { rows: [{ name: 'user/299', preview: '{"age":299}' }], next: null };
+    t.has(await read(`search?bucket=${bucket}&text=R/299`), { ...found, searched: { keys: 302 } }, bucket);
+    t.has(await read(`search?bucket=${bucket}&text=:299&in=values`), found, bucket);
+    t.has(await read(`size?bucket=${bucket}&all=yes`), { keys: 302, isComplete: true }, bucket);
+    t.equal((await post('configure-bucket', { bucket, ttlMs: '1h' })).status, 200);
+    t.match(await cluster.output('bucket', 'config', bucket), /^ttl +1h$/m);
+    const { status } = await post('create-index', { bucket, index: 'age', on: '$.age' });
+    t.equal(status, bucket === 'merging' ? 400 : 200);
+    if (status === 200) t.has(await read(`find?bucket=${bucket}&index=age&where=>298`), found, bucket);
+  }
+});
+
+t.test('the console revokes a lease, but not a newer one of the same name', async (t) => {
+  const { revision } = await client.grant('ordered', '{w}/1', 600_000);
+  const lease = { bucket: 'ordered', lease: Buffer.from('{w}/1').toString('base64url'), typed: '{w}/1' };
+  t.not((await post('revoke', { ...lease, revision: revision + 1 })).status, 200);
+  t.has(await read(`lease?bucket=ordered&lease=${lease.lease}`), { keyCount: 0 });
+  t.equal((await post('revoke', { ...lease, revision })).status, 200);
+  t.equal(await client.lease('ordered', '{w}/1'), undefined);
 });
 
 t.test('a finished backup shows in status, the metrics and the console, and leaves the map as it is', async (t) => {

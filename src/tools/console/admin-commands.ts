@@ -31,9 +31,15 @@ export async function recommission(
 /** Creates a bucket with default settings. The manager validates the request. */
 export async function createBucket(
   { client, timeoutMs }: ConsoleParts,
-  { bucket, mode, merge }: AdminCommands['create-bucket'],
+  { bucket, mode, merge, ordered }: AdminCommands['create-bucket'],
 ): Promise<object> {
-  const request = { op: 'createBucket', name: bucket, mode, ...(merge === undefined ? {} : { merge }) } as const;
+  const request = {
+    op: 'createBucket',
+    name: bucket,
+    mode,
+    ...(merge && { merge }),
+    ...(ordered && { ordered }),
+  } as const;
   const { epoch } = await runBucketCommand(client, request, timeoutMs);
   return { epoch };
 }

@@ -88,9 +88,20 @@ function nodeNews({ status, state, id }: SurveyedNode, { map, view, rates }: See
   };
 }
 
-const bucketNews = ({ name, mode, merging, ttlMs, history = 1, indexes = [] }: MapBucket): BucketSummary => ({
+const bucketNews = ({
+  name,
+  mode,
+  merging,
+  ttlMs,
+  history = 1,
+  indexes = [],
+  ordered,
+  mirror,
+}: MapBucket): BucketSummary => ({
   ...{ name, mode, ttlMs, history, merge: merging?.kind ?? null },
   indexes: indexes.map((index) => index.name),
+  isOrdered: ordered === true,
+  source: mirror === undefined ? null : `${mirror.bucket} of ${mirror.from}`,
 });
 
 /** Keys with less than one operation per second are omitted: they are idle, or only the console reads them. */

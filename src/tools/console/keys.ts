@@ -8,9 +8,9 @@ import type { Queries } from './messages/requests.js';
 import type { ConsoleParts } from './parts.js';
 import { keyName, keyRow, keyVersion, shownValue } from './shown-keys.js';
 
-const pageKeys = 100;
+export const pageKeys = 100;
 /** A page ends once its values exceed this size. It always has at least one key. */
-const maxPageBytes = 4 * 1024 * 1024;
+export const maxPageBytes = 4 * 1024 * 1024;
 
 export const keyOf = (id: string): Buffer => Buffer.from(id, 'base64url');
 

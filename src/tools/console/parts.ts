@@ -29,3 +29,6 @@ export type ConsoleParts = {
   /** Fetches the hot keys and the advice about them. */
   readonly busyKeys: () => Promise<BusyKeys>;
 };
+
+/** The timeout of a request to all nodes. It is short, because an unresponsive node delays the whole response. */
+export const nodeTimeoutMs = 3000;

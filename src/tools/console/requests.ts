@@ -2,16 +2,22 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { createBucket, decommission, drain, lead, recommission, removeBucket } from './admin-commands.js';
 import { readFields, sendJson } from './bodies.js';
+import { configureBucket, createIndex, describeBucket, dropIndex, sizeOfBucket } from './buckets.js';
 import type { ClusterPoller } from './cluster-poller.js';
 import { checkedOrder, checkedQuery } from './fields.js';
 import { streamKeyChanges } from './key-changes.js';
+import { findByIndex, searchKeys } from './key-search.js';
+import { listFolder } from './key-tree.js';
 import { changeMerging, deleteKey, putBack, putKey } from './key-writes.js';
 import { sendFile, sendKeys, sendValue, sendVersions } from './keys.js';
+import { describeLease, listLeases, revokeLease } from './leases.js';
 import type { AdminCommands, Queries } from './messages/requests.js';
+import { listMirrors, listSlowOperations } from './monitoring.js';
 import type { ConsoleParts } from './parts.js';
 import { EventStream } from './streams.js';
 
-type Parts = ConsoleParts & { readonly poller: ClusterPoller };
+/** `closing` is aborted when the console ends. */
+type Parts = ConsoleParts & { readonly poller: ClusterPoller; readonly closing: AbortSignal };
 type Reads = {
   readonly [Path in keyof Queries]: (parts: Parts, query: Queries[Path], response: ServerResponse) => Promise<void>;
 };
@@ -28,8 +34,22 @@ async function streamPolls(poller: ClusterPoller, stream: EventStream): Promise<
   stream.signal.addEventListener('abort', stop);
 }
 
+const asJson =
+  <Query>(read: (parts: Parts, query: Query) => Promise<object>) =>
+  async (parts: Parts, query: Query, response: ServerResponse): Promise<void> =>
+    sendJson(response, 200, await read(parts, query));
+
 const reads: Reads = {
   keys: sendKeys,
+  tree: asJson(listFolder),
+  search: asJson(searchKeys),
+  find: asJson(findByIndex),
+  bucket: asJson(describeBucket),
+  size: asJson(sizeOfBucket),
+  leases: asJson(listLeases),
+  lease: asJson(describeLease),
+  mirrors: asJson(listMirrors),
+  slow: asJson(listSlowOperations),
   value: sendValue,
   file: sendFile,
   versions: sendVersions,
@@ -48,6 +68,10 @@ const writes: Writes = {
   decommission,
   'create-bucket': createBucket,
   'remove-bucket': removeBucket,
+  'configure-bucket': configureBucket,
+  'create-index': createIndex,
+  'drop-index': dropIndex,
+  revoke: revokeLease,
 };
 
 export const isQuery = (path: string): path is keyof Queries => Object.hasOwn(reads, path);

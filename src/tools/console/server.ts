@@ -61,19 +61,20 @@ export async function startConsole(parts: ConsoleParts, port: number): Promise<R
   const token = randomBytes(24).toString('base64url');
   const poller = new ClusterPoller(parts);
   const over = new AbortController();
+  const allParts = { ...parts, poller, closing: over.signal };
 
   async function answer({ path, query }: Admitted, request: IncomingMessage, response: ServerResponse): Promise<void> {
     const { method } = request;
     const page = pages.get(path);
     if (method === 'POST' && isOrder(path)) {
-      await answerOrder({ ...parts, poller }, path, { query, request, response });
+      await answerOrder(allParts, path, { query, request, response });
     } else if (method !== 'GET') {
       sendJson(response, 405, { error: { code: 'BAD_REQUEST', message: `no ${method} here`, happened: 'no' } });
     } else if (page !== undefined) {
       response.writeHead(200, { 'content-type': page.type });
       response.end(page.bytes);
     } else if (isQuery(path)) {
-      await answerQuery({ ...parts, poller }, path, { query, request, response });
+      await answerQuery(allParts, path, { query, request, response });
     } else {
       throw new RingraftError('NOT_FOUND', `the console has no ${path}`);
     }

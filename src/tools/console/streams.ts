@@ -30,7 +30,8 @@ export class EventStream {
   }
 
   tell(event: string, data: object): void {
-    if (!this.signal.aborted) this.response.write(`event: ${event}\ndata: ${JSON.stringify(data)}\n\n`);
+    if (this.signal.aborted || this.response.writableEnded) return;
+    this.response.write(`event: ${event}\ndata: ${JSON.stringify(data)}\n\n`);
   }
 
   /** Backpressure: if the page has fallen behind, waits until the buffer has drained or the page has disconnected. */
@@ -43,6 +44,7 @@ export class EventStream {
   }
 
   end(): void {
+    clearInterval(this.keepAlive);
     this.response.end();
   }
 }

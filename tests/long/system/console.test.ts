@@ -6,32 +6,18 @@
  */
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { accessSync, constants, mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { delimiter, join } from 'node:path';
+import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { type BrowserContext, chromium, type Page } from 'playwright-core';
+import type { BrowserContext, Page } from 'playwright-core';
 import t from 'tap';
+import { executablePath, launchBrowser } from './console-browser.js';
 
 const kvctlPath = join(import.meta.dirname, '..', '..', '..', 'bin', 'kvctl.js');
 const hangGuardMs = 600_000;
 const hangTimeoutMs = 60_000;
 
-function findBrowser(): string | undefined {
-  const names = ['chromium', 'chromium-browser', 'google-chrome', 'google-chrome-stable'];
-  const directories = (process.env.PATH ?? '').split(delimiter);
-  const paths = directories.flatMap((directory) => names.map((name) => join(directory, name)));
-  return [process.env.CHROME_BIN ?? '', ...paths].find((path) => {
-    try {
-      accessSync(path, constants.X_OK);
-      return path !== '';
-    } catch {
-      return false;
-    }
-  });
-}
-
-const executablePath = findBrowser();
 const directory = mkdtempSync(join(tmpdir(), 'ringraft-console-'));
 const env = { ...process.env, NATS_URL: '', KVCTL_TIMEOUT: '60s' };
 
@@ -66,9 +52,7 @@ async function test(): Promise<void> {
   await kvctl('put', '-b', 'people', 'anna', 'Oslo', '--field', 'city');
   const console = await startConsole();
   t.teardown(console.stop);
-  // Without these flags Chromium contacts its vendor's servers.
-  const args = ['--disable-background-networking', '--disable-component-update', '--disable-sync', '--disable-quic'];
-  const browser = await chromium.launch({ executablePath: executablePath as string, args });
+  const browser = await launchBrowser();
   t.teardown(() => browser.close());
   const context = await browser.newContext({ viewport: { width: 1280, height: 900 } });
   context.setDefaultTimeout(hangTimeoutMs);
@@ -123,13 +107,14 @@ async function test(): Promise<void> {
     await page.getByRole('link', { name: 'user/anna' }).click();
     await page.getByRole('button', { name: 'Edit' }).click();
     await kvctl('put', 'user/anna', 'from elsewhere');
-    await page.getByLabel('Value').fill('from here');
+    await page.getByLabel('Value').fill('"from here"');
     await page.getByLabel('Value').press('Control+Enter');
-    await page.getByText('Somebody was quicker').waitFor();
+    await page.getByText('Another client has changed this key').waitFor();
     t.equal(await kvctl('get', 'user/anna'), 'from elsewhere');
-    await page.getByRole('button', { name: 'Save' }).click();
+    await page.getByRole('button', { name: 'Save yours' }).click();
+    await page.getByRole('button', { name: 'Edit' }).waitFor();
     await page.locator('pre', { hasText: 'from here' }).waitFor();
-    t.equal(await kvctl('get', 'user/anna'), 'from here');
+    t.equal(await kvctl('get', 'user/anna'), '"from here"');
     await page.close();
   });
 

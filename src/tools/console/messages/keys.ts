@@ -10,6 +10,9 @@ export type BucketSummary = {
   /** The number of versions retained per key. */
   readonly history: number;
   readonly indexes: readonly string[];
+  readonly isOrdered: boolean;
+  /** The source of a mirror, such as `orders of paris`. Null for other buckets. */
+  readonly source: string | null;
 };
 
 export type KeyRow = {
@@ -32,6 +35,32 @@ export type KeyPage = {
   readonly rows: readonly KeyRow[];
   /** Whether more keys follow the last row. */
   readonly more: boolean;
+};
+
+/** The keys that share a prefix which ends with a separator. */
+export type KeyFolder = {
+  readonly type: 'folder';
+  /** The prefix, encoded like `KeyRow.id`. */
+  readonly id: string;
+  /** The part of the prefix after the parent folder. */
+  readonly label: string;
+  /** The number of keys, or a lower bound if `hasMore`. */
+  readonly keys: number;
+  readonly hasMore: boolean;
+};
+
+export type TreeEntry = KeyFolder | { readonly type: 'key'; readonly id: string; readonly label: string };
+
+/** One page of a folder's entries, in key order. `next` is the `from` of the next page, or null at the end. */
+export type TreePage = { readonly entries: readonly TreeEntry[]; readonly next: string | null };
+
+/** One page of search results. It may be empty although more results follow. */
+export type FoundPage = {
+  readonly rows: readonly KeyRow[];
+  /** The `after` of the next page, or null at the end. */
+  readonly next: string | null;
+  /** For a substring search: the number of keys that this request examined, and the name of the last one. */
+  readonly searched?: { readonly keys: number; readonly until: string };
 };
 
 export type ShownValue = {

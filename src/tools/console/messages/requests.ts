@@ -6,8 +6,10 @@ import {
   type OptionsOf,
   oneOf,
   optionKind,
+  optionKinds,
   orNull,
 } from '../../../base/index.js';
+import { type BucketSettingName, bucketSettingList } from '../../../protocol/wire/index.js';
 import type { BucketSummary } from './keys.js';
 
 export type RequestDescription = {
@@ -33,6 +35,7 @@ const base64 = textThat('base64', (value) => isEncoded(value, 'base64'));
 /** The bytes of a key, encoded like `KeyRow.id`. */
 const keyId = textThat('a key in base64url', (value) => value !== '' && isEncoded(value, 'base64url'));
 const digits = textThat('a whole number from 0 on', (value) => /^\d+$/.test(value) && Number.isSafeInteger(+value));
+const separators = textThat('one or more of the characters / . :', (value) => /^[/.:]+$/.test(value));
 const integer = optionKind<number>('a whole number', Number.isSafeInteger);
 const count = optionKind<number>('a whole number from 0 on', (value) => integer.accepts(value) && Number(value) >= 0);
 
@@ -45,10 +48,22 @@ const storedKey = { ...bucket, key: keyId };
 /** GET requests, by path. Their fields are query parameters, so all are text. */
 export const queryDescriptions = {
   keys: { required: bucket, optional: { prefix: text, after: keyId } },
+  /** The root has a `prefix`, and the other levels a `folder`. */
+  tree: { required: bucket, optional: { prefix: text, folder: keyId, from: keyId, separators } },
+  search: { required: { ...bucket, text: name }, optional: { in: oneOf(['keys', 'values']), after: keyId } },
+  /** `where` is a condition of `kvctl find` without the name of the index. */
+  find: { required: { ...bucket, index: name }, optional: { where: text, after: keyId } },
   value: { required: storedKey, optional: { revision: digits } },
   /** `value` is the index of a sibling. */
   file: { required: storedKey, optional: { revision: digits, value: digits } },
   versions: { required: storedKey },
+  bucket: { required: bucket },
+  size: { required: bucket, optional: { all: oneOf(['yes']) } },
+  /** `text` selects the leases whose names contain it. */
+  leases: { required: bucket, optional: { text } },
+  lease: { required: { ...bucket, lease: keyId } },
+  mirrors: {},
+  slow: {},
   looks: {},
   /** `until` is the last key that the page shows, if more keys follow it. */
   changes: { required: bucket, optional: { prefix: text, until: keyId } },
@@ -68,6 +83,11 @@ const typed = { typed: text };
 const node = { node: name };
 const bucketMode = oneOf<BucketSummary['mode']>(['consistent', 'available', 'leaderless']);
 const mergeKind = oneOf<NonNullable<BucketSummary['merge']>>(['siblings', 'newest', 'counter', 'set', 'flag', 'map']);
+/** Each setting is sent as the user typed it, such as `1h` for `ttlMs`. */
+const settings = Object.fromEntries(bucketSettingList.map((setting) => [setting.name, text])) as Record<
+  BucketSettingName,
+  typeof text
+>;
 
 /** POST requests, by path. Their fields are a JSON object. */
 export const orderDescriptions = {
@@ -78,8 +98,16 @@ export const orderDescriptions = {
   drain: { required: { ...node, ...typed } },
   recommission: { required: node },
   decommission: { required: { ...node, ...typed } },
-  'create-bucket': { required: { ...bucket, mode: bucketMode }, optional: { merge: mergeKind } },
+  'create-bucket': {
+    required: { ...bucket, mode: bucketMode },
+    optional: { merge: mergeKind, ordered: optionKinds.flag },
+  },
   'remove-bucket': { required: { ...bucket, ...typed } },
+  'configure-bucket': { required: bucket, optional: { ...settings, ...typed } },
+  'create-index': { required: { ...bucket, index: name, on: name }, optional: { unique: optionKinds.flag } },
+  'drop-index': { required: { ...bucket, index: name, ...typed } },
+  /** `revision` is that of the grant, so that a newer lease of the same name is not revoked. */
+  revoke: { required: { ...bucket, lease: keyId, revision: count, ...typed } },
 } as const satisfies Record<string, RequestDescription>;
 
 /**

@@ -4,13 +4,27 @@ import { type Address, addressOf, useAddress } from './address.js';
 import { BucketsView } from './buckets-view.js';
 import { ClusterView } from './cluster-view.js';
 import { KeysView } from './keys-view.js';
+import { LocksView } from './locks-view.js';
+import { MirrorsView } from './mirrors-view.js';
 import { type Polls, useLooks } from './polls.js';
+import { SlowView } from './slow-view.js';
 
 const views = [
   { name: '', title: 'Cluster' },
   { name: 'keys', title: 'Keys' },
   { name: 'buckets', title: 'Buckets' },
+  { name: 'locks', title: 'Locks' },
+  { name: 'mirrors', title: 'Mirrors' },
+  { name: 'slow', title: 'Slow log' },
 ] as const;
+
+const dataViews = new Map([
+  ['keys', KeysView],
+  ['buckets', BucketsView],
+  ['locks', LocksView],
+  ['mirrors', MirrorsView],
+  ['slow', SlowView],
+]);
 
 const stateOf = ({ cluster, failure }: Polls): 'unknown' | 'well' | 'unwell' => {
   if (failure !== undefined) return 'unwell';
@@ -20,12 +34,13 @@ const stateOf = ({ cluster, failure }: Polls): 'unknown' | 'well' | 'unwell' => 
 
 function View({ view, query, looks }: Address & { readonly looks: Polls }) {
   const { cluster } = looks;
-  if (cluster === undefined || (view !== 'keys' && view !== 'buckets')) return <ClusterView {...looks} />;
+  const Shown = dataViews.get(view);
+  if (cluster === undefined || Shown === undefined) return <ClusterView {...looks} />;
   const { buckets } = cluster;
   return (
     <>
       {looks.failure === undefined ? null : <p class="failure">{looks.failure}</p>}
-      {view === 'keys' ? <KeysView buckets={buckets} query={query} /> : <BucketsView buckets={buckets} />}
+      <Shown buckets={buckets} query={query} />
     </>
   );
 }

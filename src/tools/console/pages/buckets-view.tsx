@@ -2,37 +2,36 @@
 import { useState } from 'preact/hooks';
 import type { BucketSummary } from '../messages/keys.js';
 import { addressOf } from './address.js';
+import { type Kind, kinds, kindText } from './bucket-kinds.js';
+import { keysText, type Measured, sizeText, useSizes } from './bucket-sizes.js';
+import { BucketTags, BucketView } from './bucket-view.js';
 import { messageOf, order } from './http-client.js';
 import { ageText } from './quantities.js';
 import { TypedConsent } from './typed-consent.js';
 
-type Kind = Exclude<BucketSummary['mode'], 'leaderless'> | NonNullable<BucketSummary['merge']>;
-
-/** The label of each bucket mode. Leaderless buckets have one label per merge kind. */
-const kinds: Readonly<Record<Kind, string>> = {
-  consistent: 'consistent: never an old value',
-  available: 'available: an old value before none',
-  siblings: 'leaderless: values side by side',
-  newest: 'leaderless: the newest value',
-  counter: 'leaderless: counters',
-  set: 'leaderless: sets',
-  flag: 'leaderless: flags',
-  map: 'leaderless: maps',
-};
-
-function Row({ bucket }: { readonly bucket: BucketSummary }) {
-  const { name, mode, merge, ttlMs, history, indexes } = bucket;
+function Row({ bucket, measured }: { readonly bucket: BucketSummary; readonly measured: Measured | undefined }) {
+  const { name, ttlMs, history, indexes } = bucket;
   const [isAsking, setIsAsking] = useState(false);
   return (
     <tr>
       <th scope="row">
         <a href={addressOf('keys', { bucket: name })}>{name}</a>
+        <BucketTags bucket={bucket} />
       </th>
-      <td data-title="Kind">{kinds[merge ?? (mode as Kind)]}</td>
+      <td data-title="Kind">{kindText(bucket)}</td>
+      <td data-title="Keys" class="figure" title={measured?.failure}>
+        {keysText(measured)}
+      </td>
+      <td data-title="Size" class="figure">
+        {sizeText(measured)}
+      </td>
       <td data-title="Time to live">{ttlMs === 0 ? 'values stay' : ageText(ttlMs)}</td>
       <td data-title="Versions kept">{history}</td>
       <td data-title="Indexes">{indexes.join(', ') || 'none'}</td>
       <td class="orders">
+        <a class="button" href={addressOf('buckets', { bucket: name })}>
+          Settings
+        </a>
         <button type="button" class="danger" onClick={() => setIsAsking(true)}>
           Remove ...
         </button>
@@ -54,14 +53,15 @@ function Row({ bucket }: { readonly bucket: BucketSummary }) {
 function NewBucket() {
   const [name, setName] = useState('');
   const [kind, setKind] = useState<Kind>('consistent');
+  const [ordered, setOrdered] = useState(false);
+  const isLeaderless = kind !== 'consistent' && kind !== 'available';
   const [said, setSaid] = useState<string>();
   const create = async (event: Event): Promise<void> => {
     event.preventDefault();
-    const isLeaderless = kind !== 'consistent' && kind !== 'available';
     try {
       await order('create-bucket', {
         bucket: name,
-        ...(isLeaderless ? { mode: 'leaderless', merge: kind } : { mode: kind }),
+        ...(isLeaderless ? { mode: 'leaderless', merge: kind } : { mode: kind, ordered }),
       });
       setName('');
       setSaid(undefined);
@@ -86,6 +86,16 @@ function NewBucket() {
           </option>
         ))}
       </select>
+      {isLeaderless ? null : (
+        <label class="line">
+          <input
+            type="checkbox"
+            checked={ordered}
+            onChange={({ currentTarget }) => setOrdered(currentTarget.checked)}
+          />
+          <span>ordered</span>
+        </label>
+      )}
       <button type="submit" disabled={name === ''}>
         Create
       </button>
@@ -98,15 +108,16 @@ function NewBucket() {
   );
 }
 
-export function BucketsView({ buckets }: { readonly buckets: readonly BucketSummary[] }) {
+function AllBuckets({ buckets }: { readonly buckets: readonly BucketSummary[] }) {
+  const sizes = useSizes(buckets.map(({ name }) => name));
   return (
     <section class="card">
       <h2>Buckets</h2>
-      <table class="rows">
+      <table class="rows buckets">
         <thead>
           <tr>
-            {['Bucket', 'Kind', 'Time to live', 'Versions kept', 'Indexes'].map((title) => (
-              <th key={title} scope="col">
+            {['Bucket', 'Kind', 'Keys', 'Size', 'Time to live', 'Versions kept', 'Indexes'].map((title) => (
+              <th key={title} scope="col" class={title === 'Keys' || title === 'Size' ? 'figure' : undefined}>
                 {title}
               </th>
             ))}
@@ -115,11 +126,28 @@ export function BucketsView({ buckets }: { readonly buckets: readonly BucketSumm
         </thead>
         <tbody>
           {buckets.map((bucket) => (
-            <Row key={bucket.name} bucket={bucket} />
+            <Row key={bucket.name} bucket={bucket} measured={sizes.get(bucket.name)} />
           ))}
         </tbody>
       </table>
       <NewBucket />
     </section>
+  );
+}
+
+export function BucketsView({
+  buckets,
+  query,
+}: {
+  readonly buckets: readonly BucketSummary[];
+  readonly query: URLSearchParams;
+}) {
+  const named = query.get('bucket');
+  if (named === null) return <AllBuckets buckets={buckets} />;
+  const bucket = buckets.find(({ name }) => name === named);
+  return bucket === undefined ? (
+    <p class="quiet hint">There is no bucket {named}.</p>
+  ) : (
+    <BucketView key={named} bucket={bucket} />
   );
 }

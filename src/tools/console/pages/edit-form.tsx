@@ -4,11 +4,13 @@
  */
 import { useState } from 'preact/hooks';
 import type { BucketSummary, KeyValue } from '../messages/keys.js';
-import { messageOf, order, Refused } from './http-client.js';
-import { indentedJson } from './json-text.js';
+import { BothValues, type Conflict, currentValue, isSameValue } from './conflict.js';
+import { isRefusal, messageOf, order } from './http-client.js';
+import { brokenJson, indentedJson } from './json-text.js';
+import { JsonWarning } from './json-warning.js';
 import { ageText } from './quantities.js';
-import { bytesOf, contentOf, ValueField } from './value-field.js';
-import { toBase64 } from './value-forms.js';
+import { bytesOf, type Content, contentOf, ValueField } from './value-field.js';
+import { idOf, toBase64 } from './value-forms.js';
 
 type Props = {
   readonly bucket: BucketSummary;
@@ -27,48 +29,66 @@ const isJson = (text: string): boolean => {
   }
 };
 
-function conflictText(revision: number, isNew: boolean): string {
-  if (revision === 0) return 'It was deleted meanwhile';
-  return isNew ? 'There is such a key already' : `Somebody was quicker: it has revision ${revision} now`;
-}
-
-export function EditForm({ bucket, value, onDone, onCancel }: Props) {
+export function EditForm({ bucket, value: newest, onDone, onCancel }: Props) {
+  // The key may change during the edit. The write must refer to the value that the edit began with.
+  const [value] = useState(newest);
   const [name, setName] = useState('');
   const [content, setContent] = useState(() => contentOf(value));
   const [ttl, setTtl] = useState('');
   const [staysSo, setStaysSo] = useState(true);
-  const [base, setBase] = useState(value?.revision ?? 0);
+  const [conflict, setConflict] = useState<Conflict>();
+  const [warning, setWarning] = useState<{ readonly text: string; readonly content: Content }>();
   const [failure, setFailure] = useState<string>();
   const [isBusy, setIsBusy] = useState(false);
   const expiresAtMs = value?.expiresAtMs ?? null;
 
-  const save = async (event: Event): Promise<void> => {
-    event.preventDefault();
-    if (isBusy) return;
-    setIsBusy(true);
+  const id = value?.id ?? idOf(name);
+  const shownConflict = conflict?.id === id ? conflict : undefined;
+  const shownWarning = warning?.content === content ? warning.text : undefined;
+
+  /** Replaces `base`, or creates the key if that is undefined. Shows both values if the key has changed since. */
+  const write = async (bytes: Uint8Array, base: KeyValue | undefined): Promise<void> => {
+    // A leaderless bucket has no conditional writes, so compare first.
+    if (bucket.merge !== null) {
+      const theirs = await currentValue(bucket.name, id);
+      if (!isSameValue(theirs, base)) return setConflict({ id, theirs });
+    }
+    const life = expiresAtMs !== null && staysSo ? { expiresAtMs } : { ttl };
+    const condition = { revision: base?.revision ?? 0, context: base?.context ?? null };
     try {
-      const which = value === undefined ? { name } : { key: value.id, context: value.context };
-      const life = expiresAtMs !== null && staysSo ? { expiresAtMs } : { ttl };
-      const { id } = await order('put', {
-        ...{ bucket: bucket.name, revision: base, base64: toBase64(bytesOf(content)) },
-        ...which,
-        ...life,
-      });
+      await order('put', { bucket: bucket.name, key: id, base64: toBase64(bytes), ...condition, ...life });
       onDone(id);
     } catch (error) {
-      setIsBusy(false);
-      const found = error instanceof Refused && error.code === 'CONFLICT' ? error.told.fields.revision : undefined;
-      if (typeof found !== 'number') return setFailure(messageOf(error));
-      setBase(found);
-      setFailure(
-        `${conflictText(found, value === undefined)}. Nothing was written. Save again to write yours all the same.`,
-      );
+      if (!isRefusal(error, 'CONFLICT') || typeof error.told.fields.revision !== 'number') throw error;
+      setConflict({ id, theirs: await currentValue(bucket.name, id) });
     }
   };
+  const save = async ({ overwrites = false, isWarned = false }): Promise<void> => {
+    if (isBusy) return;
+    setIsBusy(true);
+    setFailure(undefined);
+    try {
+      const bytes = bytesOf(content);
+      const before = value?.shown[0];
+      const isTyped = content.form === 'text';
+      const problem =
+        isTyped || before?.type === 'json' ? brokenJson(new TextDecoder().decode(bytes), before) : undefined;
+      if (problem !== undefined && !isWarned) setWarning({ text: problem, content });
+      else await write(bytes, overwrites && shownConflict !== undefined ? shownConflict.theirs : value);
+    } catch (error) {
+      setFailure(messageOf(error));
+    }
+    setIsBusy(false);
+  };
+  const isWarned = shownWarning !== undefined;
   return (
     <form
       class="edit"
-      onSubmit={save}
+      onSubmit={(event) => {
+        event.preventDefault();
+        // Overriding a conflict or a warning takes a button of its own, so that a repeated Ctrl+Enter does neither.
+        void save({});
+      }}
       onKeyDown={(event) => {
         if (event.key === 'Escape') onCancel();
         if (event.key === 'Enter' && (event.ctrlKey || event.metaKey)) event.currentTarget.requestSubmit();
@@ -91,6 +111,9 @@ export function EditForm({ bucket, value, onDone, onCancel }: Props) {
           </label>
         </>
       ) : null}
+      {shownConflict === undefined ? null : (
+        <BothValues bucket={bucket.name} conflict={shownConflict} isNew={value === undefined} mine={content} />
+      )}
       <ValueField content={content} onContent={setContent} hasFocus={value !== undefined} />
       {expiresAtMs === null ? null : (
         <label class="line">
@@ -121,10 +144,28 @@ export function EditForm({ bucket, value, onDone, onCancel }: Props) {
           {failure}
         </p>
       )}
+      {isWarned ? <JsonWarning problem={shownWarning} hasIndexes={bucket.indexes.length > 0} /> : null}
       <footer class="actions">
-        <button type="submit" class="main" disabled={isBusy || (value === undefined && name === '')} title="Ctrl+Enter">
-          Save
-        </button>
+        {shownConflict === undefined && !isWarned ? (
+          <button key="save" type="submit" class="main" disabled={isBusy || id === ''} title="Ctrl+Enter">
+            Save
+          </button>
+        ) : (
+          <button
+            key="override"
+            type="button"
+            class="caution"
+            disabled={isBusy}
+            onClick={() => save({ overwrites: true, isWarned })}
+          >
+            {shownConflict === undefined ? 'Save anyway' : isWarned ? 'Save yours anyway' : 'Save yours'}
+          </button>
+        )}
+        {shownConflict === undefined ? null : (
+          <button type="button" onClick={() => (shownConflict.theirs === undefined ? onCancel() : onDone(id))}>
+            {shownConflict.theirs === undefined ? 'Leave it deleted' : 'Keep theirs'}
+          </button>
+        )}
         <button type="button" onClick={onCancel} title="Esc">
           Cancel
         </button>

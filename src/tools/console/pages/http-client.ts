@@ -1,5 +1,7 @@
 /** The HTTP client with which pages send queries and commands to the console server. */
-import type { KeyPage, KeyValue, KeyVersion } from '../messages/keys.js';
+import type { BucketDetail, LeaseKeys, LeaseList, ShownSize } from '../messages/buckets.js';
+import type { FoundPage, KeyPage, KeyValue, KeyVersion, TreePage } from '../messages/keys.js';
+import type { MirrorSummary, SlowList } from '../messages/monitoring.js';
 import type { AdminCommands, Queries } from '../messages/requests.js';
 
 type ErrorResponse = {
@@ -20,12 +22,29 @@ export class Refused extends Error {
   }
 }
 
-type Responses = { readonly keys: KeyPage; readonly value: KeyValue; readonly versions: readonly KeyVersion[] };
+export type Responses = {
+  readonly keys: KeyPage;
+  readonly tree: TreePage;
+  readonly search: FoundPage;
+  readonly find: FoundPage;
+  readonly value: KeyValue;
+  readonly versions: readonly KeyVersion[];
+  readonly bucket: BucketDetail;
+  readonly size: ShownSize;
+  readonly leases: LeaseList;
+  readonly lease: LeaseKeys;
+  readonly mirrors: readonly MirrorSummary[];
+  readonly slow: SlowList;
+};
 /** The response to a write includes the key's id. */
-type Outcome<Path> = Path extends 'put' | 'put-back' | 'merge' ? { readonly id: string } : unknown;
+type Outcome<Path> = Path extends 'put' | 'put-back' | 'merge'
+  ? { readonly id: string }
+  : Path extends 'configure-bucket'
+    ? Pick<BucketDetail, 'settings'>
+    : unknown;
 
-export function pathOf<Path extends keyof Queries>(path: Path, fields: Queries[Path] & object): string {
-  const given = Object.entries(fields).filter((field): field is [string, string] => field[1] !== undefined);
+export function pathOf<Path extends keyof Queries>(path: Path, fields: Queries[Path]): string {
+  const given = Object.entries(fields as object).filter((field): field is [string, string] => field[1] !== undefined);
   return `${path}?${new URLSearchParams(given)}`;
 }
 
@@ -35,6 +54,8 @@ async function answerOf<T>(asked: Promise<Response>): Promise<T> {
     throw new Error('kvctl ui does not answer: has it ended?');
   });
   if (response.ok) return response.json();
+  // A console that was started again has another token, and refuses this page in plain text.
+  if (response.status === 403) throw new Error(await response.text());
   const { error } = await response.json();
   throw new Refused(error);
 }
@@ -54,3 +75,40 @@ export const order = <Path extends keyof AdminCommands>(
   );
 
 export const messageOf = (error: unknown): string => (error instanceof Error ? error.message : String(error));
+
+export const isRefusal = (error: unknown, code: string): error is Refused =>
+  error instanceof Refused && error.code === code;
+
+const retryMs = 2000;
+const finalCodes = ['BAD_REQUEST', 'NOT_FOUND', 'TOO_LARGE', 'DENIED'];
+
+/** Resolves after the delay, but not while the page is hidden, unless the signal is aborted. */
+export async function pause(delayMs: number, signal: AbortSignal): Promise<void> {
+  do await new Promise((resolve) => setTimeout(resolve, delayMs));
+  while (document.hidden && !signal.aborted);
+}
+
+/**
+ * Repeats a read until it succeeds, so that a view recovers from an outage by itself. Each failure is reported.
+ * Resolves with undefined if the failure is final or the signal is aborted.
+ */
+export async function untilAnswered<Answer>(
+  read: () => Promise<Answer>,
+  signal: AbortSignal,
+  onFailure: (message: string, error: unknown) => void,
+): Promise<Answer | undefined> {
+  while (!signal.aborted) {
+    try {
+      const answer = await read();
+      return signal.aborted ? undefined : answer;
+    } catch (error) {
+      if (signal.aborted) break;
+      const isFinal = finalCodes.some((code) => isRefusal(error, code));
+      const message = error instanceof Refused ? error.told.message : messageOf(error);
+      onFailure(isFinal ? message : `${message} (trying again)`, error);
+      if (isFinal) break;
+    }
+    await pause(retryMs, signal);
+  }
+  return undefined;
+}

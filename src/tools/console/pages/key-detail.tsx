@@ -1,8 +1,9 @@
 /** The detail view of one key: its value, its metadata and the available actions. */
 import { useEffect, useState } from 'preact/hooks';
 import type { BucketSummary, KeyRow, KeyValue } from '../messages/keys.js';
+import { isReadOnly } from './bucket-kinds.js';
 import { EditForm } from './edit-form.js';
-import { ask, messageOf, order, pathOf, Refused } from './http-client.js';
+import { ask, isRefusal, messageOf, order, pathOf, untilAnswered } from './http-client.js';
 import { MergingValue } from './merging-value.js';
 import { ageText, bytesText, counted, countText } from './quantities.js';
 import { Value } from './shown-value.js';
@@ -18,13 +19,11 @@ function useValue(bucket: string, id: string, version: string): [Found, () => vo
   // `version` and `reads` are dependencies only to trigger a reload.
   useEffect(() => {
     const control = new AbortController();
-    ask('value', { bucket, key: id }, control.signal).then(
-      (value) => setFound({ value }),
-      (error: unknown) => {
-        if (control.signal.aborted) return;
-        const isGone = error instanceof Refused && error.code === 'NOT_FOUND';
-        setFound((old) => ({ ...old, failure: messageOf(error), isGone }));
-      },
+    const { signal } = control;
+    const onFailure = (failure: string, error: unknown): void =>
+      setFound((old) => ({ ...old, failure, isGone: isRefusal(error, 'NOT_FOUND') }));
+    void untilAnswered(() => ask('value', { bucket, key: id }, signal), signal, onFailure).then(
+      (value) => value && setFound({ value }),
     );
     return () => control.abort();
   }, [bucket, id, version, reads]);
@@ -109,18 +108,34 @@ type Props = {
   /** The key's row in the list, or undefined if the list does not show the key. */
   readonly row: KeyRow | undefined;
   readonly close: string;
+  /** Called after the user has changed or deleted the key. */
+  readonly onWritten: () => void;
 };
 
-export function KeyDetail({ id, bucket, row, close }: Props) {
+export function KeyDetail({ id, bucket, row, close, onWritten }: Props) {
   const version = row === undefined ? '' : `${row.revision} ${row.bytes} ${row.preview}`;
-  const [{ value, failure, isGone }, reload] = useValue(bucket.name, id, version);
+  const [{ value, failure, isGone }, readAgain] = useValue(bucket.name, id, version);
   const [doing, setDoing] = useState<'edit' | 'delete' | 'versions'>();
+  const reload = (): void => {
+    readAgain();
+    onWritten();
+  };
   const done = (): void => {
     setDoing(undefined);
     reload();
   };
-  if (value === undefined) return <p class="quiet hint">{failure ?? 'Reading ...'}</p>;
-  const canEdit = bucket.merge === null || bucket.merge === 'siblings' || bucket.merge === 'newest';
+  if (value === undefined) {
+    return (
+      <p class="quiet hint">
+        {failure ?? 'Reading ...'}{' '}
+        <a class="back" href={close}>
+          Back to the keys
+        </a>
+      </p>
+    );
+  }
+  const isWritable = !isReadOnly(bucket);
+  const canEdit = isWritable && (bucket.merge === null || bucket.merge === 'siblings' || bucket.merge === 'newest');
   return (
     <>
       <header>
@@ -154,12 +169,20 @@ export function KeyDetail({ id, bucket, row, close }: Props) {
                 Versions
               </button>
             ) : null}
-            <button type="button" class="danger" disabled={isGone} onClick={() => setDoing('delete')}>
-              Delete ...
-            </button>
+            {isWritable ? (
+              <button type="button" class="danger" disabled={isGone} onClick={() => setDoing('delete')}>
+                Delete ...
+              </button>
+            ) : null}
           </footer>
           {doing === 'versions' ? (
-            <Versions bucket={bucket.name} value={value} isGone={isGone === true} onDone={reload} />
+            <Versions
+              bucket={bucket.name}
+              value={value}
+              isGone={isGone === true}
+              isWritable={isWritable}
+              onDone={reload}
+            />
           ) : null}
         </>
       )}
@@ -172,6 +195,7 @@ export function KeyDetail({ id, bucket, row, close }: Props) {
           onConsent={async (typed) => {
             const { revision, context } = value;
             await order('delete', { bucket: bucket.name, key: id, revision, context, typed });
+            onWritten();
             location.replace(close);
           }}
           onClose={() => setDoing(undefined)}

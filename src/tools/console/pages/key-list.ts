@@ -1,36 +1,29 @@
 /** The state of the key list: loaded page by page, then kept up to date by a watch. */
-import { useCallback, useEffect, useState } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import type { KeyChange, KeyChanges, KeyRow } from '../messages/keys.js';
-import { ask, messageOf, pathOf } from './http-client.js';
+import { type Pages, useOnChange, usePages } from './answers.js';
+import { ask, pathOf } from './http-client.js';
 import { whileVisible } from './polls.js';
+import { bytesOfId } from './value-forms.js';
 
 export type ListedKey = KeyRow & {
   /** Whether the key was written while the list was displayed. */
   readonly isNews?: boolean;
 };
 
-type State = {
-  readonly rows: readonly ListedKey[];
-  readonly more: boolean;
-  readonly isLoading: boolean;
-  readonly failure?: string | undefined;
-};
+/**
+ * Whether the list is watched. It is `live` only while a watch has caught up and the cluster responds. `tooMany` means
+ * that there are too many existing keys for a watch to send.
+ */
+export type Following =
+  | { readonly state: 'no' | 'starting' | 'live' | 'tooMany' }
+  | { readonly state: 'lost'; readonly reason: string };
 
-/** Whether the list is watched. `tooMany` means that there are too many existing keys for a watch to send. */
-export type Following = 'no' | 'yes' | 'tooMany';
-
-export type KeyList = State & {
-  readonly following: Following;
-  readonly loadMore: () => void;
-  readonly follow: () => void;
-};
+export type KeyList = Pages<ListedKey> & { readonly following: Following; readonly follow: () => void };
 
 /** Compares two keys by their bytes. */
 export const inOrder = (one: KeyRow, other: KeyRow): number => {
-  const [left, right] = [one, other].map(({ id }) => atob(id.replaceAll('-', '+').replaceAll('_', '/'))) as [
-    string,
-    string,
-  ];
+  const [left, right] = [bytesOfId(one.id), bytesOfId(other.id)];
   return left < right ? -1 : Number(left > right);
 };
 
@@ -50,19 +43,19 @@ export function withChanges(
   return [...all.values()].sort(inOrder);
 }
 
-const nothing: State = { rows: [], more: false, isLoading: true };
-
 /** Applies the existing keys and then each change to the list, until the returned function is called. */
 function followKeys(
   fields: { readonly bucket: string; readonly prefix: string; readonly until: string | undefined },
   change: (next: (rows: readonly ListedKey[]) => readonly ListedKey[]) => void,
-  onTooMany: () => void,
+  onFollowing: (following: Following) => void,
 ): () => void {
   const source = new EventSource(pathOf('changes', fields));
   // The ids received until the watch has caught up. Rows that are not among them were deleted meanwhile.
   let first: Set<string> | undefined = new Set();
+  let reason: string | undefined;
   source.addEventListener('open', () => {
     first = new Set();
+    reason = undefined;
   });
   source.addEventListener('changes', ({ data }) => {
     const { changes, isCaughtUp, isReset }: KeyChanges = JSON.parse(data);
@@ -70,6 +63,7 @@ function followKeys(
     const there = first;
     for (const { id, row } of changes) if (row !== null) there?.add(id);
     if (isCaughtUp) first = undefined;
+    if (isCaughtUp || isReset) onFollowing({ state: isCaughtUp ? 'live' : 'starting' });
     change((rows) => {
       const next = withChanges(rows, changes, there === undefined);
       return there !== undefined && isCaughtUp ? next.filter(({ id }) => there.has(id)) : next;
@@ -77,44 +71,36 @@ function followKeys(
   });
   source.addEventListener('tooMany', () => {
     source.close();
-    onTooMany();
+    onFollowing({ state: 'tooMany' });
   });
-  return () => source.close();
+  source.addEventListener('failure', ({ data }) => {
+    reason = JSON.parse(data).message;
+  });
+  // The stream has ended, and the browser reconnects.
+  source.addEventListener('error', () => onFollowing({ state: 'lost', reason: reason ?? 'kvctl ui does not answer' }));
+  return () => {
+    source.close();
+    onFollowing({ state: 'starting' });
+  };
 }
 
-export function useKeyList(bucket: string, prefix: string): KeyList {
-  const [state, setState] = useState<State>(nothing);
-  const [following, setFollowing] = useState<Following>('no');
-  const load = useCallback(
-    async (after: string | undefined, signal: AbortSignal | null): Promise<void> => {
-      setState((old) => ({ ...old, isLoading: true }));
-      try {
-        const { rows, more } = await ask('keys', { bucket, prefix, after }, signal);
-        setState((old) => ({ rows: after === undefined ? rows : [...old.rows, ...rows], more, isLoading: false }));
-        // A list that fits on one page is watched automatically.
-        if (after === undefined) setFollowing(more ? 'no' : 'yes');
-      } catch (error) {
-        if (signal?.aborted !== true) setState({ ...nothing, isLoading: false, failure: messageOf(error) });
-      }
-    },
-    [bucket, prefix],
-  );
+/** The component must be mounted anew for another bucket or prefix. A list that is not watched reloads if `version` changes. */
+export function useKeyList(bucket: string, prefix: string, version: number): KeyList {
+  const [isAsked, setIsAsked] = useState(false);
+  const [following, setFollowing] = useState<Following>({ state: 'starting' });
+  const pages = usePages<ListedKey>(async (after, signal) => {
+    const { rows, more } = await ask('keys', { bucket, prefix, after }, signal);
+    // A list that fits on one page is watched automatically.
+    if (after === undefined && !more) setIsAsked(true);
+    return { rows, next: more ? (rows.at(-1)?.id ?? null) : null };
+  });
+  useOnChange(version, () => {
+    if (!isAsked || following.state === 'tooMany') pages.reload();
+  });
+  const { next, change } = pages;
   useEffect(() => {
-    const control = new AbortController();
-    setFollowing('no');
-    void load(undefined, control.signal);
-    return () => control.abort();
-  }, [load]);
-  const last = state.more ? state.rows.at(-1)?.id : undefined;
-  useEffect(() => {
-    if (following !== 'yes') return;
-    const change: Parameters<typeof followKeys>[1] = (next) => setState((old) => ({ ...old, rows: next(old.rows) }));
-    return whileVisible(() => followKeys({ bucket, prefix, until: last }, change, () => setFollowing('tooMany')));
-  }, [bucket, prefix, following, last]);
-  return {
-    ...state,
-    following,
-    loadMore: () => load(state.rows.at(-1)?.id, null),
-    follow: () => setFollowing('yes'),
-  };
+    if (!isAsked) return;
+    return whileVisible(() => followKeys({ bucket, prefix, until: next ?? undefined }, change, setFollowing));
+  }, [bucket, prefix, isAsked, next]);
+  return { ...pages, following: isAsked ? following : { state: 'no' }, follow: () => setIsAsked(true) };
 }

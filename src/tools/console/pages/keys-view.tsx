@@ -1,137 +1,69 @@
 /** The key browser: the keys of a bucket on one side, the selected key on the other. */
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { useState } from 'preact/hooks';
 import type { ClusterSummary } from '../messages/cluster.js';
-import type { BucketSummary } from '../messages/keys.js';
+import type { BucketSummary, KeyRow } from '../messages/keys.js';
 import { addressOf } from './address.js';
+import { BucketChoice, chosenName } from './bucket-choice.js';
+import { isReadOnly } from './bucket-kinds.js';
 import { EditForm } from './edit-form.js';
 import { KeyDetail } from './key-detail.js';
-import { type KeyList, type ListedKey, useKeyList } from './key-list.js';
+import { addressIn, indexMark, type Place, placeIn } from './key-place.js';
+import { IndexResults, PrefixList, SubstringResults } from './key-results.js';
+import { KeyTree, Layouts } from './key-tree.js';
 import { canBegin, NewMergingKey } from './merging-value.js';
-import { counted, countText } from './quantities.js';
+import { SearchBox } from './search-box.js';
 
-const typingMs = 250;
-
-type Place = { readonly bucket: string; readonly prefix: string; readonly key: string; readonly isNew: boolean };
-
-const addressIn = ({ bucket, prefix, key, isNew }: Place): string =>
-  addressOf('keys', { bucket, prefix, key, new: isNew ? 'yes' : undefined });
-
-function Search({ place }: { readonly place: Place }) {
-  const { bucket, prefix } = place;
-  const [typed, setTyped] = useState(prefix);
-  const input = useRef<HTMLInputElement>(null);
-  useEffect(() => setTyped(prefix), [prefix]);
-  useEffect(() => {
-    if (typed === prefix) return;
-    // Replace the URL, so that typing does not add a history entry per letter.
-    const timer = setTimeout(() => location.replace(addressOf('keys', { bucket, prefix: typed })), typingMs);
-    return () => clearTimeout(timer);
-  }, [typed, prefix, bucket]);
-  useEffect(() => {
-    const focus = (event: KeyboardEvent): void => {
-      const isTyping = event.target instanceof HTMLElement && event.target.matches('input, textarea, select');
-      if (event.key !== '/' || isTyping) return;
-      event.preventDefault();
-      input.current?.focus();
-    };
-    addEventListener('keydown', focus);
-    return () => removeEventListener('keydown', focus);
-  }, []);
+function Search({ place, indexes }: { readonly place: Place; readonly indexes: readonly string[] }) {
+  const ways = new Map([
+    ['', 'Key begins with'],
+    ['keys', 'Key contains'],
+    ['values', 'Value contains'],
+    ...indexes.map((index) => [indexMark + index, `Index ${index}`] as const),
+  ]);
   return (
-    <input
-      ref={input}
-      type="search"
-      aria-label="Keys that begin with"
-      placeholder="Keys that begin with ...  ( / )"
-      value={typed}
-      onInput={({ currentTarget }) => setTyped(currentTarget.value)}
-      autocapitalize="off"
-      spellcheck={false}
-    />
-  );
-}
-
-function Row({ row, place }: { readonly row: ListedKey; readonly place: Place }) {
-  return (
-    <li>
-      <a
-        href={addressIn({ ...place, key: row.id, isNew: false })}
-        aria-current={row.id === place.key ? 'true' : undefined}
+    <div class="tools search">
+      <select
+        aria-label="Search by"
+        value={place.by}
+        onChange={({ currentTarget }) => location.replace(addressIn({ ...place, by: currentTarget.value }))}
       >
-        <span class="key">{row.name}</span>
-        {row.expiresAtMs === null ? null : (
-          <span class="tag" title={`Until ${new Date(row.expiresAtMs).toLocaleString('en-GB')}`}>
-            expires
-          </span>
-        )}
-        {row.values > 1 ? <span class="tag busy">{row.values} side by side</span> : null}
-        <span key={`${row.revision} ${row.preview}`} class={row.isNews ? 'preview news' : 'preview'}>
-          {row.preview}
-        </span>
-      </a>
-    </li>
-  );
-}
-
-/** Moves the focus between keys with the up and down arrow keys. */
-function moveFocus(event: KeyboardEvent): void {
-  const step = { ArrowDown: 'nextElementSibling', ArrowUp: 'previousElementSibling' }[event.key] as
-    | 'nextElementSibling'
-    | undefined;
-  if (step === undefined || !(event.target instanceof HTMLElement)) return;
-  const next = event.target.closest('li')?.[step]?.querySelector('a');
-  if (next === null || next === undefined) return;
-  event.preventDefault();
-  next.focus();
-}
-
-function Status({ rows, more, isLoading, following, follow }: KeyList) {
-  const count = more ? `The first ${countText(rows.length)} keys` : counted(rows.length, 'key');
-  return (
-    <p class="status">
-      <span>{isLoading && rows.length === 0 ? 'Looking ...' : count}</span>
-      {following === 'yes' ? (
-        <span class="live" title="Changes show as they happen">
-          live
-        </span>
-      ) : null}
-      {following === 'no' && !isLoading ? (
-        <button type="button" class="link" onClick={follow}>
-          Follow changes
-        </button>
-      ) : null}
-      {following === 'tooMany' ? <span>too many keys to follow: type more of their beginning</span> : null}
-    </p>
-  );
-}
-
-function List({ list, place }: { readonly list: KeyList; readonly place: Place }) {
-  const { rows, more, isLoading, failure, loadMore } = list;
-  if (failure !== undefined) return <p class="failure">{failure}</p>;
-  return (
-    <>
-      <Status {...list} />
-      <ul class="keys" onKeyDown={moveFocus}>
-        {rows.map((row) => (
-          <Row key={row.id} row={row} place={place} />
+        {[...ways].map(([by, text]) => (
+          <option key={by} value={by}>
+            {text}
+          </option>
         ))}
-      </ul>
-      {rows.length === 0 && !isLoading ? (
-        <p class="quiet">{place.prefix === '' ? 'The bucket is empty.' : 'No key begins so.'}</p>
-      ) : null}
-      {more ? (
-        <button type="button" onClick={loadMore} disabled={isLoading}>
-          Show more
-        </button>
-      ) : null}
-    </>
+      </select>
+      <SearchBox
+        label="Search"
+        placeholder={place.by.startsWith(indexMark) ? 'anna   >=18   18..30   an*' : 'Search  ( / )'}
+        text={place.text}
+        addressOf={(text) => addressIn({ ...place, text, key: '', isNew: false })}
+      />
+    </div>
   );
 }
 
-function Detail({ place, bucket, list }: { place: Place; bucket: BucketSummary; list: KeyList }) {
+function Results(props: Parameters<typeof PrefixList>[0]) {
+  const { by, text, tree } = props.place;
+  if (by.startsWith(indexMark)) return <IndexResults {...props} />;
+  if (by !== '' && text !== '') return <SubstringResults {...props} />;
+  return by === '' && tree !== '' ? <KeyTree {...props} /> : <PrefixList {...props} />;
+}
+
+type DetailProps = {
+  readonly place: Place;
+  readonly bucket: BucketSummary;
+  readonly row: KeyRow | undefined;
+  readonly onWritten: () => void;
+};
+
+function Detail({ place, bucket, row, onWritten }: DetailProps) {
   const close = addressIn({ ...place, key: '', isNew: false });
-  if (place.isNew) {
-    const open = (id: string): void => location.replace(addressIn({ ...place, key: id, isNew: false }));
+  if (place.isNew && !isReadOnly(bucket)) {
+    const open = (id: string): void => {
+      onWritten();
+      location.replace(addressIn({ ...place, key: id, isNew: false }));
+    };
     const Form = canBegin(bucket) ? NewMergingKey : EditForm;
     return <Form bucket={bucket} onDone={open} onCancel={() => location.replace(close)} />;
   }
@@ -142,51 +74,59 @@ function Detail({ place, bucket, list }: { place: Place; bucket: BucketSummary; 
       </p>
     );
   }
-  const row = list.rows.find(({ id }) => id === place.key);
-  return <KeyDetail key={place.key} id={place.key} bucket={bucket} row={row} close={close} />;
+  return <KeyDetail key={place.key} id={place.key} bucket={bucket} row={row} close={close} onWritten={onWritten} />;
 }
 
 export function KeysView({ buckets, query }: Pick<ClusterSummary, 'buckets'> & { readonly query: URLSearchParams }) {
-  const named = query.get('bucket');
-  const bucket = buckets.find(({ name }) => name === (named ?? 'default')) ?? (named === null ? buckets[0] : undefined);
-  const name = bucket?.name ?? named ?? '';
-  const place: Place = {
-    ...{ bucket: name, prefix: query.get('prefix') ?? '', key: query.get('key') ?? '', isNew: query.has('new') },
-  };
-  const list = useKeyList(name, place.prefix);
-  const isOpen = place.key !== '' || place.isNew;
+  const name = chosenName(buckets, query);
+  const bucket = buckets.find((each) => each.name === name);
+  const place = placeIn(query, name);
+  const [version, setVersion] = useState(0);
+  const [row, setRow] = useState<KeyRow>();
+  const isWritable = bucket !== undefined && !isReadOnly(bucket);
+  const isOpen = bucket !== undefined && (place.key !== '' || (place.isNew && isWritable));
+  const listed = JSON.stringify([name, place.by, place.text, place.tree]);
   return (
     <div class={isOpen ? 'browser open' : 'browser'}>
       <section class="card">
         <div class="tools">
-          <select
-            aria-label="Bucket"
-            value={name}
-            onChange={({ currentTarget }) => {
-              location.hash = addressOf('keys', { bucket: currentTarget.value });
-            }}
-          >
-            {bucket === undefined ? <option value={name}>{name}</option> : null}
-            {buckets.map((each) => (
-              <option key={each.name} value={each.name}>
-                {each.name}
-              </option>
-            ))}
-          </select>
-          <Search place={place} />
-          <a class="button" href={addressIn({ ...place, key: '', isNew: true })}>
-            New key
-          </a>
+          <BucketChoice
+            buckets={buckets}
+            name={name}
+            addressOf={(other) => addressOf('keys', { bucket: other, tree: place.tree })}
+          />
+          <Layouts place={place} />
+          {isWritable ? (
+            <a class="button" href={addressIn({ ...place, key: '', isNew: true })}>
+              New key
+            </a>
+          ) : null}
         </div>
-        <List list={list} place={place} />
-      </section>
-      <section class="card detail">
+        <Search place={place} indexes={bucket?.indexes ?? []} />
+        {bucket !== undefined && isReadOnly(bucket) ? (
+          <p class="status">
+            <span>
+              Read-only <a href={addressOf('mirrors')}>mirror</a> of {bucket.source}
+            </span>
+          </p>
+        ) : null}
         {bucket === undefined ? (
           <p class="quiet hint">There is no bucket {name}.</p>
         ) : (
-          <Detail place={place} bucket={bucket} list={list} />
+          <Results key={listed} place={place} version={version} onRow={setRow} />
         )}
       </section>
+      {bucket === undefined ? null : (
+        <section class="card detail">
+          <Detail
+            key={name}
+            place={place}
+            bucket={bucket}
+            row={row?.id === place.key ? row : undefined}
+            onWritten={() => setVersion((old) => old + 1)}
+          />
+        </section>
+      )}
     </div>
   );
 }

@@ -1,15 +1,13 @@
 /** The editor for a CRDT map: each field with the controls for its type. */
 import { useState } from 'preact/hooks';
+import { useJsonCheck } from './json-warning.js';
 import { type Change, Counter, Flag, type Member, MemberSet, type PartChange } from './merging-parts.js';
 
 type Field = boolean | number | Member | readonly Member[];
 
 function Text({ value, change }: { readonly value: string; readonly change: Change<PartChange> }) {
   const [typed, setTyped] = useState(value);
-  const save = async (event: Event): Promise<void> => {
-    event.preventDefault();
-    await change({ op: 'put', text: typed });
-  };
+  const [save, warning] = useJsonCheck(typed, value, () => change({ op: 'put', text: typed }));
   return (
     <form class="actions" onSubmit={save}>
       <textarea
@@ -21,6 +19,7 @@ function Text({ value, change }: { readonly value: string; readonly change: Chan
       <button type="submit" disabled={typed === value}>
         Save
       </button>
+      {warning}
     </form>
   );
 }
@@ -46,12 +45,11 @@ export function NewField({ change }: { readonly change: Change }) {
   const [field, setField] = useState('');
   const [typed, setTyped] = useState('');
   const { label, fields } = kinds[kind];
-  const save = async (event: Event): Promise<void> => {
-    event.preventDefault();
+  const [save, warning] = useJsonCheck(kind === 'value' ? typed : '', undefined, async () => {
     await change({ ...fields(typed), field });
     setField('');
     setTyped('');
-  };
+  });
   return (
     <form class="actions" onSubmit={save}>
       <input
@@ -79,6 +77,7 @@ export function NewField({ change }: { readonly change: Change }) {
         />
       )}
       <button type="submit">Add</button>
+      {warning}
     </form>
   );
 }

@@ -12,6 +12,13 @@ export function toBase64(bytes: Uint8Array): string {
   return btoa(letters);
 }
 
+/** Encodes the name of a key like `KeyRow.id`. */
+export const idOf = (name: string): string =>
+  toBase64(new TextEncoder().encode(name)).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
+
+/** The bytes of a `KeyRow.id`, one per character. Such strings compare like their keys. */
+export const bytesOfId = (id: string): string => atob(id.replaceAll('-', '+').replaceAll('_', '/'));
+
 /** A textarea normalizes line endings, so a value with mixed line endings would not survive editing as text. */
 const hasOneLineEnd = (text: string): boolean => !text.includes('\r') || !/\r(?!\n)|(?<!\r)\n/.test(text);
 

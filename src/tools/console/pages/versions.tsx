@@ -12,10 +12,11 @@ type Props = {
   readonly bucket: string;
   readonly value: KeyValue;
   readonly isGone: boolean;
+  readonly isWritable: boolean;
   readonly onDone: () => void;
 };
 
-export function Versions({ bucket, value, isGone, onDone }: Props) {
+export function Versions({ bucket, value, isGone, isWritable, onDone }: Props) {
   const { id: key, revision, expiresAtMs } = value;
   const [versions, setVersions] = useState<readonly KeyVersion[]>([]);
   const [old, setOld] = useState<KeyValue>();
@@ -56,11 +57,13 @@ export function Versions({ bucket, value, isGone, onDone }: Props) {
       {old === undefined || shown === undefined ? null : (
         <>
           <Value value={shown} file={pathOf('file', { bucket, key, revision: String(old.revision) })} />
-          <div class="actions">
-            <button type="button" disabled={old.revision === revision && !isGone} onClick={putBack}>
-              Put it back
-            </button>
-          </div>
+          {isWritable ? (
+            <div class="actions">
+              <button type="button" disabled={old.revision === revision && !isGone} onClick={putBack}>
+                Put it back
+              </button>
+            </div>
+          ) : null}
         </>
       )}
       {failure === undefined ? null : <p class="failure">{failure}</p>}

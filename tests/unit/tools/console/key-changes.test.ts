@@ -1,9 +1,11 @@
 /** Goal: a console page receives changes of the keys that it shows, without a read of a whole large bucket. */
 import test from '#ava';
+import { nodeId, RingraftError } from '../../../../src/base/index.js';
 import type { ChangePage, WatchedChange } from '../../../../src/client/connection/index.js';
 import { startConsole } from '../../../../src/tools/console/index.js';
 import type { KeyChanges } from '../../../../src/tools/console/messages/keys.js';
 import { FakeClient, hastyClock } from '../../../support/fake-client.js';
+import { aBucket, aClusterMap } from '../../../support/maps.js';
 
 const put = (key: string, value: string | undefined): WatchedChange => ({
   ...{ op: 'put', key: Buffer.from(key), revision: 1, expiresAtMs: 0 },
@@ -17,8 +19,12 @@ const page = (changes: readonly WatchedChange[], more: Partial<ChangePage> = {})
 type Told = { readonly event: string; readonly data: unknown };
 
 /** The events that a page receives until the changes end. */
-async function told(pages: readonly ChangePage[], query = ''): Promise<readonly Told[]> {
-  const client = new FakeClient();
+async function told(
+  pages: Iterable<ChangePage> | AsyncIterable<ChangePage>,
+  query = '',
+  client = new FakeClient(),
+): Promise<readonly Told[]> {
+  client.clusterMap = { map: aClusterMap([nodeId('n1')], [], { buckets: [aBucket()] }), leaders: [] };
   await client.put('default', 'b', 'too long to be told');
   const changes = async function* () {
     yield* pages;
@@ -66,4 +72,25 @@ test('a watch that begins with too many keys ends', async (t) => {
     ({ event }) => event,
   );
   t.deepEqual(events, ['changes', 'tooMany']);
+});
+
+test('the stream ends with a failure when the keys cannot be read, although the watch keeps waiting', async (t) => {
+  const client = new FakeClient();
+  const outage = async function* () {
+    yield page([put('a', 'x')]);
+    client.failure = new RingraftError('NO_LEADER', 'no node leads shard 1');
+    await new Promise(() => {});
+  };
+  const events = await told(outage(), '', client);
+  t.like(events, [{ event: 'changes' }, { event: 'failure', data: { message: 'no node leads shard 1' } }]);
+  t.like(client.calls.find(({ what }) => what === 'scan')?.options, { consistency: 'linearizable', available: false });
+});
+
+test('no watch reports that it has caught up while the keys cannot be read', async (t) => {
+  const client = new FakeClient();
+  client.count = () => Promise.reject(new RingraftError('NO_LEADER', 'no node leads shard 1'));
+  t.deepEqual(
+    (await told([page([])], '', client)).map(({ event }) => event),
+    ['failure'],
+  );
 });

@@ -2,8 +2,8 @@
 import test from '#ava';
 import { arcPath } from '../../../../src/tools/console/pages/arcs.js';
 import { hexText } from '../../../../src/tools/console/pages/hex-text.js';
-import { indentedJson, jsonPieces } from '../../../../src/tools/console/pages/json-text.js';
-import { bytesIn, type Form, written } from '../../../../src/tools/console/pages/value-forms.js';
+import { brokenJson, indentedJson, jsonPieces, markedLines } from '../../../../src/tools/console/pages/json-text.js';
+import { bytesIn, type Form, idOf, written } from '../../../../src/tools/console/pages/value-forms.js';
 
 test('JSON is indented as it is written: numbers keep their digits, fields their order', (t) => {
   const text = '{"b":12345678901234567890,"a":[1.50,{},[],null],"c":"x: {\\"y\\"}"}';
@@ -51,4 +51,32 @@ test('bytes that would not round-trip are not text, and invalid hex or base64 is
   ] as const satisfies readonly (readonly [Form, string])[]) {
     t.throws(() => bytesIn(form, typed), { message: /hex|base64/i }, typed);
   }
+});
+
+test('text counts as broken JSON if it replaces JSON or newly begins like it', (t) => {
+  for (const [text, before, isBroken] of [
+    ['{"a":1,}', undefined, true],
+    [' [1', 'plain', true],
+    ['"a":1}', '{"a":1}', true],
+    ['', '[]', true],
+    ['{"a":2}', '{"a":1}', false],
+    ['null', '{"a":1}', false],
+    ['plain', undefined, false],
+    ['plain', '17', false],
+    ['[INFO] stopped', '[INFO] started', false],
+  ] as const) {
+    t.is(brokenJson(text, before === undefined ? undefined : { data: before }) !== undefined, isBroken, text);
+  }
+  t.truthy(brokenJson('x', { type: 'json', data: '{"cut' }));
+});
+
+test('a conflict marks the lines that the other value lacks', (t) => {
+  t.deepEqual(markedLines('a,\nb', 'a\nc'), [
+    ['a,', false],
+    ['b', true],
+  ]);
+});
+
+test('a page encodes the name of a key as the server does', (t) => {
+  for (const name of ['a', 'ü/???>>>', '😀']) t.is(idOf(name), Buffer.from(name).toString('base64url'));
 });

@@ -1,0 +1,74 @@
+/** The JSON messages that describe a bucket's settings, indexes, size and leases. */
+import type { BucketSettingName } from '../../../protocol/wire/index.js';
+
+export type ShownSetting = {
+  readonly name: BucketSettingName;
+  /** The name of kvctl's option. */
+  readonly label: string;
+  readonly help: string;
+  /** The value, in the form in which the user would type it. */
+  readonly text: string;
+  /** The values to choose from, or null for free text. With a single value, the setting cannot be changed. */
+  readonly choices: readonly string[] | null;
+};
+
+export type ShownIndex = {
+  readonly name: string;
+  readonly on: string;
+  /** The progress from 0 to 1 on the slowest node, or null if no node reports it. */
+  readonly built: number | null;
+  /** False while uniqueness is requested but not verified. Absent if the index is not unique. */
+  readonly unique?: boolean;
+};
+
+export type BucketDetail = { readonly settings: readonly ShownSetting[]; readonly indexes: readonly ShownIndex[] };
+
+export type ShownSize = {
+  readonly keys: number;
+  /** The size of keys, values and versions in one replica. Null if a node is too old to report it. */
+  readonly bytes: number | null;
+  /** If false, both numbers are lower bounds. */
+  readonly isComplete: boolean;
+  /** The error that ended the count. */
+  readonly problem?: string;
+};
+
+export type ShownLease = {
+  /** The lease's name, encoded like `KeyRow.id`. */
+  readonly id: string;
+  readonly name: string;
+  readonly revision: number;
+  readonly leftMs: number;
+  readonly grantedMs: number;
+  readonly keyCount: number;
+};
+
+export type ShownLock = {
+  readonly name: string;
+  readonly kind: 'lock' | 'semaphore' | 'election';
+  /** The first clients in the queue. `lease` is null for a client that joined after the leases were listed. */
+  readonly queue: readonly { readonly ticket: number; readonly isHolder: boolean; readonly lease: ShownLease | null }[];
+  readonly holders: number;
+  readonly waiters: number;
+  /** The start of the value that the leader of an election has published. */
+  readonly leader: string | null;
+};
+
+export type LeaseList = {
+  readonly locks: readonly ShownLock[];
+  /** The leases that do not belong to a lock. */
+  readonly leases: readonly ShownLease[];
+  /** The numbers of matching locks and other leases, of which the lists have the first. */
+  readonly lockCount: number;
+  readonly leaseCount: number;
+  /** The number of all leases in the bucket, which determines the cost of the request. */
+  readonly total: number;
+  /** Why leases may be missing. */
+  readonly warnings: readonly string[];
+};
+
+/** The attached keys, as many as a node returns. */
+export type LeaseKeys = {
+  readonly keys: readonly { readonly id: string; readonly name: string }[];
+  readonly keyCount: number;
+};

@@ -1,0 +1,21 @@
+/** Names the kinds of buckets. */
+import type { BucketSummary } from '../messages/keys.js';
+
+export type Kind = Exclude<BucketSummary['mode'], 'leaderless'> | NonNullable<BucketSummary['merge']>;
+
+/** The label of each bucket mode. Leaderless buckets have one label per merge kind. */
+export const kinds: Readonly<Record<Kind, string>> = {
+  consistent: 'consistent: never an old value',
+  available: 'available: an old value before none',
+  siblings: 'leaderless: values side by side',
+  newest: 'leaderless: the newest value',
+  counter: 'leaderless: counters',
+  set: 'leaderless: sets',
+  flag: 'leaderless: flags',
+  map: 'leaderless: maps',
+};
+
+export const kindText = ({ mode, merge }: BucketSummary): string => kinds[merge ?? (mode as Kind)];
+
+/** A mirror with leaders accepts writes only from its source. */
+export const isReadOnly = ({ source, merge }: BucketSummary): boolean => source !== null && merge === null;

@@ -1,0 +1,46 @@
+/** The rows of keys that the list and the searches show, and keyboard navigation between them. */
+import type { ListedKey } from './key-list.js';
+import { addressIn, type Place } from './key-place.js';
+
+function Row({ row, place }: { readonly row: ListedKey; readonly place: Place }) {
+  return (
+    <li>
+      <a
+        href={addressIn({ ...place, key: row.id, isNew: false })}
+        aria-current={row.id === place.key ? 'true' : undefined}
+      >
+        <span class="key">{row.name}</span>
+        {row.expiresAtMs === null ? null : (
+          <span class="tag" title={`Until ${new Date(row.expiresAtMs).toLocaleString('en-GB')}`}>
+            expires
+          </span>
+        )}
+        {row.values > 1 ? <span class="tag busy">{row.values} side by side</span> : null}
+        <span key={`${row.revision} ${row.preview}`} class={row.isNews ? 'preview news' : 'preview'}>
+          {row.preview}
+        </span>
+      </a>
+    </li>
+  );
+}
+
+/** Moves the focus between keys and folders with the up and down arrow keys. */
+export function moveFocus(event: KeyboardEvent): void {
+  const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
+  if (step === undefined) return;
+  const items = [...(event.currentTarget as HTMLElement).querySelectorAll<HTMLElement>('a, button')];
+  const next = items[items.indexOf(event.target as HTMLElement) + step];
+  if (next === undefined) return;
+  event.preventDefault();
+  next.focus();
+}
+
+export function Rows({ rows, place }: { readonly rows: readonly ListedKey[]; readonly place: Place }) {
+  return (
+    <ul class="keys" onKeyDown={moveFocus}>
+      {rows.map((row) => (
+        <Row key={row.id} row={row} place={place} />
+      ))}
+    </ul>
+  );
+}

@@ -1,0 +1,116 @@
+/** Goal: the console shows who holds and who waits for a lock, how far mirrors lag, and the slowest operations. */
+import test from '#ava';
+import { RingraftError } from '../../../../src/base/index.js';
+import type { RingraftClient } from '../../../../src/client/direct/index.js';
+import { OperationKind } from '../../../../src/protocol/wire/index.js';
+import type { LeaseList } from '../../../../src/tools/console/messages/buckets.js';
+import type { SlowList } from '../../../../src/tools/console/messages/monitoring.js';
+import { aBucket } from '../../../support/maps.js';
+import { idOf, served } from './served.js';
+
+const bucket = 'default';
+const place = (line: string, digit: string): string => `${line}/q${digit.repeat(16)}`;
+const silence = new RingraftError('TIMEOUT', 'no response');
+
+/** Node n1 has the leases, and n2 does not respond. */
+function grant(client: RingraftClient, names: readonly string[]): void {
+  const facts = { revision: 7, leftMs: 4000, grantedMs: 10_000, keyCount: 2 };
+  client.leases = async (node) => {
+    if (node === 'n2') throw silence;
+    return { leases: names.map((name) => ({ name: Buffer.from(name).toString('base64'), ...facts })), more: false };
+  };
+}
+
+test('a queue is in the order of its tickets, and has its holders first', async (t) => {
+  const { client, get } = await served(t);
+  const places = [
+    [place('{a}/lock', 'f'), '{}'],
+    [place('{a}/lock', '0'), '{}'],
+    [place('x{b}/semaphore', '1'), '{}'],
+    [place('x{b}/semaphore', '2'), '{"holding":1}'],
+    [place('x{b}/semaphore', '3'), '{"holding":2}'],
+    [place('{c}/election', '4'), '{}'],
+  ] as const;
+  for (const [key, value] of [...places, ['{c}/leader', '<b>']]) await client.put(bucket, key, value);
+  grant(client, [...places.map(([key]) => key), 'worker', place('untagged/lock', '5')]);
+  const { locks, leases, warnings } = await get<LeaseList>('leases', { bucket });
+  const queues = locks.map(({ kind, name, leader, queue }) => [
+    kind,
+    name,
+    leader,
+    queue.map(({ lease, ticket, isHolder }) => `${lease?.name.at(-1)} ${ticket} ${isHolder}`),
+  ]);
+  t.deepEqual(queues, [
+    ['semaphore', 'x{b}', null, ['2 1 true', '3 2 true', '1 3 false']],
+    ['lock', 'a', null, ['f 1 true', '0 2 false']],
+    ['election', 'c', '<b>', ['4 6 true']],
+  ]);
+  t.deepEqual(
+    leases.map(({ name }) => name),
+    [place('untagged/lock', '5'), 'worker'],
+  );
+  t.deepEqual(warnings, ['No response from n2: leases may be missing.']);
+  t.like(await get('leases', { bucket, text: 'WORK' }), { lockCount: 0, leaseCount: 1, total: 8 });
+});
+
+test('long lists of leases and locks are cut, and say how long they are', async (t) => {
+  const { client, get } = await served(t);
+  const numbers = Array.from({ length: 210 }, (_, at) => at);
+  const line = numbers.map((at) => `{!}/lock/${String(at).padStart(16, '0')}`);
+  for (const key of line) await client.put(bucket, key, '{}');
+  grant(client, [...line, ...numbers.flatMap((at) => [`lease${at}`, place(`{${at}}/lock`, '1')])]);
+  t.like(await get('leases', { bucket }), {
+    ...{ lockCount: 211, leaseCount: 210, leases: { length: 200 } },
+    locks: { length: 50, 0: { holders: 1, waiters: 209, queue: { length: 20 } } },
+  });
+});
+
+test('a lease is revoked only by its typed name, and only the grant that was shown', async (t) => {
+  const { client, post } = await served(t);
+  const revoked: unknown[] = [];
+  client.revoke = async (_bucket, name, options) => ({
+    found: revoked.push([String(name), options?.ifRevision]) === 1,
+    revision: 9,
+  });
+  const fields = { bucket, lease: idOf('worker'), revision: 7 };
+  await t.throwsAsync(post('revoke', { ...fields, typed: 'work' }), { message: /type "worker"/ });
+  await post('revoke', { ...fields, typed: 'worker' });
+  t.deepEqual(revoked, [['worker', 7]]);
+  await t.throwsAsync(post('revoke', { ...fields, typed: 'worker' }), { code: 'NOT_FOUND' });
+});
+
+test('a mirror has the state and the lag that its node reported', async (t) => {
+  const { client, get } = await served(t, [
+    aBucket({ mirror: { from: 'paris', bucket: 'orders' } }),
+    aBucket({ id: 2 as never, name: 'other' }),
+  ]);
+  const mirror = { bucket, source: 'orders of paris', otherBehindMs: null };
+  t.deepEqual(await get('mirrors'), [
+    { ...mirror, state: 'begins', behindMs: null, changes: 0, node: null, problem: null },
+  ]);
+  const value = Buffer.from(JSON.stringify({ node: 'n1', wholeMs: 8000, changes: 3, problem: 'no source' }));
+  client.get = async () => ({ value, revision: 1, consistency: 'linearizable', maybeStale: false });
+  t.deepEqual(await get('mirrors'), [
+    { ...mirror, state: 'fails', behindMs: 42_000, changes: 3, node: 'n1', problem: 'no source' },
+  ]);
+});
+
+test('the slowest operations come first, with their main steps', async (t) => {
+  const { client, get } = await served(t);
+  const put = { atMs: 1, kind: OperationKind.Put, bucketId: 1, key: '/w==', shardId: 1 };
+  client.trafficOf = (node) => {
+    if (node === 'n2') throw silence;
+    return {
+      seconds: 1,
+      keys: [],
+      shards: [],
+      slow: [
+        { ...put, tookMs: 2 },
+        { ...put, tookMs: 100, steps: { queuedMs: 1, loggedMs: 99 } },
+      ],
+    };
+  };
+  const { operations, silent } = await get<SlowList>('slow');
+  t.like(operations, [{ tookMs: 100, operation: 'put', bucket, name: '0xff', id: '_w', node: 'n1' }, { tookMs: 2 }]);
+  t.deepEqual([operations[0]?.steps, silent], [[{ ms: 99, text: 'to write the log' }], ['n2']]);
+});

@@ -290,7 +290,7 @@ export const rooms = {
     'event-loop': ['groups'],
     transactions: ['groups', 'map'],
     quotas: ['groups', 'map'],
-    operations: ['quotas', 'groups', 'map', 'transactions', 'event-loop'],
+    operations: ['backups', 'quotas', 'groups', 'map', 'transactions', 'event-loop'],
     replicas: ['groups', 'map', 'operations', 'event-loop'],
     leases: ['groups', 'map', 'operations', 'event-loop'],
     disks: ['groups', 'replicas', 'event-loop'],
@@ -326,6 +326,7 @@ export const rooms = {
     snapshots: ['indexes', 'records', 'sessions', 'values', 'shards'],
     digests: ['records', 'shards'],
     backups: ['changes', 'leases', 'records', 'shards'],
+    views: ['backups', 'leases', 'records', 'shards', 'values'],
     maintenance: ['changes', 'eviction', 'indexes', 'records', 'values', 'shards'],
   },
 };

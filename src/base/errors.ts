@@ -27,6 +27,7 @@ export const errorCodes = [
   'LEASE_OVER',
   'NOT_UNIQUE',
   'BUCKET_FULL',
+  'SNAPSHOT_LOST',
 ] as const;
 
 export type ErrorCode = (typeof errorCodes)[number];

@@ -118,6 +118,8 @@ export const featureLevels = {
   wideBucketNames: 15,
   /** A leader lists all removals that it retains, for a JetStream consumer that resumes. */
   retainedRemovals: 15,
+  /** A scan can read a snapshot of all shards. */
+  snapshotScans: 15,
   /** A bucket may have a description and metadata. */
   bucketLabels: 15,
   /** A bucket may have one position on the ring, and one sequence of revisions. */

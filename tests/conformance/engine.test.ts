@@ -100,6 +100,23 @@ for (const { name, make } of fixtures) {
       await new Promise<void>((resolve) => iterator.close(resolve));
     }));
 
+  test(`${name}: a reverse iterator seeks to the key or to the one before it`, (t) =>
+    withEngine(async (engine) => {
+      await writeChanges(
+        engine,
+        ['b', 'c', 'e'].map((key): Change => [key, 'first']),
+      );
+      const iterator = engine.iterate({ ...everything, reverse: true });
+      await writeChanges(engine, [['d', 'later']]);
+      const found: (string | undefined)[] = [];
+      for (const key of ['c', 'x', 'a', 'd', 'e']) {
+        iterator.seek(Buffer.from(key));
+        found.push((await nextPairs(iterator, 1))[0]?.[0].toString());
+      }
+      t.deepEqual(found, ['c', 'e', undefined, 'c', 'e']);
+      await new Promise<void>((resolve) => iterator.close(resolve));
+    }));
+
   test(`${name}: the last change of a key in a batch wins, and a batch counts its changes`, (t) =>
     withEngine(async (engine) => {
       const batch = engine.batch();

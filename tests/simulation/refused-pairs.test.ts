@@ -57,6 +57,9 @@ test(
       'leaderless bucket + condition': () => client.put('merging', 'k', 'v', { ifRevision: 1 }),
       'leaderless bucket + request id': () => client.put('merging', 'k', 'v', { requestId: 'r' }),
       'leaderless bucket + lease or lock': () => client.grant('merging', '{a}', 5000),
+      'leaderless bucket + snapshot scan': () => client.count('merging', { snapshot: true }),
+      'snapshot scan + level `one` or `available`': () => client.count('default', { snapshot: true, available: true }),
+      'snapshot scan + index query': () => client.findCount('default', { email: 'a' }, { snapshot: true } as object),
       'leaderless bucket + `mirror resync`': async () => checkResync({ ...merging, mirror } as MirroredBucket),
       'ordered bucket + leaderless mode': () =>
         order({ op: 'createBucket', name: 'o', ordered: true, mode: 'leaderless' }),

@@ -119,7 +119,8 @@ export function memoryEngine(defer: (action: () => void) => void = setImmediate)
           defer(() => callback(undefined, some));
         },
         seek: (key) => {
-          at = lowerBound(pairs, ([other]) => Buffer.compare(other, key) < 0);
+          const direction = wanted.reverse === true ? -1 : 1;
+          at = lowerBound(pairs, ([other]) => direction * Buffer.compare(other, key) < 0);
         },
         close: (callback = () => {}) => defer(callback),
       };

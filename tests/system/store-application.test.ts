@@ -3,6 +3,9 @@
  * init --secure` writes the permissions, `kvctl up --secure` runs the cluster. An administrator's calls are tried for
  * comparison.
  */
+import { execFile } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { isDeepStrictEqual, promisify } from 'node:util';
 import t from 'tap';
 import { ConflictError, isRingraftError } from '../../src/base/index.js';
 import { connect, json, text } from '../../src/client/sdk/index.js';
@@ -138,6 +141,48 @@ t.test('an application with a key prefix reaches only those keys', async (t) => 
   t.match({ code: told.code, out: told.stdout.toString() }, { code: 9, out: 'a lamp, a chair' });
   t.ok(isRingraftError(await failureOf(() => carts.get('shop.1')), 'DENIED'));
   await store.close();
+});
+
+t.test('an application with a key prefix scans a snapshot, which is released however the scan ends', async (t) => {
+  const store = await connect({ config: configOf('app-web'), timeout: '60s' });
+  t.teardown(() => store.close());
+  const carts = store.bucket('carts', { codec: text });
+  const openSnapshots = async (): Promise<number> =>
+    Number(/^ringraft_scan_snapshots\b.* (\d+)$/m.exec(await cluster.output('metrics', 'n1'))?.[1]);
+  // Random bytes stay large when they are compressed, so they go to value files, and a page has only a few.
+  const large = (): string => randomBytes(150_000).toString('hex');
+  const keys = Array.from({ length: 12 }, (_, at) => `web.snapshot.${10 + at}`);
+  const written = keys.map((key): [string, string] => [key, large()]);
+  for (const [key, value] of written) await carts.put(key, value, { ttl: '1h' });
+  const range = { prefix: 'web.snapshot.', snapshot: true };
+
+  const pipeline = `"$0" "$@" | head -c 1`;
+  const argv = [kvctlPath, 'scan', 'web.snapshot.', '--snapshot', '-o', 'raw', '-b', 'carts', '--timeout', '60s'];
+  const piped = await promisify(execFile)('sh', [
+    '-c',
+    pipeline,
+    process.execPath,
+    ...argv,
+    '--config',
+    configOf('admin'),
+  ]);
+  t.same(piped, { stdout: 'w', stderr: '' });
+  t.equal(await openSnapshots(), 0, 'kvctl releases its snapshot when its output is closed');
+  for await (const _ of carts.scan(range)) {
+    t.ok((await openSnapshots()) > 0);
+    break;
+  }
+  await until('the snapshot of a loop that was left is released', async () => (await openSnapshots()) === 0);
+
+  const read: [string, string][] = [];
+  for await (const { key, value, expiresAtMs } of carts.scan({ ...range, withExpiry: true })) {
+    if (read.length === 0) await carts.deleteMany(keys);
+    if (expiresAtMs !== undefined) read.push([key, value]);
+  }
+  t.ok(isDeepStrictEqual(read, written), 'keys that were deleted during the scan have their values and TTLs');
+  t.equal(await carts.count(range), 0);
+  await until('the snapshot of a whole scan is released', async () => (await openSnapshots()) === 0);
+  await t.rejects(carts.count({ snapshot: true }), { code: 'DENIED' });
 });
 
 t.test('an application with a key prefix queries an index by its whole prefix, or is refused', async (t) => {

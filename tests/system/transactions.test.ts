@@ -6,10 +6,18 @@ import { connect as connectNats } from 'nats';
 import t from 'tap';
 import { connect } from '../../src/client/sdk/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
-import { accounts, openAccounts } from '../support/moving-money.js';
+import { accounts, openAccounts, whileMoneyMoves } from '../support/moving-money.js';
 import { readyCluster } from '../support/ready-cluster.js';
 
 t.setTimeout(hangGuardMs);
+
+type SnapshotPage = {
+  readonly items: readonly { readonly value: string }[];
+  readonly more: boolean;
+  readonly resumeAfter?: string;
+  readonly snapshotId?: string;
+  readonly error?: { readonly code: string };
+};
 
 const buckets = [
   { name: 'default', id: 1 },
@@ -34,6 +42,56 @@ t.test('over the NATS API a transaction with a request id happens once', async (
     t.match(answer.json(), { succeeded: true, results: [{ value: 1 }, { value: 3 }] }, `the ${time} time`);
   }
   t.equal(await cluster.output('get', 'items'), '3');
+});
+
+t.test('a snapshot scan has the same total through every door while money moves', async (t) => {
+  const client = await cluster.client();
+  const store = await connect({ config: cluster.configPath, servers: [cluster.nats.url], timeout: '60s' });
+  const nats = await connectNats({ servers: cluster.nats.url });
+  t.teardown(() => Promise.all([store.close(), nats.close()]));
+  await openAccounts(client);
+  const sum = (values: readonly unknown[]): number => values.reduce<number>((all, value) => all + Number(value), 0);
+  const inPages = async (): Promise<string[]> => {
+    const values: string[] = [];
+    for (let next: object | undefined = { snapshot: true }; next !== undefined; ) {
+      const body = JSON.stringify({ ...next, limit: 2, timeoutMs: 50_000 });
+      const page: SnapshotPage = (await nats.request('kv.scan.bank', body, { timeout: 60_000 })).json();
+      if (page.error?.code === 'BUSY') continue;
+      if (page.error !== undefined) throw new Error(JSON.stringify(page.error));
+      values.push(...page.items.map(({ value }) => value));
+      next = page.more ? { snapshotId: page.snapshotId, after: page.resumeAfter } : undefined;
+    }
+    return values;
+  };
+  const totals: number[] = [];
+  const moved = await whileMoneyMoves(client, async () => {
+    for (const reverse of [false, true, false]) {
+      const values: unknown[] = [];
+      for await (const { value } of store.bucket('bank').scan({ snapshot: true, reverse })) values.push(value);
+      totals.push(sum(values), sum(await inPages()));
+    }
+    const options = ['-b', 'bank', '--snapshot', '--timeout', '60s'];
+    const listed = await cluster.output('scan', '-o', 'raw', ...options);
+    totals.push(
+      sum(
+        listed
+          .trim()
+          .split('\n')
+          .map((line) => line.split('\t')[1]),
+      ),
+    );
+    const exported = await cluster.output('export', '-', ...options);
+    totals.push(
+      sum(
+        exported
+          .trim()
+          .split('\n')
+          .map((line) => JSON.parse(line).value),
+      ),
+    );
+  });
+  t.ok(moved > 0);
+  t.same([...new Set(totals)], [100 * accounts.length]);
 });
 
 t.test('money is neither lost nor created while a node dies', async (t) => {

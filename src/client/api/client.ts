@@ -4,6 +4,7 @@
  */
 import {
   type BucketId,
+  type Clock,
   checkedOptions,
   isRingraftError,
   messageOf,
@@ -27,6 +28,7 @@ import {
   type Method,
   methods,
   noOptions,
+  OpenSnapshots,
   type ReadOptions,
   readOperation,
   type ScanItem,
@@ -56,6 +58,7 @@ import { TransactionCall } from './transaction-call.js';
 
 export type RequestsParts = {
   readonly bus: Bus;
+  readonly clock: Clock;
   readonly exchange: Exchange;
   readonly forms: RequestForms;
   readonly prefix: string;
@@ -78,10 +81,12 @@ const isQuorum = (nodes = 1): boolean => Number.isInteger(nodes) && nodes >= 1 &
 
 export class RequestsClient extends ManyMethods implements KeyClient {
   private readonly places = new Map<string, Place>();
+  private readonly snapshots: OpenSnapshots;
   private closing: Promise<void> | undefined;
 
   constructor(private readonly parts: RequestsParts) {
     super();
+    this.snapshots = new OpenSnapshots(parts.clock);
   }
 
   private placeOf(bucket: string): Place {
@@ -199,7 +204,8 @@ export class RequestsClient extends ManyMethods implements KeyClient {
 
   scan(bucket: string, options: ScanOptions = {}): AsyncGenerator<ScanItem> {
     const { exchange, timeoutMs } = this.parts;
-    return scanPages({ exchange, timeoutMs, client: this, placeOf: () => this.placeOf(bucket) }, options);
+    const { snapshots } = this;
+    return scanPages({ exchange, timeoutMs, snapshots, client: this, placeOf: () => this.placeOf(bucket) }, options);
   }
 
   private finding(bucket: string): FindingParts {
@@ -228,6 +234,7 @@ export class RequestsClient extends ManyMethods implements KeyClient {
 
   private async shutDown(): Promise<void> {
     const { bus, exchange, ownsBus } = this.parts;
+    this.snapshots.releaseAll();
     exchange.close();
     if (!ownsBus) return;
     try {

@@ -54,6 +54,7 @@ export function connectRequests(bus: Bus, options: RequestsOptions): KeyClient {
     traceparent: options.traceparent,
   });
   return new RequestsClient({
+    clock: options.clock ?? systemClock,
     bus,
     exchange,
     forms,

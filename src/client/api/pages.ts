@@ -3,7 +3,10 @@ import { checkedOptions, isRingraftError, RingraftError } from '../../base/index
 import {
   addExpiries,
   boundsAfter,
+  checkSnapshotLevel,
   type KeyClient,
+  noticeTimeoutMs,
+  type OpenSnapshots,
   outOfTime,
   type ScanBounds,
   type ScanItem,
@@ -16,7 +19,7 @@ import {
 } from '../direct/index.js';
 import type { Exchange } from './exchange.js';
 import type { Place } from './key-call.js';
-import { besideOf, deniedList, type Page, type PageRequest, ScanCall } from './scan-call.js';
+import { besideOf, deniedList, type Page, type PageRequest, ScanCall, SnapshotNoticeCall } from './scan-call.js';
 
 /** The maximum number of items in a page, with values and with keys only. */
 const pageItems = 1000;
@@ -24,6 +27,7 @@ const pageKeys = 5000;
 
 export type PagesParts = {
   readonly exchange: Exchange;
+  readonly snapshots: OpenSnapshots;
   /** The default timeout of a scan. */
   readonly timeoutMs: number;
   readonly client: Pick<KeyClient, 'batch' | 'get'>;
@@ -45,6 +49,15 @@ export async function* scanPages(parts: PagesParts, options: ScanOptions): Async
     throw new RingraftError('BAD_REQUEST', 'withOver cannot be asked for on the public subjects');
   parts.exchange.checkOpen();
   const pages = new Pages(parts, options);
+  if (options.snapshot !== true) return yield* itemsOf(pages);
+  checkSnapshotLevel(options);
+  yield* parts.snapshots.read(
+    () => itemsOf(pages),
+    (notice) => pages.tell(notice),
+  );
+}
+
+async function* itemsOf(pages: Pages): AsyncGenerator<ScanItem> {
   for (let next = pages.fetch(); next !== undefined; ) {
     const page = await next;
     pages.noteLevel(page.level);
@@ -65,6 +78,8 @@ class Pages {
   private level: Page['level'] | undefined;
   private left: number;
   private hasBegun = false;
+  /** Undefined until the first page, and if that page was the last: the node has then released the snapshot. */
+  private snapshotId: string | undefined;
 
   constructor(
     private readonly parts: PagesParts,
@@ -87,6 +102,12 @@ class Pages {
     this.options.onLevel?.(level);
   }
 
+  async tell(notice: 'renew' | 'release'): Promise<void> {
+    const { parts, place, prefix, snapshotId } = this;
+    if (snapshotId === undefined) return;
+    await parts.exchange.ask(new SnapshotNoticeCall(place, prefix, snapshotId, notice), noticeTimeoutMs);
+  }
+
   /** Requests the next page, or returns undefined at the end. The previous page must have arrived. */
   fetch(): Promise<Page> | undefined {
     const { bounds, left } = this;
@@ -107,16 +128,16 @@ class Pages {
     this.bounds = resumeAfter === undefined ? undefined : boundsAfter(bounds, resumeAfter, reverse);
     // This page fell back to level `one`, so later pages do not wait for a leader either.
     if (level === 'one') this.consistency = 'one';
-    if (options.withExpiry === true && pairs.length > 0) {
+    if (options.withExpiry === true && options.snapshot !== true && pairs.length > 0) {
       await addExpiries((asked) => this.parts.client.batch(this.place.bucket, asked), pairs);
     }
     return page;
   }
 
-  private ask(bounds: ScanBounds, limit: number, keysOnly: boolean): Promise<Page> {
+  private async ask(bounds: ScanBounds, limit: number, keysOnly: boolean): Promise<Page> {
     const { parts, reverse, consistency, options } = this;
     const { available, timeoutMs = parts.timeoutMs } = options;
-    const asked = {
+    const asked: PageRequest = {
       bounds,
       prefix: this.prefix,
       reverse,
@@ -124,11 +145,16 @@ class Pages {
       limit,
       consistency,
       available: available ?? undefined,
+      snapshot: options.snapshot === true ? (this.snapshotId ?? true) : undefined,
     };
     const forMs = this.hasBegun ? (options.stallTimeoutMs ?? timeoutMs) : timeoutMs;
-    return parts.exchange.ask(new ScanCall(this.place, asked), forMs ?? parts.timeoutMs).catch((error: unknown) => {
-      throw isRingraftError(error, 'DENIED') ? deniedList(error) : error;
-    });
+    const page = await parts.exchange
+      .ask(new ScanCall(this.place, asked), forMs ?? parts.timeoutMs)
+      .catch((error: unknown) => {
+        throw isRingraftError(error, 'DENIED') ? deniedList(error) : error;
+      });
+    this.snapshotId ??= page.snapshotId;
+    return page;
   }
 
   /** The next item does not fit into a scan response, so this fetches its key and then reads its value with `get`. */
@@ -136,11 +162,16 @@ class Pages {
     const page = await this.ask(bounds, 1, true);
     const { place, parts } = this;
     const pairs: Page['pairs'] = [];
-    for (const { key } of page.pairs) {
+    for (const listed of page.pairs) {
+      const { key, expiresAtMs } = listed;
       const found = await parts.client.get(place.bucket, key, { consistency: this.consistency ?? 'linearizable' });
+      if (this.options.snapshot === true && found?.revision !== listed.revision) {
+        const message = 'a value of the snapshot is too large for a page (max_payload), and its key has changed since';
+        throw new RingraftError('SNAPSHOT_LOST', message);
+      }
       if (found === undefined) continue;
       const { value, revision, siblings } = found;
-      pairs.push({ key, value, revision, expiresAtMs: 0, beside: besideOf(siblings) });
+      pairs.push({ key, value, revision, expiresAtMs, beside: besideOf(siblings) });
     }
     return { ...page, pairs };
   }

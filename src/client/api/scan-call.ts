@@ -24,6 +24,8 @@ export type PageRequest = {
   readonly limit: number;
   readonly consistency: 'linearizable' | 'one' | undefined;
   readonly available: boolean | undefined;
+  /** `true` takes a new snapshot, and an id continues in that one. */
+  readonly snapshot?: true | string | undefined;
 };
 
 export type Page = {
@@ -31,6 +33,8 @@ export type Page = {
   /** The key after which the next page begins; undefined for the last page. */
   readonly resumeAfter: Buffer | undefined;
   readonly level: 'linearizable' | 'one';
+  /** Set if the page is from a snapshot, and not the last one. */
+  readonly snapshotId?: string | undefined;
 };
 
 /** The maximum length of the prefix in the subject. The bounds in the headers cover the rest. */
@@ -53,7 +57,7 @@ export class ScanCall implements ApiCall<Page> {
   readonly isWrite = false;
   readonly isRepeatable = true;
   readonly weight: number;
-  readonly timeoutFactor = 4;
+  readonly timeoutFactor: number;
   private readonly subject: string;
   private readonly form: FormChoice;
 
@@ -63,16 +67,18 @@ export class ScanCall implements ApiCall<Page> {
   ) {
     const { prefix, bucket, forms } = place;
     this.weight = scanWeight(asked.limit);
+    // Each copy of a request takes its own snapshot, so this one is resent only after a node's time for a page is over.
+    this.timeoutFactor = asked.snapshot === true ? 8 : 4;
     this.subject = `${prefix}.scan.${bucket}`;
     this.form = new FormChoice(forms, bucket, this.subject);
   }
 
   message(timeoutMs: number): Outgoing {
-    const { bounds, prefix, reverse, keysOnly, limit, consistency, available } = this.asked;
+    const { bounds, prefix, reverse, keysOnly, limit, consistency, available, snapshot } = this.asked;
     const { gte, lt } = bounds;
     if (!this.form.isInSubject) {
       const options = { reverse, keysOnly, limit, timeoutMs, consistency: consistency ?? null };
-      const fields = { ...options, available: available ?? null, gte, lt: lt ?? null };
+      const fields = { ...options, available: available ?? null, gte, lt: lt ?? null, ...snapshotFields(snapshot) };
       return {
         subject: this.subject,
         payload: encodePublicRequest('KvScanRequest', fields),
@@ -87,6 +93,7 @@ export class ScanCall implements ApiCall<Page> {
     };
     if (consistency !== undefined) headers[requestHeaders.consistency] = consistency;
     if (available !== undefined) headers[requestHeaders.available] = String(available);
+    if (snapshot !== undefined) headers[requestHeaders[snapshot === true ? 'snapshot' : 'snapshotId']] = `${snapshot}`;
     if (gte.length > 0) headers[`${requestHeaders.gte}-B64`] = gte.toString('base64');
     if (lt !== undefined) headers[`${requestHeaders.lt}-B64`] = lt.toString('base64');
     return { subject: `${this.subject}.${tokensOf(prefix)}>`, payload: emptyBytes, headers };
@@ -101,6 +108,40 @@ export class ScanCall implements ApiCall<Page> {
   }
 }
 
+const snapshotFields = (snapshot: PageRequest['snapshot']) =>
+  typeof snapshot === 'string' ? { snapshotId: snapshot } : { snapshot: snapshot ?? null };
+
+/** Renews or releases a snapshot. The subject has the scan's prefix, which a user with rights to some keys needs. */
+export class SnapshotNoticeCall implements ApiCall<Page> {
+  readonly isWrite = false;
+  readonly isRepeatable = true;
+  readonly weight = 1;
+  readonly timeoutFactor = 1;
+  private readonly subject: string;
+
+  constructor(
+    private readonly place: Place,
+    prefix: Buffer,
+    private readonly snapshotId: string,
+    private readonly notice: 'renew' | 'release',
+  ) {
+    this.subject = `${place.prefix}.scan.${place.bucket}.${tokensOf(prefix)}>`;
+  }
+
+  message(): Outgoing {
+    const headers = { [requestHeaders.snapshotId]: this.snapshotId, [requestHeaders[this.notice]]: 'true' };
+    return { subject: this.subject, payload: emptyBytes, headers };
+  }
+
+  read(message: BusMessage): Page {
+    return readPage(message, this.subject, this.place.bucket);
+  }
+
+  tryOtherForm(): boolean {
+    return false;
+  }
+}
+
 /** Parses a page. Throws if the response is an error. */
 export function readPage(message: BusMessage, subject: string, bucket: string): Page {
   const hasProtobuf = isProtobuf(message);
@@ -108,11 +149,11 @@ export function readPage(message: BusMessage, subject: string, bucket: string): 
   if (error !== undefined) throw errorOf(error, bucket);
   const answer = hasProtobuf ? decodeAnswer('KvScanAnswer', message, subject, false) : jsonPage(message, subject);
   if (answer.error) throw errorOf(answer.error, bucket);
-  const pairs = (answer.items ?? []).map(({ key, value, revision, siblings }) => ({
+  const pairs = (answer.items ?? []).map(({ key, value, revision, siblings, expiresAtMs }) => ({
     key: key ? asBuffer(key) : emptyBytes,
     value: value ? asBuffer(value) : emptyBytes,
     revision: revision ?? 0,
-    expiresAtMs: 0,
+    expiresAtMs: expiresAtMs ?? 0,
     beside: siblings?.length ? besideOf(siblings.map(asBuffer)) : null,
   }));
   const { resumeAfter } = answer;
@@ -122,6 +163,7 @@ export function readPage(message: BusMessage, subject: string, bucket: string): 
     pairs,
     resumeAfter: answer.more && resumeAfter ? asBuffer(resumeAfter) : undefined,
     level: answer.consistency === 'one' ? 'one' : 'linearizable',
+    ...(answer.snapshotId ? { snapshotId: answer.snapshotId } : {}),
   };
 }
 
@@ -138,7 +180,8 @@ function jsonPage(message: BusMessage, subject: string): ReturnType<typeof decod
     const fields = (typeof item === 'object' && item !== null ? item : {}) as JsonItem;
     const key = bytesOfField(fields, 'key');
     if (key === undefined) throw senseless(subject, 'an item has no key', false);
-    const read = { key, value: bytesOfField(fields, 'value') ?? null, revision: Number(fields.revision ?? 0) };
+    const numbers = { revision: Number(fields.revision ?? 0), expiresAtMs: Number(fields.expiresAtMs ?? 0) };
+    const read = { key, value: bytesOfField(fields, 'value') ?? null, ...numbers };
     return Array.isArray(fields.siblings)
       ? { ...read, siblings: fields.siblings.map((each) => bytesOfShown(each) ?? emptyBytes) }
       : read;
@@ -148,6 +191,7 @@ function jsonPage(message: BusMessage, subject: string): ReturnType<typeof decod
     more: page.more === true,
     resumeAfter: bytesOfField(page, 'resumeAfter') ?? null,
     consistency: typeof page.consistency === 'string' ? page.consistency : null,
+    snapshotId: typeof page.snapshotId === 'string' ? page.snapshotId : null,
   };
 }
 

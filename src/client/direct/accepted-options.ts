@@ -175,7 +175,10 @@ export function optionsOf(description: OperationDescription): TakenOptions {
 
 export const scanOptions = knownOptions(scanKinds);
 const notOfReplicas: OptionKind = refused('means nothing to a scan of given replicas, which is at level one');
-export const replicaScanOptions = knownOptions({ ...scanKinds, consistency: notOfReplicas, available: notOfReplicas });
+export const replicaScanOptions = knownOptions({
+  ...scanKinds,
+  ...{ consistency: notOfReplicas, available: notOfReplicas, snapshot: notOfReplicas },
+});
 /** Keys that are read together are always read linearizably. */
 export const togetherOptions = knownOptions({
   ...timed,
@@ -187,6 +190,7 @@ const notOfFinds: OptionKind = refused('is for scans: an index is asked by condi
 export const findOptions = knownOptions({
   ...scanKinds,
   ...{ gte: notOfFinds, lt: notOfFinds, withExpiry: notOfFinds, withOver: notOfFinds },
+  snapshot: refused('is for scans: a snapshot has no indexes'),
   ...finding,
 });
 

@@ -28,6 +28,8 @@ import {
   type NodeTraffic,
   type RecoveryAnswer,
   type RecoveryRequest,
+  type ScanSnapshotAnswer,
+  type ScanSnapshotRequest,
   type ShardStatus,
 } from '../../protocol/wire/index.js';
 import { type Inbox, isNoResponders } from './inbox.js';
@@ -116,6 +118,10 @@ export class Administration {
   async backup(nodeId: string, request: BackupRequest, timeoutMs: number): Promise<BackupAnswer> {
     const message = await this.send(asNodeId(nodeId), request, timeoutMs);
     return decodeCopyPiece(message.payload) ?? parseAnswer<BackupAnswer>(message);
+  }
+
+  async scanSnapshot(nodeId: string, request: ScanSnapshotRequest, timeoutMs: number): Promise<ScanSnapshotAnswer> {
+    return parseAnswer<ScanSnapshotAnswer>(await this.send(asNodeId(nodeId), request, timeoutMs));
   }
 
   async recovery(nodeId: string, request: RecoveryRequest, timeoutMs: number): Promise<RecoveryAnswer> {

@@ -22,12 +22,16 @@ import type { Presence } from './presence.js';
 import type { RoutingTable } from './routing-table.js';
 import { mergedScan, toScanItem } from './scan.js';
 import { boundsIn, oneOfSamePlace, type ScanBounds, scanBounds, scanLimit } from './scan-bounds.js';
-import { onPassed, timeLeft, withSizes } from './scan-hooks.js';
+import { inSnapshot, onPassed, timeLeft, withSizes } from './scan-hooks.js';
 import { ScanProgress } from './scan-progress.js';
+import { checkSnapshotLevel } from './snapshot-reading.js';
+import { noSnapshotOf, type Snapshots } from './snapshots.js';
 import type { RingRange, ScanItem, ScanOptions } from './types.js';
 
 const pageItems = 5000;
 const pageBytes = 256 * 1024;
+/** The share of the timeout in which a refused snapshot is retried. The rest is for the last attempt and the first page. */
+const retryShare = 0.8;
 
 export type BucketScansParts = {
   readonly cluster: string;
@@ -37,6 +41,7 @@ export type BucketScansParts = {
   readonly routes: RoutingTable;
   readonly presence: Presence;
   readonly buckets: BucketNames;
+  readonly snapshots: Snapshots;
   /** The default timeout of a scan. */
   readonly timeoutMs: number;
   readonly checkOpen: () => void;
@@ -63,22 +68,44 @@ export class BucketScans {
     const bounds = scanBounds(options);
     const limit = scanLimit(options);
     const isEmpty = bounds === undefined || limit === 0;
+    if (options.snapshot === true) checkSnapshotLevel(options);
+    const lacksSnapshot = ({ merging }: MapBucket): boolean => merging !== undefined && options.snapshot === true;
     const known = buckets.known(bucket);
     // A scan that is empty or refused by the client reaches no node, so no node would report that the bucket is gone.
-    if (known !== undefined && (isEmpty || lacksLevel(known, options))) await buckets.renew();
+    if (known !== undefined && (isEmpty || lacksLevel(known, options) || lacksSnapshot(known))) await buckets.renew();
     const found = await buckets.find(bucket);
+    if (lacksSnapshot(found)) throw noSnapshotOf(found);
     if (isEmpty) return;
+    const read = (from: MapBucket, given = options): AsyncGenerator<ScanItem> =>
+      given.snapshot === true && given[inSnapshot] === undefined
+        ? this.inNewSnapshot(from, given, (taken) => read(from, taken))
+        : this.read(from, bounds, limit, given, toScanItem);
     let hasBegun = false;
     try {
-      for await (const item of this.read(found, bounds, limit, options, toScanItem)) {
+      for await (const item of read(found)) {
         hasBegun = true;
         yield item;
       }
     } catch (error) {
       const next = hasBegun || !isGone(error) ? undefined : await buckets.after(found);
       if (next === undefined) throw error;
-      yield* this.read(next, bounds, limit, options, toScanItem);
+      yield* read(next);
     }
+  }
+
+  /** Taking the snapshot counts towards the timeout of the first page. */
+  private async *inNewSnapshot(
+    bucket: MapBucket,
+    options: ScanOptions,
+    read: (options: ScanOptions) => AsyncGenerator<ScanItem>,
+  ): AsyncGenerator<ScanItem> {
+    const { clock, snapshots } = this.parts;
+    const timeoutMs = options.timeoutMs ?? this.parts.timeoutMs;
+    const untilMs = clock.nowMs() + timeoutMs;
+    const leftMs = (): number => Math.min(untilMs - clock.nowMs(), options[timeLeft]?.() ?? timeoutMs);
+    const snapshot = await snapshots.takeIn(bucket, { leftMs, retryForMs: retryShare * timeoutMs });
+    const times = { timeoutMs: Math.max(1, Math.ceil(leftMs())), stallTimeoutMs: options.stallTimeoutMs ?? timeoutMs };
+    yield* snapshots.open.read(() => read({ ...options, ...times, [inSnapshot]: snapshot }), snapshot.tell);
   }
 
   async *scanReplicas(...[bucket, nodeId, ranges, options = {}]: Parameters<RingraftClient['scanReplicas']>) {
@@ -116,9 +143,10 @@ export class BucketScans {
     const passed = options[onPassed];
     const { consistency } = options;
     if (consistency != null && lacksLevel(bucket, options)) throw notOrdered(bucket, consistency);
+    const snapshot = options[inSnapshot];
     // A leaderless bucket has no leader to ask, so it is always scanned at level `one`.
-    const isOne = merging !== undefined || (consistency ?? defaultLevel) === 'one';
-    const isAvailable = options.available ?? mode === 'available';
+    const isOne = snapshot === undefined && (merging !== undefined || (consistency ?? defaultLevel) === 'one');
+    const isAvailable = snapshot === undefined && (options.available ?? mode === 'available');
     const { onLevel = () => {} } = options;
     const timeoutMs = options.timeoutMs ?? this.parts.timeoutMs;
     const stallTimeoutMs = options.stallTimeoutMs ?? timeoutMs;
@@ -139,6 +167,7 @@ export class BucketScans {
         isMerging,
         shards,
         node: replicas && routes.link(replicas.nodeId),
+        snapshot,
         query,
         keysOnly: options.keysOnly ?? false,
         reverse: options.reverse ?? false,

@@ -47,6 +47,7 @@ import type { RoutingTable } from './routing-table.js';
 import { SeenIndexes } from './seen-indexes.js';
 import { Shutdown } from './shutdown.js';
 import { SingleSink } from './sinks.js';
+import { Snapshots } from './snapshots.js';
 import { nameTrace, type TraceSource } from './trace-source.js';
 import { type BoundSteps, bindSteps } from './transactions/bound-steps.js';
 import { Coordinator } from './transactions/coordinator.js';
@@ -96,6 +97,8 @@ export class Client extends AdministeredClient implements RingraftClient {
   private readonly buckets: BucketNames;
   private readonly batches: Batches;
   private readonly scans: BucketScans;
+  /** See `snapshotsOf`. */
+  readonly snapshots: Snapshots;
   readonly scanReplicas: RingraftClient['scanReplicas'] = (...asked) => this.scans.scanReplicas(...asked);
   readonly find: RingraftClient['find'];
   readonly findCount: RingraftClient['findCount'];
@@ -163,10 +166,11 @@ export class Client extends AdministeredClient implements RingraftClient {
     this.homeDoor = new PrimaryClient(submit, new Coordinator({ clock, random, routes, submit, newIdentity }));
     const endings = () => this.steps.coordinator.endings;
     this.ending = new Shutdown({ clock, endings, stop: () => this.stop(), bus: options.ownsBus ? bus : undefined });
+    const scanParts = { ...parts, buckets: this.buckets, onMapDoubted: () => this.doubtMap() };
+    this.snapshots = new Snapshots({ ...scanParts, levels, ask: (...all) => this.administration.scanSnapshot(...all) });
     this.scans = new BucketScans({
-      ...parts,
-      ...{ cluster, buckets: this.buckets, timeoutMs, checkOpen, presence },
-      onMapDoubted: () => this.doubtMap(),
+      ...scanParts,
+      ...{ cluster, timeoutMs, checkOpen, presence, snapshots: this.snapshots },
       batch: (bucket, operations) => this.batch(bucket, operations),
     });
     const { buckets, scans } = this;
@@ -477,6 +481,7 @@ export class Client extends AdministeredClient implements RingraftClient {
   }
 
   private stop(): void {
+    this.snapshots.open.releaseAll();
     this.pipeline.close();
     this.replicas.close();
     this.parts.inbox.close();

@@ -36,5 +36,6 @@ export {
 } from './retry-policy.js';
 export { toScanItem } from './scan.js';
 export { boundsAfter, oneOfSamePlace, resumedAfter, type ScanBounds, scanBounds, scanLimit } from './scan-bounds.js';
-export { onPassed, outOfTime, timeLeft, withSizes } from './scan-hooks.js';
+export { inSnapshot, onPassed, outOfTime, timeLeft, withSizes } from './scan-hooks.js';
+export { checkSnapshotLevel, ignoreFailure, noticeTimeoutMs, OpenSnapshots } from './snapshot-reading.js';
 export type { TraceSource } from './trace-source.js';

@@ -10,6 +10,7 @@ export {
   type ReplayedVersion,
   type Trim,
 } from './ordered-calls.js';
+export { snapshotsOf } from './snapshots.js';
 export * from './transactions/fields.js';
 export { namedKeys } from './transactions/request.js';
 export * from './transactions/types.js';

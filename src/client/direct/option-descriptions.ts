@@ -125,6 +125,8 @@ export const scanning = {
   available: reading.available,
   /** Called with the level at the start, and again if the scan falls back to `one`. Items after that may be stale. */
   onLevel: callback<(level: ScanLevel) => void>(),
+  /** Reads all pages as of one moment between the call and the first item. Fails with SNAPSHOT_LOST if it cannot. */
+  snapshot: orNull(flag),
   /** Timeout for the first page. */
   timeoutMs: timed.timeoutMs,
   /** Timeout from one page to the next. Default: `timeoutMs`. */

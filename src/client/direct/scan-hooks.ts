@@ -2,15 +2,18 @@
  * Internal options of scans, finds and counts, for the NATS API and the SDK, which serve their own callers. They are
  * symbols so that they stay out of the public API.
  */
-import { RingraftError } from '../../base/index.js';
+import { type NodeId, RingraftError } from '../../base/index.js';
 
 export const timeLeft = Symbol('time left');
+export const inSnapshot = Symbol('in snapshot');
 export const onPassed = Symbol('on passed');
 export const withSizes = Symbol('with sizes');
 
 export type ScanHooks = {
   /** Makes the items of a keys-only scan carry `valueBytes`, except those from a node of release 0.2. */
   readonly [withSizes]?: boolean;
+  /** With `snapshot`, a snapshot that the caller has taken and will release. Direct client only. */
+  readonly [inSnapshot]?: { readonly id: string; readonly nodes: readonly NodeId[] };
   /**
    * Returns the milliseconds until the caller's deadline. At 0 or less, no further page is requested. The timeouts
    * apply to each page, so without this hook a scan continues as long as pages arrive.

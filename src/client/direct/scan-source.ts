@@ -33,7 +33,7 @@ import type { Presence } from './presence.js';
 import { downMs, maxHops, refusalBackoff } from './retry-policy.js';
 import type { NodeShards, RoutingTable, ShardRoute } from './routing-table.js';
 import { boundsAfter, type ScanBounds } from './scan-bounds.js';
-import { outOfTime } from './scan-hooks.js';
+import { type inSnapshot, outOfTime, type ScanHooks } from './scan-hooks.js';
 import { firstPageTimeoutMs, PageWait, type ScanProgress } from './scan-progress.js';
 
 export type ScanContext = {
@@ -45,6 +45,8 @@ export type ScanContext = {
   readonly shards: readonly ShardRoute[];
   /** If set, only this node is read from. */
   readonly node: NodeLink | undefined;
+  /** If set, each source reads one node's part of this snapshot, and has no `routes`. */
+  readonly snapshot?: ScanHooks[typeof inSnapshot] | undefined;
   /** The index query; undefined for a scan in key order. */
   readonly query: IndexQuery | undefined;
   readonly keysOnly: boolean;
@@ -179,7 +181,7 @@ export class ScanSource {
       (error: unknown) => {
         this.failure = error;
         // Shards that were split off in the meantime are separate sources now.
-        this.part = { routes: this.remaining, bounds: part.bounds };
+        this.part = this.context.snapshot === undefined ? { routes: this.remaining, bounds: part.bounds } : part;
       },
     );
   }
@@ -210,6 +212,7 @@ export class ScanSource {
     const { progress, onWeaker } = context;
     const { limitMs } = progress;
     if (progress.leftMs <= 0) throw outOfTime();
+    if (context.snapshot !== undefined) return this.fetchFromSnapshot(part, part.replica as NodeLink, limitMs);
     if (onWeaker === undefined || context.level === ConsistencyLevel.One) return this.fetchWithin(part, limitMs);
     const forLeadersMs = Math.min(leadersShare * limitMs, maxForLeadersMs);
     try {
@@ -267,6 +270,28 @@ export class ScanSource {
     }
   }
 
+  /** No other node has this part of the snapshot, so the page is requested from this one until the time is up. */
+  private async fetchFromSnapshot(part: ScanPart, link: NodeLink, limitMs: number): Promise<PageOutcome> {
+    const { clock, random, progress } = this.context;
+    const attempt = new PageAttempt(this.context, part, new PageWait(progress, limitMs));
+    for (let backOffs = 0; ; backOffs++) {
+      this.context.checkHistory();
+      const page = await attempt.ask(link);
+      if (page !== undefined) {
+        progress.notePage(attempt.wait.silences);
+        return {
+          items: itemsOf(page),
+          next: page.more ? { ...part, bounds: this.boundsBehind(part, page) } : undefined,
+        };
+      }
+      if (attempt.isNodeGone && attempt.wait.isOver) {
+        throw new RingraftError('SNAPSHOT_LOST', `node ${link.id} has a part of the snapshot, and is not there`);
+      }
+      attempt.throwIfOver();
+      await pause(clock, refusalBackoff.equalJitterMs(random, backOffs));
+    }
+  }
+
   private boundsBehind(part: ScanPart, page: ScanPage): ScanBounds {
     const last = page.resumeAfter.length > 0 ? page.resumeAfter : page.pairs.at(-1)?.key;
     if (last === undefined) throw new RingraftError('BAD_REQUEST', 'a page of a scan does not say where it ended');
@@ -281,6 +306,8 @@ class PageAttempt {
   hops = 0;
   routes: readonly ShardRoute[];
   replica: NodeLink | undefined;
+  /** Whether NATS has reported that the node does not listen, and the node has not responded since. */
+  isNodeGone = false;
   private lastError: RingraftError | undefined;
 
   constructor(
@@ -302,6 +329,7 @@ class PageAttempt {
     try {
       const payload = encodeScanRequest(this.request(requestMs));
       const { payload: answer } = await inbox.request(scanSubject(cluster, link.id), payload, requestMs);
+      this.isNodeGone = false;
       const page = decodeScanPage(answer);
       if (page.code === 0) return page;
       throw new RingraftError(
@@ -336,6 +364,7 @@ class PageAttempt {
       mapBranches: this.context.routes.branches,
       shardCount: this.context.routes.shards.length,
       withOver,
+      ...(this.context.snapshot !== undefined && { snapshot: this.context.snapshot.id }),
       ...(this.context.withMemberExpiries === true && { withMemberExpiries: true }),
       ...(this.context.withSizes === true && { withSizes: true }),
       timeoutMs: requestMs < firstPageTimeoutMs ? Math.ceil(requestMs) : 0,
@@ -348,7 +377,8 @@ class PageAttempt {
    * the shards, so the limit is rarely too small, and then another page is requested.
    */
   private share(pageItems: number): number {
-    const expected = (pageItems * this.routes.length) / this.context.shards.length;
+    const { snapshot, shards } = this.context;
+    const expected = snapshot ? pageItems / snapshot.nodes.length : (pageItems * this.routes.length) / shards.length;
     return Math.min(pageItems, Math.ceil(expected + 3 * Math.sqrt(expected)) + 1);
   }
 
@@ -356,6 +386,7 @@ class PageAttempt {
     const { routes, clock, onMapDoubted } = this.context;
     if (!isRingraftError(error)) throw error;
     if (isNoResponders(error)) {
+      this.isNodeGone = true;
       routes.onUnreachable(link, clock.nowMs() + downMs);
       this.noteNoLeader(link);
       onMapDoubted();
@@ -383,7 +414,8 @@ class PageAttempt {
   noteNoLeader(link: NodeLink): void {
     this.avoid = link;
     const shards = this.routes.map((route) => route.id).join(', ');
-    this.lastError = new RingraftError('NO_LEADER', `no node leads shard ${shards}`);
+    const message = this.context.snapshot ? `node ${link.id} serves no snapshot` : `no node leads shard ${shards}`;
+    this.lastError = new RingraftError('NO_LEADER', message);
   }
 
   throwIfOver(): void {

@@ -10,8 +10,8 @@ import { type ScanContext, type ScanPart, ScanSource, type SourceItem } from './
 import type { ScanItem } from './types.js';
 
 /**
- * Yields at most `limit` items in the byte order of keys. Each page is linearizable by itself, but the scan is not a
- * snapshot: a key written during the scan may or may not appear.
+ * Yields at most `limit` items in the byte order of keys. Each page is linearizable by itself, and a key written during the
+ * scan may or may not appear, unless the context has a snapshot.
  */
 export async function* mergedScan<T>(
   context: ScanContext,
@@ -26,7 +26,9 @@ export async function* mergedScan<T>(
   const { routes: table, shards, clock, level } = context;
   // If one shard holds the whole range, read from its leader, which saves a follower's ReadIndex round trip.
   const isForLeader = shards.length < table.shards.length && level !== ConsistencyLevel.One;
-  if (isForLeader || context.node !== undefined) add({ routes: shards, bounds });
+  const holders = context.snapshot?.nodes;
+  if (holders !== undefined) for (const node of holders) add({ routes: [], bounds, replica: table.link(node) });
+  else if (isForLeader || context.node !== undefined) add({ routes: shards, bounds });
   else for (const { link, routes } of table.cover(shards, clock.nowMs())) add({ routes, bounds, replica: link });
   let isReady = false;
   let filled = 0;

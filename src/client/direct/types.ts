@@ -223,7 +223,8 @@ export type ScanItem = {
 };
 
 /** Options of an index query. Results are ordered by the indexed value, then by key. */
-export type FindOptions = Omit<ScanOptions, 'gte' | 'lt' | 'withExpiry' | 'withOver'> & ExactOptionsOf<typeof finding>;
+export type FindOptions = Omit<ScanOptions, 'gte' | 'lt' | 'withExpiry' | 'withOver' | 'snapshot'> &
+  ExactOptionsOf<typeof finding>;
 
 export type FoundItem = ScanItem & {
   /** The item's position in the index order, if the nodes report it. */

@@ -342,8 +342,8 @@ export class Bucket<Read, Write = Read, Key = string> {
   }
 
   /**
-   * Iterates over entries in the byte order of their keys. The scan is not a snapshot: each page is read at its own
-   * moment.
+   * Iterates over entries in the byte order of their keys. Each page is read at its own moment, unless `snapshot` is
+   * set.
    */
   async *scan(options: EntryListOptions<Key> = {}): AsyncGenerator<ListedEntry<Read, Key>> {
     const asked = listOptionsOf(options, known.scan, this.parts.keyCodec.encode);

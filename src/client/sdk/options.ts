@@ -152,6 +152,11 @@ const ranging = {
   gte: bucketKey,
   /** The upper bound of the keys, exclusive. */
   lt: bucketKey,
+  /**
+   * Reads all keys as of one moment between the call and the first result. It pauses the cluster's writes briefly, and
+   * fails with SNAPSHOT_LOST rather than mix two moments.
+   */
+  snapshot: flag,
 };
 
 const listing = {

@@ -8,6 +8,7 @@ import { defined, timeoutOf } from './options.js';
 import type { RangeTurn } from './range-reads.js';
 import { type Answer, bytesField, type Form, headersOf, keyAnswer, shownList } from './response.js';
 import { maxEscapedBytes, surroundingBytes } from './response-budget.js';
+import { type AskedSnapshot, askedSnapshot, prepareNotice, withSnapshot } from './scan-snapshot.js';
 
 const defaultScanLimit = 100;
 export const maxScanLimit = 10_000;
@@ -47,25 +48,47 @@ function scanOptions(fields: Fields): ScanOptions & { readonly limit: number } {
 }
 
 export function prepareScan(fields: Fields, bucket: string, form: Form): Work {
+  const notice = prepareNotice(fields, bucket, () => pageAnswer(form, [], undefined, {}));
+  if (notice !== undefined) return notice;
   const options = scanOptions(fields);
+  const asked = askedSnapshot(fields, options);
+  // A caller that only repeats `snapshot` would get each page from another moment, and not know it.
+  if (asked !== undefined && asked.id === undefined && fields.bytes('after') !== undefined) {
+    const id = fields.nameOf('snapshotId');
+    throw badRequest(`the next page of a snapshot needs ${id}; a new snapshot takes gte or lt instead of after`);
+  }
   fields.finish();
   const run = (serving: Serving): Promise<Answer> =>
-    serving.ranges.page(options.timeoutMs, (turn) => scan(serving, turn, { bucket, form }, options));
+    serving.ranges.page(options.timeoutMs, (turn) => scan(serving, turn, { bucket, form, asked }, options));
   return { weight: 1, run };
 }
 
 /** Reads one item beyond the limit, to find out whether there are more. */
 async function scan(
-  { client, maxPayloadBytes }: Serving,
+  serving: Serving,
   turn: RangeTurn,
-  { bucket, form }: { readonly bucket: string; readonly form: Form },
+  request: { readonly bucket: string; readonly form: Form; readonly asked: AskedSnapshot | undefined },
   options: ScanOptions & { readonly limit: number },
 ): Promise<Answer> {
+  const { client, maxPayloadBytes } = serving;
+  const { bucket, form } = request;
   const { limit } = options;
-  const page = new ScanPage(form, maxPayloadBytes - surroundingBytes, options.keysOnly === true, turn);
-  const level = new ScanLevel();
-  const items = client.scan(bucket, { ...options, ...page.hooks, limit: limit + 1, onLevel: level.note });
-  return page.finish(await page.fill(items, limit, ({ key }) => key), level.facts);
+  const { answer } = await withSnapshot(serving, turn, request, async (snapshot, snapshotId) => {
+    const maxBytes = maxPayloadBytes - surroundingBytes - (snapshotId?.length ?? 0);
+    const page = new ScanPage(form, maxBytes, options.keysOnly === true, turn);
+    page.snapshotId = snapshotId;
+    const level = new ScanLevel();
+    const items = client.scan(bucket, {
+      ...options,
+      ...snapshot,
+      ...page.hooks,
+      limit: limit + 1,
+      onLevel: level.note,
+    });
+    const more = await page.fill(items, limit, ({ key }) => key);
+    return { more, answer: page.finish(more, level.facts) };
+  });
+  return answer;
 }
 
 const noItemFits = (): RingraftError =>
@@ -89,6 +112,8 @@ export class ScanPage {
   private readonly pieces: Buffer[] = [];
   private bytes = 0;
   private last: Buffer | undefined;
+  /** Set for the page of a snapshot. Its items have their expiry times, which no later request could tell. */
+  snapshotId: string | undefined;
 
   constructor(
     private readonly form: Form,
@@ -151,12 +176,18 @@ export class ScanPage {
     return true;
   }
 
-  private encode({ key, value, revision, siblings }: ScanItem): Buffer {
+  private encode({ key, value, revision, siblings, expiresAtMs }: ScanItem): Buffer {
+    const expiry = this.snapshotId === undefined || expiresAtMs === undefined ? undefined : { expiresAtMs };
     if (this.form === 'protobuf') {
-      const item = this.keysOnly ? { key, revision } : { key, value, revision, siblings };
+      const item = this.keysOnly ? { key, revision, ...expiry } : { key, value, revision, siblings, ...expiry };
       return encodePublicAnswer('KvScanAnswer', { items: [item] });
     }
-    const fields = { ...bytesField('key', key), ...(this.keysOnly ? {} : bytesField('value', value)), revision };
+    const fields = {
+      ...bytesField('key', key),
+      ...(this.keysOnly ? {} : bytesField('value', value)),
+      revision,
+      ...expiry,
+    };
     // Leaderless buckets have no revisions, and JSON omits undefined fields.
     const shown =
       revision === 0 ? { ...fields, revision: undefined, siblings: siblings && shownList(siblings) } : fields;
@@ -165,29 +196,49 @@ export class ScanPage {
 
   /** `more` tells the client to request the next page, with `after` set to `resumeAfter`. */
   finish(more: boolean, level: ScanLevel['facts']): Answer {
-    const headers = headersOf(this.form);
-    const resumeAfter = more ? this.last : undefined;
-    if (this.form === 'protobuf') {
-      const rest = encodePublicAnswer('KvScanAnswer', defined({ more, resumeAfter, ...level }));
-      return { payload: Buffer.concat([...this.pieces, rest]), headers };
-    }
-    // A client of the raw form sends the token back in a header, so it must be valid there.
-    const isFit = this.form === 'raw' ? fitsHeader : undefined;
-    const resume = resumeAfter === undefined ? {} : bytesField('resumeAfter', resumeAfter, isFit);
-    const items = Buffer.concat(this.pieces);
-    const list = items.subarray(0, Math.max(0, items.length - 1));
-    const rest = Buffer.from(`],${JSON.stringify({ more, ...resume, ...level }).slice(1)}`);
-    return { payload: Buffer.concat([Buffer.from('{"items":['), list, rest]), headers };
+    const next = more ? { resumeAfter: this.last, snapshotId: this.snapshotId } : undefined;
+    return pageAnswer(this.form, this.pieces, next, level);
   }
+}
+
+/** Where the next page begins. */
+type NextPage = { readonly resumeAfter: Buffer | undefined; readonly snapshotId: string | undefined };
+
+function pageAnswer(
+  form: Form,
+  pieces: Buffer[],
+  next: NextPage | undefined,
+  level: Partial<ScanLevel['facts']>,
+): Answer {
+  const headers = headersOf(form);
+  const more = next !== undefined;
+  const { resumeAfter, snapshotId } = next ?? {};
+  if (form === 'protobuf') {
+    const rest = encodePublicAnswer('KvScanAnswer', defined({ more, resumeAfter, snapshotId, ...level }));
+    return { payload: Buffer.concat([...pieces, rest]), headers };
+  }
+  // A client of the raw form sends the token back in a header, so it must be valid there.
+  const isFit = form === 'raw' ? fitsHeader : undefined;
+  const resume = resumeAfter === undefined ? {} : bytesField('resumeAfter', resumeAfter, isFit);
+  const items = Buffer.concat(pieces);
+  const list = items.subarray(0, Math.max(0, items.length - 1));
+  const rest = Buffer.from(`],${JSON.stringify({ more, ...resume, snapshotId, ...level }).slice(1)}`);
+  return { payload: Buffer.concat([Buffer.from('{"items":['), list, rest]), headers };
 }
 
 export function prepareCount(fields: Fields, bucket: string, form: Form): Work {
   const options = boundsOf(fields);
+  const asked = askedSnapshot(fields, options);
   fields.finish();
-  const run = async ({ client, ranges }: Serving): Promise<Answer> => {
+  const run = async (serving: Serving): Promise<Answer> => {
+    const { client, ranges } = serving;
     const level = new ScanLevel();
-    const count = await ranges.count(options.timeoutMs, (turn) =>
-      client.count(bucket, { ...options, [timeLeft]: turn.leftMs, onLevel: level.note }),
+    const { count } = await ranges.count(options.timeoutMs, (turn) =>
+      withSnapshot(serving, turn, { bucket, asked }, async (snapshot) => ({
+        count: await client.count(bucket, { ...options, ...snapshot, [timeLeft]: turn.leftMs, onLevel: level.note }),
+        // A count does not finish a snapshot that a scan is reading.
+        more: asked?.id !== undefined,
+      })),
     );
     return keyAnswer(form, { count, ...level.facts }, 'count');
   };

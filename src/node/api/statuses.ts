@@ -7,6 +7,7 @@ const statuses: Readonly<Record<ErrorCode, number>> = {
   NOT_FOUND: 404,
   CONFLICT: 409,
   LEASE_OVER: 410,
+  SNAPSHOT_LOST: 410,
   NOT_UNIQUE: 409,
   TOO_LARGE: 413,
   NOT_LEADER: 421,

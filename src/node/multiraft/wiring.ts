@@ -11,6 +11,7 @@ import { MapServer } from './administration/map-server.js';
 import { SystemShard } from './administration/system-shard.js';
 import { Announcer } from './announcements/announcer.js';
 import { BackupServer } from './backups/backup-server.js';
+import { ScanSnapshots } from './backups/scan-snapshots.js';
 import { ChangeServer } from './changes/change-server.js';
 import { ShardLocations } from './changes/shard-locations.js';
 import { Comparisons } from './digests/comparisons.js';
@@ -126,7 +127,9 @@ export function buildRequestPath(shared: Shared, { peers }: WithPeers, { leaderl
   });
   const readIndexes = new ReadIndexes({ ...shared, reads });
   const changes = new ChangeServer({ ...shared, reads, peers });
-  const scans = new ScanServer({ ...shared, largeAnswers, readIndexes, leaderless, demand: () => outbox.results });
+  const scanSnapshots = new ScanSnapshots({ ...shared, reads });
+  const demand = (): number => outbox.results;
+  const scans = new ScanServer({ ...shared, largeAnswers, readIndexes, scanSnapshots, leaderless, demand });
   return {
     outbox,
     times,
@@ -141,6 +144,7 @@ export function buildRequestPath(shared: Shared, { peers }: WithPeers, { leaderl
     operations,
     readIndexes,
     changes,
+    scanSnapshots,
     scans,
   };
 }
@@ -214,7 +218,7 @@ export function buildEventLoop(shared: Shared, built: WithMaintenance, hooks: Ho
   // Local faults are detected before those of peers, and both before replicas and leaders are moved.
   const duties = [
     ...[trimmer, disks, damage, peers, termChecks, readIndexes, changes, leases, bucketDrops, comparisons, placement],
-    ...[lockResolver, writes, uniqueRules, splitNews, new LostSplitProposer(shared), bounds],
+    ...[lockResolver, writes, uniqueRules, splitNews, new LostSplitProposer(shared), bounds, built.scanSnapshots],
   ];
   const ticker = new Ticker({ clock, groups, peers, duties });
   const wasSplit = (shardId: ShardId): boolean => maps.halvesOf(shardId).length > 0;
@@ -232,7 +236,7 @@ export function buildAdministration(shared: Shared, built: WithEventLoop, hooks:
   const admin = new AdminServer({
     ...shared,
     ...{ replicas, system, leases, changes, backups, comparisons, onOutvoted, slowDisks },
-    ...{ compareLeaderless, status, traffic, mirrors, recovery },
+    ...{ compareLeaderless, status, traffic, mirrors, recovery, scanSnapshots: built.scanSnapshots },
   });
   const mapServer = new MapServer(shared);
   return { backups, system, admin, mapServer };
@@ -247,6 +251,7 @@ export const startOrderOf = (all: Components): readonly Startable[] => [
   all.operations,
   all.readIndexes,
   all.changes,
+  all.scanSnapshots,
   all.scans,
   all.snapshots,
   all.comparisons,
@@ -290,7 +295,7 @@ export function counterSourcesOf(parts: HostParts, all: Components): Counting[] 
     ...[caches, all.rollback, all.turns, all.inbox, all.reads, all.writes, all.leases, all.answers, all.operations],
     ...[all.scans, all.changes, all.readIndexes, all.peers, all.outbox, all.trimmer, all.sweeper, all.snapshots],
     ...[all.replicas, all.disks, all.damage, all.comparisons, all.announcer, all.lockResolver, all.backups, all.bounds],
-    ...[all.termChecks, all.followerReads],
+    ...[all.termChecks, all.followerReads, all.scanSnapshots],
     ...(parts.memory === undefined ? [] : [parts.memory]),
   ];
 }

@@ -75,6 +75,7 @@ const amounts: ReadonlySet<string> = new Set([
   'leaderlessWaiting',
   'memoryBoundBytes',
   'memoryFull',
+  'scanSnapshots',
   'scansWaiting',
   'valueFileBytes',
   'valueFileLiveBytes',

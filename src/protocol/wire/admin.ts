@@ -11,6 +11,7 @@ import type { LastBackup } from './last-backup.js';
 import type { FollowedMirror, InspectedSource } from './mirror-sources.js';
 import type { BucketUse } from './quotas.js';
 import type { RecoveryAnswer, RecoveryRequest } from './recovery.js';
+import type { ScanSnapshotAnswer, ScanSnapshotRequest } from './scan-snapshots.js';
 import type { NodeTraffic } from './traffic.js';
 
 /** The leader's view of one follower's replication progress. */
@@ -226,6 +227,7 @@ export type AdminRequest =
   /** Describes a bucket of another cluster that a mirror is to follow. Older nodes do not know this operation. */
   | { readonly op: 'inspectSource'; readonly from: string; readonly bucket: string }
   | BackupRequest
+  | ScanSnapshotRequest
   | RecoveryRequest
   /** Returns metrics in the Prometheus text format. */
   | { readonly op: 'metrics' }
@@ -267,6 +269,7 @@ export type NodeLevel = {
 export type ErrorBody = { readonly code: ErrorCode; readonly message: string; readonly happened: Happened };
 
 export type AdminAnswer =
+  | ScanSnapshotAnswer
   | { readonly status: NodeStatus }
   | { readonly done: true }
   /**

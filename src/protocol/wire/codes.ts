@@ -24,6 +24,7 @@ const numbers: Readonly<Record<ErrorCode, number>> = {
   LEASE_OVER: 20,
   NOT_UNIQUE: 21,
   BUCKET_FULL: 22,
+  SNAPSHOT_LOST: 23,
 };
 
 const byNumber = new Map<number, ErrorCode>(

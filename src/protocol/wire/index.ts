@@ -39,6 +39,7 @@ export * from './recovery.js';
 export * from './request-checks.js';
 export * from './request-weights.js';
 export * from './scan-codec.js';
+export * from './scan-snapshots.js';
 export * from './service-codec.js';
 export * from './splits.js';
 export * from './subjects.js';

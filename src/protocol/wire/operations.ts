@@ -286,6 +286,8 @@ export type ScanRequest = {
   withOver: boolean;
   withMemberExpiries?: boolean;
   withSizes?: boolean;
+  /** The id of the snapshot to read instead of `shards`. Empty or absent: none. */
+  snapshot?: string;
   /** How long the sender waits for the page. 0 or absent: not given. */
   timeoutMs?: number;
   query?: IndexQuery | null;

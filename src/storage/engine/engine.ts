@@ -46,8 +46,8 @@ export type EngineIterator = {
   /** Returns up to `count` further pairs. The result is empty only when the range is exhausted. */
   next(count: number, callback: EngineCallback<readonly EnginePair[]>): void;
   /**
-   * Moves forward to this key of the range, within the iterator's snapshot. No `next` may be in flight. The call may
-   * read from disk.
+   * Moves to this key of the range or, if it is missing, to the next one in the iterator's direction, within the
+   * iterator's snapshot. No `next` may be in flight. The call may read from disk.
    */
   seek(key: Buffer): void;
   close(callback?: () => void): void;

@@ -44,3 +44,4 @@ export type { ReadKey, ReadValue } from './values/reader.js';
 export type { ScanQuery } from './values/scan.js';
 export type { ShardRangeQuery, ShardRangeResult } from './values/shard-range.js';
 export type { VersionSelection } from './values/version-reads.js';
+export type { BucketView } from './views/bucket-view.js';

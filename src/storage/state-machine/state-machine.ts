@@ -54,6 +54,7 @@ import { type FoundNow, Reader } from './values/reader.js';
 import { type ScanQuery, scan } from './values/scan.js';
 import { readShardRange, type ShardRangeQuery, type ShardRangeResult } from './values/shard-range.js';
 import { ValueTable } from './values/value-table.js';
+import { BucketViews } from './views/bucket-views.js';
 
 type Synced = (error: Error | undefined, durable: readonly ShardPosition[]) => void;
 
@@ -83,6 +84,7 @@ export class StateMachine {
   readonly copyRecords: ReplicaRecords;
   /** The checkpoints for backups. */
   readonly copies: Checkpoints;
+  readonly views: BucketViews;
   private readonly knownIndexes = new KnownIndexes();
   readonly indexes: IndexKeeper;
   readonly tallies: TallyKeeper;
@@ -135,6 +137,7 @@ export class StateMachine {
     const demand = (): number => this.entryCount + reader.statistics.hits + reader.statistics.misses;
     const copies = new Checkpoints({ engine, clock, pipeline, buckets, damage, changes, demand });
     this.copies = copies;
+    this.views = new BucketViews(this.scanParts, pipeline, (id) => this.shard(id));
     const onSlotOver = (shard: ShardState): void => {
       this.cleaner.forgetWrites(shard);
       removals.trim(shard);
@@ -478,6 +481,7 @@ export class StateMachine {
     await this.cleaner.stop();
     await this.digests.stop();
     await this.copies.stop();
+    await this.views.stop();
     await this.versions.stop();
     try {
       await this.syncApplied();

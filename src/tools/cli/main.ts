@@ -25,9 +25,16 @@ async function main(): Promise<void> {
     if (!outlasts) setTimeout(() => process.exit(exitCodes.interrupted), 2000).unref();
   });
   // EPIPE is not a failure: the reader has closed the pipe, as in `kvctl scan | head`.
-  process.stdout.on('error', (error: NodeJS.ErrnoException) =>
-    process.exit(error.code === 'EPIPE' ? exitCodes.ok : exitCodes.error),
-  );
+  let cleanUp: (() => Promise<void>) | undefined;
+  process.stdout.on('error', (error: NodeJS.ErrnoException) => {
+    const exit = (): never => process.exit(error.code === 'EPIPE' ? exitCodes.ok : exitCodes.error);
+    if (cleanUp === undefined) exit();
+    setTimeout(exit, 2000);
+    void cleanUp?.().then(exit, exit);
+  });
+  const beforeBrokenPipeExit = (work: () => Promise<void>): void => {
+    cleanUp = work;
+  };
   // A closed stderr is no reason to abort the command.
   process.stderr.on('error', () => {});
   const io = {
@@ -41,7 +48,12 @@ async function main(): Promise<void> {
     outlasts = true;
   };
   const adapters = { connect, readChanges, readJetStream, openJetStream };
-  process.exitCode = await run(process.argv.slice(2), io, { version, outlastInterrupt, ...adapters });
+  process.exitCode = await run(process.argv.slice(2), io, {
+    version,
+    outlastInterrupt,
+    beforeBrokenPipeExit,
+    ...adapters,
+  });
 }
 
 await main();

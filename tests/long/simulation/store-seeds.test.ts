@@ -47,6 +47,9 @@ const bugs: Readonly<Record<keyof typeof storeMutants, readonly [on: readonly Fe
     'revision-reused-after-recovery': [['recovery'], ['revision']],
     'old-majority-serves': [['recovery'], ['generation']],
     'older-survivor-chosen': [['recovery'], ['state-machine safety', 'leader completeness']],
+    'snapshot-ignores-decisions': [['snapshot'], ['snapshot']],
+    'snapshot-without-pause': [['snapshot'], ['snapshot']],
+    'snapshot-reads-later-values': [['snapshot'], ['snapshot']],
     'holder-ignores-its-key': [['lock'], ['lock']],
     'history-fills-quota': [['history', 'quota'], ['liveness']],
     'drop-takes-revision': [

@@ -14,6 +14,7 @@ const bucketFeatures = [
   'lock',
   'lease',
   'transaction',
+  'snapshot',
   'request-id',
   'bulk',
   'configure',

@@ -11,6 +11,7 @@ import { lineageMutants } from '../lineage-mutants.js';
 import { mirrorMutants } from '../mirror-mutants.js';
 import { orderedMutants } from '../ordered-mutants.js';
 import { recoveryMutants } from '../recovery-mutants.js';
+import { snapshotMutants } from '../snapshot-mutants.js';
 
 /** A lock holder renews its lease but never checks its key. */
 function holderIgnoresItsKey(): void {
@@ -29,6 +30,7 @@ export const storeMutants = {
   ...clientMutants,
   ...recoveryMutants,
   ...orderedMutants,
+  ...snapshotMutants,
   'token-of-another-history': lineageMutants['token-of-another-history'],
   'holder-ignores-its-key': holderIgnoresItsKey,
   'history-fills-quota': historyFillsQuota,

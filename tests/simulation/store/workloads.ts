@@ -12,6 +12,7 @@ import { readByRevision } from './revision-reads.js';
 import type { Run } from './run.js';
 import { SetLoad } from './set-load.js';
 import type { Site } from './site.js';
+import { SnapshotLoad } from './snapshot-load.js';
 import { WatchLoad } from './watch-load.js';
 import { WriteLoad } from './write-load.js';
 
@@ -114,6 +115,8 @@ export class Workloads {
     loop(2 * thinkMs, () => reads.step(bucket()));
     const ordered = new OrderedLoad(run, program);
     if (run.has('ordered') && program.isDirect) loop(4 * thinkMs, () => ordered.step(bucket()));
+    const snapshots = new SnapshotLoad(run, program, this.writes);
+    if (run.has('snapshot')) loop(1500, () => snapshots.step(bucket()));
     if (run.has('leaderless') && site.source === undefined) loop(4 * thinkMs, () => this.sets.step(program));
     if (run.has('burst') && site.source === undefined) loop(3000, () => this.burst(program, reads, bucket()));
     if (run.has('lock')) void program.repeat(goesOn, 400, () => leases.takeLock(program, bucket()));

@@ -177,7 +177,7 @@ export class WriteLoad {
     });
   }
 
-  private async transact(program: Program, call: Call): Promise<void> {
+  async transact(program: Program, call: Call): Promise<void> {
     const keys = pairKeys(program);
     const pair = this.writes.length;
     const values = new Map(keys.map((key) => [key, this.run.newValue({ pair })]));

@@ -72,6 +72,7 @@ function isInvisible(door: Door, op: Op, option: Option): boolean {
 /** Options whose only effect, with one replica of each key, is that some calls are refused, or no longer refused. */
 function isSeenByRefusal(op: Op, option: Option): boolean {
   if (['readQuorum', 'writeQuorum', 'maxStalenessMs'].includes(option)) return true;
+  if (option === 'snapshot') return true;
   if (option === 'strict') return !adminOps.includes(op);
   if (option === 'context') return !['put', 'del', 'remove', 'edit', 'disable'].includes(op);
   if (option === 'consistency') return ['members', 'contains'].includes(op);

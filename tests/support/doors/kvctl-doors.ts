@@ -74,6 +74,7 @@ const flags: Names = {
   afterKey: 'after',
   afterToken: 'after',
   keysOnly: 'keys-only',
+  snapshot: 'snapshot',
   defaultLevel: 'level',
   maxValueBytes: 'max-value',
   cacheShare: 'cache-share',

@@ -23,7 +23,9 @@ function itemOf(bucket: Bucket, key: string, { keysOnly, withExpiry }: Options):
 
 export function scan(bucket: Bucket, { op, options }: Call): Outcome {
   const { prefix = '', gte = '', lt = '\xff', afterKey, reverse = false, limit } = options;
-  const level = levelOf(bucket, options);
+  const { snapshot = false, consistency, available } = options;
+  refuseIf(snapshot && (isLeaderless(bucket) || consistency === 'one' || available === true));
+  const level = snapshot ? 'linearizable' : levelOf(bucket, options);
   const isAfter = (key: string): boolean => afterKey === undefined || (reverse ? key < afterKey : key > afterKey);
   skipIf(isLeaderless(bucket) && bucket.settings.merge !== 'newest');
   const all = isLeaderless(bucket) ? [...bucket.cells.keys()].sort() : liveKeys(bucket);

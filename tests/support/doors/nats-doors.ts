@@ -58,6 +58,15 @@ function request(nats: NatsConnection, subject: string, body: Uint8Array | strin
   return nats.request(subject, body, { headers: sent, timeout: 2 * hangTimeoutMs });
 }
 
+/** Releases the snapshot of a scan that has more pages, and returns the other fields of its response. */
+async function released(nats: NatsConnection, bucket: string, { snapshotId, ...fields }: Fields): Promise<Fields> {
+  if (snapshotId) await request(nats, `kv.scan.${bucket}`, JSON.stringify({ snapshotId, release: true }), {});
+  return fields;
+}
+
+/** Here a snapshot continues after a key only by its id. */
+const canSay = ({ options }: Call): boolean => options.snapshot !== true || options.afterKey === undefined;
+
 /** These operations report a missing key as an error; the rest report `found: false`. */
 const missingIsError: readonly Op[] = ['get', 'ttl', 'history', 'getdel', 'lease'];
 
@@ -105,7 +114,14 @@ const headerNames: Names = {
   afterToken: 'Kv-After',
   reverse: 'Kv-Reverse',
   keysOnly: 'Kv-Keys-Only',
+  snapshot: 'Kv-Snapshot',
 };
+
+/** The names that refer to an earlier snapshot, which the model does not have. A count takes only the first. */
+export const snapshotHeaders = ['Kv-Snapshot-Id', 'Kv-Renew', 'Kv-Release'];
+export const snapshotFields = ['snapshotId', 'renew', 'release'];
+const snapshotNames = (op: Op, names: readonly string[]): readonly string[] =>
+  op === 'scan' || op === 'keys' ? names : names.slice(0, op === 'count' ? 1 : 0);
 
 const responseHeaders = {
   revision: 'Kv-Revision',
@@ -171,10 +187,8 @@ function rawDoor({ application }: Logins, toss: () => boolean): Door {
       }
     }
     const last = queries.includes(op) ? String(prefix).replace(/(?<=^|\.)$/, '>') : key;
-    return resultOf(
-      op,
-      rawFields(op, await request(application, `kv.${endpointOf(op)}.${bucket}.${last}`, body, given)),
-    );
+    const response = await request(application, `kv.${endpointOf(op)}.${bucket}.${last}`, body, given);
+    return resultOf(op, await released(application, bucket, rawFields(op, response)));
   }
   return {
     name: 'raw NATS',
@@ -182,7 +196,8 @@ function rawDoor({ application }: Logins, toss: () => boolean): Door {
     names,
     lacks,
     ignores,
-    ownNames: (op) => (findOps.includes(op) ? ['Kv-Count', 'Kv-Rank'] : []),
+    canSay,
+    ownNames: (op) => (findOps.includes(op) ? ['Kv-Count', 'Kv-Rank'] : snapshotNames(op, snapshotHeaders)),
     omits: (op) => (op === 'get' ? ['siblings'] : []),
     canMistype: (op, option, value) => (op === 'find.where' ? isJsonValue(value) : isBadAsText(option, value)),
     send,
@@ -211,6 +226,7 @@ const fieldNames: Names = {
   ...sameNames('keepTtl'),
   ...sameNames('ifAbsent', 'ttlMs', 'requestId', 'purge', 'lease', 'leaseRevision', 'by', ...readOptions, 'timeoutMs'),
   ...sameNames('field', 'strict', 'context', 'writeQuorum', 'prefix', 'gte', 'lt', 'reverse', 'limit', 'keysOnly'),
+  snapshot: 'snapshot',
   ifRevision: 'expectedRevision',
   ifValue: 'expectedValue',
   revision: 'atRevision',
@@ -296,7 +312,8 @@ async function alone(exchange: Exchange, logins: Logins, call: Call): Promise<Ou
   const { op, bucket, parts = [] } = call;
   if (!parts.some(({ options }) => options.inBucket !== undefined)) {
     const fields = { timeoutMs: hangTimeoutMs, ...fieldsOf(call) };
-    return resultOf(op, await exchange(logins.application, `kv.${endpointOf(op)}.${bucket}`, op, fields));
+    const response = await exchange(logins.application, `kv.${endpointOf(op)}.${bucket}`, op, fields);
+    return resultOf(op, await released(logins.application, bucket, response));
   }
   const named = parts.map((part) => ({ ...part, options: { inBucket: bucket, ...part.options } }));
   const fields = { timeoutMs: hangTimeoutMs, ...fieldsOf({ ...call, parts: named }) };
@@ -336,6 +353,7 @@ function bodyDoors(
     'member',
     'changes',
     ...(findOps.includes(op) ? ['where', 'count', 'rank'] : []),
+    ...snapshotNames(op, snapshotFields),
     ...(op === 'txn' ? ['if', 'then', 'else'] : []),
   ];
   return [
@@ -345,6 +363,7 @@ function bodyDoors(
       ...shared,
       ignores,
       ownNames,
+      canSay,
       send: (call) => alone(exchange, logins, call),
     },
     {

@@ -50,6 +50,7 @@ const common: Names = {
   ...sameNames('maxBytes', 'evict', 'history', 'ordered', 'markerTtlMs', 'announce', 'merge', 'unique'),
   ...sameNames('keepTtl', 'ifMissing'),
   afterKey: 'after',
+  snapshot: 'snapshot',
   ttlMs: 'ttl',
   timeoutMs: 'timeout',
   maxStalenessMs: 'maxStaleness',

@@ -14,6 +14,7 @@ import { methodOf } from './client-doors.js';
 import type { Door } from './door.js';
 import { commandOf, flagsOf } from './kvctl-doors.js';
 import { membersOf } from './members.js';
+import { snapshotFields, snapshotHeaders } from './nats-doors.js';
 import { messageFields } from './protobuf.js';
 import type { Opened } from './run.js';
 import { optionsOutsideModel, watchFields, watchHeaders } from './unmodelled.js';
@@ -57,7 +58,7 @@ function classes({ direct, admin }: Opened['doors']): Comparison[] {
       'client/direct',
       'Client',
       client,
-      `${ofNodes} comparisons leases inspectSource traffic mapEpoch scanReplicas askForBackup askForRecovery restoreMany takeOverMany ordered bucketNamed hasSingleServer homeDoor close`,
+      `${ofNodes} comparisons leases inspectSource traffic mapEpoch scanReplicas askForBackup askForRecovery restoreMany takeOverMany ordered snapshots bucketNamed hasSingleServer homeDoor close`,
     ],
     ['client/nats-kv', 'Kvm', [], 'open create list'],
     [
@@ -129,14 +130,14 @@ async function service({ doors: { raw, json }, logins }: Opened): Promise<Compar
     },
     {
       what: 'request headers',
-      known: [...snakeless(raw, raw.ops), ...watchHeaders, 'Kv-Count', 'Kv-Rank'],
+      known: [...snakeless(raw, raw.ops), ...watchHeaders, ...snapshotHeaders, 'Kv-Count', 'Kv-Rank'],
       actual: Object.values(requestHeaders),
       isOneWay: true,
     },
     message('KvRequest', [...keyOps, 'txn.put'], 'op key value member changes'),
     message('KvChange', [], 'op field members value by ttlMs'),
     message('KvBatchRequest', [], 'ops timeoutMs'),
-    message('KvScanRequest', ['scan'], ''),
+    message('KvScanRequest', ['scan'], snapshotFields.join(' ')),
     message('KvFindRequest', ['find'], 'where count rank'),
     message('KvComparison', ['txn.when'], 'key'),
     // An application's `transact` sends the receipt.

@@ -42,6 +42,7 @@ export const optionTypes = {
   keysOnly: 'flag',
   withExpiry: 'flag',
   withOver: 'flag',
+  snapshot: 'flag',
   everyPlace: 'flag',
   stallTimeoutMs: 'duration',
   onLevel: 'callback',
@@ -107,7 +108,7 @@ const writing = [...mergingWrite, ...conditions, 'requestId'] as const;
 const orderedWrite = [...calling, ...conditions, 'requestId'] as const;
 const leased = ['ttlMs', 'lease', 'leaseRevision'] as const;
 const ranging = [...calling, 'prefix', 'consistency', 'available', 'stallTimeoutMs', 'onLevel'] as const;
-const counting = [...ranging, 'gte', 'lt', 'withOver'] as const;
+const counting = [...ranging, 'gte', 'lt', 'withOver', 'snapshot'] as const;
 const listing = [...counting, 'afterKey', 'reverse', 'limit'] as const;
 const inTransaction = ['inBucket', ...conditions] as const;
 const settings = [

@@ -40,6 +40,8 @@ async function flood(p: Probe, count: number, request: Request, message: RegExp)
   p.checkBusy(answered, message);
 }
 
+const snapshotTests = 'tests/simulation/snapshot-scans.test.ts';
+
 export const scanCases: LimitCases = {
   'API scans and finds': {
     run: (p) =>
@@ -86,6 +88,25 @@ export const scanCases: LimitCases = {
       p.t.equal(await client.findCount(p.bucket, { n: {} }), count);
     },
   },
+  'open snapshots of a bucket': {
+    async run(p) {
+      await putNumbered(p, 2);
+      const request: Request = [p.subject('scan'), { snapshot: true, limit: 1, timeoutMs: hangTimeoutMs }];
+      const ids: string[] = [];
+      for (const max = p.stated(4); ids.length < max; ) {
+        // On a slow machine the limit on pauses may come first.
+        const { body, error } = await p.node.ask(...request);
+        if (error?.code !== 'BUSY') ids.push(JSON.parse(body.toString()).snapshotId);
+      }
+      await p.refused('BUSY', /the bucket has 4 open snapshots/, request);
+      for (const snapshotId of ids) await p.done(p.subject('scan'), { snapshotId, release: true });
+      p.t.equal(await p.node.client.count(p.bucket, { snapshot: true }), 2, 'a release makes way');
+    },
+  },
+  'open snapshots of all buckets': { file: snapshotTests, title: 'a node keeps 16 snapshots' },
+  'life of a snapshot': { file: snapshotTests, title: 'a snapshot expires when it is idle or old' },
+  'disk space for snapshots': { file: snapshotTests, title: 'a full disk ends snapshots and refuses new ones' },
+  'pauses of writes for snapshots': { file: snapshotTests, title: 'snapshots pause writes for at most a tenth' },
   'reads of history and of large values': {
     bucket: { history: 2 },
     async run(p) {

@@ -15,6 +15,7 @@ import {
   optional,
   parseRequest,
   required,
+  scanSnapshotSteps,
 } from '../../../protocol/wire/index.js';
 
 const shardId = required('the number of a shard', isShardId);
@@ -92,6 +93,15 @@ const operations: OperationChecks & Readonly<Record<AdminRequest['op'], unknown>
     after: optional('where the last answer ended', isText),
   },
   letGo: { cut },
+  scanSnapshot: {
+    step: required(scanSnapshotSteps.join(', '), (step) => scanSnapshotSteps.some((known) => known === step)),
+    snapshot: required('the id of a snapshot', isText),
+    bucket: required('the number of a bucket', isPositive),
+    mapEpoch: optional('the epoch of a map', isCount),
+    shards: optional('a list of shards with their terms', listOf(isHeldShard)),
+    atMs: optional('a time', isCount),
+    decided: optional('a list of attempts and branches', listOf(isDecided)),
+  },
   recovery: {
     step: required('map, replicas, freeze or commit', (step) => recoverySteps.includes(step)),
     from: optional('the number of a shard', isCount),

@@ -38,6 +38,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { StateMachine } from '../../../storage/state-machine/index.js';
 import type { BackupServer } from '../backups/backup-server.js';
+import type { ScanSnapshots } from '../backups/scan-snapshots.js';
 import type { ChangeServer } from '../changes/change-server.js';
 import type { Comparisons } from '../digests/comparisons.js';
 import { digestAnswer } from '../digests/digest-responses.js';
@@ -69,6 +70,7 @@ export type AdminServerParts = {
   /** Called when the local replica's digest differs from the majority's. See `StateDamage`. */
   readonly onOutvoted: (group: Group, index: number, mayGo: boolean) => void;
   readonly backups: Pick<BackupServer, 'answer'>;
+  readonly scanSnapshots: Pick<ScanSnapshots, 'answer'>;
   readonly changes: Pick<ChangeServer, 'ask'>;
   readonly leases: Pick<LeaseKeeper, 'list'>;
   readonly slowDisks: () => readonly SlowDiskOf[];
@@ -176,6 +178,8 @@ export class AdminServer {
       case 'mergedKeys':
       case 'letGo':
         return this.parts.backups.answer(request);
+      case 'scanSnapshot':
+        return this.parts.scanSnapshots.answer(request);
       case 'leases':
         return this.parts.leases.list(request.bucket as BucketId, request.after ?? undefined);
       case 'versions':

@@ -43,20 +43,38 @@ export type WriteBarrierParts = {
   readonly options: { readonly nodeId: NodeId };
 };
 
+/** The name under which snapshot scans hold shards (`ScanPauses`). A backup's hold replaces theirs. */
+export const scansCut = 'scans';
+
+export const isHeldForBackup = (group: Group): boolean => group.isHeld && group.hold?.cut !== scansCut;
+
+/** Whether the group is the leader of a shard that has keys, and can hold its writes. */
+export function leadsData(groups: RaftGroups, { shardId, raft, leaderTerm, isRemoved, installing }: Group): boolean {
+  const isInOffice = raft.isLeader && leaderTerm === raft.currentTerm;
+  return shardId !== systemShardId && isInOffice && !isRemoved && !installing && !groups.isParting;
+}
+
+export function releaseHolds(groups: RaftGroups, cut: string): void {
+  for (const group of groups) {
+    if (group.hold?.cut !== cut) continue;
+    group.hold = undefined;
+    groups.mark(group);
+  }
+}
+
 export class WriteBarrier {
   readonly counters = { shardsHeld: 0, shardsCut: 0 };
 
   constructor(private readonly parts: WriteBarrierParts) {}
 
-  private leads({ shardId, raft, leaderTerm, isRemoved, installing }: Group): boolean {
-    const isInOffice = raft.isLeader && leaderTerm === raft.currentTerm;
-    return shardId !== systemShardId && isInOffice && !isRemoved && !installing && !this.parts.groups.isParting;
+  private leads(group: Group): boolean {
+    return leadsData(this.parts.groups, group);
   }
 
   /** Pauses writes to the shards led here and returns those shards. Throws BUSY while another backup holds them. */
   hold(cut: string, forMs: number): readonly HeldShard[] {
     const led = [...this.parts.groups].filter((group) => this.leads(group));
-    if (led.some((group) => group.isHeld && group.hold?.cut !== cut)) {
+    if (led.some((group) => isHeldForBackup(group) && group.hold?.cut !== cut)) {
       throw new RingraftError('BUSY', 'another backup begins at this very moment');
     }
     for (const group of led) group.hold = { cut, term: group.raft.currentTerm };
@@ -102,10 +120,6 @@ export class WriteBarrier {
   }
 
   private release(cut: string): void {
-    for (const group of this.parts.groups) {
-      if (group.hold?.cut !== cut) continue;
-      group.hold = undefined;
-      this.parts.groups.mark(group);
-    }
+    releaseHolds(this.parts.groups, cut);
   }
 }

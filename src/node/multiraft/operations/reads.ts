@@ -158,7 +158,8 @@ export class ShardReads implements ReadIndexRequester, AppliedFollower, TurnEnde
     return locks;
   }
 
-  private confirmLog(group: Group, confirmation: Confirmation): void {
+  /** Like `confirm`, but does not wait for the outcome of transactions that have locked keys. */
+  confirmLog(group: Group, confirmation: Confirmation): void {
     const { groups } = this.parts;
     if (!group.raft.isLeader || groups.isParting) {
       confirmation(undefined);

@@ -12,7 +12,15 @@
  *    another node.
  */
 
-import { type Clock, emptyBytes, isRingraftError, type Logger, messageOf, type ShardId } from '../../../base/index.js';
+import {
+  type Clock,
+  emptyBytes,
+  isRingraftError,
+  type Logger,
+  messageOf,
+  RingraftError,
+  type ShardId,
+} from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
   type Bus,
@@ -33,6 +41,7 @@ import {
 } from '../../../protocol/wire/index.js';
 import type { PageBudget, ScanPageResult, ScanQuery, StateMachine } from '../../../storage/state-machine/index.js';
 import type { Leaderless, LeaderlessBucket } from '../../leaderless/index.js';
+import type { ScanSnapshots } from '../backups/scan-snapshots.js';
 import type { Group } from '../groups/group.js';
 import type { RaftGroups } from '../groups/groups.js';
 import type { HostOptions } from '../groups/options.js';
@@ -66,6 +75,7 @@ export type ScanServerParts = {
   readonly maps: LocalMap;
   readonly groups: RaftGroups;
   readonly readIndexes: Pick<ReadIndexes, 'confirm'>;
+  readonly scanSnapshots: Pick<ScanSnapshots, 'use'>;
   readonly leaderless: () => Leaderless | undefined;
   /** A count that rises with every point operation. */
   readonly demand: () => number;
@@ -177,6 +187,10 @@ export class ScanServer {
       return;
     }
     const bucket = maps.bucket(request.bucketId);
+    if (request.snapshot) {
+      asking.inTurn((budget) => this.readSnapshot(asking, request.snapshot as string, budget));
+      return;
+    }
     if (bucket?.merging !== undefined) {
       asking.inTurn((budget) => this.scanLeaderless(asking, bucket as LeaderlessBucket, budget));
       return;
@@ -242,6 +256,30 @@ export class ScanServer {
     return (store.places.arcOf(whole.shardId)?.end ?? 0) >= shard.arcEnd ? whole : undefined;
   }
 
+  private readSnapshot({ request, answer }: ReceivedScan, id: string, budget: PageBudget): void {
+    if (request.query != null) throw new RingraftError('BAD_REQUEST', 'a snapshot has no indexes');
+    const { view, atMs, share } = this.parts.scanSnapshots.use(id, request.bucketId);
+    const range = { gte: request.gte, lt: request.lt.length === 0 ? undefined : request.lt };
+    const query = { ...this.pageOf(request, budget, atMs), ...range, share, accept: () => true };
+    view.scan(query, (error, { pairs, more, resumeAfter }) => {
+      if (error !== undefined) answer(failure('CORRUPT', messageOf(error)));
+      else answer({ ...emptyPage([]), pairs: [...pairs], more, resumeAfter });
+    });
+  }
+
+  private pageOf(request: ScanRequest, budget: PageBudget, nowMs: number) {
+    const maxBytes = this.parts.bus.maxPayloadBytes - pageOverheadBytes;
+    return {
+      reverse: request.reverse,
+      keysOnly: request.keysOnly,
+      withSizes: request.withSizes === true,
+      limit: Math.min(request.limit || maxPageKeys, maxPageKeys),
+      maxBytes: request.maxBytes > 0 ? Math.min(request.maxBytes, maxBytes) : maxBytes,
+      budget,
+      nowMs: request.withOver ? neverMs : nowMs,
+    };
+  }
+
   private scanLeaderless({ request, answer }: ReceivedScan, bucket: LeaderlessBucket, budget: PageBudget): void {
     const leaderless = this.parts.leaderless();
     if (leaderless === undefined) {
@@ -280,22 +318,15 @@ export class ScanServer {
       answer({ ...empty, notLed: request.shards });
       return;
     }
-    const { store, bus, clock, maps, groups } = this.parts;
-    const maxBytes = bus.maxPayloadBytes - pageOverheadBytes;
+    const { store, clock, maps, groups } = this.parts;
     const prefix = request.query?.prefix ?? emptyBytes;
     const isAsked = (key: Buffer): boolean =>
       (prefix.length === 0 || prefix.equals(key.subarray(0, prefix.length))) &&
       confirmed.has(maps.shardAt(ringHash(key)));
     const page = {
-      reverse: request.reverse,
-      keysOnly: request.keysOnly,
-      withSizes: request.withSizes === true,
-      limit: Math.min(request.limit || maxPageKeys, maxPageKeys),
-      maxBytes: request.maxBytes > 0 ? Math.min(request.maxBytes, maxBytes) : maxBytes,
+      ...this.pageOf(request, budget, clock.wallMs()),
       accept: isAsked,
       share: Math.min(1, confirmed.size / groups.size) * (prefix.length > 0 ? prefixShare : 1),
-      budget,
-      nowMs: request.withOver ? neverMs : clock.wallMs(),
     };
     const readFrom = [...confirmed.values()].map(({ group }) => group);
     const isWhole = (): boolean => asked === undefined || this.queries.hasAll(readFrom, asked);

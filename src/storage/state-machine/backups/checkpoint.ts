@@ -39,12 +39,11 @@ import {
   type KeyName,
   nameOf,
 } from '../../../protocol/wire/index.js';
-import type { Engine, EngineIterator, EnginePair, EngineRange } from '../../engine/index.js';
+import type { Engine, EnginePair, EngineRange } from '../../engine/index.js';
 import type { ChangeHead, ChangeRing } from '../changes/change-ring.js';
 import { RememberedCuts } from '../changes/remembered-cuts.js';
 import { decodeRemoval, isForgotten, isKnownSince, removalKey } from '../changes/removals.js';
 import { decodeAttachedKey, decodeLeaseRecord } from '../leases/lease-records.js';
-import { unreadable } from '../records/isolated-reads.js';
 import {
   type Arc,
   bucketOfDataKey,
@@ -57,7 +56,7 @@ import {
   userKeyOfDataKey,
 } from '../records/keys.js';
 import { PairCheck } from '../records/pair-check.js';
-import { closed } from '../records/ranges.js';
+import { PinnedIterator, wholeEngine } from '../records/pinned-iterator.js';
 import { decodeValue, isLive, revisionOfValueAt, type StoredValue, versionsIn } from '../records/stored-values.js';
 import { readTransactionKey, transactionRange } from '../records/transaction-records.js';
 import { isRemoved } from '../records/versions.js';
@@ -123,12 +122,8 @@ type Leases = {
   readonly hanging: ReadonlySet<string>;
 };
 
-const wholeEngine: EngineRange = { gte: Buffer.of(0), lt: Buffer.alloc(64, 0xff) };
-
 export class Checkpoint {
-  private readonly iterator: EngineIterator;
-  /** The last key that the iterator returned. Undefined if its position is unknown. */
-  private readUpTo: Buffer | undefined;
+  private readonly iterator: PinnedIterator;
   /** Serializes reads, which share one iterator. */
   private reading: Promise<unknown> = Promise.resolve();
   private leases: Leases | undefined;
@@ -139,7 +134,7 @@ export class Checkpoint {
 
   /** Must be called while the engine holds exactly the state to be captured. */
   constructor(private readonly parts: CheckpointParts) {
-    this.iterator = parts.engine.iterate(wholeEngine);
+    this.iterator = new PinnedIterator(parts.engine, wholeEngine);
   }
 
   get facts(): CheckpointFacts {
@@ -148,7 +143,7 @@ export class Checkpoint {
 
   /** Resolves once the checkpoint no longer uses the engine. */
   close(): Promise<void> {
-    this.closing ??= this.reading.then(() => closed(this.iterator));
+    this.closing ??= this.reading.then(() => this.iterator.close());
     return this.closing;
   }
 
@@ -336,17 +331,8 @@ export class Checkpoint {
   }
 
   /** Reads the next pairs from `from` on. An empty result means that the range is exhausted. */
-  private async pairsFrom(from: Buffer, lt: Buffer, count = pairsPerRead): Promise<readonly EnginePair[]> {
-    // Avoids a seek where possible: it costs as much as reading many pairs, and discards the read-ahead.
-    if (this.readUpTo === undefined || !from.equals(keyAfter(this.readUpTo))) this.iterator.seek(from);
-    // The iterator's position is unknown if the read fails.
-    this.readUpTo = undefined;
-    const pairs = await new Promise<readonly EnginePair[]>((resolve, reject) => {
-      this.iterator.next(count, (error, some) => (error === undefined ? resolve(some) : reject(unreadable(error))));
-    });
-    this.readUpTo = pairs.at(-1)?.[0];
-    const end = pairs.findIndex(([key]) => Buffer.compare(key, lt) >= 0);
-    return end < 0 ? pairs : pairs.slice(0, end);
+  private pairsFrom(from: Buffer, lt: Buffer, count = pairsPerRead): Promise<readonly EnginePair[]> {
+    return this.iterator.read(from, lt, count);
   }
 
   private async *pairsOf({ gte, lt }: EngineRange): AsyncGenerator<EnginePair> {

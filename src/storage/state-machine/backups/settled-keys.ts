@@ -19,7 +19,7 @@ import { decodeValue, encodedValueBytes, isLive, type StoredValue, writeValue } 
 import { readTransactionKey } from '../records/transaction-records.js';
 import { isRemoved, removedAtMs, versionsAfter, versionsBehind } from '../records/versions.js';
 
-const planOf = ({ thenPlan, elsePlan }: KeyLock, branch: number): KeyPlan | null =>
+export const planOf = ({ thenPlan, elsePlan }: KeyLock, branch: number): KeyPlan | null =>
   branch === Branch.Then ? thenPlan : elsePlan;
 
 /**
@@ -44,7 +44,7 @@ export function settledIn(
 export function settledValue(
   { isRemoved: isGone, value, expiresAtMs, maxVersions }: KeyPlan,
   held: StoredValue | undefined,
-  { revision, timeMs }: CheckpointFacts,
+  { revision, timeMs }: Pick<CheckpointFacts, 'revision' | 'timeMs'>,
 ): StoredValue | undefined {
   const keepsVersions = maxVersions > 1;
   const wasRemoved = held !== undefined && isRemoved(held);

@@ -20,7 +20,7 @@ import { type IndexEntry, minHeadedBytes, type ValueHead } from '../records/inde
 import { dataKey } from '../records/keys.js';
 import { checkKey } from '../records/pair-check.js';
 import { contentBytesWithin, isLive, type StoredValue, valueIn } from '../records/stored-values.js';
-import { maxUnsizedValues } from './head-reads.js';
+import { type HeadReads, maxUnsizedValues } from './head-reads.js';
 import { maxSliceKeys, type PageBudget } from './page-budget.js';
 import type { Reader } from './reader.js';
 
@@ -56,12 +56,17 @@ export type ScanPageResult = {
 
 export type ScanCallback = (error: Error | undefined, page: ScanPageResult) => void;
 
-export type ScanParts = {
+/** The source of a page's values: the current state, or a `BucketView`. */
+export type PageReader = Pick<Reader, 'fetch' | 'knows'> & { readonly heads: Pick<HeadReads, 'peek' | 'entries'> };
+
+export type PageParts = {
   readonly engine: Engine;
-  readonly reader: Reader;
+  readonly reader: PageReader;
   /** Called when the index is damaged. */
   readonly onDamagedIndex: (error: Error) => void;
 };
+
+export type ScanParts = PageParts & { readonly reader: Reader };
 
 /** `entry` is the key's entry in the ordered index, if the name comes from there. */
 export type Candidate = { readonly name: Buffer; readonly key: Buffer; readonly entry?: IndexEntry };
@@ -114,7 +119,7 @@ const isHead = (entry: IndexEntry | null | undefined): entry is ValueHead =>
   typeof entry === 'object' && entry !== null;
 
 export function readPage(
-  parts: ScanParts,
+  parts: PageParts,
   names: Names,
   bucketId: BucketId,
   query: PageQuery,
@@ -125,7 +130,7 @@ export function readPage(
 
 /** Verifies names from an iterator by lookups, and then calls `onSound` or `onDamage`. */
 export function checkNames(
-  parts: ScanParts,
+  parts: PageParts,
   storedNames: readonly Buffer[],
   onSound: () => void,
   onDamage: (error: Error) => void,
@@ -148,7 +153,7 @@ class Page {
   private lastOfSlice: Buffer | undefined;
 
   constructor(
-    private readonly parts: ScanParts,
+    private readonly parts: PageParts,
     private readonly names: Names,
     private readonly bucketId: BucketId,
     private readonly query: PageQuery,

@@ -5,11 +5,11 @@
  * missed.
  */
 import { type BucketId, emptyBytes, mapKey } from '../../../base/index.js';
-import type { EnginePair } from '../../engine/index.js';
+import type { EngineIterator, EnginePair, EngineRange } from '../../engine/index.js';
 import { decodeIndexEntry } from '../records/index-entries.js';
 import { indexKey, indexRange, userKeyOfIndexKey } from '../records/keys.js';
 import { AddedCursor, type AddedKeys } from './added-keys.js';
-import { type Candidate, type Names, type PageQuery, readPage, type ScanCallback, type ScanParts } from './page.js';
+import { type Candidate, type Names, type PageParts, type PageQuery, readPage, type ScanCallback } from './page.js';
 import { maxSliceKeys } from './page-budget.js';
 
 export type ScanQuery = PageQuery & {
@@ -64,7 +64,7 @@ function merge(entries: readonly EnginePair[], added: AddedCursor): Candidate[] 
 }
 
 export function scan(
-  parts: ScanParts,
+  parts: PageParts & { readonly iterateIndex?: (range: EngineRange) => Pick<EngineIterator, 'next' | 'close'> },
   addedKeys: readonly AddedKeys[],
   bucketId: BucketId,
   query: ScanQuery,
@@ -78,7 +78,8 @@ export function scan(
   const sources = addedKeys.map((keys) => keys.sorted(bucketId));
   const added = new AddedCursor(sources, mapKey(gte), lt === undefined ? undefined : mapKey(lt), reverse);
   const { sliceKeys, readAheadBytes } = slicesFor(query);
-  const iterator = parts.engine.iterate({ ...indexRange(bucketId, gte, lt), reverse, readAheadBytes });
+  const range = { ...indexRange(bucketId, gte, lt), reverse, readAheadBytes };
+  const iterator = parts.iterateIndex?.(range) ?? parts.engine.iterate(range);
   const names: Names = {
     next: (found) =>
       iterator.next(sliceKeys, (error, entries) => {

@@ -5,6 +5,7 @@ import { prefixOf, withPrefix } from '../parts/prefix.js';
 import { warnOfPattern } from '../parts/prefix-hints.js';
 import { availableOption, scanLevel } from '../parts/scan-level.js';
 import { boundsOf, withBounds } from '../parts/scan-range.js';
+import { snapshotOf, snapshotOption } from '../parts/scan-snapshot.js';
 import { advisedRead } from '../parts/without-majority.js';
 
 export const count: Command = advisedRead({
@@ -13,12 +14,13 @@ export const count: Command = advisedRead({
   builder: (parser) =>
     withBounds(withPrefix(parser))
       .option('available', availableOption)
+      .option('snapshot', snapshotOption)
       .example('$0 count -b cities', 'count all keys')
       .example('$0 count -b cities IS/', 'count the keys with the prefix IS/'),
   // `KVCTL_PREFIX`, set for `scan`, must not silently reduce the count.
   typedOnly: ['prefix'],
   async run(context, args) {
-    const bounds = { ...prefixOf(context, args), ...boundsOf(context, args) };
+    const bounds = { ...prefixOf(context, args), ...boundsOf(context, args), ...snapshotOf(context, args) };
     const client = await context.connect();
     const keys = await client.count(context.args.bucket, { ...bounds, ...scanLevel(context, args) });
     if (keys === 0) warnOfPattern(context, args);

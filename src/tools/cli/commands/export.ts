@@ -28,6 +28,7 @@ import {
   partialOption,
   typedSalvage,
 } from '../parts/salvage.js';
+import { releasedOnExit, snapshotOf, snapshotOption } from '../parts/scan-snapshot.js';
 import { exportAdvice, withAdvice } from '../parts/without-majority.js';
 
 const piped = ({ io }: Context): Output => ({
@@ -100,13 +101,14 @@ async function currentKeys(context: Context, prefix: ScanOptions): Promise<Sourc
     if (levels.size > 1) context.io.err.write(levelOneWarning);
     return exitCodes.ok;
   };
-  return { items: client.scan(context.args.bucket, scan), end };
+  return { items: releasedOnExit(context, scan, client.scan(context.args.bucket, scan)), end };
 }
 
 async function runExport(context: Context, args: Arguments): Promise<number> {
   refuseUrls(args, ['file']);
   const path = optionalText(args, 'file');
   const prefix = prefixOf(context, args);
+  const snapshot = snapshotOf(context, args);
   const isLevelOne = isSalvage(context, args);
   const client = await context.connect();
   const format = (optionalText(args, 'format') as ExportFormat | undefined) ?? namedFormat(path) ?? 'ndjson';
@@ -133,7 +135,9 @@ async function runExport(context: Context, args: Arguments): Promise<number> {
   let count: number;
   let source: Source;
   try {
-    source = await (isLevelOne ? survivingKeys(context, args, prefix) : currentKeys(context, prefix));
+    source = await (isLevelOne
+      ? survivingKeys(context, args, prefix)
+      : currentKeys(context, { ...prefix, ...snapshot }));
     count = await writeRecords(withoutLeased(source.items), output, options, context.io.signal);
     await output.finish();
   } catch (error) {
@@ -170,6 +174,7 @@ export const exportCommand: Command = {
         describe: 'In CSV and TSV, do not escape text that a spreadsheet would run as a formula',
       })
       .option('partial', partialOption)
+      .option('snapshot', snapshotOption)
       .example('$0 export -b cities cities.csv', 'write a file that `kvctl import` can read')
       .example('$0 export -b cities iceland.csv IS/', 'export only the keys with the prefix IS/')
       .example('$0 export --consistency one saved.ndjson', 'without a majority: export from the surviving replicas')

@@ -51,6 +51,8 @@ export type Dependencies = {
   openJetStream(request: Omit<ConnectRequest, 'cluster'>, address: StreamAddress): Promise<JetStreamStream>;
   /** Lifts the time limit that the process has after the first Ctrl-C. */
   outlastInterrupt?(): void;
+  /** Sets the work that the process finishes before it exits because standard output was closed. */
+  beforeBrokenPipeExit?(work: () => Promise<void>): void;
   /** Streams the responses of a watch, starting at the resume token `since`, until the signal is aborted. */
   readChanges(
     request: ConnectRequest,
@@ -158,6 +160,10 @@ export class Context {
   /** For a command whose work goes on after Ctrl-C, for as long as it takes. A second Ctrl-C still ends the process. */
   outlastInterrupt(): void {
     this.dependencies.outlastInterrupt?.();
+  }
+
+  beforeBrokenPipeExit(work: () => Promise<void>): void {
+    this.dependencies.beforeBrokenPipeExit?.(work);
   }
 
   /** Resolves after `ms`, or at Ctrl-C. */

@@ -12,6 +12,7 @@ import { explainEmptyList } from './prefix-hints.js';
 import { availableOption, scanLevel } from './scan-level.js';
 import { type ItemPrinter, itemPrinter } from './scan-output.js';
 import { boundsOf, optionsAfter, withBounds, withPages } from './scan-range.js';
+import { releasedOnExit, snapshotOf, snapshotOption } from './scan-snapshot.js';
 
 type Printed = {
   readonly count: number;
@@ -58,6 +59,7 @@ export const withListing = (parser: Argv): Argv =>
   withPages(withBounds(withPrefix(parser)))
     .option('limit', { alias: 'n', type: 'string', requiresArg: true, describe: 'Maximum number of results' })
     .option('available', availableOption)
+    .option('snapshot', snapshotOption)
     .option('reverse', { alias: 'r', type: 'boolean', describe: 'List in descending key order' });
 
 type Listing = { readonly keysOnly: boolean; readonly output: Output };
@@ -69,13 +71,14 @@ export async function list(context: Context, args: Arguments, { keysOnly, output
     keysOnly,
     reverse: flag(args, 'reverse'),
     ...scanLevel(context, args),
+    ...snapshotOf(context, args),
     ...prefixOf(context, args),
     ...boundsOf(context, args),
     // Request one extra item to find out whether more follow.
     ...(limitText === undefined ? {} : { limit: limit + 1 }),
   };
   const client = await context.connect();
-  const items = client.scan(context.args.bucket, options);
+  const items = releasedOnExit(context, options, client.scan(context.args.bucket, options));
   const { count, unsettled, last, failure } = await printItems(
     context,
     items,
@@ -89,7 +92,9 @@ export async function list(context: Context, args: Arguments, { keysOnly, output
       `${counted(unsettled, 'key')} ${verb} several values side by side: \`kvctl get\` says how one takes their place\n`,
     );
   }
-  if (last !== undefined) io.err.write(`there are more keys: ${optionsAfter(context, last)}\n`);
+  // The hint would lead a reader who has lost a snapshot to continue at another moment.
+  if (last !== undefined && (failure === undefined || options.snapshot !== true))
+    io.err.write(`there are more keys: ${optionsAfter(context, last)}\n`);
   if (failure !== undefined) throw failure;
   if (count === 0 && output === 'table') io.err.write('no keys\n');
   if (count === 0) await explainEmptyList(context, args);

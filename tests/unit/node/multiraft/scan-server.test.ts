@@ -52,6 +52,7 @@ function fixture() {
     // Twice as many shards as a scan requests.
     groups: groupsOf([...groups, { shardId: shardId(3) }, { shardId: shardId(4) }]),
     readIndexes: { confirm: (_, done) => void confirmations.push(done) },
+    scanSnapshots: undefined as never,
     leaderless: () => undefined,
     demand: () => 0,
   });

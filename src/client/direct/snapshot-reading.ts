@@ -1,0 +1,59 @@
+/** What both clients do for a scan with `snapshot`: check its options, keep its snapshot alive, and release it. */
+import { type Clock, isRingraftError, RingraftError } from '../../base/index.js';
+
+/** A sixth of a node's idle timeout. */
+const renewEveryMs = 10_000;
+/** The timeout of a renewal or a release. A node that misses a release ends the snapshot after its idle timeout. */
+export const noticeTimeoutMs = 1000;
+
+type Tell = (notice: 'renew' | 'release') => Promise<unknown>;
+
+type LevelOptions = {
+  readonly consistency?: string | null | undefined;
+  readonly available?: boolean | null | undefined;
+};
+
+/** Throws BAD_REQUEST if the options of a snapshot scan allow stale reads. */
+export function checkSnapshotLevel({ consistency, available }: LevelOptions): void {
+  if (consistency !== 'one' && available !== true) return;
+  const other = consistency === 'one' ? 'consistency one' : 'available';
+  const message = `snapshot and ${other} exclude each other: a snapshot needs the leaders of all shards`;
+  throw new RingraftError('BAD_REQUEST', message, { fields: { option: 'snapshot' } });
+}
+
+/** For a notice whose failure changes nothing: the next page reports a lost snapshot, and an unused one expires. */
+export function ignoreFailure(error: unknown): void {
+  if (!isRingraftError(error)) throw error;
+}
+
+export class OpenSnapshots {
+  private readonly open = new Set<Tell>();
+
+  constructor(private readonly clock: Clock) {}
+
+  /**
+   * Yields the items, and releases their snapshot however the loop ends. A page may keep the caller busy for longer
+   * than the idle timeout, so taking an item renews the snapshot. No timer does: an abandoned scan must expire.
+   */
+  async *read<T>(items: () => AsyncIterable<T>, tell: Tell): AsyncGenerator<T> {
+    this.open.add(tell);
+    let renewedMs = this.clock.nowMs();
+    try {
+      for await (const item of items()) {
+        yield item;
+        const nowMs = this.clock.nowMs();
+        if (nowMs - renewedMs < renewEveryMs) continue;
+        renewedMs = nowMs;
+        void tell('renew').catch(ignoreFailure);
+      }
+    } finally {
+      if (this.open.delete(tell)) await tell('release').catch(ignoreFailure);
+    }
+  }
+
+  /** Sends the releases of all open scans, for a client that is about to close. */
+  releaseAll(): void {
+    for (const tell of this.open) void tell('release').catch(ignoreFailure);
+    this.open.clear();
+  }
+}

@@ -1,0 +1,67 @@
+/**
+ * The admin requests that take and release the snapshot of a scan (docs/protocol.md, "Snapshot scans"). Each node that
+ * leads shards keeps one part of the snapshot.
+ */
+import { isNodeId, type NodeId } from '../../base/index.js';
+import type { DecidedAttempt } from './backups.js';
+
+export type ScanSnapshotStep =
+  /** Reserves a place for the snapshot, and lists the shards that the node leads. */
+  | { readonly step: 'prepare'; readonly mapEpoch: number }
+  /** Pauses writes, and captures these shards once their logs are applied. */
+  | { readonly step: 'hold'; readonly shards: readonly { readonly shardId: number; readonly term: number }[] }
+  /** Resumes writes, and fails unless they were paused since `hold`. TTLs are judged at `atMs`. */
+  | { readonly step: 'resume'; readonly atMs: number; readonly decided: readonly DecidedAttempt[] }
+  | { readonly step: ScanSnapshotNotice };
+
+/**
+ * `renew` restarts the idle timeout. `finish` lets the next snapshot take this one's place: the last page was sent, but
+ * the reader may request it again. `release` ends the snapshot.
+ */
+export type ScanSnapshotNotice = 'renew' | 'finish' | 'release';
+
+export const scanSnapshotSteps: readonly ScanSnapshotStep['step'][] = [
+  ...(['prepare', 'hold', 'resume'] as const),
+  ...(['renew', 'finish', 'release'] as const),
+];
+
+export type ScanSnapshotRequest = ScanSnapshotStep & {
+  readonly op: 'scanSnapshot';
+  /** The snapshot's id. Before `resume` it consists of the random part alone. */
+  readonly snapshot: string;
+  readonly bucket: number;
+};
+
+export type LedShard = {
+  readonly shardId: number;
+  readonly term: number;
+  readonly arcStart: number;
+  readonly arcEnd: number;
+};
+
+export type CapturedShards = {
+  readonly shards: readonly LedShard[];
+  /** The node's wall time at the capture. */
+  readonly atMs: number;
+  /** The attempts that have locked keys of the bucket. */
+  readonly locking: readonly string[];
+  /** The decisions that these shards have made as primary shards. */
+  readonly decided: readonly DecidedAttempt[];
+};
+
+export type ScanSnapshotAnswer =
+  | { readonly led: readonly LedShard[] }
+  | { readonly captured: CapturedShards }
+  | { readonly done: true };
+
+/** An id lists the nodes that have the parts, so that any node can serve the next page of an API scan. */
+export const snapshotIdOf = (random: string, nodes: readonly string[]): string => [random, ...nodes].join('.');
+
+export const randomPartOf = (snapshotId: string): string => snapshotId.split('.', 1)[0] as string;
+
+/** Returns undefined if the text is not a snapshot id. */
+export function nodesOfSnapshot(snapshotId: string): readonly NodeId[] | undefined {
+  const [random = '', ...nodes] = snapshotId.split('.');
+  const isValid = /^[0-9a-f]{16}$/.test(random) && nodes.length > 0 && new Set(nodes).size === nodes.length;
+  return isValid && nodes.every(isNodeId) ? nodes : undefined;
+}

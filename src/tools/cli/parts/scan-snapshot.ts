@@ -1,0 +1,24 @@
+/** The `--snapshot` option of the commands that scan. */
+import { checkSnapshotLevel, type ScanItem, type ScanOptions } from '../../../client/direct/index.js';
+import { type Arguments, availableOf, flag } from '../frame/command.js';
+import type { Context } from '../frame/context.js';
+
+export const snapshotOption = {
+  type: 'boolean',
+  describe: 'Read all keys as of one moment; writes pause for a few milliseconds',
+} as const;
+
+/** Throws BAD_REQUEST if another option allows stale reads. */
+export function snapshotOf(context: Context, args: Arguments): Pick<ScanOptions, 'snapshot'> {
+  if (!flag(args, 'snapshot')) return {};
+  checkSnapshotLevel({ consistency: context.args.consistency, ...availableOf(args) });
+  return { snapshot: true };
+}
+
+/** Ends the scan when the output is closed, as by `| head`. Its snapshot would otherwise stay until it expires. */
+export function releasedOnExit(context: Context, options: ScanOptions, items: AsyncIterable<ScanItem>): typeof items {
+  if (options.snapshot !== true) return items;
+  const iterator = items[Symbol.asyncIterator]();
+  context.beforeBrokenPipeExit(async () => void (await iterator.return?.()));
+  return { [Symbol.asyncIterator]: () => iterator };
+}

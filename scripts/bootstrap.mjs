@@ -121,6 +121,7 @@ function build() {
     'declarations',
     'generate-codecs',
     'hide-regex-symbols',
+    'native-builds',
   ].map((name) => `scripts/${name}.mjs`);
   const fixed = ['tsconfig.json', 'tsconfig.pages.json', 'tsconfig.types.json', 'package-lock.json', ...scripts].map(
     (name) => join(root, name),

@@ -11,7 +11,7 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build, transform } from 'esbuild';
 import { licencesOf } from './bundled-licences.mjs';
-import { hideRegexSymbols } from './hide-regex-symbols.mjs';
+import { copyNativeBuilds } from './native-builds.mjs';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
 
@@ -31,12 +31,15 @@ const declarations = {
   },
 };
 
-/** Loads RocksDB's native code from dist/rocksdb. src/storage/engine/rocks-binding.ts explains why. */
-const rocksdb = {
-  name: 'rocksdb',
+/** Loads the engines' native code from dist. rocks-binding.ts and classic-binding.ts in src/storage/engine explain why. */
+const bindings = {
+  name: 'bindings',
   setup({ onLoad }) {
     onLoad({ filter: /node_modules\/rocksdb\/binding\.js$/ }, () => ({
       contents: "module.exports = require('node-gyp-build')(process.env.ROCKSDB_PREBUILD);",
+    }));
+    onLoad({ filter: /node_modules\/classic-level\/binding\.js$/ }, () => ({
+      contents: "module.exports = require('node-gyp-build')(process.env.CLASSIC_LEVEL_PREBUILD);",
     }));
   },
 };
@@ -95,20 +98,6 @@ const sharedSettings = {
   },
 };
 
-function copyRocksdb() {
-  const source = join(root, 'node_modules', 'rocksdb');
-  const target = join(root, 'dist', 'rocksdb');
-  cpSync(join(source, 'prebuilds'), join(target, 'prebuilds'), { recursive: true });
-  hideRegexSymbols(join(target, 'prebuilds'));
-  const licences = {
-    'LICENSE.binding': 'LICENSE',
-    'LICENSE.rocksdb': 'deps/rocksdb/rocksdb/LICENSE.Apache',
-    'LICENSE.leveldb': 'deps/rocksdb/rocksdb/LICENSE.leveldb',
-    'LICENSE.snappy': 'deps/snappy/snappy-1.1.7/COPYING',
-  };
-  for (const [name, path] of Object.entries(licences)) cpSync(join(source, path), join(target, name));
-}
-
 /**
  * The `external` packages are not bundled, and are dependencies of the installed package. The licences of the bundled
  * packages are written next to the code.
@@ -127,7 +116,7 @@ async function bundle(name, entryPoints, external, options = {}) {
     format: 'esm',
     target: 'node20',
     external,
-    plugins: [s3Sdk, openTelemetry, oneTslib, declarations, rocksdb, sharedSettings],
+    plugins: [s3Sdk, openTelemetry, oneTslib, declarations, bindings, sharedSettings],
     logLevel: 'error',
     metafile: true,
     ...compact,
@@ -185,12 +174,13 @@ const programs = await bundle(
     'fault-server': 'dist/src/tools/faults/main.js',
     'test-supervisor': 'dist/src/tools/test-supervisor/main.js',
   },
-  ['classic-level', 'pino', 'pino-pretty', 'snappy'],
+  ['pino', 'snappy'],
 );
 for (const name of ['kvctl', 'kvd']) chmodSync(join(programs, `${name}.js`), 0o755);
 await compactChunk(programs, 'opentelemetry');
 await compactChunk(programs, 'certificates');
 await compactChunk(programs, 'level-rocksdb');
+await compactChunk(programs, 'classic-level');
 // The library has no banner: a program may bundle it as CommonJS, where `import.meta` is empty.
 const library = await bundle(
   'lib',
@@ -206,5 +196,5 @@ await bundle('s3', { sdk: 'dist/src/tools/backup-targets/s3-sdk.js' }, ['bowser'
   splitting: false,
   minify: true,
 });
-copyRocksdb();
+await copyNativeBuilds(root);
 await bundlePages();

@@ -358,7 +358,7 @@ export const oneDoor = {
   // The harness needs a JetStream client as programs have it.
   nats: 'src/harness/',
   'level-rocksdb': 'src/storage/engine/',
-  'classic-level': 'src/storage/engine/classic-engine.ts',
+  'classic-level': ['src/storage/engine/classic-binding.ts', 'src/storage/engine/classic-engine.ts'],
   snappy: 'src/storage/value-files/compression.ts',
   '@aws-sdk/client-s3': 'src/tools/backup-targets/s3-sdk.ts',
   '@aws-sdk/credential-provider-node': 'src/tools/backup-targets/s3-sdk.ts',

@@ -130,7 +130,13 @@ export function checkContents(t: Test, directory: string): void {
   const files = filesIn(join(directory, 'node_modules', 'ringraft'));
   const unwanted = files.filter((path) => /^tests\/|\.test\.|\.map$|cities|(?<!\.d)\.ts$/.test(path));
   t.same(unwanted, [], 'no tests, sources or data sets');
-  const licences = ['LICENSE', 'dist/bin/LICENSES.txt', 'dist/console/LICENSES.txt', 'dist/s3/LICENSES.txt'];
+  const licences = [
+    'LICENSE',
+    'dist/bin/LICENSES.txt',
+    'dist/console/LICENSES.txt',
+    'dist/s3/LICENSES.txt',
+    'dist/leveldb/LICENSE.leveldb',
+  ];
   t.same(
     licences.filter((path) => !files.includes(path)),
     [],

@@ -12,7 +12,7 @@ import { packageRoot } from '../../src/base/index.js';
 const directory = join(packageRoot(), 'dist', 'bin');
 const s3Directory = join(packageRoot(), 'dist', 's3');
 /** These packages load files from their own directory: a native build, or the code of a worker thread. */
-const packages = ['classic-level', 'pino', 'pino-pretty', 'snappy'];
+const packages = ['pino', 'snappy'];
 const { version } = JSON.parse(readFileSync(join(packageRoot(), 'package.json'), 'utf8')) as { version: string };
 
 type Imports = { readonly eager: readonly string[]; readonly late: readonly string[] };

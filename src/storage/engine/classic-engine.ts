@@ -1,10 +1,10 @@
 /**
- * The LevelDB adapter of the engine port, for machines without a RocksDB binding. The only file that imports
- * `classic-level`.
+ * The LevelDB adapter of the engine port, for machines without a RocksDB binding.
  */
 import { join } from 'node:path';
 import type { ClassicLevel } from 'classic-level';
 import { asBuffer, RingraftError } from '../../base/index.js';
+import { loadClassicLevel } from './classic-binding.js';
 import { type DeletionSample, Deletions } from './deletions.js';
 import type {
   Engine,
@@ -110,7 +110,7 @@ class ClassicEngine implements Engine {
 
   async open(): Promise<void> {
     // Imported lazily, because most nodes use RocksDB.
-    const { ClassicLevel } = await import('classic-level');
+    const { ClassicLevel } = await loadClassicLevel();
     const level: Level = new ClassicLevel(this.path, {
       keyEncoding: 'buffer',
       valueEncoding: 'buffer',

@@ -7,9 +7,11 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import nodeGypBuild from 'node-gyp-build';
 import { messageOf, packageRoot } from '../../base/index.js';
+import { withUnpackedBuilds } from './packed-builds.js';
 
 /** The directory that holds `prebuilds`. The `rocksdb` package reads the same environment variable. */
-export const rocksdbDirectory = (): string => process.env.ROCKSDB_PREBUILD ?? join(packageRoot(), 'dist', 'rocksdb');
+export const rocksdbDirectory = (): string =>
+  process.env.ROCKSDB_PREBUILD ?? withUnpackedBuilds(join(packageRoot(), 'dist', 'rocksdb'));
 
 /** Rejects where the native code does not load. */
 export function loadRocksdb(): Promise<typeof import('level-rocksdb')> {

@@ -4,7 +4,7 @@ export { localFaultTarget } from './fault-target.js';
 export { readMembership, recordAdded, recordRemoved } from './membership.js';
 export { findNatsServer, installNatsServer } from './nats-server.js';
 export { forgetNode, isClusterRunning, memberIds, startMissingNodes, startNode } from './nodes.js';
-export { effectiveConfigOf, logTail } from './paths.js';
+export { effectiveConfigOf, logTail, prepareStateDirectory } from './paths.js';
 export { freePorts } from './ports.js';
 export { isRunning, type LocalProcess, statOf } from './process-facts.js';
 export {

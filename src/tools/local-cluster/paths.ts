@@ -1,6 +1,15 @@
 /** The paths of a local cluster's files, which are all in one directory. */
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { keepOutOfGit } from '../../base/index.js';
+
+const stateEntries = [
+  ...['/data/', '/logs/', '/brokers/', '/faults/', '/broker.conf'],
+  ...['/cluster.json', '/cluster.config.json', '/founded.json', '/membership.json'],
+];
+
+/** Creates the state directory if necessary, and keeps its content out of git. */
+export const prepareStateDirectory = (directory: string): void => keepOutOfGit(directory, stateEntries);
 
 /**
  * The effective configuration that the nodes run with. It remains after they stop, and shows that there is a cluster to

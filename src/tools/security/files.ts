@@ -13,11 +13,13 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import { messageOf, RingraftError } from '../../base/index.js';
+import { gitIgnoreFile, keepOutOfGit, messageOf, RingraftError } from '../../base/index.js';
 
 const openMode = 0o644;
 const secretMode = 0o600;
 const directoryMode = 0o700;
+/** The private keys, and the data of nodes that are started with the directory's configuration. */
+const privateEntries = ['/*.nk', '/*-key.pem', '/.ringraft/'];
 
 export class SecureFiles {
   private readonly names: string[] = [];
@@ -36,6 +38,7 @@ export class SecureFiles {
   makeDirectory(): void {
     mkdirSync(this.directory, { recursive: true, mode: directoryMode });
     chmodSync(this.directory, directoryMode);
+    keepOutOfGit(this.directory, privateEntries);
   }
 
   has(name: string): boolean {
@@ -44,7 +47,7 @@ export class SecureFiles {
 
   isEmpty(): boolean {
     try {
-      return readdirSync(this.directory).length === 0;
+      return readdirSync(this.directory).every((name) => name === gitIgnoreFile);
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'ENOENT') return true;
       throw new RingraftError('CONFIG', `cannot use ${this.directory}: ${messageOf(error)}`, { cause: error });

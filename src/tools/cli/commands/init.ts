@@ -7,6 +7,7 @@ import { dirname, join, resolve } from 'node:path';
 import { messageOf, payloadSetting, pingSettings, RingraftError } from '../../../base/index.js';
 import { counted, shellWord } from '../../../base/text/index.js';
 import { loadConfig } from '../../../protocol/config/index.js';
+import { prepareStateDirectory } from '../../local-cluster/index.js';
 import {
   applicationUser,
   changeSecureDirectory,
@@ -72,6 +73,8 @@ async function writePlain(context: Context, args: Arguments): Promise<void> {
     nats: { servers: urlsOf(portOf(args)) },
   };
   writeFileSync(configPath, `${JSON.stringify(config, null, 2)}\n`);
+  // A kvd that is started with this file keeps its data there too.
+  prepareStateDirectory(context.stateDirectory);
   const next = ['kvctl up'];
   const serverConfig = writeServerConfig(context, portOf(args), leafPort);
   if (context.args.output === 'json') await write(io.out, json({ config: configPath, serverConfig, next }));

@@ -17,6 +17,7 @@ import {
   installNatsServer,
   isClusterRunning,
   type LocalState,
+  prepareStateDirectory,
   readBootstrappedCluster,
   readState,
   type StartOptions,
@@ -213,6 +214,7 @@ async function startFresh(
   if (flag(args, 'installNats')) installNatsServer(process.env, (text) => context.io.err.write(`${text}\n`));
   // Throws if nats-server is missing, before anything is started or written.
   findNatsServer(process.env);
+  prepareStateDirectory(context.stateDirectory);
   const options = startOptions(context, args, founded, wanted);
   try {
     const state = await startLocalCluster(options, process.env, context);

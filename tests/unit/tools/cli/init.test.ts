@@ -68,7 +68,7 @@ test('securing a cluster keeps the default JetStream subjects, but does not let 
 test('every user has its own seed, a configuration that loads, and its public key in the server configuration', async (t) => {
   const { directory, path, read, init } = place(t);
   const { files, users } = await init('--app', 'shop:orders,carts', '--app', 'web:carts.web.>');
-  t.deepEqual(readdirSync(directory).sort(), [...files].sort());
+  t.deepEqual(readdirSync(directory).sort(), ['.gitignore', ...files].sort());
   t.deepEqual(
     users.map(({ name }) => name),
     ['node', 'admin', 'app-shop', 'app-web'],

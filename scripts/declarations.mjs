@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto';
 import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { fileURLToPath, pathToFileURL } from 'node:url';
 import { Extractor, ExtractorConfig } from '@microsoft/api-extractor';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
@@ -24,7 +24,9 @@ function hashOf(directory) {
 }
 
 function gather(entry, gathered) {
-  const compilerOptions = { module: 'nodenext', target: 'es2022', types: ['node'], strict: true, skipLibCheck: true };
+  // With the browser's globals in scope, a type that shares a name with one of them, such as `History`, would be renamed.
+  const scope = { lib: ['es2023'], types: ['node'] };
+  const compilerOptions = { module: 'nodenext', target: 'es2022', ...scope, strict: true, skipLibCheck: true };
   const config = ExtractorConfig.prepare({
     configObject: {
       projectFolder: root,
@@ -49,6 +51,32 @@ function gather(entry, gathered) {
   return readFileSync(gathered, 'utf8');
 }
 
+/**
+ * Private constants of different files, such as the descriptions of options, may have the same name. The tool numbers
+ * them; this names them after the first type that is derived from them.
+ */
+function withNamedConstants(text) {
+  let named = text;
+  for (const [, numbered, name] of text.matchAll(/^declare const ((\w+)_\d+)\b/gm)) {
+    const before = text.slice(0, text.search(new RegExp(`typeof ${numbered}\\b`)));
+    const [, user] = [...before.matchAll(/^(?:export )?declare (?:abstract )?\w+ (\w+)/gm)].at(-1);
+    named = named.replaceAll(new RegExp(`\\b${numbered}\\b`, 'g'), `${name}Of${user}`);
+  }
+  return named;
+}
+
+/**
+ * Exports every type that the public ones mention, so that a program can name whatever it is given. A class that the
+ * module does not export at run time is exported as a type only.
+ */
+function withAllTypesExported(text, values) {
+  const typesOnly = text.replaceAll(/^export (declare (?:abstract )?class (\w+))/gm, (whole, unexported, name) =>
+    values.includes(name) ? whole : unexported,
+  );
+  const declared = typesOnly.matchAll(/^declare (?:type|interface|class|abstract class) (\w+)/gm);
+  return `${typesOnly.trimEnd()}\n\nexport type {\n${Array.from(declared, ([, name]) => `    ${name},\n`).join('')}};\n`;
+}
+
 // The compiler does not emit this file, since protobufjs wrote it as a declaration.
 const messageTypes = join('src', 'protocol', 'proto', 'generated', 'messages.d.ts');
 cpSync(join(root, messageTypes), join(emitted, messageTypes));
@@ -59,8 +87,12 @@ for (const [name, path] of Object.entries(entries)) {
   const known = existsSync(gathered) ? readFileSync(gathered, 'utf8') : '';
   const text = known.startsWith(stamp) ? known.slice(stamp.length) : gather(join(emitted, ...path), gathered);
   if (text !== known) writeFileSync(gathered, `${stamp}${text}`);
+  const values = Object.keys(await import(pathToFileURL(join(target, `${name}.js`))));
   // The compiler looks for Node's types only where it is told to.
-  writeFileSync(join(target, `${name}.d.ts`), `/// <reference types="node" />\n${text}`);
+  writeFileSync(
+    join(target, `${name}.d.ts`),
+    `/// <reference types="node" />\n${withAllTypesExported(withNamedConstants(text), values)}`,
+  );
 }
 
 // `ringraft/testing` must use the library's own `Store`: a copy of a class with private members would be another type.

@@ -8,6 +8,7 @@ import { packageRoot } from '../../src/base/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import {
   bytesIn,
+  checkBundles,
   checkContents,
   checkLibrary,
   checkPrograms,
@@ -45,6 +46,7 @@ t.test('the packed store bootstraps a cluster, and the packed client uses it', (
       await install(whole, join(packages, `ringraft-${version}.tgz`));
       checkContents(t, whole);
       t.ok(bytesIn(join(whole, 'node_modules', 'ringraft')) < maxPackageBytes, 'the package is small');
+      t.same(withInstallScripts(join(whole, 'node_modules')), [], 'nothing runs when it is installed');
       await checkPrograms(t, whole, async (server) => {
         await checkLibrary(t, whole, 'ringraft', server);
         await inDirectory('installed-client', async (client) => {
@@ -53,6 +55,7 @@ t.test('the packed store bootstraps a cluster, and the packed client uses it', (
           t.ok(bytesIn(modules) < maxClientBytes, `the client and all it needs take ${bytesIn(modules)} bytes`);
           t.same(withInstallScripts(modules), [], 'nothing runs when the client is installed');
           await checkLibrary(t, client, 'ringraft-client', server);
+          await checkBundles(t, client, 'ringraft-client', server);
         });
       });
     });

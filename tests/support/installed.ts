@@ -2,9 +2,12 @@
 import { execFile } from 'node:child_process';
 import { cpSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { build } from 'esbuild';
+import { createUser } from 'nkeys.js';
 import type { Test } from 'tap';
 import { packageRoot } from '../../src/base/index.js';
 import { S3Server, s3Env } from './s3-server.js';
+import { inDirectory } from './temporary-directory.js';
 
 const root = packageRoot();
 
@@ -81,6 +84,35 @@ export async function checkLibrary(t: Test, directory: string, name: string, ser
   t.equal(stdout.trim(), '2 CONFLICT\n2', `a program that imports ${name}: ${stderr}`);
 }
 
+/** A configuration file and a seed make the client load the parts that it loads only on demand. */
+const bundledProgram = (name: string): string => `import { connect } from '${name}';
+import { Kvm } from '${name}/kv';
+
+async function main([servers, nkeySeed]) {
+  const store = await connect({ config: 'client.json', servers, nkeySeed });
+  await store.bucket('default').put('bundled', typeof Kvm);
+  console.log(String((await store.bucket('default').get('bundled')).value));
+  await store.close();
+}
+main(process.argv.slice(2));
+`;
+
+/** Checks that a program which esbuild has bundled, in either format, works where no package is installed. */
+export const checkBundles = (t: Test, directory: string, name: string, server: string): Promise<void> =>
+  inDirectory('bundled', async (elsewhere) => {
+    writeFileSync(join(elsewhere, 'client.json'), '{ "cluster": "main", "nodes": [{ "id": "n1" }], "replication": 1 }');
+    const seed = Buffer.from(createUser().getSeed()).toString();
+    for (const [format, file] of [
+      ['cjs', 'program.cjs'],
+      ['esm', 'program.mjs'],
+    ] as const) {
+      const stdin = { contents: bundledProgram(name), resolveDir: directory };
+      await build({ stdin, outfile: join(elsewhere, file), format, bundle: true, platform: 'node' });
+      const { stdout, stderr } = await runCommand(elsewhere, process.execPath, file, server, seed);
+      t.equal(stdout, 'function\n', `${name} works in a bundle as ${format}: ${stderr}`);
+    }
+  });
+
 /** The installed kvctl finds the AWS SDK. */
 async function checkS3(t: Test, directory: string): Promise<void> {
   const server = await S3Server.start();
@@ -118,6 +150,9 @@ export async function checkPrograms(
     t.equal(started.code, 0, started.stderr);
     t.equal((await kvctl('put', 'greeting', 'hello')).code, 0);
     t.equal((await kvctl('get', 'greeting')).stdout, 'hello');
+    await runCommand(directory, 'git', 'init');
+    const status = await runCommand(directory, 'git', 'status', '--short', '--ignored', '.ringraft');
+    t.equal(status.stdout, '!! .ringraft/\n', 'git ignores the state of the cluster');
     await checkS3(t, directory);
     await work(started.stdout.trim());
   } finally {

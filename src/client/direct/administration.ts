@@ -48,6 +48,7 @@ const asNodeId = (text: string): NodeId => {
 export class Administration {
   private orders = 0;
 
+  /** @internal */
   constructor(
     private readonly cluster: string,
     private readonly inbox: Inbox,

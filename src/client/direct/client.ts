@@ -105,7 +105,7 @@ export class Client extends AdministeredClient implements RingraftClient {
   readonly findRank: RingraftClient['findRank'];
   readonly restoreMany: RingraftClient['restoreMany'];
   readonly takeOverMany: RingraftClient['takeOverMany'];
-  /** See `orderedCallsOf`. */
+  /** @internal See `orderedCallsOf`. */
   readonly ordered: OrderedCalls;
   private readonly levels: LevelWait;
   private readonly oldValues: OldValues;
@@ -115,6 +115,7 @@ export class Client extends AdministeredClient implements RingraftClient {
   readonly homeDoor: PrimaryClient;
   private readonly ending: Shutdown;
 
+  /** @internal */
   constructor(
     private readonly parts: ClientParts,
     options: ConnectOptions,

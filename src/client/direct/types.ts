@@ -178,14 +178,14 @@ type Taken<Description> = Description extends { readonly takes: 'value' }
       : Description extends { readonly takes: 'changes' }
         ? { readonly changes: readonly Change[] }
         : unknown;
-type OptionsOf<Description> = Description extends { readonly access: 'read' } ? ReadOptions : WriteOptions;
+type OperationOptions<Description> = Description extends { readonly access: 'read' } ? ReadOptions : WriteOptions;
 
 /** A single-key operation as data; `op` is the method name. A `touch` without `options.ttlMs` removes the TTL. */
 export type BatchOperation = {
   readonly [Name in MethodName]: {
     readonly op: Name;
     readonly key: Key;
-    readonly options?: OptionsOf<DescriptionOf<Name>>;
+    readonly options?: OperationOptions<DescriptionOf<Name>>;
   } & Taken<DescriptionOf<Name>>;
 }[MethodName];
 

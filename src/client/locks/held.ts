@@ -16,6 +16,7 @@ export type HoldOptions = {
 };
 
 export class Held {
+  /** @internal */
   constructor(
     readonly name: string,
     /** The fencing token, greater than that of any earlier holder. The guarded resource should refuse a smaller one than it has seen. */
@@ -45,6 +46,7 @@ export class Held {
 
 /** A won election. The leader's value is stored under one key, which is attached to the lease. */
 export class Elected<Value = Key> extends Held {
+  /** @internal */
   constructor(
     private readonly parts: LockParts,
     private readonly encode: (value: Value) => Key,

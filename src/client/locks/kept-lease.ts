@@ -55,13 +55,17 @@ export class KeptLease {
     this.count(sentMs);
   }
 
+  /** @internal */
   static async grant(parts: LeaseParts, name: string, ttlMs: number): Promise<KeptLease> {
     const sentMs = parts.clock.nowMs();
     const { revision } = await parts.keys.grant(parts.bucket, name, ttlMs);
     return new KeptLease(parts, name, ttlMs, revision, sentMs);
   }
 
-  /** Grants a lease with a unique name, and retries until that succeeds. After an outage the lease may be lost from the start. */
+  /**
+   * Grants a lease with a unique name, and retries until that succeeds. After an outage the lease may be lost from the start.
+   * @internal
+   */
   static async grantOwn(
     parts: LeaseParts,
     name: string,

@@ -150,6 +150,7 @@ export class StoreAdministration implements Pick<RingraftClient, Passed> {
   readonly metrics: RingraftClient['metrics'];
   readonly manage: RingraftClient['manage'];
 
+  /** @internal */
   constructor(
     private readonly client: RingraftClient,
     private readonly timeoutMs: number,

@@ -71,6 +71,7 @@ export type BucketParts<Read, Write, Key> = {
 export class Bucket<Read, Write = Read, Key = string> {
   private readonly codecs: Codecs<Read, Key>;
 
+  /** @internal */
   constructor(
     readonly name: string,
     private readonly parts: BucketParts<Read, Write, Key>,

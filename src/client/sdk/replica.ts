@@ -71,6 +71,7 @@ export class Replica<Value, Key = string> implements Iterable<CopiedEntry<Value,
   private readonly onDecodeError: ReplicaOptions<Value, Key>['onDecodeError'];
   private hasWarned = false;
 
+  /** @internal */
   constructor(
     private readonly codecs: Codecs<Value, Key>,
     private readonly reader: ChangeReader,

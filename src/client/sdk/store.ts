@@ -46,6 +46,7 @@ const bound = (given: Codec<unknown>): Codec<unknown> => ({
 export const bucketOptions = knownOptions({ codec, keys: codec });
 
 export class Store {
+  /** @internal */
   constructor(private readonly parts: StoreParts) {}
 
   get cluster(): string {

@@ -104,6 +104,7 @@ function holdsAfter(earlier: Write, { ifAbsent, ifRevision, ifValue }: Write): b
 
 /** The reads and writes of one run of `store.transact`. Its methods throw BAD_REQUEST once the function has ended. */
 export class Transacting {
+  /** @internal */
   constructor(private readonly footprint: Footprint) {}
 
   /** Reads a key; undefined if it does not exist. It sees the function's own earlier writes. */

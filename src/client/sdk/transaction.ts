@@ -43,6 +43,7 @@ export class Transaction<Read, Write = Read, Key = string> {
   /** Whether `when` was called after `otherwise`. */
   private isElseIf = false;
 
+  /** @internal */
   constructor(
     private readonly coding: Coding<Read, Write, Key>,
     private readonly keys: Pick<KeyClient, 'transact'>,

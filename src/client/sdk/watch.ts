@@ -82,6 +82,7 @@ export class Watch<Value, Key = string> implements AsyncIterableIterator<WatchEv
   /** Serializes concurrent calls of `next`, so that they get the events in order. */
   private turn: Promise<unknown> = Promise.resolve();
 
+  /** @internal */
   constructor(
     private readonly codecs: Codecs<Value, Key>,
     openReader: (since: string | undefined) => ChangeReader,

@@ -45,7 +45,7 @@ export type BucketLevel = (typeof bucketLevels)[number];
  * The settings that can change while the bucket is in use. A leaderless bucket stays leaderless, and keeps its merge
  * kind.
  */
-export type BucketSettings = {
+export type MapBucketSettings = {
   readonly mode: BucketMode;
   /** The consistency level of reads that specify none. */
   readonly defaultLevel: BucketLevel;
@@ -90,7 +90,9 @@ export type BucketSettings = {
  * The bucket settings given in an admin command or a configuration. Omitted settings keep their current or default
  * values.
  */
-export type RequestedBucketSettings = Partial<Omit<BucketSettings, 'merging' | 'mirror' | 'evict' | 'cacheEvict'>> & {
+export type RequestedBucketSettings = Partial<
+  Omit<MapBucketSettings, 'merging' | 'mirror' | 'evict' | 'cacheEvict'>
+> & {
   readonly evict?: PolicyName;
   readonly cacheEvict?: PolicyName;
   /** null: the bucket stops being a mirror. */
@@ -375,7 +377,7 @@ export function usesSetting(bucket: Fields, setting: BucketSetting): boolean {
 }
 
 /** The settings as the cluster map stores them, without `merging` and `mirror`. */
-export function storedSettings(bucket: Fields): BucketSettings {
+export function storedSettings(bucket: Fields): MapBucketSettings {
   const stored: Record<string, unknown> = {};
   for (const setting of bucketSettingList) {
     const { name, isBasic, isLeaderless, needs } = setting;
@@ -383,7 +385,7 @@ export function storedSettings(bucket: Fields): BucketSettings {
     else if (!isLeaderless && usesSetting(bucket, setting) && (!needs || bucket[needs])) stored[name] = bucket[name];
   }
   if (bucket.mode === 'leaderless') stored.defaultLevel = bucket.defaultLevel ?? 'quorum';
-  return stored as BucketSettings;
+  return stored as MapBucketSettings;
 }
 
 /** Why these settings contradict each other with regard to `ordered`; undefined if they do not. */

@@ -13,7 +13,7 @@ import {
   RingraftError,
   supports,
 } from '../../base/index.js';
-import { type BucketSettings, labelBytes, storedSettings } from './bucket-settings.js';
+import { labelBytes, type MapBucketSettings, storedSettings } from './bucket-settings.js';
 
 export const maxIndexes = 16;
 /** The limit exists because the cluster map must fit into one message. */
@@ -33,7 +33,7 @@ export type BucketIndex = {
   readonly unique?: 'building' | 'checking' | 'kept';
 };
 
-export type MapBucket = BucketSettings & {
+export type MapBucket = MapBucketSettings & {
   readonly id: BucketId;
   readonly name: string;
   readonly isRemoved: boolean;
@@ -58,7 +58,7 @@ export const maxBucketsEver = 0xfffe;
 const maxLabelBytesOfCluster = 128 * 1024;
 
 /** Throws BAD_REQUEST if the descriptions and metadata would make the map too large for one message. */
-export function checkLabels(buckets: readonly BucketSettings[]): void {
+export function checkLabels(buckets: readonly MapBucketSettings[]): void {
   const bytes = buckets.reduce(
     (sum, { description, metadata }) => sum + labelBytes(description) + labelBytes(metadata),
     0,

@@ -3,7 +3,7 @@
  * "Between sites"). The decoders accept reports from later versions, and drop what this version does not know.
  */
 
-import { type BucketSettings, bucketSettingList, hasSettingType, usesSetting } from './bucket-settings.js';
+import { bucketSettingList, hasSettingType, type MapBucketSettings, usesSetting } from './bucket-settings.js';
 import { type MapBucket, wholeBucket } from './buckets.js';
 import { type PolicyName, policyOf } from './quotas.js';
 import { type Fields, isObject } from './request-checks.js';
@@ -11,10 +11,10 @@ import { isKeptUnique } from './unique.js';
 
 export type IndexRule = { readonly name: string; readonly on: string; readonly isUnique: boolean };
 
-type RuleName = Exclude<keyof BucketSettings, 'cacheShare' | 'cacheEvict' | 'merging' | 'mirror'>;
+type RuleName = Exclude<keyof MapBucketSettings, 'cacheShare' | 'cacheEvict' | 'merging' | 'mirror'>;
 
 /** The settings and indexes that a promoted mirror takes over. A setting is absent where it has its default. */
-export type BucketRules = Partial<Pick<BucketSettings, RuleName>> & { readonly indexes: readonly IndexRule[] };
+export type BucketRules = Partial<Pick<MapBucketSettings, RuleName>> & { readonly indexes: readonly IndexRule[] };
 
 /** Identifies a bucket by cluster identity and name, independently of the network address that leads to it. */
 export type BucketAddress = {

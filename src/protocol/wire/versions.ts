@@ -13,7 +13,7 @@ import { decode } from './message-codec.js';
 export const Mark = { Plain: 0, Purge: 1, Transient: 2, Hidden: 3 } as const;
 export type Mark = (typeof Mark)[keyof typeof Mark];
 
-export type Version = {
+export type StoredVersion = {
   readonly revision: number;
   /** The shard's log time of the write; 0: the bucket kept no history at that time. */
   readonly writtenAtMs: number;
@@ -25,9 +25,12 @@ export type Version = {
   readonly mark?: Mark;
 };
 
+/** In the declarations of the package, `Version` is the SDK's type, so this one is declared under a longer name. */
+export type { StoredVersion as Version };
+
 export type Versions = {
   /** Newest first. */
-  readonly versions: readonly Version[];
+  readonly versions: readonly StoredVersion[];
   /** Older versions exist that did not fit. */
   readonly more: boolean;
 };

@@ -4,7 +4,7 @@
  */
 import test from '#ava';
 import { isRingraftError, supports } from '../../../src/base/index.js';
-import type { BucketSettings, ManagerAnswer, MapBucket } from '../../../src/protocol/wire/index.js';
+import type { ManagerAnswer, MapBucket, MapBucketSettings } from '../../../src/protocol/wire/index.js';
 import { type ClusterScenario, clusterScenario } from '../../simulation/cluster-scenario.js';
 import type { SimNode } from '../../simulation/sim-node.js';
 
@@ -22,7 +22,7 @@ const bucketIn = (answer: ManagerAnswer): MapBucket => {
   throw new Error(`no bucket: ${JSON.stringify(answer)}`);
 };
 
-const create = async (s: ClusterScenario, name: string, set: Partial<BucketSettings> = {}): Promise<MapBucket> =>
+const create = async (s: ClusterScenario, name: string, set: Partial<MapBucketSettings> = {}): Promise<MapBucket> =>
   bucketIn(await s.ask({ op: 'createBucket', name, ...set }));
 
 const remove = async (s: ClusterScenario, name: string): Promise<MapBucket> =>

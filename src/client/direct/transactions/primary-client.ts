@@ -12,6 +12,7 @@ import type { Submit } from './steps.js';
 const askMs = 1000;
 
 export class PrimaryClient {
+  /** @internal */
   constructor(
     private readonly submit: Submit,
     private readonly coordinator: Pick<Coordinator, 'finish' | 'settle'>,

@@ -1,0 +1,48 @@
+/** Goal: an editor shows every type of the package under its own name, and a program can import exactly what exists. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import test from '#ava';
+import { packageRoot } from '../../src/base/index.js';
+
+type Described = {
+  readonly exports: Readonly<Record<string, string | { readonly types: string; readonly default: string }>>;
+  readonly dependencies: Readonly<Record<string, string>>;
+};
+
+const read = (path: string): string => readFileSync(join(packageRoot(), path), 'utf8');
+const { exports, dependencies } = JSON.parse(read('package.json')) as Described;
+const namesIn = (text: string, pattern: RegExp): string[] =>
+  Array.from(text.matchAll(pattern), ([, name = '']) => name);
+
+for (const entry of Object.values(exports)) {
+  if (typeof entry === 'string') continue;
+  const declarations = (): string => read(entry.types).replaceAll(/\/\*[\s\S]*?\*\//g, '');
+
+  test(`no name in ${entry.types} is numbered`, (t) => {
+    const numbered = new Set(namesIn(declarations(), /\b([A-Za-z]\w*_\d+)\b/g));
+    t.deepEqual([...numbered], [], 'the public API mentions two types of one name: rename one in the source');
+  });
+
+  test(`every type in ${entry.types} is exported`, (t) => {
+    const text = declarations();
+    const listed = namesIn(text, /^export type \{([^}]*)\}/gm).flatMap((list) => list.split(/[\s,]+/));
+    const local = namesIn(text, /^(?:declare )?(?:type|interface|enum|class|abstract class) (\w+)/gm);
+    t.deepEqual(
+      local.filter((name) => !listed.includes(name)),
+      [],
+    );
+  });
+
+  test(`the values in ${entry.types} are those of the module`, async (t) => {
+    const declared = new Set(
+      namesIn(declarations(), /^export declare (?:const|function|class|abstract class) (\w+)/gm),
+    );
+    const module: object = await import(pathToFileURL(join(packageRoot(), entry.default)).href);
+    t.deepEqual([...declared].sort(), Object.keys(module).sort());
+  });
+}
+
+test('nats is pinned to the version that the tests run against', (t) => {
+  t.is(dependencies.nats, JSON.parse(read('node_modules/nats/package.json')).version);
+});

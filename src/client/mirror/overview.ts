@@ -21,8 +21,11 @@ export async function askMirrors(client: RingraftClient, timeoutMs: number): Pro
   const mirrors = buckets.filter(isMirror);
   return Promise.all(
     mirrors.map(async (bucket) => {
-      const other = bucket.merging === undefined ? undefined : askOther(client, bucket, timeoutMs);
-      return { bucket, status: await fetchMirrorStatus(client, bucket, timeoutMs), other: await other };
+      const [status, other] = await Promise.all([
+        fetchMirrorStatus(client, bucket, timeoutMs),
+        bucket.merging === undefined ? undefined : askOther(client, bucket, timeoutMs),
+      ]);
+      return { bucket, status, other };
     }),
   );
 }

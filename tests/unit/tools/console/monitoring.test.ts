@@ -95,6 +95,14 @@ test('a mirror has the state and the lag that its node reported', async (t) => {
   ]);
 });
 
+test('an outage fails the request for a leaderless mirror, and leaves no rejection unhandled', async (t) => {
+  const merging = { kind: 'set', writeQuorum: 1, readQuorum: 1, isStrict: false } as const;
+  const mirror = { from: 'paris', bucket: 'tags' };
+  const { client, get } = await served(t, [aBucket({ mode: 'leaderless', merging, mirror })]);
+  client.get = () => Promise.reject(silence);
+  await t.throwsAsync(get('mirrors'), { code: 'TIMEOUT' });
+});
+
 test('the slowest operations come first, with their main steps', async (t) => {
   const { client, get } = await served(t);
   const put = { atMs: 1, kind: OperationKind.Put, bucketId: 1, key: '/w==', shardId: 1 };

@@ -128,6 +128,8 @@ export const featureLevels = {
   largeValues: 15,
   /** A write can keep the expiry time of its key. */
   keptTtls: 15,
+  /** Scans and watches can have a filter with wildcards. */
+  wildcardFilters: 15,
 } as const;
 
 export type Feature = keyof typeof featureLevels;

@@ -138,3 +138,23 @@ test('a connection that fails names the certificate or login that has expired', 
   t.regex(await failureWith('client'), new RegExp(`\\(the client certificate \\S+ in \\S+client.pem ${at}`));
   t.regex(await failureWith('login'), new RegExp(`refused the log-in.*\\(the login "node" in \\S+node.creds ${at}`));
 });
+
+test('credentials, a CA, a certificate and its key work as values, and an expired one is named by its option', async (t) => {
+  const authority = await authorityUntil('ca', inDays(200));
+  const operator = new JwtOperator();
+  const verifying = `, verify: true, ca_file: "${file('values-ca.pem', authority.certificatePem)}"`;
+  const { certFile, keyFile } = filesOf('values-server', await certificateUntil(authority, inDays(200)));
+  const tlsBlock = `tls { cert_file: "${certFile}", key_file: "${keyFile}", timeout: 60 ${verifying} }`;
+  const server = await startNatsServer(tlsBlock + operator.serverConfig);
+  t.teardown(() => server.stop());
+  const { certificatePem: cert, keyPem } = await certificateUntil(authority, inDays(200));
+  const tls = { ca: authority.certificatePem, cert, key: new TextEncoder().encode(keyPem) };
+  const connectUntil = (endMs: number) => {
+    const credentials = operator.credentials('node', endMs).trim();
+    return connectNats({ servers: [server.url], name: 'test', connectTimeoutMs: 60_000, tls, credentials }, ['client']);
+  };
+  const bus = await connectUntil(inDays(200));
+  t.true(bus.isConnected('client'));
+  await bus.close();
+  await t.throwsAsync(connectUntil(inDays(-2)), { code: 'DENIED', message: /the login "node" in credentials expired/ });
+});

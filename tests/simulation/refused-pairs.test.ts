@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from '#ava';
-import { packageRoot } from '../../src/base/index.js';
+import { levelFor, packageRoot } from '../../src/base/index.js';
 import { createUniqueIndex, runBucketCommand } from '../../src/client/admin/index.js';
 import { checkResync, createMirror, type MirroredBucket } from '../../src/client/mirror/index.js';
 import type { BucketCommand, MapShard, RequestedBucketSettings } from '../../src/protocol/wire/index.js';
@@ -56,6 +56,7 @@ test(
         client.transact('merging', { do: [{ op: 'put', key: 'k', value: 'v' }] }),
       'leaderless bucket + condition': () => client.put('merging', 'k', 'v', { ifRevision: 1 }),
       'leaderless bucket + request id': () => client.put('merging', 'k', 'v', { requestId: 'r' }),
+      'leaderless bucket + `keepTtl`': () => client.put('merging', 'k', 'v', { keepTtl: true }),
       'leaderless bucket + lease or lock': () => client.grant('merging', '{a}', 5000),
       'leaderless bucket + snapshot scan': () => client.count('merging', { snapshot: true }),
       'snapshot scan + level `one` or `available`': () => client.count('default', { snapshot: true, available: true }),
@@ -85,5 +86,24 @@ test(
       codes[pair] = await s.wait(refusal);
     }
     t.deepEqual(codes, rowsOfManual());
+  }),
+);
+
+test(
+  'keepTtl and filters are refused until every node knows them',
+  clusterScenario({ shards: 1, seeds: [1] }, async (t, s) => {
+    for (const node of s.cluster.founders) node.highestLevel = levelFor('keptTtls') - 1;
+    await s.begin();
+    const { raw: client } = s.client;
+    const attempts: readonly (() => Promise<unknown>)[] = [
+      () => client.put('default', 'k', 'v', { keepTtl: true }),
+      () => client.transact('default', { do: [{ op: 'put', key: 'k', value: 'v', keepTtl: true }] }),
+      () => client.count('default', { filter: 'a.*' }),
+    ];
+    for (const attempt of attempts) {
+      const error = await s.wait(attempt().catch((thrown: unknown) => thrown));
+      t.like(error, { code: 'CONFIG', happened: 'no' });
+    }
+    t.is(await s.wait(client.get('default', 'k')), undefined);
   }),
 );

@@ -1,12 +1,13 @@
 /**
  * Goal: a program starts with a URL, secrets from its environment and a declaration of its buckets, and then keeps TTLs,
- * pages and updates once, with either kind of login. Method: one secured cluster, and the same calls through an
+ * pages, filters and updates once, with either kind of login. Method: one secured cluster, and the same calls through an
  * administrator's store and an application's.
  */
 import { readFileSync } from 'node:fs';
 import { inspect } from 'node:util';
 import t from 'tap';
-import { type Bucket, connect, json, type Store, text } from '../../src/index.js';
+import { Kvm } from '../../src/client/nats-kv/index.js';
+import { type Bucket, connect, json, type Store, text, type Watch } from '../../src/index.js';
 import { loadConfig } from '../../src/protocol/config/index.js';
 import { hangGuardMs } from '../support/hang-guard.js';
 import { SecureCluster } from '../support/secure-cluster.js';
@@ -220,3 +221,107 @@ for (const [role, store] of Object.entries(stores)) {
     await t.rejects(once, { code: 'BAD_REQUEST', message: /^requestId is not for a leaderless/ });
   });
 }
+
+/** The events up to the next `caughtUp`, or else up to the put of `lastKey`. */
+async function eventsOf(watch: Watch<string>, lastKey?: string): Promise<string[]> {
+  const events: string[] = [];
+  for (;;) {
+    const { value: event } = await watch.next();
+    if (event === undefined || event.type === 'caughtUp') return events.sort();
+    events.push('key' in event ? `${event.type} ${event.key}` : event.type);
+    if ('key' in event && event.key === lastKey) return events.sort();
+  }
+}
+
+const filtered = [
+  ...Object.entries(stores).flatMap(([role, store]) =>
+    ['sessions', 'queue', 'likes'].map((name) => ({ role, store, name })),
+  ),
+  { role: 'limited', store: limited, name: 'sessions' },
+];
+
+for (const { role, store, name } of filtered) {
+  t.test(`${role}: a filter selects the keys of ${name} in scans, counts and watches`, async (t) => {
+    const bucket = store.bucket(name, { codec: text });
+    const root = `web.${role}-orders`;
+    const keysOf = (...ends: string[]): string[] => ends.map((end) => `${root}.${end}`);
+    const puts = (...ends: string[]): string[] => keysOf(...ends).map((key) => `put ${key}`);
+    await bucket.putMany(
+      keysOf('1.done', '1.open', '1.open.late', '2.open', 'open', 'zü.open').map((key) => [key, 'v']),
+    );
+    const filter = `${root}.*.open`;
+    t.same(await listOf(bucket.keys({ filter })), keysOf('1.open', '2.open', 'zü.open'));
+    t.same(await listOf(bucket.keys({ filter, reverse: true, limit: 1, after: `${root}.z` })), keysOf('2.open'));
+    t.match(await listOf(bucket.scan({ filter: keysOf('zü.>', '*.done') })), [
+      { key: `${root}.1.done`, value: 'v' },
+      {},
+    ]);
+    t.equal(await bucket.count({ filter, prefix: `${root}.1` }), 1);
+    if (name !== 'likes') {
+      const frozen = await listOf(bucket.keys({ filter, snapshot: true, after: `${root}.1.open` }));
+      t.same(frozen, keysOf('2.open', 'zü.open'));
+      t.equal(await bucket.count({ filter, snapshot: true }), 3);
+    }
+
+    const watch = bucket.watch({ filter });
+    const other = bucket.watch({ filter: `${root}.*.done` });
+    t.same(await eventsOf(watch), puts('1.open', '2.open', 'zü.open'));
+    t.same(await eventsOf(other), puts('1.done'));
+    const waiting = Promise.all([eventsOf(watch, `${root}.3.open`), eventsOf(other, `${root}.3.done`)]);
+    for (const key of keysOf('3', '3.done', '3.open')) await bucket.put(key, 'v');
+    t.same(await waiting, [puts('3.open'), puts('3.done')]);
+    await Promise.all([watch.return(), other.return()]);
+
+    await bucket.deleteMany(keysOf('1.done', '1.open'));
+    await bucket.putMany(keysOf('4.done', '4.open').map((key) => [key, 'v']));
+    const resumed = bucket.watch({ filter, since: watch.since });
+    const missed = [`delete ${root}.1.open`, ...puts('4.open')];
+    const heard: string[] = [];
+    while (heard.length < missed.length) {
+      const { value: event } = await resumed.next();
+      if (event !== undefined && 'key' in event) heard.push(`${event.type} ${event.key}`);
+    }
+    t.same(heard.sort(), missed);
+    await resumed.return();
+    await t.rejects(bucket.watch({ prefix: `${root}.`, since: watch.since }).next(), { code: 'BAD_REQUEST' });
+  });
+}
+
+t.test('a filter does not widen what a login may read, and a wrong one is refused', async (t) => {
+  const sessions = limited.bucket('sessions');
+  await t.rejects(sessions.count({ filter: '*.x' }), { code: 'DENIED' });
+  await t.rejects(sessions.watch({ filter: '>' }).next(), { code: 'DENIED' });
+  await application.bucket('sessions').putMany([
+    ['staff.secret', ''],
+    ['web.secret', ''],
+  ]);
+  t.same(await listOf(sessions.keys({ prefix: 'web.', filter: '*.secret' })), ['web.secret']);
+  await t.rejects(sessions.count({ filter: 'web.user*' }), { code: 'BAD_REQUEST', message: /wildcard inside a token/ });
+  t.throws(() => sessions.watch({ key: 'web.1', filter: '>' }), { message: /filter and key exclude each other/ });
+});
+
+t.test('kvctl and ringraft/kv have the nodes apply their filters', async (t) => {
+  const filter = 'web.*.*.done';
+  const done = ['web.administrator-orders', 'web.application-orders'].flatMap((root) => [
+    `${root}.3.done`,
+    `${root}.4.done`,
+  ]);
+  t.equal(await cluster.output('keys', '-b', 'queue', '--filter', filter), `${done.join('\n')}\n`);
+  t.equal(await cluster.output('count', '-b', 'likes', '--filter', `${filter} web.*.3`), '6\n');
+
+  const connection = await cluster.connectAs('app-shop');
+  const request = connection.request.bind(connection);
+  let received = '';
+  connection.request = async (...asked) => {
+    const response = await request(...asked);
+    received += response.string();
+    return response;
+  };
+  const queue = await new Kvm(connection as never).open('queue', { timeout });
+  t.same(await listOf(await queue.keys(filter)), done);
+  const watch = await queue.watch({ key: filter });
+  const { value: first } = await watch[Symbol.asyncIterator]().next();
+  watch.stop();
+  t.match(first.key, /\.done$/);
+  t.notMatch(received, /\.open/);
+});

@@ -1,3 +1,4 @@
+export type { RequestedBucketSettings } from '../../protocol/wire/index.js';
 export { BackupReporter } from './backup-reporter.js';
 export { type BucketSize, measureBucket } from './bucket-size.js';
 export { fetchBucket, fetchBuckets, runBucketCommand, type ShownBucket, shownBucket } from './buckets.js';

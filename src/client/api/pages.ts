@@ -12,6 +12,7 @@ import {
   type ScanItem,
   type ScanOptions,
   scanBounds,
+  scanFilter,
   scanLimit,
   scanOptions,
   timeLeft,
@@ -36,10 +37,12 @@ export type PagesParts = {
 };
 
 /** The longest prefix that the options guarantee for all keys of the scan. */
-function commonPrefix({ prefix }: ScanOptions, { gte, lt }: ScanBounds): Buffer {
+function commonPrefix(options: ScanOptions, { gte, lt }: ScanBounds): Buffer {
+  const given = options.prefix && Buffer.from(options.prefix);
+  const prefix = scanFilter(options)?.narrowed(given) ?? given;
   let length = 0;
   if (lt !== undefined) while (length < Math.min(gte.length, lt.length) && gte[length] === lt[length]) length++;
-  return prefix !== undefined && prefix.length > length ? Buffer.from(prefix) : gte.subarray(0, length);
+  return prefix !== undefined && prefix.length > length ? prefix : gte.subarray(0, length);
 }
 
 /** Yields the items in key order. Nothing is validated or sent until the first item is requested. */
@@ -72,6 +75,7 @@ class Pages {
   private readonly place: Place;
   private bounds: ScanBounds | undefined;
   private readonly prefix: Buffer;
+  private readonly filter: string | undefined;
   private readonly reverse: boolean;
   private readonly keysOnly: boolean;
   private consistency: PageRequest['consistency'];
@@ -89,6 +93,7 @@ class Pages {
     this.bounds = scanBounds(options);
     this.left = scanLimit(options);
     this.prefix = this.bounds === undefined ? Buffer.alloc(0) : commonPrefix(options, this.bounds);
+    this.filter = scanFilter(options)?.text;
     this.reverse = options.reverse ?? false;
     this.keysOnly = options.keysOnly ?? false;
     const { consistency } = options;
@@ -140,6 +145,7 @@ class Pages {
     const asked: PageRequest = {
       bounds,
       prefix: this.prefix,
+      filter: this.filter,
       reverse,
       keysOnly,
       limit,

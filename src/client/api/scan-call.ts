@@ -19,6 +19,8 @@ export type PageRequest = {
   readonly bounds: ScanBounds;
   /** The common prefix of all keys of the scan. */
   readonly prefix: Buffer;
+  /** The text of a `WildcardFilter`. */
+  readonly filter?: string | undefined;
   readonly reverse: boolean;
   readonly keysOnly: boolean;
   readonly limit: number;
@@ -74,11 +76,11 @@ export class ScanCall implements ApiCall<Page> {
   }
 
   message(timeoutMs: number): Outgoing {
-    const { bounds, prefix, reverse, keysOnly, limit, consistency, available, snapshot } = this.asked;
+    const { bounds, prefix, filter, reverse, keysOnly, limit, consistency, available, snapshot } = this.asked;
     const { gte, lt } = bounds;
     if (!this.form.isInSubject) {
       const options = { reverse, keysOnly, limit, timeoutMs, consistency: consistency ?? null };
-      const fields = { ...options, available: available ?? null, gte, lt: lt ?? null, ...snapshotFields(snapshot) };
+      const fields = { ...options, available: available ?? null, gte, lt: lt ?? null, filter: filter ?? null, ...snapshotFields(snapshot) };
       return {
         subject: this.subject,
         payload: encodePublicRequest('KvScanRequest', fields),
@@ -91,6 +93,7 @@ export class ScanCall implements ApiCall<Page> {
       [requestHeaders.reverse]: String(reverse),
       [requestHeaders.keysOnly]: String(keysOnly),
     };
+    if (filter !== undefined) headers[requestHeaders.filter] = filter;
     if (consistency !== undefined) headers[requestHeaders.consistency] = consistency;
     if (available !== undefined) headers[requestHeaders.available] = String(available);
     if (snapshot !== undefined) headers[requestHeaders[snapshot === true ? 'snapshot' : 'snapshotId']] = `${snapshot}`;

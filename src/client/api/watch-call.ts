@@ -28,6 +28,8 @@ export type Watched = {
   readonly prefix: Buffer;
   /** Whether `prefix` is one whole key. */
   readonly isExact: boolean;
+  /** The text of a `WildcardFilter`, which the keys with the prefix must also match. */
+  readonly filter?: string | undefined;
   /** Return no change until every shard has confirmed that the token belongs to its history. */
   readonly isStrict?: boolean;
   /** For an ordered bucket: see `versionsHeader`. */
@@ -97,7 +99,8 @@ export class WatchCall {
   /** Equal for two calls only if they ask for the same. Bucket names and tokens contain no space. */
   get identity(): string {
     const { bucket, prefix, isExact, isStrict, versions, since, isFresh, isForSite, settled } = this.asked;
-    return `${bucket} ${isExact} ${isStrict} ${versions} ${isFresh} ${isForSite} ${settled} ${since} ${prefix.toString('latin1')}`;
+    const filter = JSON.stringify(this.asked.filter ?? '');
+    return `${bucket} ${filter} ${isExact} ${isStrict} ${versions} ${isFresh} ${isForSite} ${settled} ${since} ${prefix.toString('latin1')}`;
   }
 
   /** See `LongPollCall.message`. Throws if no permitted form can express the request. */
@@ -110,7 +113,7 @@ export class WatchCall {
       ...(asked.versions && { [versionsHeader]: asked.versions }),
       ...(node === undefined ? {} : { [nodeHeader]: node }),
     };
-    const { prefix, isExact, since, isFresh, bucket, isForSite, settled } = asked;
+    const { prefix, isExact, filter, since, isFresh, bucket, isForSite, settled } = asked;
     const behind = form.isInSubject ? behindBucket(asked) : undefined;
     if (form.isInSubject && behind === undefined && !form.tryOther(false)) {
       const what = `NATS lets this user name keys of bucket ${bucket} in subjects alone, and these do not fit there`;
@@ -120,6 +123,7 @@ export class WatchCall {
       const fields = {
         prefix,
         exact: isExact,
+        filter: filter ?? null,
         since: since ?? null,
         timeoutMs,
         fresh: isFresh,
@@ -138,6 +142,7 @@ export class WatchCall {
       [requestHeaders.exact]: String(isExact),
       [requestHeaders.fresh]: String(isFresh),
       [requestHeaders.beat]: beat,
+      ...(filter === undefined ? {} : { [requestHeaders.filter]: filter }),
       ...(since === undefined ? {} : { [requestHeaders.since]: since }),
     };
     return { subject: `${subject}.${behind}`, payload: emptyBytes, headers };

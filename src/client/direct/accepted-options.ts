@@ -189,7 +189,7 @@ export const transactionOptions = knownOptions({ requestId: text, ...timed });
 const notOfFinds: OptionKind = refused('is for scans: an index is asked by conditions');
 export const findOptions = knownOptions({
   ...scanKinds,
-  ...{ gte: notOfFinds, lt: notOfFinds, withExpiry: notOfFinds, withOver: notOfFinds },
+  ...{ filter: notOfFinds, gte: notOfFinds, lt: notOfFinds, withExpiry: notOfFinds, withOver: notOfFinds },
   snapshot: refused('is for scans: a snapshot has no indexes'),
   ...finding,
 });

@@ -8,20 +8,28 @@ import {
   type Random,
   RingraftError,
   storedKeyIn,
+  supports,
   userKeyOf,
 } from '../../base/index.js';
 import { ringHash } from '../../protocol/ring/index.js';
-import { ConsistencyLevel, type IndexQuery, type MapBucket, type ScanPair } from '../../protocol/wire/index.js';
+import {
+  ConsistencyLevel,
+  type IndexQuery,
+  levelOf,
+  type MapBucket,
+  type ScanPair,
+} from '../../protocol/wire/index.js';
 import { replicaScanOptions, scanOptions } from './accepted-options.js';
 import { type BucketNames, isGone } from './bucket-names.js';
 import type { RingraftClient } from './client-interface.js';
+import { type LevelWait, lacksLevel as lacksFeature } from './feature-gates.js';
 import type { Inbox } from './inbox.js';
 import { notOrdered } from './merging.js';
 import { addExpiries } from './page-expiries.js';
 import type { Presence } from './presence.js';
 import type { RoutingTable } from './routing-table.js';
 import { mergedScan, toScanItem } from './scan.js';
-import { boundsIn, oneOfSamePlace, type ScanBounds, scanBounds, scanLimit } from './scan-bounds.js';
+import { boundsIn, oneOfSamePlace, type ScanBounds, scanBounds, scanFilter, scanLimit } from './scan-bounds.js';
 import { inSnapshot, onPassed, timeLeft, withSizes } from './scan-hooks.js';
 import { ScanProgress } from './scan-progress.js';
 import { checkSnapshotLevel } from './snapshot-reading.js';
@@ -42,6 +50,7 @@ export type BucketScansParts = {
   readonly presence: Presence;
   readonly buckets: BucketNames;
   readonly snapshots: Snapshots;
+  readonly levels: Pick<LevelWait, 'until'>;
   /** The default timeout of a scan. */
   readonly timeoutMs: number;
   readonly checkOpen: () => void;
@@ -70,6 +79,7 @@ export class BucketScans {
     const isEmpty = bounds === undefined || limit === 0;
     if (options.snapshot === true) checkSnapshotLevel(options);
     const lacksSnapshot = ({ merging }: MapBucket): boolean => merging !== undefined && options.snapshot === true;
+    if (options.filter !== undefined) await this.untilFiltering(options);
     const known = buckets.known(bucket);
     // A scan that is empty or refused by the client reaches no node, so no node would report that the bucket is gone.
     if (known !== undefined && (isEmpty || lacksLevel(known, options) || lacksSnapshot(known))) await buckets.renew();
@@ -113,10 +123,19 @@ export class BucketScans {
     if (!isNodeId(nodeId)) throw new RingraftError('BAD_REQUEST', `not a node id: ${JSON.stringify(nodeId)}`);
     this.parts.checkOpen();
     const bounds = scanBounds(options);
+    if (options.filter !== undefined) await this.untilFiltering(options);
     const found = await this.parts.buckets.find(bucket);
     if (bounds === undefined) return;
     const atLevelOne = { ...options, consistency: 'one' } as const;
     yield* this.read(found, bounds, scanLimit(options), atLevelOne, toScanItem, undefined, { nodeId, ranges });
+  }
+
+  /** An older node would ignore a filter, and return every key. */
+  private async untilFiltering({ timeoutMs }: ScanOptions): Promise<void> {
+    const { levels, routes } = this.parts;
+    await levels.until('wildcardFilters', timeoutMs ?? this.parts.timeoutMs);
+    const level = levelOf(routes.map);
+    if (!supports(level, 'wildcardFilters')) throw lacksFeature('for a filter', 'wildcardFilters', level);
   }
 
   async count(bucket: string, options: Omit<ScanOptions, 'keysOnly'>): Promise<number> {
@@ -169,6 +188,7 @@ export class BucketScans {
         node: replicas && routes.link(replicas.nodeId),
         snapshot,
         query,
+        filter: scanFilter(options)?.text,
         keysOnly: options.keysOnly ?? false,
         reverse: options.reverse ?? false,
         withOver: options.withOver ?? false,

@@ -167,8 +167,8 @@ export class Client extends AdministeredClient implements RingraftClient {
     this.homeDoor = new PrimaryClient(submit, new Coordinator({ clock, random, routes, submit, newIdentity }));
     const endings = () => this.steps.coordinator.endings;
     this.ending = new Shutdown({ clock, endings, stop: () => this.stop(), bus: options.ownsBus ? bus : undefined });
-    const scanParts = { ...parts, buckets: this.buckets, onMapDoubted: () => this.doubtMap() };
-    this.snapshots = new Snapshots({ ...scanParts, levels, ask: (...all) => this.administration.scanSnapshot(...all) });
+    const scanParts = { ...parts, levels, buckets: this.buckets, onMapDoubted: () => this.doubtMap() };
+    this.snapshots = new Snapshots({ ...scanParts, ask: (...all) => this.administration.scanSnapshot(...all) });
     this.scans = new BucketScans({
       ...scanParts,
       ...{ cluster, timeoutMs, checkOpen, presence, snapshots: this.snapshots },

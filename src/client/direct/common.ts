@@ -22,6 +22,7 @@ export { type ManyKeys, ManyMethods } from './many-methods.js';
 export { type Method, methods } from './methods.js';
 export { NumberedTable } from './numbered-table.js';
 export { checkSize, readOperation, toBytes, writeOperation } from './operation-builder.js';
+export { filtering } from './option-descriptions.js';
 export { levelOf } from './outcome.js';
 export { addExpiries } from './page-expiries.js';
 export { checkReadNumbers } from './reads.js';
@@ -35,7 +36,7 @@ export {
   waitingSweepIntervalMs,
 } from './retry-policy.js';
 export { toScanItem } from './scan.js';
-export { boundsAfter, oneOfSamePlace, resumedAfter, type ScanBounds, scanBounds, scanLimit } from './scan-bounds.js';
+export { boundsAfter, oneOfSamePlace, resumedAfter, type ScanBounds, scanBounds, scanFilter, scanLimit } from './scan-bounds.js';
 export { inSnapshot, onPassed, outOfTime, timeLeft, withSizes } from './scan-hooks.js';
 export { checkSnapshotLevel, ignoreFailure, noticeTimeoutMs, OpenSnapshots } from './snapshot-reading.js';
 export type { TraceSource } from './trace-source.js';

@@ -9,6 +9,7 @@ import {
   type NodeId,
   type OptionKind,
   oneOf,
+  optionKind,
   optionKinds,
   orNull,
   type Random,
@@ -108,8 +109,20 @@ export const leases = {
 
 type ScanLevel = 'linearizable' | 'one';
 
+export const filtering = {
+  /**
+   * Selects the keys that match a pattern such as `orders.*.open`, or one of several. As in NATS subjects, `*` is one
+   * token between dots and a final `>` is all the rest. The nodes apply it to the stored bytes of the keys.
+   */
+  filter: optionKind<string | readonly string[]>(
+    'a pattern such as orders.*.open, or a list of them',
+    (value) => text.accepts(value) || (Array.isArray(value) && value.every(text.accepts)),
+  ),
+};
+
 export const scanning = {
   prefix: bytes,
+  ...filtering,
   gte: bytes,
   lt: bytes,
   reverse: orNull(flag),

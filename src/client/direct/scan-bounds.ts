@@ -2,17 +2,23 @@
 
 import { asBuffer, emptyBytes, keyAfter, prefixEnd, RingraftError, storedKeyIn } from '../../base/index.js';
 import { placingPrefix } from '../../protocol/ring/index.js';
-import type { MapBucket } from '../../protocol/wire/index.js';
+import { type MapBucket, WildcardFilter } from '../../protocol/wire/index.js';
 import type { ScanOptions } from './types.js';
 
 /** An undefined `lt` means the end of the bucket. */
 export type ScanBounds = { readonly gte: Buffer; readonly lt: Buffer | undefined };
 
-/** Returns undefined if the range is empty. */
-export function scanBounds({ prefix, gte, lt }: ScanOptions): ScanBounds | undefined {
+/** Throws for an invalid filter. */
+export const scanFilter = ({ filter }: Pick<ScanOptions, 'filter'>): WildcardFilter | undefined =>
+  filter === undefined ? undefined : new WildcardFilter(filter);
+
+/** Returns undefined if the range is empty. Throws for an invalid filter. */
+export function scanBounds(options: ScanOptions): ScanBounds | undefined {
+  const { gte, lt } = options;
   let low = gte === undefined ? emptyBytes : asBuffer(gte);
   let high = lt === undefined ? undefined : asBuffer(lt);
-  if (prefix !== undefined) {
+  for (const prefix of [options.prefix, scanFilter(options)?.prefix]) {
+    if (prefix === undefined) continue;
     const first = asBuffer(prefix);
     const end = prefixEnd(prefix);
     if (Buffer.compare(first, low) > 0) low = first;

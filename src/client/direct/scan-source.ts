@@ -49,6 +49,8 @@ export type ScanContext = {
   readonly snapshot?: ScanHooks[typeof inSnapshot] | undefined;
   /** The index query; undefined for a scan in key order. */
   readonly query: IndexQuery | undefined;
+  /** The text of a `WildcardFilter`. */
+  readonly filter?: string | undefined;
   readonly keysOnly: boolean;
   readonly reverse: boolean;
   readonly withOver: boolean;
@@ -369,6 +371,7 @@ class PageAttempt {
       ...(this.context.withSizes === true && { withSizes: true }),
       timeoutMs: requestMs < firstPageTimeoutMs ? Math.ceil(requestMs) : 0,
       ...(query === undefined ? {} : { query }),
+      ...(this.context.filter !== undefined && { filter: this.context.filter }),
     };
   }
 

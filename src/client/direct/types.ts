@@ -223,7 +223,7 @@ export type ScanItem = {
 };
 
 /** Options of an index query. Results are ordered by the indexed value, then by key. */
-export type FindOptions = Omit<ScanOptions, 'gte' | 'lt' | 'withExpiry' | 'withOver' | 'snapshot'> &
+export type FindOptions = Omit<ScanOptions, 'filter' | 'gte' | 'lt' | 'withExpiry' | 'withOver' | 'snapshot'> &
   ExactOptionsOf<typeof finding>;
 
 export type FoundItem = ScanItem & {

@@ -3,6 +3,7 @@
 import { resultUnlessAborted } from '../../base/index.js';
 import type { KeyFilter } from '../../protocol/wire/index.js';
 import { requestHeaders } from '../../protocol/wire/index.js';
+import { NodeFilter } from './node-filter.js';
 import { type SendRequest, textOf } from './requester.js';
 
 /** A larger page would count as many requests in a node's admission control. */
@@ -16,11 +17,9 @@ type Page = {
 };
 
 /** Yields the keys in byte order. Binary keys are not valid in JetStream and are skipped. */
-export async function* keysOf(
-  ask: SendRequest,
-  { prefix, isOneKey, matches }: KeyFilter,
-  signal: AbortSignal,
-): AsyncGenerator<string> {
+export async function* keysOf(ask: SendRequest, filter: KeyFilter, signal: AbortSignal): AsyncGenerator<string> {
+  const { prefix, isOneKey, matches } = filter;
+  const atNode = new NodeFilter(filter);
   const key = isOneKey ? prefix : `${prefix}>`;
   let page: Page | undefined;
   do {
@@ -30,7 +29,9 @@ export async function* keysOf(
       [requestHeaders.after]: page?.resumeAfter,
       'Kv-After-B64': page?.resumeAfterB64,
     };
-    const answer = await resultUnlessAborted(ask({ operation: 'scan', key, options }), signal);
+    const send = (text: string | undefined) =>
+      ask({ operation: 'scan', key, options: { ...options, [requestHeaders.filter]: text } });
+    const answer = await resultUnlessAborted(atNode.ask(send), signal);
     if (answer === undefined) return;
     page = JSON.parse(textOf(answer.data)) as Page;
     for (const item of page.items) if (item.key !== undefined && matches(item.key)) yield item.key;

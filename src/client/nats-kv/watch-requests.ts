@@ -14,6 +14,7 @@ import {
 } from '../../protocol/wire/index.js';
 import type { Change } from './changes.js';
 import { isDenied } from './errors.js';
+import { NodeFilter } from './node-filter.js';
 import { type SendRequest, textOf } from './requester.js';
 
 /** The timeout of a request that may have to read keys. */
@@ -48,6 +49,7 @@ export class WatchRequests {
   private mayName = true;
   private isCaughtUp = false;
   private hasFailed = false;
+  private readonly atNode: NodeFilter;
 
   /** `liveNode` resolves with the name of a node that responds now, if there is one. `versions` is for an ordered bucket. */
   constructor(
@@ -55,7 +57,9 @@ export class WatchRequests {
     private readonly filter: KeyFilter,
     private readonly liveNode: () => Promise<string | undefined>,
     private readonly versions?: WatchedVersions,
-  ) {}
+  ) {
+    this.atNode = new NodeFilter(filter);
+  }
 
   /** `isUpdatesOnly` skips the existing keys when there is no token. A node of release 0.2 sends them anyway. */
   async pageAfter(since: string | undefined, isUpdatesOnly = false): Promise<Page> {
@@ -63,7 +67,9 @@ export class WatchRequests {
     this.hasFailed = true;
     const timeoutMs = this.isCaughtUp ? waitMs : readMs;
     this.isCaughtUp = false;
-    const { node, page } = await best(this.nodes.map((one) => this.askAt(one, since, timeoutMs, isUpdatesOnly)));
+    const { node, page } = await this.atNode.ask((filter) =>
+      best(this.nodes.map((one) => this.askAt(one, { since, filter }, timeoutMs, isUpdatesOnly))),
+    );
     this.hasFailed = false;
     this.isCaughtUp = page.caughtUp;
     this.namedRequests = this.nodes.length === 1 && node !== undefined ? this.namedRequests + 1 : 0;
@@ -78,7 +84,7 @@ export class WatchRequests {
 
   private async askAt(
     node: string | undefined,
-    since: string | undefined,
+    { since, filter }: { readonly since: string | undefined; readonly filter: string | undefined },
     timeoutMs: number,
     isUpdatesOnly: boolean,
   ): Promise<Response> {
@@ -86,11 +92,12 @@ export class WatchRequests {
     const exact = isOneKey ? true : undefined;
     const question =
       since !== undefined && since.length > maxTokenInHeader
-        ? { key: undefined, payload: JSON.stringify({ prefix, exact, since, timeoutMs }) }
+        ? { key: undefined, payload: JSON.stringify({ prefix, exact, filter, since, timeoutMs }) }
         : {
             key: isOneKey ? prefix : `${prefix}>`,
             options: {
               [requestHeaders.exact]: exact,
+              [requestHeaders.filter]: filter,
               [requestHeaders.since]: since,
               [lineageHeader]: true,
               [versionsHeader]: this.versions,

@@ -11,11 +11,11 @@ import {
   refuseOptions,
   systemClock,
 } from '../../base/index.js';
-import type { RequestedBucketSettings } from '../../protocol/wire/index.js';
 import {
   createBucketIfMissing,
   createUniqueIndex,
   fetchBuckets,
+  type RequestedBucketSettings,
   runBucketCommand,
   type ShownBucket,
   shownBucket,

@@ -12,7 +12,6 @@ import {
   optionKinds,
   RingraftError,
 } from '../../base/index.js';
-import { checkNewBucketName, type MapBucket } from '../../protocol/wire/index.js';
 import { checkSameSettings, shownBucket } from '../admin/index.js';
 import type { Watcher } from '../api/index.js';
 import {
@@ -51,7 +50,6 @@ export async function ensureBucket(
   options: EnsureBucketOptions,
 ): Promise<BucketInfo> {
   checkArgument('the name of a bucket', name, text);
-  checkNewBucketName(name);
   const { indexes: given = [], ...settings } = checkedOptions(options, knownDeclarations.bucket);
   const indexes = given.map(checkedIndex);
   if (admin !== undefined) return create(admin, name, settings, indexes);
@@ -96,7 +94,7 @@ function missingIndexes(
   });
 }
 
-async function describe(watcher: EnsureParts['watcher'], name: string): Promise<MapBucket> {
+async function describe(watcher: EnsureParts['watcher'], name: string) {
   const description = await watcher.describe(name, new AbortController().signal).catch((error: unknown) => {
     if (!isRingraftError(error, 'DENIED')) throw error;
     const message = `${error.message}; checking a bucket needs the right to read all of it`;

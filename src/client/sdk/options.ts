@@ -19,6 +19,7 @@ import {
 import {
   consistencies,
   type FindOptions,
+  filtering,
   type Key,
   type ReadOptions,
   resumedAfter,
@@ -148,6 +149,7 @@ const selecting = {
 
 const ranging = {
   ...selecting,
+  ...filtering,
   /** The lower bound of the keys, inclusive. */
   gte: bucketKey,
   /** The upper bound of the keys, exclusive. */
@@ -213,6 +215,7 @@ const onDecodeError = callback<(error: RingraftError) => unknown>();
 const watching = {
   /** Watches the keys with this prefix. Default: the whole bucket. */
   prefix: bucketKey,
+  ...filtering,
   /** Watches only this key. */
   key: bucketKey,
   /** Resume at the `since` of an earlier watch of the same keys. Without it the existing entries come first. */
@@ -231,6 +234,7 @@ const watching = {
 const replicating = <Change>() => ({
   /** Copies the keys with this prefix. Default: the whole bucket. */
   prefix: bucketKey,
+  ...filtering,
   /** Called for each change once the copy has it, and first for the existing entries. */
   onChange: callback<(change: Change) => void>(),
   /** Called instead of `onChange` for a key or value that its codec cannot decode. Iterating the copy then skips that entry. */

@@ -1,6 +1,7 @@
 /** The SDK's watch: a bucket's changes as events, with keys and values in the program's own types. */
 import { RingraftError } from '../../base/index.js';
 import type { ChangePage, ChangeReader, ResetReason, Watched, WatchedChange } from '../api/index.js';
+import { scanFilter } from '../direct/index.js';
 import type { Codecs } from './codecs.js';
 import type { WatchOptions } from './options.js';
 import { WatchPosition } from './watch-position.js';
@@ -40,14 +41,19 @@ export type WatchEvent<Value, Key = string> =
 /** Throws BAD_REQUEST for invalid options. */
 export function watchedOf<Key>(
   bucket: string,
-  { prefix, key }: Pick<WatchOptions<Key>, 'prefix' | 'key'>,
+  { prefix, key, filter: patterns }: Pick<WatchOptions<Key>, 'prefix' | 'key' | 'filter'>,
   codecs: Codecs<unknown, Key>,
 ): Watched {
-  if (prefix !== undefined && key !== undefined) {
-    throw new RingraftError('BAD_REQUEST', 'the options prefix and key exclude each other');
+  if ((prefix !== undefined || patterns !== undefined) && key !== undefined) {
+    const other = prefix === undefined ? 'filter' : 'prefix';
+    throw new RingraftError('BAD_REQUEST', `the options ${other} and key exclude each other`);
   }
   const only = key ?? prefix;
-  return { bucket, prefix: only === undefined ? Buffer.alloc(0) : codecs.keyBytes(only), isExact: key !== undefined };
+  const given = only === undefined ? Buffer.alloc(0) : codecs.keyBytes(only);
+  const filter = patterns === undefined ? undefined : scanFilter({ filter: patterns });
+  if (filter === undefined) return { bucket, prefix: given, isExact: key !== undefined };
+  // A login that is limited to some keys must name their prefix in the subject.
+  return { bucket, prefix: filter.narrowed(given), isExact: false, filter: filter.text };
 }
 
 type Step = WatchedChange | ResetEvent | { readonly type: 'caughtUp' };

@@ -16,7 +16,7 @@ export const maxScanLimit = 10_000;
 const minShareBytes = 64 * 1024;
 
 function boundsOf(fields: Fields): ScanOptions {
-  const bounds = { gte: fields.bytes('gte'), lt: fields.bytes('lt') };
+  const bounds = { gte: fields.bytes('gte'), lt: fields.bytes('lt'), filter: fields.string('filter')?.split(' ') };
   return { ...rangeOptions(fields), ...defined<ScanOptions>(bounds) };
 }
 

@@ -9,6 +9,7 @@ import {
   updatesOnlyHeader,
   versionsHeader,
   type WatchedVersions,
+  WildcardFilter,
   watchedVersions,
 } from '../../protocol/wire/index.js';
 import { type EventSink, hasIdentity, type Pages, type WatchAnswer, type WatchEvent } from '../watch/index.js';
@@ -80,7 +81,10 @@ export function prepareWatch(
     fields.finish();
     return descriptionWork(bucketName, form);
   }
-  const prefix = fields.bytes('prefix') ?? emptyBytes;
+  const patterns = fields.string('filter');
+  const filter = patterns === undefined ? undefined : WildcardFilter.ofText(patterns);
+  const given = fields.bytes('prefix') ?? emptyBytes;
+  const prefix = filter?.narrowed(given) ?? given;
   const isExact = fields.boolean('exact') === true;
   const since = fields.string('since');
   const timeoutMs = timeoutOf(fields) ?? usualTimeoutMs;
@@ -96,13 +100,18 @@ export function prepareWatch(
   const hasLineage = askedLineage ?? (beat === undefined || hasIdentity(since ?? ''));
   const maxTokenLength = askedLineage === true ? maxTokenInHeader : maxUnaskedTokenInHeader;
   fields.finish();
+  if (filter !== undefined && (isExact || isForSite)) {
+    throw badRequest(
+      `${fields.nameOf('filter')} and ${fields.nameOf(isExact ? 'exact' : 'forSite')} exclude each other`,
+    );
+  }
   if (isExact && prefix.length === 0) throw badRequest(`${fields.nameOf('exact')}: there is no key`);
   // The request's fields are not retained while the watcher waits, because there may be thousands of watchers.
   const wait = ({ client, watches, beats, maxPayloadBytes }: Serving, request: WaitingRequest): void => {
     if (beat !== undefined) request.hold(beats.hold(beat));
     const pages = pagesOf(form, maxPayloadBytes, hasLineage, form === 'raw' ? maxTokenLength : undefined);
     const asked = {
-      selection: { prefix, isExact },
+      selection: { prefix, isExact, filter },
       since,
       timeoutMs,
       isFresh,

@@ -8,7 +8,7 @@
  *    an event.
  */
 import { isRingraftError, keyAfter, RingraftError } from '../../base/index.js';
-import type { ScanItem } from '../../client/direct/index.js';
+import { onPassed, type ScanItem } from '../../client/direct/index.js';
 import { placementBytes, ringHash } from '../../protocol/ring/index.js';
 import { KeyChange, type ShardChange } from '../../protocol/wire/index.js';
 import type { Change } from '../../storage/state-machine/index.js';
@@ -16,7 +16,7 @@ import { changeOf, type ShardFeed } from './bucket-feed.js';
 import { isPassing } from './bucket-watch.js';
 import type { Cursor } from './cursor.js';
 import { isSelected } from './prefix-index.js';
-import { backfillKind, minReadMs } from './read-admission.js';
+import { backfillKind, maxRecordsAPage, minReadMs } from './read-admission.js';
 import type { Reading } from './resume-token.js';
 import type { FoundValue } from './shared-values.js';
 
@@ -40,6 +40,15 @@ export const removalsPerResponse = 1000;
  */
 const maxValuesPerRead = 64;
 const valueBytesPerRead = 256 * 1024;
+
+/** Ends a filtered scan whose page has used up its budget. All matching keys up to `key` have been yielded. */
+class PassedKey {
+  constructor(readonly key: Buffer) {}
+}
+
+const stopAt = (key: Buffer): never => {
+  throw new PassedKey(key);
+};
 
 export class Backfill {
   private places: ReadonlyMap<number, number> | undefined;
@@ -205,13 +214,24 @@ export class Backfill {
     }
   }
 
+  /** With a filter, the scan could examine the whole bucket between two items, so it ends with a `PassedKey` instead. */
+  private async *filtered(): AsyncGenerator<ScanItem | PassedKey> {
+    try {
+      yield* this.scan();
+    } catch (error) {
+      if (!(error instanceof PassedKey)) throw error;
+      yield error;
+    }
+  }
+
   private scan(): AsyncIterable<ScanItem> {
     const { isFirst } = this;
     const { last } = this.cursor.reading as Reading;
     const { bucket, selection } = this.cursor.query;
-    const { prefix, isExact } = selection;
+    const { prefix, isExact, filter } = selection;
     return this.cursor.parts.client.scan(bucket.name, {
       ...(isExact ? { gte: prefix, lt: keyAfter(prefix) } : { prefix }),
+      ...(filter && { filter: filter.patterns, [onPassed]: stopAt }),
       ...(last === undefined ? {} : { gte: keyAfter(last) }),
       // Expired keys are included: a watcher with an older value must learn that the newer one has expired, by
       // whichever node's clock.
@@ -228,9 +248,14 @@ export class Backfill {
     let last: Buffer | undefined;
     let usedUntilMs: number | undefined;
     let isCut = false;
-    for await (const item of this.scan()) {
+    for await (const item of this.cursor.query.selection.filter === undefined ? this.scan() : this.filtered()) {
       usedUntilMs ??= clock.nowMs() + minScanUseMs;
       last = item.key;
+      if (item instanceof PassedKey) {
+        turns.spend(maxRecordsAPage);
+        isCut = true;
+        break;
+      }
       turns.spend(1);
       if (this.isOfReading(item.revision, this.placeOf(item.key))) {
         if (!isFirst) changed.push(item);

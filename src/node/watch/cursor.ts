@@ -190,14 +190,17 @@ export class Cursor {
    */
   async changesAfter(revisions: ReadonlyMap<number, number>): Promise<ReadonlyMap<number, ShardChanges | 'later'>> {
     const { questions, leaders } = this.parts;
-    const { bucket, selection } = this.query;
+    const {
+      bucket,
+      selection: { prefix, isExact },
+    } = this.query;
     const told = new Map<number, ShardChanges | 'later'>();
     const shardAt = (at: number): ShardId => (this.shards[at] as ShardFeed).shardId;
     const ask = async (node: NodeId, places: readonly number[]): Promise<void> => {
       const shards = places.map(shardAt);
       const since = places.map((at) => (revisions.get(at) as number) + 1);
       const asked = { shards, since, waitMs: 0, isFresh: false, removals: false, isOver: false, bucketId: bucket.id };
-      const answer = await questions.ask(node, { ...asked, ...selection, maxBytes: maxChangeBytes });
+      const answer = await questions.ask(node, { ...asked, prefix, isExact, maxBytes: maxChangeBytes });
       const answered = new Map(answer?.shards.map((one) => [one.shard, one]));
       for (const at of places) {
         const one = answered.get(shardAt(at));

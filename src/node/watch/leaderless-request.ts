@@ -28,7 +28,8 @@ import type { ShardAt } from './bucket-watch.js';
 import type { ActiveWatchQuery } from './cursor.js';
 import { minHoldMs } from './hold-deadline.js';
 import type { Listener } from './listeners.js';
-import { backfillKind } from './read-admission.js';
+import type { Selection } from './prefix-index.js';
+import { backfillKind, maxRecordsAPage } from './read-admission.js';
 import type { WatchAnswer, WatchEvent } from './response-format.js';
 import { leaderlessVersion, partsOfToken, withIdentity } from './resume-token.js';
 
@@ -220,7 +221,7 @@ export class LeaderlessRequest {
     }
   }
 
-  private get keys(): { readonly bucketId: BucketId; readonly prefix: Buffer; readonly isExact: boolean } {
+  private get keys(): Selection & { readonly bucketId: BucketId } {
     return { bucketId: this.query.bucket.id, ...this.query.selection };
   }
 
@@ -230,7 +231,8 @@ export class LeaderlessRequest {
     if (after !== undefined) await turns.take(backfillKind(selection));
     const beganMs = this.parts.clock.nowMs();
     const found = await this.parts.copies.find({ keys: this.keys, shards, after }, () => turns.take('leaderless'));
-    turns.spend(found.keys.length);
+    // With a filter, a page that is not the last may have examined any number of keys up to its own budget.
+    turns.spend(selection.filter !== undefined && found.last !== undefined ? maxRecordsAPage : found.keys.length);
     this.failingSinceMs = found.shards.length < shards.length ? (this.failingSinceMs ?? beganMs) : undefined;
     return found;
   }

@@ -12,7 +12,10 @@ export class Listener {
   /** Set by `release`. The request must not wait from then on. */
   isReleased = false;
 
-  constructor(private readonly clock: Clock) {}
+  constructor(
+    private readonly clock: Clock,
+    readonly filter?: Selection['filter'],
+  ) {}
 
   notify(): void {
     this.isNotified = true;
@@ -58,12 +61,14 @@ export class Listeners {
 
   onChange(bucketId: number, key: Buffer): void {
     if (this.buckets.size === 0) return;
-    for (const listener of this.buckets.get(bucketId)?.of(key) ?? []) listener.notify();
+    for (const listener of this.buckets.get(bucketId)?.of(key) ?? []) {
+      if (listener.filter?.matches(key) !== false) listener.notify();
+    }
   }
 
   /** Registers a listener for the duration of `use`. */
   async during<T>(bucketId: number, selection: Selection, use: (listener: Listener) => Promise<T>): Promise<T> {
-    const listener = new Listener(this.clock);
+    const listener = new Listener(this.clock, selection.filter);
     const listening = this.buckets.get(bucketId) ?? new PrefixIndex<Listener>();
     this.buckets.set(bucketId, listening);
     listening.add(selection, listener);

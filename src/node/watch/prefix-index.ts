@@ -2,11 +2,14 @@
  * An index of watches by key or prefix. Finding the watches of a key takes one lookup per distinct prefix length,
  * however many watches there are.
  */
+import type { WildcardFilter } from '../../protocol/wire/index.js';
 
 export type Selection = {
   /** The prefix of the watched keys or, with `isExact`, the one key. */
   readonly prefix: Buffer;
   readonly isExact: boolean;
+  /** Of the keys with the prefix, only those that match are watched. The index itself ignores it. */
+  readonly filter?: WildcardFilter | undefined;
 };
 
 /** A selection nearly always has a single watch, and a Set for each would dominate the memory per watcher. */
@@ -40,7 +43,7 @@ export class PrefixIndex<Watch> {
     return map;
   }
 
-  /** The watches with exactly this selection. */
+  /** The watches with exactly this prefix or key. */
   at(selection: Selection): Iterable<Watch> {
     const { prefix, isExact } = selection;
     const map = isExact ? this.exact : this.prefixes.get(prefix.length);
@@ -81,8 +84,8 @@ export class PrefixIndex<Watch> {
  * Hot path: it runs for every recent change of every watcher. The backward loop is faster than `Buffer.compare`, since
  * keys mostly differ at the end.
  */
-export function isSelected({ prefix, isExact }: Selection, key: Buffer): boolean {
+export function isSelected({ prefix, isExact, filter }: Selection, key: Buffer): boolean {
   if (isExact ? key.length !== prefix.length : key.length < prefix.length) return false;
   for (let at = prefix.length - 1; at >= 0; at--) if (key[at] !== prefix[at]) return false;
-  return true;
+  return filter === undefined || filter.matches(key);
 }

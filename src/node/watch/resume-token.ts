@@ -103,8 +103,8 @@ export const revisionIn = (since: string): number | undefined => (/^\d{1,15}$/.t
 export const hasIdentity = (token: string): boolean => partsOfToken(token).identity !== undefined;
 
 /** A hash of the cluster name and the watched keys. */
-export const selectionOf = (cluster: string, { prefix, isExact }: Selection): number =>
-  crc32(prefix, crc32(`${cluster}${isExact ? '=' : '*'}`));
+export const selectionOf = (cluster: string, { prefix, isExact, filter }: Selection): number =>
+  crc32(prefix, crc32(`${cluster}${filter === undefined ? '' : ` ${filter.text} `}${isExact ? '=' : '*'}`));
 
 class Writer {
   private readonly bytes: number[] = [];

@@ -33,19 +33,21 @@ export class WatcherGroup {
   woken: Map<ShardFeed, number> | undefined;
   private readonly prefix: string;
   private readonly isExact: boolean;
+  readonly filter: Selection['filter'];
 
   constructor(
-    { prefix, isExact }: Selection,
+    { prefix, isExact, filter }: Selection,
     readonly pages: Pages,
     public waiters: Waiter[],
   ) {
     // Stored as a string, because a slice of a Buffer would retain the whole Buffer.
     this.prefix = prefix.toString('latin1');
     this.isExact = isExact;
+    this.filter = filter;
   }
 
   get selection(): Selection {
-    return { prefix: Buffer.from(this.prefix, 'latin1'), isExact: this.isExact };
+    return { prefix: Buffer.from(this.prefix, 'latin1'), isExact: this.isExact, filter: this.filter };
   }
 }
 
@@ -85,7 +87,8 @@ export class WatcherGroups {
     if (waiters.length === 0) return;
     let joined: WatcherGroup | undefined;
     for (const other of this.waiting.at(selection)) {
-      if (other.pages === pages && other.woken === undefined) joined = other;
+      const isAlike = other.pages === pages && other.filter?.text === selection.filter?.text;
+      if (isAlike && other.woken === undefined) joined = other;
     }
     if (joined === undefined) {
       joined = new WatcherGroup(selection, pages, [...waiters]);
@@ -136,7 +139,9 @@ export class WatcherGroups {
 
   onChanges(shard: ShardFeed, changes: readonly Change[]): void {
     for (const { key, revision } of changes) {
-      for (const group of this.waiting.of(key)) this.wake(group, shard, revision - 1);
+      for (const group of this.waiting.of(key)) {
+        if (group.filter?.matches(key) !== false) this.wake(group, shard, revision - 1);
+      }
     }
   }
 

@@ -201,6 +201,10 @@ export class Watches {
       );
     }
     const { bucket, selection, pages, timeoutMs } = query;
+    if (selection.filter !== undefined && !supports(this.parts.map.level, 'wildcardFilters')) {
+      const what = `a filter needs feature level ${levelFor('wildcardFilters')}`;
+      throw new RingraftError('BAD_REQUEST', `${what}: some node is not updated yet`);
+    }
     if (query.isForSite === true) checkSite(bucket, this.parts.map.follows(bucket));
     if (isLeaderless(bucket) || isOrdered(bucket)) {
       const events = pages.begin();

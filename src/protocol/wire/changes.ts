@@ -49,6 +49,8 @@ export type ChangesRequest = {
   failoverNumbers?: number[];
   /** For a single shard: requests versions of an ordered bucket instead of changes. `prefix` is a stored key then. */
   versions?: VersionQuery | null;
+  /** With `versions`: the text of a `WildcardFilter`. Empty or absent: none. */
+  filter?: string;
 };
 
 export type ShardChange = {

@@ -51,3 +51,4 @@ export * from './unique.js';
 export * from './value-sizes.js';
 export * from './versions.js';
 export * from './watched-versions.js';
+export * from './wildcard-filter.js';

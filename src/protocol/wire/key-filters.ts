@@ -5,6 +5,7 @@ export const hasWildcards = (key: string): boolean => /(?:^|\.)[*>](?:\.|$)/.tes
 export type KeyFilter = {
   /** The part that a node can search by: the tokens before the first wildcard with a trailing dot, or one whole key. */
   readonly prefix: string;
+  readonly patterns: readonly string[];
   readonly isOneKey: boolean;
   readonly isEverything: boolean;
   readonly matches: (key: string) => boolean;
@@ -39,6 +40,7 @@ export function filterOfAll(all: readonly string[]): KeyFilter {
   const behind = isOneKey ? tokens : isWhole ? tokens.slice(0, -1) : tokens;
   return {
     prefix: isOneKey ? tokens.join('.') : behind.map((token) => `${token}.`).join(''),
+    patterns: all,
     isOneKey,
     isEverything: all.includes('>'),
     matches: (key) => patterns.some((pattern) => matchesTokens(pattern, key)),

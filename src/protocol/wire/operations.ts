@@ -291,6 +291,8 @@ export type ScanRequest = {
   /** How long the sender waits for the page. 0 or absent: not given. */
   timeoutMs?: number;
   query?: IndexQuery | null;
+  /** The text of a `WildcardFilter`. Empty or absent: none. */
+  filter?: string;
 };
 
 /**

@@ -21,6 +21,7 @@ export const requestHeaders = {
   available: 'Kv-Available',
   limit: 'Kv-Limit',
   after: 'Kv-After',
+  filter: 'Kv-Filter',
   gte: 'Kv-Gte',
   lt: 'Kv-Lt',
   reverse: 'Kv-Reverse',

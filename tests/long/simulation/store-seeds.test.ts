@@ -52,6 +52,8 @@ const bugs: Readonly<Record<keyof typeof storeMutants, readonly [on: readonly Fe
     'snapshot-reads-later-values': [['snapshot'], ['snapshot']],
     'holder-ignores-its-key': [['lock'], ['lock']],
     'history-fills-quota': [['history', 'quota'], ['liveness']],
+    'kept-ttl-restarts': [['ttl'], ['write']],
+    'filter-is-prefix': [['watch'], ['scan', 'watch']],
     'drop-takes-revision': [
       ['ordered', 'ttl'],
       ['sequence', 'revision index'],

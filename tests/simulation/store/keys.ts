@@ -18,3 +18,16 @@ export function pairKeys(program: Program): readonly [string, string] {
   const pair = program.between(1, 2);
   return [`pair-${pair}-left`, `pair-${pair}-right`];
 }
+
+/** These keys have several tokens, for filters. */
+export const orderKey = (program: Program): string =>
+  `order.${program.between(1, 3)}.${program.pick(['open', 'done', 'open.late'])}`;
+
+export type Filter = { readonly patterns: readonly string[]; readonly selected: RegExp };
+
+/** Filters, each with the keys that it must select. */
+export const filters: readonly Filter[] = [
+  { patterns: ['order.*.open'], selected: /^order\.[^.]*\.open$/ },
+  { patterns: ['*.2.>', 'hot-1'], selected: /^([^.]*\.2\..*|hot-1)$/ },
+  { patterns: ['*'], selected: /^[^.]*$/ },
+];

@@ -4,7 +4,9 @@
  */
 
 import { KeptLease } from '../../../src/client/locks/index.js';
+import { CommandBuilder } from '../../../src/node/multiraft/groups/command-builder.js';
 import { LedBucket } from '../../../src/node/multiraft/quotas/led-bucket.js';
+import { WildcardFilter } from '../../../src/protocol/wire/index.js';
 import { clientMutants } from '../client-mutants.js';
 import { leaseMeetingMutants } from '../lease-mutants.js';
 import { lineageMutants } from '../lineage-mutants.js';
@@ -24,6 +26,20 @@ function historyFillsQuota(): void {
   LedBucket.prototype.dropsVersionsFor = () => false;
 }
 
+/** The leader leaves `keepTtl` out of the log entry. */
+function keptTtlRestarts(): void {
+  const { add } = CommandBuilder.prototype;
+  CommandBuilder.prototype.add = function (pending, ...rest) {
+    pending.operation.keepsTtl = false;
+    add.call(this, pending, ...rest);
+  };
+}
+
+/** A filter selects every key that begins like its patterns. */
+function filterIsPrefix(): void {
+  WildcardFilter.prototype.matches = () => true;
+}
+
 export const storeMutants = {
   ...leaseMeetingMutants,
   ...mirrorMutants,
@@ -34,6 +50,8 @@ export const storeMutants = {
   'token-of-another-history': lineageMutants['token-of-another-history'],
   'holder-ignores-its-key': holderIgnoresItsKey,
   'history-fills-quota': historyFillsQuota,
+  'kept-ttl-restarts': keptTtlRestarts,
+  'filter-is-prefix': filterIsPrefix,
 } as const;
 
 export const isStoreMutant = (name: string): boolean => Object.hasOwn(storeMutants, name);

@@ -1,7 +1,7 @@
 /** Reads of every kind in the shared buckets, each checked against the oracle. */
 import type { BucketId } from '../../../src/base/index.js';
 import { wallStartMs } from '../life.js';
-import { hotKey, memberKeys, pairKeys } from './keys.js';
+import { filters, hotKey, memberKeys, pairKeys } from './keys.js';
 import type { Program } from './program.js';
 import { Call, listed, mayHaveExpired, wrongListing, wrongValue } from './reads.js';
 import { fieldOf, type Run } from './run.js';
@@ -29,7 +29,7 @@ export class ReadLoad {
 
   step(bucket: string): Promise<void> {
     const { run, program } = this;
-    const kinds = [this.get, this.get, this.get, this.scan];
+    const kinds = [this.get, this.get, this.get, this.scan, this.filter];
     if (run.has('history')) kinds.push(this.history);
     if (run.has('index')) kinds.push(this.find);
     if (run.has('unique')) kinds.push(this.members);
@@ -52,6 +52,12 @@ export class ReadLoad {
   async scan(call: Call, prefix = this.program.pick(['k', 'hot', 'member', '{'])): Promise<void> {
     const found = await listed(this.program.keys.scan(call.bucket, { prefix: Buffer.from(prefix) }));
     call.judge('scan', (moment) => wrongListing(moment, found, (key) => key.startsWith(prefix)));
+  }
+
+  private async filter(call: Call): Promise<void> {
+    const { patterns, selected } = this.program.pick(filters);
+    const found = await listed(this.program.keys.scan(call.bucket, { filter: patterns }));
+    call.judge('scan', (moment) => wrongListing(moment, found, (key) => selected.test(key)));
   }
 
   async find(call: Call): Promise<void> {

@@ -10,6 +10,7 @@
  */
 import { pause } from '../../../src/base/index.js';
 import { Violation } from '../checks.js';
+import { type Filter, filters } from './keys.js';
 import { expected, type Program } from './program.js';
 import { Call, wrongListing } from './reads.js';
 import type { Run } from './run.js';
@@ -27,6 +28,9 @@ export class WatchLoad {
   caughtUpMs = 0;
   readonly counts = { answers: 0, events: 0, caughtUp: 0, resets: 0 };
   private readonly prefix: string;
+  private readonly filter: Filter | undefined;
+  private readonly selects = (key: string): boolean =>
+    key.startsWith(this.prefix) && this.filter?.selected.test(key) !== false;
   private readonly order: WatchOrder;
   /** While `since` is a plain revision: when the watcher dropped its token, and the site's rollbacks until then. */
   private plain: { readonly call: Call; readonly rollbacks: number } | undefined;
@@ -37,7 +41,8 @@ export class WatchLoad {
     readonly bucket: string,
   ) {
     this.prefix = program.pick(['', '', 'k', 'hot-1']);
-    this.order = new WatchOrder((key) => key.startsWith(this.prefix));
+    this.filter = this.prefix === '' && program.between(0, 1) === 0 ? program.pick(filters) : undefined;
+    this.order = new WatchOrder(this.selects);
     void program.repeat(
       () => !this.isStopped,
       100,
@@ -84,7 +89,7 @@ export class WatchLoad {
     const began = this.newCall();
     if (this.since === undefined) this.order.begin(began);
     const reader = program.watcher.read(
-      { bucket, prefix: Buffer.from(prefix), isExact: prefix === 'hot-1' },
+      { bucket, prefix: Buffer.from(prefix), isExact: prefix === 'hot-1', filter: this.filter?.patterns.join(' ') },
       this.since,
     );
     const calls = new Map<number, Call>();
@@ -153,7 +158,7 @@ export class WatchLoad {
     this.heard = { timelines: site.timelines.length, atMs: site.world.nowMs };
     const call = isCaughtUp ? calls.get(confirms) : undefined;
     if (call?.era === undefined) return;
-    call.judge('watch', (moment) => wrongListing(moment, this.copy, (key) => key.startsWith(this.prefix)));
+    call.judge('watch', (moment) => wrongListing(moment, this.copy, this.selects));
     this.order.onCaughtUp(call);
     counts.caughtUp++;
     this.caughtUpMs = call.fromMs;
@@ -164,6 +169,7 @@ export class WatchLoad {
     const key = bytes.toString();
     const text = op === 'put' ? value?.toString() : undefined;
     this.counts.events++;
+    if (!this.selects(key)) this.fail(`${op} ${key} is not among the watched keys`);
     if (text !== undefined && !this.program.site.timelines.some(({ values }) => values.has(text)))
       this.fail(`no client wrote ${shown(text)} to ${key}`);
     const last = this.revisions.get(key) ?? 0;

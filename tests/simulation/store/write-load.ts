@@ -5,14 +5,14 @@
  * 2. A conditional write was applied right after the revision that it named.
  * 3. A transaction is atomic.
  * 4. A repeated request id gets its first response, for as long as nodes remember it.
- * 5. A key has the TTL of its write, or else that of its bucket.
+ * 5. A key has the TTL of its write, or else that of its bucket. With `keepTtl`, an existing key keeps its expiry time.
  * 6. In an ordered bucket, a write gets a higher revision than every write that was committed before its request.
  */
 import { isRingraftError, messageOf, type RingraftError } from '../../../src/base/index.js';
 import type { WriteOptions } from '../../../src/client/direct/index.js';
 import { Violation } from '../checks.js';
 import { wallStartMs } from '../life.js';
-import { coldKey, hotKey, isDeletable, memberKeys, pairKeys } from './keys.js';
+import { coldKey, hotKey, isDeletable, memberKeys, orderKey, pairKeys } from './keys.js';
 import type { Program } from './program.js';
 import { Call, type Moment, mayHaveExpired } from './reads.js';
 import type { Run } from './run.js';
@@ -27,6 +27,7 @@ type Write = {
   readonly values: ReadonlyMap<string, string>;
   /** The revision that the first key must have had. */
   readonly ifRevision?: number | undefined;
+  readonly keepTtl?: boolean | undefined;
   times?: 0 | 1;
   /**
    * A refusal proves nothing about these buckets: the request may have reached them before it went on to their
@@ -69,6 +70,18 @@ function wrongCondition({ site, truth }: Moment, { values, ifRevision }: Write):
   return `${key} was to have revision ${ifRevision}, and had ${describe(before)}`;
 }
 
+function wrongKeptTtl({ site, truth }: Moment, { values, keepTtl }: Write): string | undefined {
+  for (const [key, value] of keepTtl === true ? values : []) {
+    const version = truth.versionsOf(key).find((one) => one.value === value && !one.isRestored);
+    if (version === undefined) continue;
+    const before = truth.before(key, version.revision);
+    if (before.value === undefined || mayHaveExpired(site, before) || before.expiresAtMs === version.expiresAtMs)
+      continue;
+    return `${key} was to keep the expiry time ${before.expiresAtMs}, and got ${version.expiresAtMs}`;
+  }
+  return undefined;
+}
+
 /** The TTL runs from the stamp of the log entry, which is between the request and the response. */
 function wrongExpiry(
   { site, truth, fromMs }: Moment,
@@ -93,7 +106,7 @@ export class WriteLoad {
 
   async step(program: Program, bucket: string): Promise<void> {
     const { run } = this;
-    const kinds = [this.putHot, this.putHot, this.putCold, this.putCold, this.swap, this.delete];
+    const kinds = [this.putHot, this.putHot, this.putCold, this.putCold, this.putOrder, this.swap, this.delete];
     if (run.has('unique')) kinds.push(this.putMember, this.putMember);
     if (run.has('transaction')) kinds.push(this.transact);
     if (run.has('request-id')) kinds.push(this.request, this.repeat);
@@ -131,7 +144,8 @@ export class WriteLoad {
   }
 
   put(program: Program, call: Call, key: string, value: string, options: WriteOptions = {}): Promise<void> {
-    return this.track(program, { call, values: new Map([[key, value]]), ifRevision: options.ifRevision }, async () => {
+    const { ifRevision, keepTtl } = options;
+    return this.track(program, { call, values: new Map([[key, value]]), ifRevision, keepTtl }, async () => {
       const { revision } = await program.keys.put(call.bucket, key, value, options);
       call.judge('write', (moment) => {
         const { truth } = moment;
@@ -139,6 +153,9 @@ export class WriteLoad {
         if (version?.revision !== revision)
           return `${key} got ${shown(value)} at ${revision}, but had ${truth.versionsOf(key).map(describe)}`;
         if (revision <= call.revision) return `${key} got revision ${revision}, after a write at ${call.revision}`;
+        const before = truth.before(key, revision);
+        if (keepTtl === true && before.value !== undefined && before.expiresAtMs === version.expiresAtMs)
+          return undefined;
         return wrongExpiry(moment, version, options.ttlMs);
       });
       return true;
@@ -148,6 +165,14 @@ export class WriteLoad {
   private putHot(program: Program, call: Call): Promise<void> {
     const options = program.between(0, 2) === 0 ? { ttlMs: program.pick([program.between(20, 1500), longTtlMs]) } : {};
     return this.put(program, call, hotKey(program), this.run.newValue(), options);
+  }
+
+  private putOrder(program: Program, call: Call): Promise<void> {
+    const ttl = program.pick([{}, { ttlMs: program.between(200, 4000) }, { ttlMs: longTtlMs }]);
+    return this.put(program, call, orderKey(program), this.run.newValue(), {
+      ...ttl,
+      keepTtl: program.between(0, 2) > 0,
+    });
   }
 
   private putCold(program: Program, call: Call): Promise<void> {
@@ -188,11 +213,12 @@ export class WriteLoad {
     const isWide =
       call.era?.bucket.ordered === true && program.site.source === undefined && program.between(0, 1) === 0;
     const elsewhere = isWide ? [{ op: 'get', bucket: call.bucket === 'a' ? 'b' : 'a', key: left } as const] : [];
+    const keepTtl = program.between(0, 3) === 0;
     const request = {
       if: revision === undefined ? [] : [{ key: left, revision }],
-      do: [...[...values].map(([key, value]) => ({ op: 'put', key, value }) as const), ...elsewhere],
+      do: [...[...values].map(([key, value]) => ({ op: 'put', key, value, keepTtl }) as const), ...elsewhere],
     };
-    await this.track(program, { call, values, ifRevision: revision }, async () => {
+    await this.track(program, { call, values, ifRevision: revision, keepTtl }, async () => {
       const requestId = `transaction ${shown(values.get(left))}`;
       const { succeeded } = await program.keys.transact(call.bucket, request, { requestId });
       if (succeeded) this.run.effects.note('transaction', call.bucket);
@@ -273,7 +299,7 @@ export class WriteLoad {
       call.judge(check, (moment) => {
         const applied = appliedIn(moment.truth);
         return applied.every((count) => count === (times ?? applied[0]))
-          ? wrongCondition(moment, write)
+          ? (wrongCondition(moment, write) ?? wrongKeptTtl(moment, write))
           : words(applied);
       });
     }

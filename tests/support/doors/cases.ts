@@ -56,6 +56,7 @@ const foreignOptions: readonly Option[] = [
   'revision',
   'limit',
   'prefix',
+  'filter',
 ];
 
 /**

@@ -40,6 +40,7 @@ const common: Names = {
   ...sameNames('consistency', 'readQuorum', 'maxStalenessMs', 'available', 'timeoutMs'),
   ...sameNames('field', 'strict', 'context', 'writeQuorum', 'prefix', 'gte', 'lt', 'reverse', 'limit', 'keysOnly'),
   ...sameNames('withExpiry', 'withOver', 'everyPlace', 'stallTimeoutMs', 'onLevel', 'onMore', 'keepTtl'),
+  filter: 'filter',
   snapshot: 'snapshot',
   afterToken: 'after',
 };

@@ -77,6 +77,7 @@ const choices: Partial<Record<Option, readonly unknown[]>> = {
   onMore: [true],
   startsWith: ['o', 'olde'],
   prefix: prefixes,
+  filter: ['*.1', 'a.*', '*', '*.>', '{t}.>', 'a.2', '*.a'],
   gte: bounds,
   lt: bounds,
   afterKey: bounds,

@@ -61,6 +61,7 @@ const flags: Names = {
   ifAbsent: 'absent',
   ifRevision: 'revision',
   ttlMs: 'ttl',
+  filter: 'filter',
   keepTtl: 'keep-ttl',
   ifMissing: 'if-missing',
   requestId: 'request-id',

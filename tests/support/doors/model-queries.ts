@@ -21,15 +21,20 @@ function itemOf(bucket: Bucket, key: string, { keysOnly, withExpiry }: Options):
   return { key, value: keysOnly === true ? '' : value, ...(cell === undefined ? { revision } : {}), ...ttl };
 }
 
+const matches = (filter: string, key: string): boolean =>
+  new RegExp(`^${filter.replace(/[.{}]/g, '\\$&').replaceAll('*', '[^.]*').replace('>', '.*')}$`).test(key);
+
 export function scan(bucket: Bucket, { op, options }: Call): Outcome {
-  const { prefix = '', gte = '', lt = '\xff', afterKey, reverse = false, limit } = options;
+  const { prefix = '', filter = '>', gte = '', lt = '\xff', afterKey, reverse = false, limit } = options;
   const { snapshot = false, consistency, available } = options;
   refuseIf(snapshot && (isLeaderless(bucket) || consistency === 'one' || available === true));
   const level = snapshot ? 'linearizable' : levelOf(bucket, options);
   const isAfter = (key: string): boolean => afterKey === undefined || (reverse ? key < afterKey : key > afterKey);
   skipIf(isLeaderless(bucket) && bucket.settings.merge !== 'newest');
   const all = isLeaderless(bucket) ? [...bucket.cells.keys()].sort() : liveKeys(bucket);
-  const matching = all.filter((key) => key.startsWith(prefix) && key >= gte && key < lt && isAfter(key));
+  const matching = all.filter(
+    (key) => key.startsWith(prefix) && matches(filter, key) && key >= gte && key < lt && isAfter(key),
+  );
   const keys = (reverse ? matching.reverse() : matching).slice(0, limit);
   const facts = served(level, keys.length, options);
   if (op === 'count') return { count: keys.length, ...facts };

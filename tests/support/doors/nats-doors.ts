@@ -107,6 +107,7 @@ const headerNames: Names = {
   strict: 'Kv-Strict',
   context: 'Kv-Context',
   writeQuorum: 'Kv-Write-Quorum',
+  filter: 'Kv-Filter',
   gte: 'Kv-Gte',
   lt: 'Kv-Lt',
   limit: 'Kv-Limit',
@@ -223,7 +224,7 @@ function ignores(op: Op): readonly Option[] {
 }
 
 const fieldNames: Names = {
-  ...sameNames('keepTtl'),
+  ...sameNames('keepTtl', 'filter'),
   ...sameNames('ifAbsent', 'ttlMs', 'requestId', 'purge', 'lease', 'leaseRevision', 'by', ...readOptions, 'timeoutMs'),
   ...sameNames('field', 'strict', 'context', 'writeQuorum', 'prefix', 'gte', 'lt', 'reverse', 'limit', 'keysOnly'),
   snapshot: 'snapshot',

@@ -48,7 +48,7 @@ const common: Names = {
   ...sameNames('signal', 'initial', 'field', 'strict', 'context', 'writeQuorum', 'prefix', 'gte', 'lt', 'reverse'),
   ...sameNames('limit', 'withExpiry', 'onMore', 'mode', 'defaultLevel', 'maxValueBytes', 'cacheShare', 'cacheEvict'),
   ...sameNames('maxBytes', 'evict', 'history', 'ordered', 'markerTtlMs', 'announce', 'merge', 'unique'),
-  ...sameNames('keepTtl', 'ifMissing'),
+  ...sameNames('filter', 'keepTtl', 'ifMissing'),
   afterKey: 'after',
   snapshot: 'snapshot',
   ttlMs: 'ttl',

@@ -148,7 +148,7 @@ async function service({ doors: { raw, json }, logins }: Opened): Promise<Compar
 
 /** Commands on data that the model does not cover, with their flags. */
 const otherDataCommands = {
-  watch: 'prefix key since-file after-revision exec',
+  watch: 'prefix filter key since-file after-revision exec',
   lock: 'ttl wait',
   elect: 'ttl wait',
   'lease ls': '',

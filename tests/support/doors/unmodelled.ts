@@ -7,6 +7,7 @@ import type { Opened } from './run.js';
 
 export const watchFields = [
   'prefix',
+  'filter',
   'exact',
   'since',
   'timeoutMs',
@@ -17,7 +18,7 @@ export const watchFields = [
   'lineage',
   'describe',
 ];
-export const watchHeaders = ['Kv-Exact', 'Kv-Since', 'Kv-Timeout', 'Kv-Fresh', 'Kv-Beat'];
+export const watchHeaders = ['Kv-Filter', 'Kv-Exact', 'Kv-Since', 'Kv-Timeout', 'Kv-Fresh', 'Kv-Beat'];
 
 const login = 'user password token credentialsFile nkeySeedFile credentials nkeySeed inboxPrefix tls';
 const holding = 'ttl wait signal';
@@ -36,8 +37,8 @@ export const optionsOutsideModel = {
     'description metadata merge writeQuorum readQuorum strict indexes',
   'an index of store.ensureBucket': 'name on unique',
   'bucket.findOne': 'timeout signal prefix available consistency reverse',
-  'bucket.watch': 'prefix key since afterRevision signal onDecodeError',
-  'bucket.replica': 'prefix onChange onDecodeError',
+  'bucket.watch': 'prefix filter key since afterRevision signal onDecodeError',
+  'bucket.replica': 'prefix filter onChange onDecodeError',
   'replica.fresh': 'timeout signal',
   'bucket.lease': 'ttl',
   'bucket.lock': holding,
@@ -58,7 +59,8 @@ export const optionsOutsideModel = {
   'client.takeOverMany': '',
   'client.askForBackup': '',
   'client.askForRecovery': '',
-  'client.scanReplicas': 'prefix gte lt reverse keysOnly limit onLevel timeoutMs stallTimeoutMs withExpiry withOver',
+  'client.scanReplicas':
+    'prefix filter gte lt reverse keysOnly limit onLevel timeoutMs stallTimeoutMs withExpiry withOver',
   'new Kvm': 'prefix cluster',
   'kvm.open': kvBucket,
   'kvm.create': kvBucket,
@@ -166,7 +168,7 @@ async function refusalOf(call: () => unknown): Promise<string | undefined> {
 }
 
 /** No option accepts NaN, except that in a header it is text. */
-const takesAnyText = ['Kv-Since', 'Kv-Beat'];
+const takesAnyText = ['Kv-Filter', 'Kv-Since', 'Kv-Beat'];
 
 /** The problems found with each call. An empty list means none. */
 export async function faultsOutsideModel(opened: Opened): Promise<ReadonlyMap<string, readonly string[]>> {

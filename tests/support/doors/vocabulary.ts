@@ -33,6 +33,7 @@ export const optionTypes = {
   writeQuorum: 'count',
   // Scans and finds.
   prefix: 'bytes',
+  filter: 'text',
   gte: 'bytes',
   lt: 'bytes',
   afterKey: 'bytes',
@@ -108,7 +109,7 @@ const writing = [...mergingWrite, ...conditions, 'requestId'] as const;
 const orderedWrite = [...calling, ...conditions, 'requestId'] as const;
 const leased = ['ttlMs', 'lease', 'leaseRevision'] as const;
 const ranging = [...calling, 'prefix', 'consistency', 'available', 'stallTimeoutMs', 'onLevel'] as const;
-const counting = [...ranging, 'gte', 'lt', 'withOver', 'snapshot'] as const;
+const counting = [...ranging, 'filter', 'gte', 'lt', 'withOver', 'snapshot'] as const;
 const listing = [...counting, 'afterKey', 'reverse', 'limit'] as const;
 const inTransaction = ['inBucket', ...conditions] as const;
 const settings = [

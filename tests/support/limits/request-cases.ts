@@ -44,6 +44,15 @@ export const requestCases: LimitCases = {
       await p.refused('BAD_REQUEST', /256 characters/, [p.subject('incr'), { key: 'k', requestId: `${requestId}r` }]);
     },
   },
+  filter: {
+    async run(p) {
+      const patterns = (count: number) => ({ filter: times(count, (at) => `${at}.*`).join(' ') });
+      await p.done(p.subject('count'), patterns(p.stated(32)));
+      await p.refused('TOO_LARGE', /32 patterns/, [p.subject('count'), patterns(33)]);
+      await p.done(p.subject('count'), { filter: 'x'.repeat(p.stated(2048)) });
+      await p.refused('TOO_LARGE', /2048 bytes/, [p.subject('watch'), { filter: 'x'.repeat(2049) }]);
+    },
+  },
   '`beat` subject of a watch': {
     async run(p) {
       const beat = 'b'.repeat(p.stated(200));

@@ -1,10 +1,12 @@
 /** Reads the keys of a bucket in order, one range at a time. */
 import { type BucketId, keyAfter } from '../../../base/index.js';
-import type { ScanPageResult, StateMachine } from '../../../storage/state-machine/index.js';
+import type { PageBudget, ScanPageResult, StateMachine } from '../../../storage/state-machine/index.js';
 
 export type Accept = (key: Buffer) => boolean;
 
 export type KeyRangeLimits = {
+  /** Limits the keys that are examined, whether or not they are accepted. */
+  readonly budget?: PageBudget;
   readonly keys: number;
   readonly bytes: number;
   readonly keysOnly: boolean;
@@ -31,6 +33,7 @@ export function scanKeyRange(
     maxBytes: limits.bytes,
     accept,
     share: 1,
+    budget: limits.budget,
     nowMs: 0,
     // A key can be listed even if its value is damaged.
     takesDamaged: limits.keysOnly,

@@ -1,6 +1,13 @@
 /** Scans of a leaderless bucket. A page is read from this node's replicas only, so it may be stale. */
 import { emptyBytes, type ShardId } from '../../../base/index.js';
-import type { MapBucket, Merging, ScanPage, ScanPair, ScanRequest } from '../../../protocol/wire/index.js';
+import {
+  filterIn,
+  type MapBucket,
+  type Merging,
+  type ScanPage,
+  type ScanPair,
+  type ScanRequest,
+} from '../../../protocol/wire/index.js';
 import {
   type PageBudget,
   pairOverheadBytes,
@@ -14,6 +21,8 @@ import type { PreferenceList } from '../nodes/preference-list.js';
 import type { ReplicaSet } from '../replicas/replica-set.js';
 
 const maxPageKeys = 10_000;
+/** The assumed fraction of keys that match a filter. */
+const filterShare = 1 / 16;
 
 export type ScansParts = {
   readonly store: StateMachine;
@@ -62,6 +71,7 @@ export function scanReplicas(
     return;
   }
   const nowMs = wallMs();
+  const filter = filterIn(request);
   store.scan(
     request.bucketId,
     {
@@ -73,8 +83,8 @@ export function scanReplicas(
       needsValue: (revision) => visibleUntilIn(revision) === undefined,
       limit: Math.min(request.limit || maxPageKeys, maxPageKeys),
       maxBytes: request.maxBytes > 0 ? Math.min(request.maxBytes, maxBytes) : maxBytes,
-      accept: (key) => shards.has(places.shardOf({ key })),
-      share: shards.size / Math.max(1, copies.size),
+      accept: (key) => filter?.matches(key) !== false && shards.has(places.shardOf({ key })),
+      share: (shards.size / Math.max(1, copies.size)) * (filter === undefined ? 1 : filterShare),
       nowMs: 0,
       budget,
     },

@@ -17,7 +17,8 @@ import {
   prefixEnd,
   type ShardId,
 } from '../../../base/index.js';
-import type { StateMachine } from '../../../storage/state-machine/index.js';
+import { WildcardFilter } from '../../../protocol/wire/index.js';
+import { PageBudget, type StateMachine } from '../../../storage/state-machine/index.js';
 import { scanKeyRange } from '../anti-entropy/key-ranges.js';
 import type { ByteReader, ByteWriter } from '../crdt/bytes.js';
 import { type CrdtObject, decodeObject, encodeObject } from '../crdt/crdt-object.js';
@@ -30,7 +31,12 @@ import type { ReplicaSet } from '../replicas/replica-set.js';
 import type { StoredReplica } from '../replicas/stored-replica.js';
 import { LostDots, type SeenShard } from './lost-dots.js';
 
-export type WatchedKeys = { readonly bucketId: BucketId; readonly prefix: Buffer; readonly isExact: boolean };
+export type WatchedKeys = {
+  readonly bucketId: BucketId;
+  readonly prefix: Buffer;
+  readonly isExact: boolean;
+  readonly filter?: WildcardFilter | undefined;
+};
 export type FoundKey = { readonly key: Buffer; readonly object: CrdtObject };
 
 export type FoundShard = {
@@ -228,7 +234,7 @@ export class WatchedReplicas {
 
   /** Reads one page of a full listing. The clocks are taken first, so that the page reflects every dot in them. */
   private async page({
-    keys: { bucketId, prefix, isExact },
+    keys: { bucketId, prefix, isExact, filter },
     shards: asked,
     after = emptyBytes,
   }: WatcherPosition): Promise<Found> {
@@ -239,7 +245,9 @@ export class WatchedReplicas {
     });
     if (shards.length === 0) return nothing;
     const wanted = new Set(shards.map(({ shardId }) => shardId));
-    const page = await scanKeyRange(store, bucketId, after, (key) => wanted.has(places.shardOf({ key })), {
+    const accept = (key: Buffer): boolean => filter?.matches(key) !== false && wanted.has(places.shardOf({ key }));
+    const page = await scanKeyRange(store, bucketId, after, accept, {
+      ...(filter && { budget: new PageBudget() }),
       ...{ keys: maxKeys, bytes: maxBytes, keysOnly: false },
       ...{ gte: prefix, lt: isExact ? keyAfter(prefix) : prefixEnd(prefix) },
     });
@@ -256,7 +264,7 @@ type ChangedKeys = { readonly keys: readonly ObjectKey[]; readonly seen: Version
 /** Finds the watched keys that were written by dots beyond `known`. */
 function newsOf(
   { copy, events }: StoredReplica,
-  { bucketId, prefix, isExact }: WatchedKeys,
+  { bucketId, prefix, isExact, filter }: WatchedKeys,
   known: VersionVector,
 ): ChangedKeys {
   const seen = copy.clock.base;
@@ -269,7 +277,7 @@ function newsOf(
     missing--;
     if (of.bucketId !== bucketId) return;
     const isSelected = isExact ? of.key.equals(prefix) : of.key.subarray(0, prefix.length).equals(prefix);
-    if (isSelected) keys.set(nameOf(of), { bucketId, key: Buffer.from(of.key) });
+    if (isSelected && filter?.matches(of.key) !== false) keys.set(nameOf(of), { bucketId, key: Buffer.from(of.key) });
   });
   return { keys: [...keys.values()], seen, isForgotten: missing > 0 };
 }
@@ -315,10 +323,14 @@ function mergedPages(all: readonly Found[]): Found {
   return { keys: told, shards: all.flatMap(({ shards }) => shards), last };
 }
 
+/** In place of the flag `isExact`: a filter follows. From feature level 15. */
+const withFilter = 2;
+
 function writeAsked(writer: ByteWriter, { keys, shards, after }: WatcherPosition): void {
   writer.count(keys.bucketId);
   writer.piece(keys.prefix);
-  writer.u8(keys.isExact ? 1 : 0);
+  writer.u8(keys.filter === undefined ? Number(keys.isExact) : withFilter);
+  if (keys.filter !== undefined) writer.piece(Buffer.from(keys.filter.text));
   writer.u8(after === undefined ? 0 : 1);
   writer.piece(after ?? emptyBytes);
   writer.count(shards.length);
@@ -330,7 +342,10 @@ function writeAsked(writer: ByteWriter, { keys, shards, after }: WatcherPosition
 
 function readAsked(reader: ByteReader): WatcherPosition {
   const bucketId = reader.count() as BucketId;
-  const keys = { bucketId, prefix: Buffer.from(reader.piece()), isExact: reader.u8() === 1 };
+  const prefix = Buffer.from(reader.piece());
+  const kind = reader.u8();
+  const filter = kind === withFilter ? WildcardFilter.ofText(reader.piece().toString()) : undefined;
+  const keys = { bucketId, prefix, isExact: kind === 1, filter };
   const isPage = reader.u8() === 1;
   const after = Buffer.from(reader.piece());
   const shards: { shardId: ShardId; seen: VersionVector }[] = [];

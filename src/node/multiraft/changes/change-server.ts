@@ -33,6 +33,7 @@ import {
   changesSubject,
   decodeChangesRequest,
   encodeChangesAnswer,
+  filterIn,
   type ResetReason,
   type ShardChange,
   type ShardChanges,
@@ -150,6 +151,8 @@ export class ChangeServer {
     let request: ChangesRequest;
     try {
       request = decodeChangesRequest(payload);
+      // This throws for an invalid filter.
+      filterIn(request);
     } catch {
       this.parts.logger.warn({}, 'dropped a malformed request for changes');
       return;

@@ -22,6 +22,7 @@ import type { Bus } from '../../../protocol/transport/index.js';
 import {
   type ChangesAnswer,
   type ChangesRequest,
+  filterIn,
   hasNews,
   type VersionPage,
   type VersionQuery,
@@ -79,6 +80,7 @@ export class VersionServer {
     const { after, retainedUpTo, isNewestOnly, withoutValues, maxCount } = query;
     const read = {
       ...{ after, retainedUpTo, isNewestOnly, withoutValues, maxCount, prefix, isExact },
+      filter: filterIn(request),
       bucketId: request.bucketId as BucketId,
       maxBytes: Math.min(capacity, maxPageBytes),
     };

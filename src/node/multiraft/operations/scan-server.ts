@@ -20,6 +20,7 @@ import {
   messageOf,
   RingraftError,
   type ShardId,
+  userKeyOf,
 } from '../../../base/index.js';
 import { ringHash } from '../../../protocol/ring/index.js';
 import {
@@ -34,6 +35,7 @@ import {
   codeNumber,
   decodeScanRequest,
   encodeScanPage,
+  filterIn,
   responseNeedsWords,
   type ScanPage,
   type ScanRequest,
@@ -61,7 +63,7 @@ const maxPageKeys = 10_000;
  * earlier expiry, and stays hidden.
  */
 const neverMs = 1;
-/** The assumed fraction of index entries that match the key prefix of a find. */
+/** The assumed fraction of index entries that match the key prefix of a find, or the filter of a scan. */
 const prefixShare = 1 / 16;
 const shownKeyBytes = 200;
 
@@ -260,7 +262,10 @@ export class ScanServer {
     if (request.query != null) throw new RingraftError('BAD_REQUEST', 'a snapshot has no indexes');
     const { view, atMs, share } = this.parts.scanSnapshots.use(id, request.bucketId);
     const range = { gte: request.gte, lt: request.lt.length === 0 ? undefined : request.lt };
-    const query = { ...this.pageOf(request, budget, atMs), ...range, share, accept: () => true };
+    const filter = filterIn(request);
+    const accept = (key: Buffer): boolean => filter === undefined || filter.matches(userKeyOf(key));
+    const selected = { accept, share: share * (filter === undefined ? 1 : prefixShare) };
+    const query = { ...this.pageOf(request, budget, atMs), ...range, ...selected };
     view.scan(query, (error, { pairs, more, resumeAfter }) => {
       if (error !== undefined) answer(failure('CORRUPT', messageOf(error)));
       else answer({ ...emptyPage([]), pairs: [...pairs], more, resumeAfter });
@@ -320,13 +325,15 @@ export class ScanServer {
     }
     const { store, clock, maps, groups } = this.parts;
     const prefix = request.query?.prefix ?? emptyBytes;
+    const filter = filterIn(request);
     const isAsked = (key: Buffer): boolean =>
+      (filter === undefined || filter.matches(userKeyOf(key))) &&
       (prefix.length === 0 || prefix.equals(key.subarray(0, prefix.length))) &&
       confirmed.has(maps.shardAt(ringHash(key)));
     const page = {
       ...this.pageOf(request, budget, clock.wallMs()),
       accept: isAsked,
-      share: Math.min(1, confirmed.size / groups.size) * (prefix.length > 0 ? prefixShare : 1),
+      share: Math.min(1, confirmed.size / groups.size) * (prefix.length > 0 || filter !== undefined ? prefixShare : 1),
     };
     const readFrom = [...confirmed.values()].map(({ group }) => group);
     const isWhole = (): boolean => asked === undefined || this.queries.hasAll(readFrom, asked);

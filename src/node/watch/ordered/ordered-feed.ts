@@ -146,7 +146,9 @@ export class OrderedFeed {
     tail.trim(this.parts.maxBytes());
     for (const version of page.versions) {
       tail.add(version);
-      for (const waiter of [...this.waiters.of(version.key)]) this.wake(waiter);
+      for (const waiter of [...this.waiters.of(version.key)]) {
+        if (waiter.selection.filter?.matches(version.key) !== false) this.wake(waiter);
+      }
     }
     if (page.head.vanishedAt > this.last.shardRevision) this.wakeAll();
     this.last = endOf(page);

@@ -127,8 +127,13 @@ export class OrderedRequest {
       if (page.isDiverged) this.reset('diverged');
       else if (this.query.versions === undefined && this.mayHaveMissed(page)) this.reset('expired');
       else {
+        const from = this.position.after;
         const isCaughtUp = this.take(page);
-        if (isCaughtUp || this.query.events.count > 0 || clock.nowMs() >= endsMs) return this.told(page, isCaughtUp);
+        const { events, selection, turns } = this.query;
+        // A filter that few keys match would otherwise keep the request's read slot for the whole bucket.
+        if (selection.filter !== undefined) turns.spend(page.upTo - from);
+        const isSpent = selection.filter !== undefined && turns.isSpent();
+        if (isCaughtUp || events.count > 0 || isSpent || clock.nowMs() >= endsMs) return this.told(page, isCaughtUp);
       }
     }
   }

@@ -55,6 +55,7 @@ export class VersionRequests {
     const answer = await questions.ask(node, {
       ...{ shards: [shardId], since: [], waitMs, isFresh: waitMs === 0, removals: false, isOver: false, versions },
       ...{ bucketId: bucket.id, prefix: storedKeyIn(bucket, selection.prefix), isExact: selection.isExact },
+      ...(selection.filter && { filter: selection.filter.text }),
     });
     if (answer?.versions) leaders.noteRight(shardId, node);
     else if (answer === undefined || answer.notLed.length > 0)

@@ -25,6 +25,7 @@ import {
   Mark,
   type VersionPage,
   type VersionQuery,
+  type WildcardFilter,
 } from '../../../protocol/wire/index.js';
 import type { Engine } from '../../engine/index.js';
 import { dataKey, userKeyOfDataKey } from '../records/keys.js';
@@ -48,6 +49,7 @@ export type VersionRead = Pick<
   readonly bucketId: BucketId;
   readonly prefix: Buffer;
   readonly isExact: boolean;
+  readonly filter?: WildcardFilter | undefined;
   readonly maxBytes: number;
 };
 
@@ -73,10 +75,11 @@ const smallBytes = 16 * 1024;
 /** The keys with a prefix are read directly if there are at most this many, instead of searching the index for them. */
 const maxDirectKeys = 256;
 
-function selectorOf({ prefix, isExact }: VersionRead): (key: Buffer) => boolean {
+function selectorOf({ prefix, isExact, filter }: VersionRead): (key: Buffer) => boolean {
   const wanted = userKeyOf(prefix);
   return (key) =>
-    isExact ? key.equals(wanted) : key.length >= wanted.length && wanted.compare(key, 0, wanted.length) === 0;
+    (isExact ? key.equals(wanted) : key.length >= wanted.length && wanted.compare(key, 0, wanted.length) === 0) &&
+    filter?.matches(key) !== false;
 }
 
 const withoutValue = (version: KeyVersion): KeyVersion => ({ ...version, value: emptyBytes });
@@ -173,7 +176,10 @@ export class VersionReader {
     const { engine } = this.parts;
     const [isSelected, check] = [selectorOf(read), new PairCheck(engine)];
     const own = prefix.subarray(0, orderedPrefixBytes);
-    const perRead = Math.min(entriesPerRead, own.length === prefix.length ? read.maxCount : entriesPerRead);
+    const perRead = Math.min(
+      entriesPerRead,
+      own.length === prefix.length && read.filter === undefined ? read.maxCount : entriesPerRead,
+    );
     for await (const pairs of pages(engine, orderRange(ringHash(own), bucketId, after, last), perRead)) {
       await check.check(pairs);
       const entries = pairs
@@ -187,7 +193,8 @@ export class VersionReader {
   private async entriesByKey(read: VersionRead, last: number): Promise<readonly Indexed[] | undefined> {
     const { bucketId, prefix, isExact, after } = read;
     if (!isExact && (prefix.length === orderedPrefixBytes || last - after <= maxEntries)) return undefined;
-    const keys = isExact ? [prefix] : await this.keysWith(bucketId, prefix);
+    const all = isExact ? [prefix] : await this.keysWith(bucketId, prefix);
+    const keys = all?.filter((key) => read.filter?.matches(userKeyOf(key)) !== false);
     if (keys === undefined) return undefined;
     const records = await this.recordsOf(bucketId, keys);
     const entries: Indexed[] = [];

@@ -9,6 +9,7 @@ export const keys: Command = advisedRead({
   builder: (parser) =>
     withListing(parser)
       .example('$0 keys user/', 'list the keys with the prefix user/')
+      .example("$0 keys --filter 'orders.*.open'", 'the nodes send only the keys that match')
       .example('$0 keys user/ | wc -l', 'the output is one key per line')
       .example('$0 keys user/ -o json', 'include the revisions'),
   run: (context, args) => list(context, args, { keysOnly: true, output: context.args.output ?? 'raw' }),

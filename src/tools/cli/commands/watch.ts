@@ -2,20 +2,25 @@
 import { isUtf8 } from 'node:buffer';
 import { RingraftError } from '../../../base/index.js';
 import { parseCount } from '../../../base/text/index.js';
-import type { ChangePage } from '../../../client/connection/index.js';
+import type { ChangePage, Watched } from '../../../client/connection/index.js';
 import { exitCodes, inOneLine, write } from '../../terminal/index.js';
 import { type Arguments, type Command, optionalText } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import { runFor } from '../parts/change-command.js';
 import { changeLine, reportWatchEvent } from '../parts/change-output.js';
+import { filterOf, withFilter } from '../parts/key-filter.js';
 import { prefixOf, withPrefix } from '../parts/prefix.js';
 import { warnOfPattern } from '../parts/prefix-hints.js';
 import { shownKey } from '../parts/shown.js';
 import { SinceFile } from '../parts/since-file.js';
 
-function watchedKeys(context: Context, args: Arguments): { readonly prefix: Buffer; readonly isExact: boolean } {
+function watchedKeys(context: Context, args: Arguments): Omit<Watched, 'bucket'> {
   const { prefix } = prefixOf(context, args);
   const key = optionalText(args, 'key');
+  const filter = filterOf(args);
+  if (filter !== undefined && key !== undefined)
+    throw new RingraftError('BAD_REQUEST', 'give --filter, or --key, not both');
+  if (filter !== undefined) return { prefix: filter.narrowed(prefix), isExact: false, filter: filter.text };
   if (key === undefined) return { prefix: prefix ?? Buffer.alloc(0), isExact: false };
   if (prefix === undefined) return { prefix: context.key(key), isExact: true };
   throw new RingraftError('BAD_REQUEST', 'give a prefix, or --key, not both');
@@ -87,7 +92,7 @@ export const watch: Command = {
   command: 'watch [PREFIX]',
   describe: 'Watch keys for changes: prints the current keys first, and runs until Ctrl-C',
   builder: (parser) =>
-    withPrefix(parser)
+    withFilter(withPrefix(parser))
       .option('key', { type: 'string', requiresArg: true, describe: 'Watch only this key' })
       .option('since-file', {
         type: 'string',

@@ -11,7 +11,7 @@ export type TypedOption = { readonly name: string; readonly value: string | unde
  * that is an error. For all other options the last value overrides earlier ones, such as those of a shell alias.
  */
 const selectors = [
-  ...['prefix', 'key', 'value', 'field', 'lease', 'revision', 'rank', 'from-file', 'exec'],
+  ...['prefix', 'filter', 'key', 'value', 'field', 'lease', 'revision', 'rank', 'from-file', 'exec'],
   ...['from', 'to', 'at', 'as', 'id', 'source', 'from-nats-kv', 'redis-database', 'zones'],
 ];
 

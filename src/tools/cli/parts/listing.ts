@@ -7,6 +7,7 @@ import { type Arguments, flag, optionalText } from '../frame/command.js';
 import type { Context } from '../frame/context.js';
 import type { Output } from '../frame/outputs.js';
 import type { Argv } from '../frame/yargs.js';
+import { filterOption, withFilter } from './key-filter.js';
 import { prefixOf, withPrefix } from './prefix.js';
 import { explainEmptyList } from './prefix-hints.js';
 import { availableOption, scanLevel } from './scan-level.js';
@@ -56,7 +57,7 @@ async function printItems(
 
 /** Adds the listing options to a command that declares `[PREFIX]`. */
 export const withListing = (parser: Argv): Argv =>
-  withPages(withBounds(withPrefix(parser)))
+  withPages(withBounds(withFilter(withPrefix(parser))))
     .option('limit', { alias: 'n', type: 'string', requiresArg: true, describe: 'Maximum number of results' })
     .option('available', availableOption)
     .option('snapshot', snapshotOption)
@@ -73,6 +74,7 @@ export async function list(context: Context, args: Arguments, { keysOnly, output
     ...scanLevel(context, args),
     ...snapshotOf(context, args),
     ...prefixOf(context, args),
+    ...filterOption(args),
     ...boundsOf(context, args),
     // Request one extra item to find out whether more follow.
     ...(limitText === undefined ? {} : { limit: limit + 1 }),

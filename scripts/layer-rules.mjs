@@ -169,7 +169,7 @@ export const allowed = {
     'tools/backup-targets',
     'tools/import-export',
   ],
-  'tools/health': ['base', 'client/direct', 'protocol/wire'],
+  'tools/health': ['base', 'base/text', 'client/direct', 'protocol/ring', 'protocol/wire'],
   'tools/ring-view': ['base', 'base/text', 'protocol/config', 'protocol/ring', 'protocol/wire', 'tools/terminal'],
   'tools/local-cluster': [
     'base',

@@ -71,8 +71,8 @@ t.test('the exporter has the metrics of all nodes and of the cluster', async (t)
 
 t.test('the console serves its page, and shows a healthy cluster', async (t) => {
   t.match(await (await fetch(ui.url)).text(), '<title>Ringraft');
-  const look = await untilEvent<PollResult>('looks', 'look', (seen) => seen.cluster?.isWell === true);
-  t.equal(look.cluster?.sentence, 'All is well: 3 nodes, 2 shards, each with a leader.');
+  const look = await untilEvent<PollResult>('looks', 'look', (seen) => seen.cluster?.health === 'healthy');
+  t.equal(look.cluster?.sentence, 'Healthy: 3 nodes are up, and all 2 shards have a leader.');
 });
 
 t.test('the console writes, lists and watches keys', async (t) => {
@@ -155,9 +155,14 @@ t.test('a finished backup shows in status, the metrics and the console, and leav
 t.test('both show a node that died, and end at Ctrl-C', async (t) => {
   await cluster.signal('n3', 'SIGKILL');
   t.match(await scrape(), /^ringraft_up\{.*node="n3".*\} 0$/m);
-  // The console shows the node as silent before the cluster judges it dead.
-  const isDegraded = ({ cluster: seen }: PollResult): boolean =>
-    seen?.isWell === false && seen.nodes.some(({ id, state }) => id === 'n3' && state !== 'up');
-  await t.resolves(untilEvent('looks', 'look', isDegraded), 'the console shows the cluster as degraded');
+  const sentence =
+    'Degraded: n3 is down. Reads and writes work; one more failure would stop 2 shards and the system shard. ' +
+    'There is no spare node to replace n3.';
+  const { cluster: seen } = await untilEvent<PollResult>('looks', 'look', (look) => look.cluster?.sentence === sentence);
+  t.match(seen, { health: 'degraded', nodes: [{}, {}, { state: 'down', canBeReplaced: false }] });
+  await until('kvctl status begins with the same sentence', async () => {
+    const { code, stdout } = await cluster.kvctl(['status']);
+    return code === 1 && stdout.toString().startsWith(`${sentence}\n`);
+  });
   t.same([await exporter.stop(), await ui.stop()], [130, 130]);
 });

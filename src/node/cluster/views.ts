@@ -60,6 +60,18 @@ function moveView(shard: MapShard, manager: Manager, nowMs: number): MoveView {
   };
 }
 
+/** What will become of the replicas of a node that is not alive, if it stays away. */
+function outlookOf(node: NodeId, map: ClusterMap, watch: NodeWatch): string {
+  const isAlive = (id: NodeId): boolean => watch.sightOf(id).state === 'alive';
+  if (receivers(map).filter(({ id }) => isAlive(id)).length < map.replication) {
+    return 'there is no spare node for its replicas';
+  }
+  const isStuck = (homes: readonly NodeId[]): boolean => homes.includes(node) && 2 * homes.filter(isAlive).length <= homes.length;
+  if (map.shards.map(replicaNodesOf).some(isStuck)) return 'its replicas cannot be moved where their shard has no majority';
+  const leftMs = Math.max(0, map.settings.downAfterMs - watch.sightOf(node).forMs);
+  return `its replicas are moved elsewhere in ${Math.ceil(leftMs / 1000)} s`;
+}
+
 function problemsOf(map: ClusterMap, watch: NodeWatch): readonly string[] {
   const problems: string[] = [];
   const up = receivers(map);
@@ -72,12 +84,9 @@ function problemsOf(map: ClusterMap, watch: NodeWatch): readonly string[] {
     );
   }
   for (const { id, condition } of map.nodes) {
-    const { state, forMs } = watch.sightOf(id);
+    const { state } = watch.sightOf(id);
     if (condition === 'down') problems.push(`${id} is down`);
-    else if (condition === 'up' && state !== 'alive') {
-      const left = Math.max(0, map.settings.downAfterMs - forMs);
-      problems.push(`${id} is ${state}; its replicas are moved elsewhere in ${Math.ceil(left / 1000)} s`);
-    }
+    else if (condition === 'up' && state !== 'alive') problems.push(`${id} is ${state}; ${outlookOf(id, map, watch)}`);
   }
   return problems;
 }

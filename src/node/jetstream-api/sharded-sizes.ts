@@ -25,15 +25,16 @@ export class ShardedSizes {
 
   /** Resolves with lower bounds if the bucket is too large to measure, or a shard cannot be read. */
   async of({ id, name }: Pick<MapBucket, 'id' | 'name'>): Promise<BucketSize> {
-    const { client, clock, shared } = this;
-    for (const [other, { untilMs }] of shared) if (untilMs <= clock.nowMs()) shared.delete(other);
-    const measure = (maxKeys: number) => measureBucket(client, name, { clock, timeoutMs, maxKeys });
+    const { shared } = this;
+    const nowMs = this.clock.nowMs();
+    for (const [other, { untilMs }] of shared) if (untilMs <= nowMs) shared.delete(other);
+    const measure = (maxKeys: number) => measureBucket(this.client, name, { clock: this.clock, timeoutMs, maxKeys });
     if (!shared.has(id)) {
       const first = await measure(maxFreshKeys);
       if (first.isComplete || first.keys < maxFreshKeys) return first;
       if (!shared.has(id)) {
         const size = measure(maxMeasuredKeys).then((all) => (all.isComplete || all.keys > first.keys ? all : first));
-        shared.set(id, { size, untilMs: clock.nowMs() + sharedForMs });
+        shared.set(id, { size, untilMs: nowMs + sharedForMs });
       }
     }
     return (shared.get(id) as SharedSize).size;

@@ -4,10 +4,7 @@
  */
 
 import { type NodeId, systemShardId } from '../../base/index.js';
-import { counted } from '../../base/text/index.js';
-import { movesLeft } from '../../client/admin/index.js';
 import type {
-  ClusterMap,
   ClusterMapAnswer,
   ClusterView,
   MapBucket,
@@ -15,8 +12,9 @@ import type {
   MapNode,
   MoveView,
 } from '../../protocol/wire/index.js';
-import type { SurveyedNode } from '../health/index.js';
+import type { Availability, SurveyedNode } from '../health/index.js';
 import {
+  judgeAvailability,
   judgeBackup,
   judgeCluster,
   judgeMajorities,
@@ -24,7 +22,9 @@ import {
   judgeRecovery,
   lastBackupOf,
   reportedLeaders,
+  replacementOf,
   shardsWithoutLeader,
+  verdictOf,
 } from '../health/index.js';
 import type {
   ClusterSummary,
@@ -52,8 +52,8 @@ export type Seen = ClusterMapAnswer & {
 
 const ringSize = 2 ** 32;
 
-/** The leaders that the replicas report take precedence, because those in one node's map response may be stale. */
-function shardsOf({ map, leaders, nodes }: Seen): readonly ShardSummary[] {
+/** The leaders are those that claim to lead, because one node's map response may name a leader that has died. */
+function shardsOf({ map, nodes }: Seen): readonly ShardSummary[] {
   const told = reportedLeaders(map, nodes);
   return map.shards.map(({ id, arcStart, arcEnd, replicas, leaving }, at) => {
     return {
@@ -62,12 +62,12 @@ function shardsOf({ map, leaders, nodes }: Seen): readonly ShardSummary[] {
       end: arcEnd / ringSize,
       replicas: replicas.map(({ nodeId }) => nodeId),
       leaving,
-      leader: told[at] ?? leaders[at] ?? null,
+      leader: told[at] ?? null,
     };
   });
 }
 
-function nodeNews({ status, state, id }: SurveyedNode, { map, view, rates }: Seen): NodeSummary {
+function nodeNews({ status, state, id }: SurveyedNode, { map, nodes, view, rates }: Seen, availability: Availability): NodeSummary {
   const entry = map.nodes.find((node) => node.id === id) as MapNode;
   const managed = view?.nodes.find((node) => node.id === id);
   const rate = rates.get(id);
@@ -78,6 +78,7 @@ function nodeNews({ status, state, id }: SurveyedNode, { map, view, rates }: See
     state,
     condition: managed?.condition ?? entry.condition,
     leaving: managed?.leaving ?? 0,
+    canBeReplaced: replacementOf(id, map, nodes, availability) === 'possible',
     replicas: onRing?.length ?? null,
     leaders: onRing?.filter(({ role }) => role === 'leader').length ?? null,
     operationsPerSecond: rate === undefined ? null : Math.floor(rate.reads + rate.writes),
@@ -115,8 +116,9 @@ const busyNews = ({ keys, advice }: BusyKeys): HotKeysSummary => ({
   advice,
 });
 
-const moveNews = ({ shardId, from, to, phase, progress }: MoveView): MoveSummary => ({
+const moveNews = ({ shardId, from, to, phase, progress }: MoveView, { shards }: Availability): MoveSummary => ({
   ...{ shard: shardId, from, to, phase },
+  isBlocked: shards.some(({ shard, state }) => shard.id === shardId && state === 'noMajority'),
   part: progress === null ? null : Math.min(1, progress.matchIndex / Math.max(1, progress.lastIndex)),
 });
 
@@ -138,31 +140,23 @@ function findingsOf(seen: Seen, leaders: readonly (NodeId | null)[], words: Form
   return told.filter(({ text }, at) => told.findIndex((other) => other.text === text) === at);
 }
 
-function sentenceOf({ nodes, shards }: ClusterMap, findings: readonly Finding[], moving: number): string {
-  const [first, ...others] = findings.filter(({ severity }) => severity === 'problem');
-  if (first !== undefined) return `Not well: ${first.text}${others.length === 0 ? '' : `, and ${others.length} more`}.`;
-  const size = `${counted(nodes.length, 'node')}, ${counted(shards.length, 'shard')}, each with a leader`;
-  const moves = moving === 0 ? '' : ` ${counted(moving, 'replica')} to be moved.`;
-  const { length } = findings.filter(({ severity }) => severity === 'warning');
-  const warnings = length === 0 ? '' : ` ${counted(length, 'thing')} to look at.`;
-  return `All is well: ${size}.${moves}${warnings}`;
-}
-
 export function clusterNews(seen: Seen, words: FormatFinding): ClusterSummary {
   const { map, nodes, view, changes, busy } = seen;
   const shards = shardsOf(seen);
   const leaders = shards.map(({ leader }) => leader as NodeId | null);
   const findings = findingsOf(seen, leaders, words);
+  const availability = judgeAvailability(map, nodes);
+  const { state, sentence } = verdictOf(map, nodes);
   return {
     cluster: map.cluster,
     manager: view?.manager ?? null,
-    isWell: findings.every(({ severity }) => severity !== 'problem'),
-    sentence: sentenceOf(map, findings, view === undefined ? 0 : movesLeft(view)),
+    health: state,
+    sentence,
     findings,
-    nodes: nodes.map((node) => nodeNews(node, seen)),
+    nodes: nodes.map((node) => nodeNews(node, seen, availability)),
     shards,
     buckets: map.buckets.filter(({ isRemoved }) => !isRemoved).map(bucketNews),
-    moves: (view?.moves ?? []).map(moveNews),
+    moves: (view?.moves ?? []).map((move) => moveNews(move, availability)),
     waitingMoves: view?.waitingMoves ?? 0,
     busy: busyNews(busy),
     lately: changes.map(({ atMs, summary }) => ({ atMs, text: summary })),

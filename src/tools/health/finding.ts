@@ -88,7 +88,7 @@ export type ClusterFinding =
   | Found<
       'nodeUnwell',
       'problem',
-      OfNode & { condition: NodeCondition; liveness: Liveness; lastHeardAgoMs: number | null }
+      OfNode & { condition: NodeCondition; liveness: Liveness; lastHeardAgoMs: number | null; isBeingReplaced?: true }
     >
   | Found<'noLeader', 'problem', { shards: readonly ShardId[] }>
   /** The node leads `count` shards whose replicas differ. */

@@ -1,3 +1,4 @@
+export { type Availability, judgeAvailability, replacementOf } from './availability.js';
 export { bucketUsageOf, type UsedOfBucket } from './bucket-use.js';
 export { isNodeHealthy, judgeCluster, shardsWithoutLeader } from './cluster.js';
 export {
@@ -41,3 +42,4 @@ export {
 } from './restart.js';
 export { judgeShard, memberOf, type SeenReplica } from './shard.js';
 export { leaderAmong, type NodeState, replicaOf, type SurveyedNode, survey } from './survey.js';
+export { type Verdict, verdictOf } from './verdict.js';

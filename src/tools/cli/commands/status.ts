@@ -1,5 +1,5 @@
 /** kvctl status: the health of the cluster: which nodes run, which lead shards, and how far followers lag. */
-import { highest, isRingraftError, type NodeId } from '../../../base/index.js';
+import { highest, type NodeId } from '../../../base/index.js';
 import { formatBytes, shortList } from '../../../base/text/index.js';
 import { checkCredentials } from '../../../client/connection/index.js';
 import type { ComparedDiskSpeed, LastBackup, NodeStatus, ReplicaDifference } from '../../../protocol/wire/index.js';
@@ -19,6 +19,10 @@ import {
   type RecoveryFinding,
   type ReplicaBacklog,
   rebuildingOf,
+  type SurveyedNode,
+  survey,
+  type Verdict,
+  verdictOf,
   waitingCopiesOf,
 } from '../../health/index.js';
 import { readState, serverText } from '../../local-cluster/index.js';
@@ -68,10 +72,23 @@ type NodeRow = {
 
 type Differing = Pick<ReplicaDifference, 'sides' | 'isDecided'> & { readonly shardId: number };
 
-async function nodeRow(context: Context, id: NodeId, pid: number | null): Promise<NodeRow> {
-  const client = await context.connect();
-  try {
-    const status = await client.nodeStatus(id, Math.min(2000, context.timeoutMs));
+function nodeRow({ id, status }: SurveyedNode, pid: number | null): NodeRow {
+  if (status === undefined) {
+    const nothing = { memoryBytes: null, replicas: 0, leaders: 0, maxLagEntries: 0, walBytes: null };
+    return {
+      id,
+      running: false,
+      pid,
+      ...nothing,
+      diskSpeed: null,
+      disk: null,
+      engine: null,
+      damaged: [],
+      rebuilding: 0,
+      waitingCopies: null,
+      differing: [],
+    };
+  }
     const leading = status.shards.filter(({ role }) => role === 'leader');
     const unusable = status.shards.filter(
       ({ role, lastIndex }) => role === 'damaged' || (role === 'learner' && lastIndex === 0),
@@ -104,29 +121,14 @@ async function nodeRow(context: Context, id: NodeId, pid: number | null): Promis
       ...(status.credentials && { credentials: status.credentials }),
       ...(status.lastBackup === undefined ? {} : { lastBackup: status.lastBackup }),
     };
-  } catch (error) {
-    if (!isRingraftError(error, 'UNREACHABLE') && !isRingraftError(error, 'TIMEOUT')) throw error;
-    const nothing = { memoryBytes: null, replicas: 0, leaders: 0, maxLagEntries: 0, walBytes: null };
-    return {
-      id,
-      running: false,
-      pid,
-      ...nothing,
-      diskSpeed: null,
-      disk: null,
-      engine: null,
-      damaged: [],
-      rebuilding: 0,
-      waitingCopies: null,
-      differing: [],
-    };
-  }
 }
 
 type Found = {
   readonly cluster: string;
   readonly natsUrl: string | null;
+  /** Decides the exit code. Unlike the verdict, it counts a stopped drained node and a replica that is being moved. */
   readonly healthy: boolean;
+  readonly verdict: Verdict;
   /** The number of shards without a leader. */
   readonly leaderless: number;
   /** Lost majorities, and the remaining steps of a forced recovery. Absent if there are none. */
@@ -156,10 +158,11 @@ async function look(context: Context): Promise<Found> {
   const client = await context.connect();
   const { map, leaders } = await mapWithLeaders(client, context.timeoutMs);
   const pids = new Map(local?.nodes.map(({ id, pid }) => [id, pid]));
-  const [credentials, nodes] = await Promise.all([
+  const [credentials, surveyed] = await Promise.all([
     checkCredentials(context.login, context.clock),
-    Promise.all(map.nodes.map(({ id }) => nodeRow(context, id, pids.get(id) ?? null))),
+    survey(client, map.nodes.map(({ id }) => id), context.timeoutMs),
   ]);
+  const nodes = surveyed.map((node) => nodeRow(node, pids.get(node.id) ?? null));
   const expiring = judgeCredentials([...nodes, { id: 'kvctl', credentials }]);
   const lastBackup = lastBackupOf(nodes);
   const leaderless = leaders.filter((leader) => leader === null).length;
@@ -169,6 +172,7 @@ async function look(context: Context): Promise<Found> {
     cluster: map.cluster,
     natsUrl: local === undefined ? null : serverText(local),
     healthy: leaderless === 0 && nodes.every(isWell) && recovery.every(({ severity }) => severity !== 'problem'),
+    verdict: verdictOf(map, surveyed),
     leaderless,
     ...(recovery.length > 0 && {
       recovery: recovery.map((finding) => ({ ...finding, message: findingText(finding) })),
@@ -255,6 +259,11 @@ function backupLine(lastBackup: Found['lastBackup'], colors: Colors): string {
   return finding.severity === 'warning' ? warningLines([findingText(finding)], colors) : `${findingText(finding)}\n`;
 }
 
+function verdictLine({ state, sentence }: Verdict, colors: Colors): string {
+  const color = { healthy: colors.green, degraded: colors.yellow, down: colors.red }[state];
+  return `${sentence.replace(/^\w+:/, (word) => color(word))}\n`;
+}
+
 function drawn(found: Found, withShards: boolean, colors: Colors): string {
   const { cluster, leaderless, nodes, shards, lastBackup, expiryWarnings } = found;
   const led = `${shards.length - leaderless} of ${shards.length} shards have a leader`;
@@ -266,6 +275,7 @@ function drawn(found: Found, withShards: boolean, colors: Colors): string {
     ...judgeRollback(id, rebuilding, rollbacksFound),
   ]);
   return [
+    verdictLine(found.verdict, colors),
     `cluster ${cluster}, ${led}\n`,
     drawNodes(nodes, colors),
     engineLine(nodes),

@@ -9,11 +9,11 @@ type Finding = BackupFinding | ClusterFinding | NodeFinding;
 type UnhealthyNode = Extract<ClusterFinding, { readonly type: 'nodeUnwell' }>;
 type PartlyReachable = Extract<NodeFinding, { readonly type: 'heardBySome' }>;
 
-function unwellText({ node, condition, liveness, lastHeardAgoMs }: UnhealthyNode): string {
+function unwellText({ node, condition, liveness, lastHeardAgoMs, isBeingReplaced }: UnhealthyNode): string {
   if (liveness === 'alive') return `${node} is ${condition} in the map, but alive`;
   const heard = lastHeardAgoMs === null ? 'never heard' : `heard ${formatAge(lastHeardAgoMs)} ago`;
   const what = { suspect: 'suspect', dead: 'dead', left: 'stopped', unknown: 'not known to the manager' }[liveness];
-  return `${node} is ${what}${condition === 'down' ? ' and being replaced' : ''} (${heard})`;
+  return `${node} is ${what}${isBeingReplaced ? ' and being replaced' : ''} (${heard})`;
 }
 
 function noLeaderText(ids: readonly number[]): string {

@@ -11,6 +11,8 @@ export type NodeSummary = {
   readonly condition: 'up' | 'draining' | 'drained' | 'down';
   /** The number of replicas that the node still has to hand over. */
   readonly leaving: number;
+  /** Whether the node's replicas can move to other nodes. That takes a manager, a spare node and majorities. */
+  readonly canBeReplaced: boolean;
   /** This field and the following ones are null if the node does not respond or does not report them. */
   readonly replicas: number | null;
   readonly leaders: number | null;
@@ -39,6 +41,8 @@ export type MoveSummary = {
   readonly from: readonly string[];
   readonly to: readonly string[];
   readonly phase: 'waiting' | 'copying' | 'swapping' | 'cleaning';
+  /** The shard has no majority, so the move cannot go on. */
+  readonly isBlocked: boolean;
   /** The progress from 0 to 1, or null if it is not known yet. */
   readonly part: number | null;
 };
@@ -62,8 +66,8 @@ export type ClusterSummary = {
   readonly cluster: string;
   /** Null if no manager responds. */
   readonly manager: string | null;
-  readonly isWell: boolean;
-  /** A one-sentence summary of the cluster's health. */
+  readonly health: 'healthy' | 'degraded' | 'down';
+  /** The verdict in words, as in `kvctl status`. */
   readonly sentence: string;
   readonly findings: readonly Finding[];
   readonly nodes: readonly NodeSummary[];

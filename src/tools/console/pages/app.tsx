@@ -3,6 +3,7 @@ import { useEffect } from 'preact/hooks';
 import { type Address, addressOf, useAddress } from './address.js';
 import { BucketsView } from './buckets-view.js';
 import { ClusterView } from './cluster-view.js';
+import { Health, HealthMark, healthOf } from './health.js';
 import { KeysView } from './keys-view.js';
 import { LocksView } from './locks-view.js';
 import { MirrorsView } from './mirrors-view.js';
@@ -26,12 +27,6 @@ const dataViews = new Map([
   ['slow', SlowView],
 ]);
 
-const stateOf = ({ cluster, failure }: Polls): 'unknown' | 'well' | 'unwell' => {
-  if (failure !== undefined) return 'unwell';
-  if (cluster === undefined) return 'unknown';
-  return cluster.isWell ? 'well' : 'unwell';
-};
-
 function View({ view, query, looks }: Address & { readonly looks: Polls }) {
   const { cluster } = looks;
   const Shown = dataViews.get(view);
@@ -39,7 +34,7 @@ function View({ view, query, looks }: Address & { readonly looks: Polls }) {
   const { buckets } = cluster;
   return (
     <>
-      {looks.failure === undefined ? null : <p class="failure">{looks.failure}</p>}
+      <Health looks={looks} isBrief />
       <Shown buckets={buckets} query={query} />
     </>
   );
@@ -49,9 +44,9 @@ export function App() {
   const { view, query } = useAddress();
   const looks = useLooks();
   const name = looks.cluster?.cluster;
-  const state = stateOf(looks);
+  const state = healthOf(looks);
   useEffect(() => {
-    document.title = `${state === 'unwell' ? '⚠ ' : ''}${name ?? 'Ringraft'}`;
+    document.title = `${state === 'healthy' || state === 'connecting' ? '' : '⚠ '}${name ?? 'Ringraft'}`;
   }, [name, state]);
   return (
     <>
@@ -59,12 +54,7 @@ export function App() {
         <a class="name" href={addressOf('')}>
           <img src="icon.svg" alt="" width="24" height="24" />
           <span>{name ?? 'Ringraft'}</span>
-          <span
-            class={`light ${state}`}
-            role="img"
-            aria-label={state}
-            title={looks.failure ?? looks.cluster?.sentence}
-          />
+          <HealthMark looks={looks} />
         </a>
         <nav>
           {views.map(({ name: each, title }) => (

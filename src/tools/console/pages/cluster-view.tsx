@@ -1,33 +1,12 @@
 /** The cluster view: health, ring, traffic, nodes, hot keys and recent changes. */
 import type { ClusterSummary } from '../messages/cluster.js';
 import { addressOf } from './address.js';
+import { Health } from './health.js';
 import { NodesTable } from './nodes-table.js';
 import type { Polls } from './polls.js';
 import { clockText, countText } from './quantities.js';
 import { Ring } from './ring.js';
 import { Traffic } from './traffic.js';
-
-function Health({ cluster, failure }: { readonly cluster: ClusterSummary; readonly failure: string | undefined }) {
-  const isWell = cluster.isWell && failure === undefined;
-  const [only, other] = cluster.findings.filter(({ severity }) => severity !== 'notice');
-  // If the only finding apart from notices is a problem, the headline already shows it.
-  const listed = cluster.findings.filter((one) => !(one === only && other === undefined && one.severity === 'problem'));
-  return (
-    <section class={`health ${isWell ? 'well' : 'unwell'}`}>
-      <h1>{failure === undefined ? cluster.sentence : 'The cluster cannot be seen at the moment.'}</h1>
-      {failure === undefined ? null : <p>{failure}. Below is what was seen last.</p>}
-      {listed.length === 0 ? null : (
-        <ul>
-          {listed.map(({ severity, text }) => (
-            <li key={text} class={severity}>
-              {text}
-            </li>
-          ))}
-        </ul>
-      )}
-    </section>
-  );
-}
 
 /** The table of hot keys. It is hidden when there is no traffic. */
 function BusyKeys({ keys, advice }: ClusterSummary['busy']) {
@@ -87,16 +66,20 @@ function Lately({ lately }: Pick<ClusterSummary, 'lately'>) {
   );
 }
 
-export function ClusterView({ cluster, failure, samples }: Polls) {
-  if (cluster === undefined) return <p class="waiting">{failure ?? 'Looking at the cluster ...'}</p>;
+export function ClusterView(looks: Polls) {
+  const { cluster, failure, samples } = looks;
+  if (cluster === undefined) {
+    return failure === undefined ? <p class="waiting">Looking at the cluster ...</p> : <Health looks={looks} />;
+  }
+  const isStale = failure !== undefined;
   return (
     <>
-      <Health cluster={cluster} failure={failure} />
-      <div class="overview">
+      <Health looks={looks} />
+      <div class={isStale ? 'overview stale' : 'overview'}>
         <Ring cluster={cluster} />
         <Traffic samples={samples} />
       </div>
-      <NodesTable nodes={cluster.nodes} manager={cluster.manager} />
+      <NodesTable nodes={cluster.nodes} manager={isStale ? null : cluster.manager} isStale={isStale} />
       <BusyKeys {...cluster.busy} />
       {cluster.lately.length === 0 ? null : <Lately lately={cluster.lately} />}
     </>

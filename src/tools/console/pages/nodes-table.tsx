@@ -28,11 +28,13 @@ const columns: readonly Column[] = [
 ];
 
 /** Returns the label and the style class of a node's state. */
-function stateOf({ state, condition, leaving }: NodeSummary): { readonly text: string; readonly kind: string } {
-  if (condition === 'draining') return { text: `draining, ${leaving} to go`, kind: 'busy' };
+function stateOf({ state, condition, leaving, canBeReplaced }: NodeSummary): { readonly text: string; readonly kind: string } {
+  if (condition === 'draining' && state === 'up') {
+    return { text: canBeReplaced ? `draining, ${leaving} to go` : 'draining, blocked', kind: 'busy' };
+  }
   if (condition === 'drained') return { text: state === 'up' ? 'drained' : 'drained, stopped', kind: 'busy' };
   if (state === 'silent') return { text: 'does not answer', kind: 'bad' };
-  if (state === 'down') return { text: condition === 'down' ? 'down, being replaced' : 'down', kind: 'bad' };
+  if (state === 'down') return { text: leaving > 0 && canBeReplaced ? 'down, being replaced' : 'down', kind: 'bad' };
   return { text: 'up', kind: 'good' };
 }
 
@@ -51,9 +53,12 @@ const consents = {
   },
 } as const;
 
-function NodeOrders({ id, condition, state }: NodeSummary) {
+const blockedDrain = 'Its replicas cannot move now: that takes a spare node, and a majority in every shard';
+
+function NodeOrders({ id, condition, state, replicas, canBeReplaced }: NodeSummary) {
   const [doing, setDoing] = useState<NodeAction>();
   const [failure, setFailure] = useState<string>();
+  const isBlocked = !canBeReplaced && replicas !== 0;
   const recommission = async (): Promise<void> => {
     try {
       await order('recommission', { node: id });
@@ -71,7 +76,7 @@ function NodeOrders({ id, condition, state }: NodeSummary) {
         </button>
       ) : null}
       {condition === 'up' && state === 'up' ? (
-        <button type="button" onClick={() => setDoing('drain')}>
+        <button type="button" disabled={isBlocked} title={isBlocked ? blockedDrain : undefined} onClick={() => setDoing('drain')}>
           Drain ...
         </button>
       ) : (
@@ -91,8 +96,10 @@ function NodeOrders({ id, condition, state }: NodeSummary) {
   );
 }
 
-function NodeRow({ node, place, isManager }: { node: NodeSummary; place: number; isManager: boolean }) {
-  const { text, kind } = stateOf(node);
+type RowProps = { node: NodeSummary; place: number; isManager: boolean; isStale: boolean };
+
+function NodeRow({ node, place, isManager, isStale }: RowProps) {
+  const { text, kind } = isStale ? { text: 'unknown', kind: '' } : stateOf(node);
   return (
     <tr>
       <th scope="row">
@@ -112,14 +119,17 @@ function NodeRow({ node, place, isManager }: { node: NodeSummary; place: number;
           {show(node)}
         </td>
       ))}
-      <NodeOrders {...node} />
+      {isStale ? <td /> : <NodeOrders {...node} />}
     </tr>
   );
 }
 
-export function NodesTable({ nodes, manager }: { nodes: readonly NodeSummary[]; manager: string | null }) {
+/** `isStale`: the nodes are from the last poll that succeeded, so their state is unknown. */
+type TableProps = { nodes: readonly NodeSummary[]; manager: string | null; isStale: boolean };
+
+export function NodesTable({ nodes, manager, isStale }: TableProps) {
   return (
-    <section class="card">
+    <section class={isStale ? 'card stale' : 'card'}>
       <h2>Nodes</h2>
       <table class="rows">
         <thead>
@@ -136,7 +146,7 @@ export function NodesTable({ nodes, manager }: { nodes: readonly NodeSummary[]; 
         </thead>
         <tbody>
           {nodes.map((node, place) => (
-            <NodeRow key={node.id} node={node} place={place} isManager={node.id === manager} />
+            <NodeRow key={node.id} node={node} place={place} isManager={node.id === manager} isStale={isStale} />
           ))}
         </tbody>
       </table>

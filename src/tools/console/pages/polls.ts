@@ -3,6 +3,8 @@ import { useEffect, useState } from 'preact/hooks';
 import type { ClusterSummary, PollResult, Sample } from '../messages/cluster.js';
 
 const keptMs = 10 * 60_000;
+/** Even a poll in which every request times out takes less time. */
+const maxSilenceMs = 15_000;
 
 export type Polls = {
   readonly samples: readonly Sample[];
@@ -45,11 +47,19 @@ export function useLooks(): Polls {
       whileVisible(() => {
         const source = new EventSource('looks');
         source.addEventListener('samples', ({ data }) => setLooks((old) => ({ ...old, samples: JSON.parse(data) })));
-        source.addEventListener('look', ({ data }) => setLooks((old) => withLook(old, JSON.parse(data))));
-        source.addEventListener('error', () =>
-          setLooks((old) => ({ ...old, failure: 'kvctl ui does not answer: has it ended?' })),
-        );
-        return () => source.close();
+        const fail = (): void => setLooks((old) => ({ ...old, failure: 'kvctl ui does not answer: has it ended?' }));
+        // A console that hangs, or a tunnel that has broken, leaves the connection open.
+        let watchdog = setTimeout(fail, maxSilenceMs);
+        source.addEventListener('look', ({ data }) => {
+          clearTimeout(watchdog);
+          watchdog = setTimeout(fail, maxSilenceMs);
+          setLooks((old) => withLook(old, JSON.parse(data)));
+        });
+        source.addEventListener('error', fail);
+        return () => {
+          clearTimeout(watchdog);
+          source.close();
+        };
       }),
     [],
   );

@@ -78,7 +78,8 @@ function Picture({ cluster, chosen, choose }: { readonly cluster: ClusterSummary
     event.preventDefault();
     choose(shards[(at + step + shards.length + (at < 0 && step < 0 ? 1 : 0)) % shards.length]);
   };
-  const moving = moves.length + waitingMoves;
+  const underWay = moves.filter(({ isBlocked }) => !isBlocked).length;
+  const moving = underWay === 0 ? 0 : underWay + waitingMoves;
   return (
     <div
       class="picture"
@@ -165,11 +166,11 @@ function pathText(from: readonly string[], to: readonly string[]): string {
 function Moves({ moves, waitingMoves }: Pick<ClusterSummary, 'moves' | 'waitingMoves'>) {
   return (
     <ul class="moves">
-      {moves.map(({ shard, from, to, phase, part }) => (
+      {moves.map(({ shard, from, to, phase, part, isBlocked }) => (
         <li key={shard}>
           {shard === 0 ? 'The cluster map' : `Shard ${shard}`}: {pathText(from, to)}
-          <small>{phases[phase]}</small>
-          <progress value={part ?? undefined} />
+          <small>{isBlocked ? 'blocked: the shard has no majority' : phases[phase]}</small>
+          {isBlocked ? null : <progress value={part ?? undefined} />}
         </li>
       ))}
       {waitingMoves === 0 ? null : <li class="quiet">{counted(waitingMoves, 'other')} to come</li>}

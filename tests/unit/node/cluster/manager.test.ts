@@ -279,6 +279,12 @@ test('a node that is about to be replaced is reported, with the time left', asyn
   t.deepEqual(fixture.view().problems, ['n2 is dead; its replicas are moved elsewhere in 15 s']);
 });
 
+test('no move is announced for a node that no other node can replace', async (t) => {
+  const fixture = await Fixture.start(aMap(4, [n1, n2, n3]));
+  fixture.watch.see(n2, 'dead', 45_200);
+  t.deepEqual(fixture.view().problems, ['n2 is dead; there is no spare node for its replicas']);
+});
+
 test('leaders are balanced once nothing moves, once per set of nodes, and again when zones change', async (t) => {
   const led = (map: ClusterMap): ClusterMap => ({
     ...map,

@@ -50,6 +50,13 @@ test('status of a healthy cluster: a few lines, and exit code 0', async (t) => {
   );
 });
 
+test('a dead node is said to be replaced only while a replica moves off it', async (t) => {
+  const nodes = [aNodeView('n1', { condition: 'down', liveness: 'dead' }), aNodeView('n2'), aNodeView('n3')];
+  const printed = async (moves: ClusterView['moves']) => String((await cluster(['status'], clusterWith(aView(nodes, { moves })))).out);
+  t.regex(await printed([aMove()]), /n1 is dead and being replaced/);
+  t.notRegex(await printed([]), /replaced/);
+});
+
 test('status with problems describes them, and exits with code 1', async (t) => {
   const nodes = [
     aNodeView('n1'),
@@ -75,7 +82,7 @@ test('status with problems describes them, and exits with code 1', async (t) => 
       'SHARD  FROM  TO  PHASE                ENTRIES    AGE',
       '    7  n1    n4  catches up  25 % (50 of 200)  1.5 s',
       '',
-      'problem: n3 is dead and being replaced (heard 1 m ago)',
+      'problem: n3 is dead (heard 1 m ago)',
       'problem: shard 8 has nowhere to go',
       '',
     ].join('\n'),

@@ -5,7 +5,7 @@ import { clusterNews, type Seen } from '../../../../src/tools/console/cluster-su
 import { addCounts, msWithin, ratesBetween } from '../../../../src/tools/console/rates.js';
 import type { SurveyedNode } from '../../../../src/tools/health/index.js';
 import { aClusterMap, aMapShard } from '../../../support/maps.js';
-import { aLeader, aNode, onNode } from '../../../support/statuses.js';
+import { aLeader, aNode, aShard } from '../../../support/statuses.js';
 import { aMove, aNodeView, aView, threeNodes } from '../../../support/views.js';
 
 const ids = ['n1', 'n2', 'n3'].map(nodeId);
@@ -14,7 +14,7 @@ const shard = aMapShard({ id: shardId(7), arcStart: 0, arcEnd: 2 ** 32 }, ids);
 const up = (id: string, counters: Record<string, number> = {}, incarnation = 1): SurveyedNode => ({
   id: nodeId(id),
   state: 'up',
-  status: aNode(id, [id === 'n1' ? aLeader() : onNode(2)], { counters, incarnation }),
+  status: aNode(id, [7, 0].map((shard) => (id === 'n1' ? aLeader : aShard)({ shardId: shardId(shard) })), { counters, incarnation }),
 });
 const down = (id: string): SurveyedNode => ({ id: nodeId(id), state: 'down', status: undefined });
 
@@ -33,9 +33,9 @@ const seen = (fields: Partial<Seen> = {}): Seen => ({
 const news = (fields: Partial<Seen> = {}) => clusterNews(seen(fields), ({ type }) => type);
 
 test('a healthy cluster is reported as such; the leader is the node that claims to lead', (t) => {
-  const { isWell, sentence, shards, manager } = news();
-  t.true(isWell);
-  t.is(sentence, 'All is well: 3 nodes, 1 shard, each with a leader.');
+  const { health, sentence, shards, manager } = news();
+  t.is(health, 'healthy');
+  t.is(sentence, 'Healthy: 3 nodes are up, and the shard has a leader.');
   t.like(shards[0], { id: 7, start: 0, end: 1, leader: 'n1', replicas: ['n1', 'n2', 'n3'] });
   t.is(manager, 'n1');
 });
@@ -45,18 +45,18 @@ test('the shard counts of nodes match the ring: the system shard is not counted'
   t.like(news({ nodes: [manager, up('n2'), up('n3')] }).nodes[0], { leaders: 1, replicas: 1 });
 });
 
-test('the summary names the first problem, and counts the rest', (t) => {
+test('the summary has the verdict and the findings; a dead node leads nothing', (t) => {
   const view = aView([...threeNodes().slice(0, 2), aNodeView('n3', { liveness: 'dead' })]);
-  t.like(news({ view, nodes: [up('n1'), up('n2'), down('n3')] }), { isWell: false, sentence: 'Not well: nodeUnwell.' });
-  const unled = news({ view, nodes: [down('n1'), up('n2'), down('n3')] });
-  t.is(unled.sentence, 'Not well: nodeUnwell, and 2 more.');
+  t.like(news({ view, nodes: [up('n1'), up('n2'), down('n3')] }), { health: 'degraded', findings: [{ text: 'nodeUnwell' }] });
+  const unled = news({ view, leaders: [nodeId('n1')], nodes: [down('n1'), up('n2'), down('n3')] });
+  t.regex(unled.sentence, /^Down: n1 and n3 are down\. 1 of 1 shard \(7\) has no majority/);
   t.is(unled.findings.at(-1)?.text, 'majorityLost');
   t.deepEqual(unled.shards[0]?.leader, null);
 });
 
 test('there is a summary even without a manager', (t) => {
-  const { isWell, manager, findings } = news({ view: undefined, nodes: [up('n1'), up('n2'), down('n3')] });
-  t.false(isWell);
+  const { health, manager, findings } = news({ view: undefined, nodes: [up('n1'), up('n2'), down('n3')] });
+  t.is(health, 'degraded');
   t.is(manager, null);
   t.deepEqual(
     findings.map(({ text }) => text),
@@ -73,8 +73,9 @@ test('busy keys are named as in the list of keys', (t) => {
 
 test('moves show their progress', (t) => {
   const view = aView(threeNodes(), { moves: [aMove(), aMove({ progress: null })], waitingMoves: 3 });
-  const { moves, sentence } = news({ view });
-  t.regex(sentence, /^All is well: .* 5 replicas to be moved\.$/);
+  const { moves, waitingMoves, health } = news({ view });
+  t.deepEqual([health, waitingMoves, moves[0]?.isBlocked], ['healthy', 3, false]);
+  t.true(news({ view, nodes: [down('n1'), up('n2'), down('n3')] }).moves[0]?.isBlocked);
   t.deepEqual(
     moves.map(({ part }) => part),
     [0.25, null],

@@ -1,0 +1,53 @@
+/** The verdict on the cluster: as a word in the header, and as a sentence above the views. */
+import type { ClusterSummary } from '../messages/cluster.js';
+import type { Polls } from './polls.js';
+
+const labels = {
+  connecting: 'Connecting',
+  healthy: 'Healthy',
+  degraded: 'Degraded',
+  down: 'Down',
+  unreachable: 'Unreachable',
+} as const;
+
+/** A verdict counts only while the polls succeed. */
+export function healthOf({ cluster, failure }: Polls): keyof typeof labels {
+  return failure === undefined ? (cluster?.health ?? 'connecting') : 'unreachable';
+}
+
+export function HealthMark({ looks }: { readonly looks: Polls }) {
+  const health = healthOf(looks);
+  return (
+    <span class={`verdict ${health}`} title={looks.failure ?? looks.cluster?.sentence}>
+      {labels[health]}
+    </span>
+  );
+}
+
+function Findings({ findings }: Pick<ClusterSummary, 'findings'>) {
+  if (findings.length === 0) return null;
+  return (
+    <ul>
+      {findings.map(({ severity, text }) => (
+        <li key={text} class={severity}>
+          {text}
+        </li>
+      ))}
+    </ul>
+  );
+}
+
+/** The brief form is for the other views. It has no findings, and is hidden while the cluster is healthy. */
+export function Health({ looks, isBrief = false }: { readonly looks: Polls; readonly isBrief?: boolean }) {
+  const { cluster, failure } = looks;
+  const health = healthOf(looks);
+  const sentence = failure === undefined ? cluster?.sentence : 'Unreachable: the state of the cluster is unknown.';
+  const reason = failure === undefined ? null : <p>{`${failure}${cluster === undefined ? '' : ' (below is what was seen last)'}`}</p>;
+  if (isBrief && health === 'healthy') return null;
+  return (
+    <section class={`health ${health}`}>
+      {isBrief ? <p>{sentence}</p> : <h1>{sentence}</h1>}
+      {reason ?? (isBrief ? null : <Findings findings={cluster?.findings ?? []} />)}
+    </section>
+  );
+}

@@ -1,0 +1,200 @@
+/**
+ * The verdict on a cluster, which leads `kvctl status` and the console. It needs no manager, because it matters most when
+ * there is none. Pure.
+ */
+import { highest, type NodeId } from '../../base/index.js';
+import { counted, formatAge, formatCount, listed, percent, shortList } from '../../base/text/index.js';
+import { ringSize } from '../../protocol/ring/index.js';
+import type { ClusterMap, MapBucket, MapShard, NodeStatus } from '../../protocol/wire/index.js';
+import {
+  type Availability,
+  holdsOrdered,
+  isDiskFull,
+  isServing,
+  judgeAvailability,
+  replacementOf,
+  type ShardAvailability,
+  shardsWithoutQuorum,
+} from './availability.js';
+import { waitingCopiesOf } from './leaderless-replicas.js';
+import type { SurveyedNode } from './survey.js';
+
+export type Verdict = {
+  /** `degraded`: something has failed, but every key can be read and written. `down`: some keys cannot. */
+  readonly state: 'healthy' | 'degraded' | 'down';
+  readonly sentence: string;
+  /** The shards in which keys cannot be read or written, whatever their bucket. */
+  readonly unavailableShards: readonly number[];
+  /** The buckets that have such keys. */
+  readonly unavailableBuckets: readonly string[];
+};
+
+type Seen = Availability & {
+  readonly map: ClusterMap;
+  readonly nodes: readonly SurveyedNode[];
+  readonly buckets: readonly MapBucket[];
+  readonly up: readonly NodeId[];
+  /** The nodes that do not respond, except drained ones, which may be stopped. */
+  readonly away: readonly SurveyedNode[];
+};
+
+const maxListed = 5;
+
+const names = (all: readonly string[]): string =>
+  listed(all.length > maxListed ? [...all.slice(0, maxListed - 1), `${all.length - maxListed + 1} more`] : all);
+
+/** Returns `n1 is down`, `n1 and n2 are down`, or nothing for an empty list. */
+const stated = (all: readonly string[], ofOne: string, ofSeveral: string): readonly string[] =>
+  all.length === 0 ? [] : [`${names(all)} ${all.length === 1 ? ofOne : ofSeveral}`];
+
+const bucketsText = (kind: string, buckets: readonly MapBucket[]): string =>
+  `${kind} ${buckets.length === 1 ? 'bucket' : 'buckets'} ${names(buckets.map(({ name }) => name))}`;
+
+const capitalized = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
+
+const isSharded = ({ merging, ringTag }: MapBucket): boolean => merging === undefined && ringTag === undefined;
+
+const shareOf = (shards: readonly MapShard[]): string =>
+  percent(shards.reduce((sum, { arcStart, arcEnd }) => sum + arcEnd - arcStart, 0) / ringSize);
+
+/** The buckets whose keys depend on the leaders of these shards. */
+const bucketsIn = ({ buckets }: Seen, shards: readonly ShardAvailability[]): readonly MapBucket[] =>
+  buckets.filter((bucket) => shards.some(({ shard }) => isSharded(bucket) || holdsOrdered(shard, bucket)));
+
+/** What has failed, as clauses. */
+function causesOf({ map, nodes, away, shards, system }: Seen): readonly string[] {
+  const groups = system === undefined ? shards : [system, ...shards];
+  const idsOf = (some: readonly SurveyedNode[]): readonly NodeId[] => some.map(({ id }) => id);
+  const where = (holds: (status: NodeStatus) => boolean): readonly NodeId[] =>
+    idsOf(nodes.filter(({ status }) => status !== undefined && holds(status)));
+  const inAnyShard = (field: 'cutOff' | 'rebuilding'): readonly NodeId[] =>
+    idsOf(nodes.filter(({ id }) => groups.some((group) => group[field].includes(id))));
+  const differing = where(
+    (status) => waitingCopiesOf(status).differing > 0 || status.shards.some(({ difference }) => difference !== undefined),
+  );
+  const diverged = nodes.flatMap(({ status }) => status?.mirrors ?? []).filter(({ isDiverged }) => isDiverged);
+  return [
+    ...stated(idsOf(away.filter(({ state }) => state === 'down')), 'is down', 'are down'),
+    ...stated(idsOf(away.filter(({ state }) => state === 'silent')), 'does not respond', 'do not respond'),
+    ...stated(inAnyShard('cutOff'), 'is cut off from other nodes', 'are cut off from other nodes'),
+    ...stated(inAnyShard('rebuilding'), 'has replicas to rebuild', 'have replicas to rebuild'),
+    ...stated(where(isDiskFull), 'has a full disk', 'have full disks'),
+    ...stated(differing, 'has found replicas that differ', 'have found replicas that differ'),
+    ...stated(diverged.map(({ bucket }) => `mirror ${bucket}`), 'has diverged from its source', 'have diverged from their sources'),
+    ...(map.nodes.length < map.replication ? [`the cluster has ${counted(map.nodes.length, 'node')} for ${map.replication} replicas`] : []),
+  ];
+}
+
+const outages = {
+  lost: ['has lost all replicas', 'have lost all replicas', 'are unavailable'],
+  noMajority: ['has no majority', 'have no majority', 'are unavailable'],
+  noLeader: ['has no leader', 'have no leader', 'are unavailable'],
+  noSpace: ['has no disk space', 'have no disk space', 'cannot be written'],
+} as const;
+
+/** One sentence for each kind of outage of shards, with the keys that it affects. */
+const outageSentences = (seen: Seen): readonly string[] =>
+  Object.entries(outages).flatMap(([state, [ofOne, ofSeveral, effect]]) => {
+    const stopped = seen.shards.filter((each) => each.state === state);
+    if (stopped.length === 0) return [];
+    const shards = stopped.map(({ shard }) => shard);
+    const ids = shards.map(({ id }) => id).sort((a, b) => a - b);
+    const which = `${formatCount(ids.length)} of ${counted(seen.shards.length, 'shard')} (${shortList(ids)})`;
+    const buckets = bucketsIn(seen, stopped);
+    const ordered = buckets.filter((bucket) => !isSharded(bucket));
+    const keys = [
+      ...(buckets.some(isSharded) ? [`the keys on ${shareOf(shards)} of the ring`] : []),
+      ...(ordered.length > 0 ? [`all keys of ${bucketsText('ordered', ordered)}`] : []),
+    ];
+    const result = keys.length === 0 ? 'but no bucket needs a leader there' : `so ${listed(keys)} ${effect}`;
+    return [`${which} ${ids.length === 1 ? ofOne : ofSeveral}, ${result}.`];
+  });
+
+/** What still works and what does not in the buckets that need no leader. */
+function leaderlessSentences({ map, buckets, up, shards }: Seen): readonly string[] {
+  const leaderless = buckets.filter(({ merging }) => merging !== undefined);
+  const stopped = leaderless.filter((bucket) => shardsWithoutQuorum(map, bucket, up).length > 0);
+  const working = leaderless.filter((bucket) => !stopped.includes(bucket));
+  const sentences: string[] = [];
+  if (stopped.length > 0) {
+    const share = shareOf([...new Set(stopped.flatMap((bucket) => shardsWithoutQuorum(map, bucket, up)))]);
+    sentences.push(`No quorum is left for ${bucketsText('leaderless', stopped)} on ${share} of the ring.`);
+  }
+  if (working.length > 0 && !shards.every(isServing)) {
+    sentences.push(`${capitalized(bucketsText('leaderless', working))} still ${working.length === 1 ? 'works' : 'work'}, but reads may miss writes.`);
+  }
+  return sentences;
+}
+
+/** The worst that the failure of one more node would do. */
+function nextFailureText({ map, buckets, up, shards, system }: Seen): string {
+  const wouldStop = (each: ShardAvailability, node: NodeId): boolean =>
+    isServing(each) && each.spareVoters === 0 && each.voters.includes(node);
+  const counts = up.map((node) => shards.filter((each) => wouldStop(each, node)).length);
+  const most = highest(counts, 0);
+  const others = (node: NodeId): readonly NodeId[] => up.filter((other) => other !== node);
+  const leaderless = buckets.filter((bucket) => up.some((node) => shardsWithoutQuorum(map, bucket, others(node)).length > 0));
+  const stopped = [
+    ...(most === 0 ? [] : [counted(most, 'shard')]),
+    ...(system !== undefined && up.some((node) => wouldStop(system, node)) ? ['the system shard'] : []),
+    ...(leaderless.length === 0 ? [] : [bucketsText('leaderless', leaderless)]),
+  ];
+  if (stopped.length === 0) return 'they would survive one more failure';
+  return `one more failure ${counts.every((count) => count === most) ? 'would' : 'could'} stop ${listed(stopped)}`;
+}
+
+/** What becomes of the replicas of the nodes that are away. It announces a move only if the move can happen. */
+function replacementSentences(seen: Seen): readonly string[] {
+  const { map, nodes, away, system, up } = seen;
+  if (up.length === 0) return [];
+  if (system !== undefined && !isServing(system)) {
+    const lacks = system.state === 'noLeader' ? 'leader' : 'majority';
+    return [`The system shard has no ${lacks}, so no replica can move and no bucket or setting can change.`];
+  }
+  const all = [map.system, ...map.shards];
+  const isPlaced = (id: NodeId): boolean => all.some(({ replicas }) => replicas.some(({ nodeId }) => nodeId === id));
+  const holding = away.map(({ id }) => id).filter((id) => isPlaced(id) || all.some(({ leaving }) => leaving.includes(id)));
+  const whose = (replacement: string): readonly NodeId[] => holding.filter((id) => replacementOf(id, map, nodes, seen) === replacement);
+  const isWaitedFor = (id: NodeId): boolean => isPlaced(id) && map.nodes.some((node) => node.id === id && node.condition === 'up');
+  const about = (ids: readonly NodeId[], sentence: (who: string) => string): readonly string[] => ids.length === 0 ? [] : [sentence(names(ids))];
+  return [
+    ...about(whose('noSpareNode'), (who) => `There is no spare node to replace ${who}.`),
+    ...about(whose('noMajority'), (who) => `Shards without a majority cannot move off ${who}.`),
+    ...about(whose('possible').filter(isWaitedFor), (who) => `Other nodes replace ${who} after ${formatAge(map.settings.downAfterMs)} of absence.`),
+    ...about(whose('possible').filter((id) => !isWaitedFor(id)), (who) => `Other nodes are replacing ${who}.`),
+  ];
+}
+
+function healthySentence({ up, shards }: Seen): string {
+  const led = shards.length === 1 ? 'the shard has' : `all ${formatCount(shards.length)} shards have`;
+  return `Healthy: ${counted(up.length, 'node')} ${up.length === 1 ? 'is' : 'are'} up, and ${led} a leader.`;
+}
+
+/** `nodes` are the survey of all nodes of the map. */
+export function verdictOf(map: ClusterMap, nodes: readonly SurveyedNode[]): Verdict {
+  const isDrained = (id: NodeId): boolean => map.nodes.some((node) => node.id === id && node.condition === 'drained');
+  const seen: Seen = {
+    ...{ map, nodes, ...judgeAvailability(map, nodes) },
+    buckets: map.buckets.filter(({ isRemoved }) => !isRemoved),
+    up: nodes.filter(({ state }) => state === 'up').map(({ id }) => id),
+    away: nodes.filter(({ id, state }) => state !== 'up' && !isDrained(id)),
+  };
+  const stopped = seen.shards.filter((each) => each.state !== 'works' && bucketsIn(seen, [each]).length > 0);
+  const withoutQuorum = (bucket: MapBucket): readonly MapShard[] => shardsWithoutQuorum(map, bucket, seen.up);
+  const unavailable = new Set([...stopped.map(({ shard }) => shard), ...seen.buckets.flatMap(withoutQuorum)]);
+  const withoutLeader = new Set(bucketsIn(seen, stopped));
+  const facts = {
+    unavailableShards: [...unavailable].map(({ id }) => id).sort((a, b) => a - b),
+    unavailableBuckets: seen.buckets.filter((bucket) => withoutLeader.has(bucket) || withoutQuorum(bucket).length > 0).map(({ name }) => name),
+  };
+  const causes = causesOf(seen);
+  const cause = causes.length === 0 ? [] : [`${causes.join('; ')}.`];
+  const effects = [...outageSentences(seen), ...leaderlessSentences(seen)];
+  const outlook = replacementSentences(seen);
+  if (unavailable.size > 0) {
+    return { state: 'down', sentence: ['Down:', ...cause, ...effects, ...outlook].join(' '), ...facts };
+  }
+  if (cause.length + effects.length + outlook.length === 0) return { state: 'healthy', sentence: healthySentence(seen), ...facts };
+  const working = `Reads and writes work; ${nextFailureText(seen)}.`;
+  return { state: 'degraded', sentence: ['Degraded:', ...cause, working, ...effects, ...outlook].join(' '), ...facts };
+}
